@@ -9,7 +9,9 @@ use oxkeeper_client::core::call::{self, Call, ReplyReader};
 use oxkeeper_client::core::sasl::Sasl;
 use oxkeeper_client::core::session::{Outcome, Session, SessionOptions, SessionState, Ticket};
 use oxkeeper_client::{ConnectString, CreateMode, MultiOp};
-use oxkeeper_proto::client::{ConnectResponse, PathWatchRequest, ReplyHeader, XID_EVENT, XID_PING, XID_SET_WATCHES};
+use oxkeeper_proto::client::{
+    ConnectResponse, PathWatchRequest, ReplyHeader, XID_EVENT, XID_PING, XID_SET_WATCHES,
+};
 use oxkeeper_proto::frame::{self, Frame};
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_types::{Millis, SessionId, Xid, Zxid};
@@ -19,8 +21,16 @@ use std::collections::HashMap;
 enum Act<'a> {
     Ask(u8),
     Raw(&'a [u8]),
-    Grant { timeout_ms: i32, read_only: Option<bool> },
-    Answer { xid: Number, zxid: i64, error: i32, body: &'a [u8] },
+    Grant {
+        timeout_ms: i32,
+        read_only: Option<bool>,
+    },
+    Answer {
+        xid: Number,
+        zxid: i64,
+        error: i32,
+        body: &'a [u8],
+    },
     Time(u16),
     Break,
     Withdraw(u8),
@@ -67,14 +77,22 @@ type Read = Box<dyn Fn(&call::Reply)>;
 fn read<T: 'static>(call: Call<T>) -> (call::Request, Read) {
     let reader: ReplyReader<T> = call.reader();
     // A malformed response is an ordinary error.
-    (call.request, Box::new(move |reply| drop(reader.read(reply, "fuzz:1"))))
+    (
+        call.request,
+        Box::new(move |reply| drop(reader.read(reply, "fuzz:1"))),
+    )
 }
 
 fn ask(which: u8) -> (call::Request, Read) {
     let acl = oxkeeper_types::acl::open_acl();
     match which % 19 {
         0 => read(call::create("/a", None, &acl, CreateMode::Persistent)),
-        1 => read(call::create2("/a", Some(b"x"), &acl, CreateMode::EphemeralSequential)),
+        1 => read(call::create2(
+            "/a",
+            Some(b"x"),
+            &acl,
+            CreateMode::EphemeralSequential,
+        )),
         2 => read(call::delete("/a", -1)),
         3 => read(call::exists("/a", true)),
         4 => read(call::get("/a", true)),
@@ -83,8 +101,16 @@ fn ask(which: u8) -> (call::Request, Read) {
         7 => read(call::get_children("/a", true)),
         8 => read(call::get_children2("/a", false)),
         9 => read(call::sync("/a")),
-        10 => read(call::multi(&[MultiOp::GetData(PathWatchRequest { path: "/a".into(), watch: false })])),
-        11 => read(call::multi_read(&[MultiOp::GetChildren(PathWatchRequest { path: "/a".into(), watch: false })])),
+        10 => read(call::multi(&[MultiOp::GetData(PathWatchRequest {
+            path: "/a".into(),
+            watch: false,
+        })])),
+        11 => read(call::multi_read(&[MultiOp::GetChildren(
+            PathWatchRequest {
+                path: "/a".into(),
+                watch: false,
+            },
+        )])),
         12 => read(call::add_watch("/a", which > 128)),
         13 => read(call::remove_watches("/a", i32::from(which % 7))),
         14 => read(call::get_ephemerals("/")),
@@ -124,7 +150,10 @@ impl Client {
     fn hear(&mut self) {
         for outcome in self.session.take_outcomes() {
             if let Outcome::Done { ticket, result } = outcome {
-                let read = self.unanswered.remove(&ticket).expect("a request is answered once");
+                let read = self
+                    .unanswered
+                    .remove(&ticket)
+                    .expect("a request is answered once");
                 if let Ok(reply) = result {
                     read(&reply);
                 }
@@ -137,7 +166,10 @@ impl Client {
         }
         assert_eq!(at, sent.len(), "only whole frames leave");
         if self.session.state().is_final() {
-            assert!(self.unanswered.is_empty(), "a session that has ended owes no answer");
+            assert!(
+                self.unanswered.is_empty(),
+                "a session that has ended owes no answer"
+            );
         }
     }
 
@@ -151,12 +183,26 @@ impl Client {
                 }
             }
             Act::Raw(bytes) => self.take(bytes, piece),
-            Act::Grant { timeout_ms, read_only } => {
+            Act::Grant {
+                timeout_ms,
+                read_only,
+            } => {
                 let (session, password) = (SessionId(7), [1; 16]);
-                let response = ConnectResponse { protocol_version: 0, timeout_ms, session, password, read_only };
+                let response = ConnectResponse {
+                    protocol_version: 0,
+                    timeout_ms,
+                    session,
+                    password,
+                    read_only,
+                };
                 self.take(&framed(|w| response.write(w)), piece);
             }
-            Act::Answer { xid, zxid, error, body } => {
+            Act::Answer {
+                xid,
+                zxid,
+                error,
+                body,
+            } => {
                 let xid = match xid {
                     Number::Next(n) => Xid(i32::from(n)),
                     Number::Event => XID_EVENT,
@@ -165,7 +211,12 @@ impl Client {
                     Number::Any(number) => Xid(number),
                 };
                 let answer = framed(|w| {
-                    ReplyHeader { xid, zxid: Zxid(zxid), error }.write(w);
+                    ReplyHeader {
+                        xid,
+                        zxid: Zxid(zxid),
+                        error,
+                    }
+                    .write(w);
                     w.out.extend_from_slice(body);
                 });
                 self.take(&answer, piece);
@@ -179,7 +230,11 @@ impl Client {
             Act::Break => self.session.on_disconnected(),
             Act::Withdraw(ticket) => {
                 if self.session.withdraw(Ticket(u64::from(ticket))) {
-                    drop(self.unanswered.remove(&Ticket(u64::from(ticket))).expect("it was waiting"));
+                    drop(
+                        self.unanswered
+                            .remove(&Ticket(u64::from(ticket)))
+                            .expect("it was waiting"),
+                    );
                 }
             }
             Act::Look(text) => {
@@ -200,11 +255,19 @@ fn framed(write: impl FnOnce(&mut Writer)) -> Vec<u8> {
 }
 
 fuzz_target!(|story: Script| {
-    let mut session = Session::new(SessionOptions { read_only: true, ..SessionOptions::default() });
+    let mut session = Session::new(SessionOptions {
+        read_only: true,
+        ..SessionOptions::default()
+    });
     if story.has_sasl {
         session = session.with_sasl(Box::new(StepSasl(0)));
     }
-    let mut client = Client { session, unanswered: HashMap::new(), asked: 0, now: Millis(0) };
+    let mut client = Client {
+        session,
+        unanswered: HashMap::new(),
+        asked: 0,
+        now: Millis(0),
+    };
     client.connect();
     for act in story.acts {
         client.act(act, usize::from(story.piece).max(1));

@@ -14,8 +14,12 @@ macro_rules! again {
         if let Ok(record) = $kind::read(&mut Reader::new($body, LENGTH_MAX)) {
             let mut out = Vec::new();
             record.write(&mut Writer::new(&mut out));
-            let second = $kind::read(&mut Reader::unbounded(&out)).expect("what we write can be read");
-            assert!(second == record || has_surrogates(&out), "{second:?}\nis not\n{record:?}");
+            let second =
+                $kind::read(&mut Reader::unbounded(&out)).expect("what we write can be read");
+            assert!(
+                second == record || has_surrogates(&out),
+                "{second:?}\nis not\n{record:?}"
+            );
         }
     };
 }
@@ -54,8 +58,12 @@ fuzz_target!(|data: &[u8]| {
         if let Ok(ops) = read_multi(&mut Reader::new(body, LENGTH_MAX)) {
             let mut out = Vec::new();
             write_multi(&ops, &mut Writer::new(&mut out));
-            let second = read_multi(&mut Reader::unbounded(&out)).expect("what we write can be read");
-            assert!(second == ops || has_surrogates(&out), "{second:?}\nis not\n{ops:?}");
+            let second =
+                read_multi(&mut Reader::unbounded(&out)).expect("what we write can be read");
+            assert!(
+                second == ops || has_surrogates(&out),
+                "{second:?}\nis not\n{ops:?}"
+            );
         }
         let _ = read_multi_results(&mut Reader::new(body, LENGTH_MAX));
         let _ = ConnectResponse::read(&mut Reader::new(body, LENGTH_MAX));

@@ -16,9 +16,12 @@ use std::sync::Arc;
 /// byte is their number.
 fn log_of(data: &[u8]) -> Vec<u8> {
     let mut file = format::header().to_vec();
-    let (records, mut rest) = data.split_first().map_or((0, data), |(n, rest)| (i64::from(n % 8), rest));
+    let (records, mut rest) = data
+        .split_first()
+        .map_or((0, data), |(n, rest)| (i64::from(n % 8), rest));
     for zxid in 1..=records {
-        let length = (rest.first().map_or(0, |n| usize::from(*n)) + format::BODY_BYTES_MIN).min(rest.len());
+        let length =
+            (rest.first().map_or(0, |n| usize::from(*n)) + format::BODY_BYTES_MIN).min(rest.len());
         if length < format::BODY_BYTES_MIN {
             break;
         }
@@ -33,19 +36,31 @@ fn log_of(data: &[u8]) -> Vec<u8> {
 
 fn replayed(disk: &FaultDisk, dirs: &Dirs) -> (Vec<RawRecord>, bool, bool) {
     let mut records = Vec::new();
-    let all = Range { after: Zxid::ZERO, refuse_gap: false, synced: Zxid::NONE, snapshots: &[] };
+    let all = Range {
+        after: Zxid::ZERO,
+        refuse_gap: false,
+        synced: Zxid::NONE,
+        snapshots: &[],
+    };
     let report = replay_log(disk, &dirs.logs, all, &mut |_, record| {
         records.push(record);
         Ok(())
     });
-    (records, report.is_ok(), report.is_ok_and(|report| report.cut.is_some()))
+    (
+        records,
+        report.is_ok(),
+        report.is_ok_and(|report| report.cut.is_some()),
+    )
 }
 
 fuzz_target!(|data: &[u8]| {
     let (disk, dirs) = (FaultDisk::new(), Dirs::new(Path::new("/d"), None));
-    disk.create_dir_all(&dirs.logs).expect("a directory in memory");
+    disk.create_dir_all(&dirs.logs)
+        .expect("a directory in memory");
     let original = log_of(data);
-    let file = disk.create(&dirs.log_path(Zxid(1))).expect("a file in memory");
+    let file = disk
+        .create(&dirs.log_path(Zxid(1)))
+        .expect("a file in memory");
     file.write_at(0, &original).expect("written");
     let (records, accepted, _) = replayed(&disk, &dirs);
     let mut again = format::header().to_vec();
@@ -58,11 +73,17 @@ fuzz_target!(|data: &[u8]| {
     assert!(original.starts_with(&again), "written differently");
     if accepted {
         let (second, accepted, cut) = replayed(&disk, &dirs);
-        assert!(accepted && !cut && second == records, "the second replay differs");
+        assert!(
+            accepted && !cut && second == records,
+            "the second replay differs"
+        );
         let mut reader = LogReader::open(Arc::new(disk), &dirs.logs, Zxid::ZERO).expect("opens");
         for record in &records {
             // Recovery lets a log begin with any zxid above 0. After that, both readers require consecutive ones.
-            assert_eq!(reader.read_next().expect("read before").as_ref(), Some(record));
+            assert_eq!(
+                reader.read_next().expect("read before").as_ref(),
+                Some(record)
+            );
         }
     }
 });

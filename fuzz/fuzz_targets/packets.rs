@@ -16,7 +16,8 @@ fuzz_target!(|data: &[u8]| {
         {
             let mut out = Vec::new();
             packet.write(&mut out);
-            let again = quorum::read(&Bytes::from(out), usize::MAX).expect("what we write can be read");
+            let again =
+                quorum::read(&Bytes::from(out), usize::MAX).expect("what we write can be read");
             assert!(matches!(again, PacketRead::Whole { .. }));
         }
         stream = stream.slice(consumed..);
@@ -27,6 +28,9 @@ fuzz_target!(|data: &[u8]| {
         // Characters beyond the basic plane are written as two surrogates, which no reader takes for the character (BG052).
         let has_surrogates = out.windows(2).any(|two| two[0] == 0xed && two[1] >= 0xa0);
         let second = TxnEntry::read(&Bytes::from(out)).expect("what we write can be read");
-        assert!(second == entry || has_surrogates, "{second:?}\nis not\n{entry:?}");
+        assert!(
+            second == entry || has_surrogates,
+            "{second:?}\nis not\n{entry:?}"
+        );
     }
 });

@@ -16,12 +16,20 @@ use oxkeeper_types::node::OwnerRules;
 fuzz_target!(|requests: Vec<(i32, Vec<u8>)>| {
     let mut server = Server::new(Options {
         enforce_quota: true,
-        owner_rules: OwnerRules { extended_types: true, emulate_353_ttl: false },
+        owner_rules: OwnerRules {
+            extended_types: true,
+            emulate_353_ttl: false,
+        },
         ..Options::default()
     });
     let mut conn = server.client();
     for (path, flags) in [("/a", 0), ("/a/b", 0), ("/a/e", 1)] {
-        let request = CreateRequest { path: path.into(), data: None, acl: Some(open_acl()), flags };
+        let request = CreateRequest {
+            path: path.into(),
+            data: None,
+            acl: Some(open_acl()),
+            flags,
+        };
         server.send(conn, 1, 1, |w| request.write(w));
     }
     for (op, body) in requests.into_iter().take(20) {

@@ -19,12 +19,23 @@ fuzz_target!(|input: (u8, u8, &[u8])| {
         client
     };
     let mut server = ACCEPTOR.start();
-    let Ok(ServerStep::Challenge(challenge)) = server.step(b"") else { panic!("no challenge") };
+    let Ok(ServerStep::Challenge(challenge)) = server.step(b"") else {
+        panic!("no challenge")
+    };
     let mut answered = client();
     let mut response = answered.step(&challenge).unwrap().unwrap();
     let at = response.len().min(at.into());
-    response.splice(at..response.len().min(at + usize::from(length)), bytes.iter().copied());
-    assert!(!server.step(&response).unwrap_err().to_string().contains(char::is_control));
+    response.splice(
+        at..response.len().min(at + usize::from(length)),
+        bytes.iter().copied(),
+    );
+    assert!(
+        !server
+            .step(&response)
+            .unwrap_err()
+            .to_string()
+            .contains(char::is_control)
+    );
 
     assert!(answered.step(bytes).is_err());
     assert_ne!(client().step(bytes), Ok(None));

@@ -31,15 +31,34 @@ pub fn check(root: &Path) -> Vec<String> {
     let mut verdicts: BTreeMap<String, [u32; 4]> = BTreeMap::new();
     let mut pages: Vec<_> = fs::read_dir(root.join("tests/compat"))
         .map(|entries| {
-            entries.flatten().map(|e| e.path()).filter(|p| p.extension().is_some_and(|e| e == "md")).collect()
+            entries
+                .flatten()
+                .map(|e| e.path())
+                .filter(|p| p.extension().is_some_and(|e| e == "md"))
+                .collect()
         })
         .unwrap_or_default();
     pages.sort();
     for page in pages {
-        let shown = page.strip_prefix(root).unwrap_or(&page).display().to_string();
-        for (at, line) in fs::read_to_string(&page).unwrap_or_default().lines().enumerate() {
-            let cells: Vec<&str> = line.trim().trim_matches('|').split(" | ").map(str::trim).collect();
-            let Some(id) = cells.first().filter(|c| is_id(c)) else { continue };
+        let shown = page
+            .strip_prefix(root)
+            .unwrap_or(&page)
+            .display()
+            .to_string();
+        for (at, line) in fs::read_to_string(&page)
+            .unwrap_or_default()
+            .lines()
+            .enumerate()
+        {
+            let cells: Vec<&str> = line
+                .trim()
+                .trim_matches('|')
+                .split(" | ")
+                .map(str::trim)
+                .collect();
+            let Some(id) = cells.first().filter(|c| is_id(c)) else {
+                continue;
+            };
             let place = format!("{shown}:{}", at + 1);
             if let Some(before) = seen.insert(id.to_string(), place.clone()) {
                 findings.push(format!("{place}: {id} already has a row at {before}"));
@@ -53,10 +72,16 @@ pub fn check(root: &Path) -> Vec<String> {
     check_advisories(root, &mut findings);
     check_counts(root, &verdicts, &mut findings);
     for (prefix, last) in IDS {
-        let missing: Vec<String> =
-            (1..=*last).map(|n| format!("{prefix}{n:03}")).filter(|id| !seen.contains_key(id)).collect();
+        let missing: Vec<String> = (1..=*last)
+            .map(|n| format!("{prefix}{n:03}"))
+            .filter(|id| !seen.contains_key(id))
+            .collect();
         if !missing.is_empty() {
-            findings.push(format!("tests/compat: {} IDs have no row: {}", missing.len(), summary(&missing)));
+            findings.push(format!(
+                "tests/compat: {} IDs have no row: {}",
+                missing.len(),
+                summary(&missing)
+            ));
         }
     }
     findings
@@ -66,8 +91,13 @@ pub fn check(root: &Path) -> Vec<String> {
 fn check_advisories(root: &Path, findings: &mut Vec<String>) {
     let page = fs::read_to_string(root.join("docs/SECURITY.md")).unwrap_or_default();
     for row in page.lines().filter(|line| line.starts_with("| CVE-")) {
-        let tests: Vec<_> = row.split('`').filter_map(|text| text.split_once("::")).collect();
-        let faults = tests.iter().filter_map(|(file, name)| evidence::fault(root, file, name));
+        let tests: Vec<_> = row
+            .split('`')
+            .filter_map(|text| text.split_once("::"))
+            .collect();
+        let faults = tests
+            .iter()
+            .filter_map(|(file, name)| evidence::fault(root, file, name));
         let faults = faults.chain(tests.is_empty().then(|| format!("no test in {row}")));
         findings.extend(faults.map(|fault| format!("docs/SECURITY.md: {fault}")));
     }
@@ -75,30 +105,46 @@ fn check_advisories(root: &Path, findings: &mut Vec<String>) {
 
 fn check_row(root: &Path, place: &str, cells: &[&str], findings: &mut Vec<String>) {
     let [id, verdict, words, tests] = cells else {
-        findings.push(format!("{place}: {} cells, expected ID, verdict, behaviour, tests", cells.len()));
+        findings.push(format!(
+            "{place}: {} cells, expected ID, verdict, behaviour, tests",
+            cells.len()
+        ));
         return;
     };
     if !known(id) {
         findings.push(format!("{place}: {id} is not a known ID"));
     }
     if !VERDICTS.contains(verdict) {
-        findings.push(format!("{place}: verdict '{verdict}', expected one of {VERDICTS:?}"));
+        findings.push(format!(
+            "{place}: verdict '{verdict}', expected one of {VERDICTS:?}"
+        ));
     }
     if words.is_empty() {
         findings.push(format!("{place}: {id} has no description"));
     }
-    let named: Vec<&str> = tests.split(", ").map(|t| t.trim_matches('`')).filter(|t| t.contains("::")).collect();
+    let named: Vec<&str> = tests
+        .split(", ")
+        .map(|t| t.trim_matches('`'))
+        .filter(|t| t.contains("::"))
+        .collect();
     if named.is_empty() && *verdict != "absent" {
         findings.push(format!("{place}: {id} is '{verdict}' and names no test"));
     }
     for test in &named {
         let (file, name) = test.split_once("::").expect("filtered on it");
-        findings.extend(evidence::fault(root, file, name).map(|fault| format!("{place}: {id}: {fault}")));
+        findings.extend(
+            evidence::fault(root, file, name).map(|fault| format!("{place}: {id}: {fault}")),
+        );
     }
-    let is_differential = |test: &&str| test.split_once("::").is_some_and(|(file, _)| file == evidence::DIFFERENTIAL);
+    let is_differential = |test: &&str| {
+        test.split_once("::")
+            .is_some_and(|(file, _)| file == evidence::DIFFERENTIAL)
+    };
     let differential_only = !named.is_empty() && named.iter().all(is_differential);
     if differential_only && !words.contains("differential") {
-        findings.push(format!("{place}: {id} has no other test, so add '(differential test only)'"));
+        findings.push(format!(
+            "{place}: {id} has no other test, so add '(differential test only)'"
+        ));
     }
 }
 
@@ -107,17 +153,26 @@ fn check_counts(root: &Path, verdicts: &BTreeMap<String, [u32; 4]>, findings: &m
     let text = fs::read_to_string(root.join("tests/compat/README.md")).unwrap_or_default();
     let mut all = [0; 4];
     for (chapter, counts) in verdicts {
-        all.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
+        all.iter_mut()
+            .zip(counts)
+            .for_each(|(sum, count)| *sum += count);
         let total: u32 = counts.iter().sum();
         expect_counts(&text, &format!("| {chapter} {total} | "), counts, findings);
     }
-    expect_counts(&text, &format!("| All | {} | ", all.iter().sum::<u32>()), &all, findings);
+    expect_counts(
+        &text,
+        &format!("| All | {} | ", all.iter().sum::<u32>()),
+        &all,
+        findings,
+    );
 }
 
 fn expect_counts(text: &str, opening: &str, counts: &[u32; 4], findings: &mut Vec<String>) {
     let expected = format!("{opening}{} |", counts.map(|n| n.to_string()).join(" | "));
     if !text.contains(&expected) {
-        findings.push(format!("tests/compat/README.md: the counts of a row should be '{expected}'"));
+        findings.push(format!(
+            "tests/compat/README.md: the counts of a row should be '{expected}'"
+        ));
     }
 }
 
@@ -131,11 +186,16 @@ fn is_id(cell: &str) -> bool {
 fn known(id: &str) -> bool {
     let (prefix, number) = id.split_at(2);
     let number: u32 = number.parse().unwrap_or(0);
-    IDS.iter().any(|(p, last)| *p == prefix && (1..=*last).contains(&number))
+    IDS.iter()
+        .any(|(p, last)| *p == prefix && (1..=*last).contains(&number))
 }
 
 fn summary(missing: &[String]) -> String {
     let shown: Vec<&str> = missing.iter().take(8).map(String::as_str).collect();
     let more = missing.len().saturating_sub(shown.len());
-    if more == 0 { shown.join(" ") } else { format!("{} and {more} more", shown.join(" ")) }
+    if more == 0 {
+        shown.join(" ")
+    } else {
+        format!("{} and {more} more", shown.join(" "))
+    }
 }

@@ -19,12 +19,25 @@ const STAGES: &[(&str, &[&str])] = &[
     ("ensemble/load.rs", &["agree"]),
     ("ensemble/members.rs", &["changes", "check_list"]),
     ("ensemble/mixed.rs", &["legs", "come_back", "lose_a_tail"]),
-    ("ensemble/reconfigure.rs", &["changes", "becomes", "moves", "list_everywhere"]),
+    (
+        "ensemble/reconfigure.rs",
+        &["changes", "becomes", "moves", "list_everywhere"],
+    ),
     ("ensemble/rollover.rs", &["legs"]),
     ("ensemble/unreadable.rs", &["legs"]),
     ("ensemble/rolling.rs", &["run"]),
     ("ensemble/secured.rs", &["secure"]),
-    ("ensemble/tour.rs", &["creates", "changes", "multi", "refusals", "watches", "moved_session"]),
+    (
+        "ensemble/tour.rs",
+        &[
+            "creates",
+            "changes",
+            "multi",
+            "refusals",
+            "watches",
+            "moved_session",
+        ],
+    ),
     (
         "history/check.rs",
         &[
@@ -42,17 +55,28 @@ const STAGES: &[(&str, &[&str])] = &[
 /// Why `file::name` is no evidence, or `None` if it is.
 pub fn fault(root: &Path, file: &str, name: &str) -> Option<String> {
     if file == DIFFERENTIAL {
-        return (!steps(root).contains(name)).then(|| format!("the differential test has no step '{name}'"));
+        return (!steps(root).contains(name))
+            .then(|| format!("the differential test has no step '{name}'"));
     }
-    let Ok(text) = fs::read_to_string(root.join(file)) else { return Some(format!("{file} is not there")) };
+    let Ok(text) = fs::read_to_string(root.join(file)) else {
+        return Some(format!("{file} is not there"));
+    };
     let there = if file.starts_with("tests/parts/") {
-        text.lines().any(|line| line.trim().strip_prefix("play ").is_some_and(|rest| rest.starts_with(name)))
+        text.lines().any(|line| {
+            line.trim()
+                .strip_prefix("play ")
+                .is_some_and(|rest| rest.starts_with(name))
+        })
     } else if file.starts_with("tests/") {
         checks(&text).iter().any(|check| check.starts_with(name))
     } else {
         is_test(&text, name) || is_stage(file, &text, name)
     };
-    let wanted = if file.starts_with("tests/") { "named check" } else { "test function" };
+    let wanted = if file.starts_with("tests/") {
+        "named check"
+    } else {
+        "test function"
+    };
     (!there).then(|| format!("{file} has no {wanted} '{name}'"))
 }
 
@@ -62,8 +86,15 @@ fn is_test(text: &str, name: &str) -> bool {
     for line in text.lines().map(str::trim) {
         if line.starts_with("#[test]") || line.starts_with("#[tokio::test") {
             attributed = true;
-        } else if let Some(rest) = ["fn ", "pub fn ", "async fn "].iter().find_map(|start| line.strip_prefix(start)) {
-            if attributed && rest.strip_prefix(name).is_some_and(|rest| rest.starts_with('(')) {
+        } else if let Some(rest) = ["fn ", "pub fn ", "async fn "]
+            .iter()
+            .find_map(|start| line.strip_prefix(start))
+        {
+            if attributed
+                && rest
+                    .strip_prefix(name)
+                    .is_some_and(|rest| rest.starts_with('('))
+            {
                 return true;
             }
             attributed = false;
@@ -76,7 +107,9 @@ fn is_test(text: &str, name: &str) -> bool {
 
 fn is_stage(file: &str, text: &str, name: &str) -> bool {
     STAGES.iter().any(|(stage_file, names)| {
-        file.strip_prefix(DIFFERENTIAL_SOURCES).and_then(|rest| rest.strip_prefix('/')) == Some(stage_file)
+        file.strip_prefix(DIFFERENTIAL_SOURCES)
+            .and_then(|rest| rest.strip_prefix('/'))
+            == Some(stage_file)
             && names.contains(&name)
             && text.contains(&format!("fn {name}("))
     })
@@ -96,7 +129,10 @@ fn checks(text: &str) -> BTreeSet<&str> {
             names.insert(line);
         } else if let Some((_, rest)) = line.split_once("f\"{label}: ") {
             names.extend(rest.split('"').next());
-        } else if let Some(rest) = openings.iter().find_map(|opening| line.strip_prefix(opening)) {
+        } else if let Some(rest) = openings
+            .iter()
+            .find_map(|opening| line.strip_prefix(opening))
+        {
             names.extend(rest.split('"').next());
         }
     }
@@ -110,25 +146,45 @@ fn steps(root: &Path) -> BTreeSet<String> {
     for file in tidy::rust_files(&root.join(DIFFERENTIAL_SOURCES)) {
         let text = fs::read_to_string(&file).unwrap_or_default();
         for line in text.lines().map(str::trim) {
-            let kind = line.strip_prefix("(Kind::").and_then(|rest| rest.split(',').next());
-            let departure = line.strip_prefix("name: \"").and_then(|rest| rest.split('"').next());
+            let kind = line
+                .strip_prefix("(Kind::")
+                .and_then(|rest| rest.split(',').next());
+            let departure = line
+                .strip_prefix("name: \"")
+                .and_then(|rest| rest.split('"').next());
             steps.extend(kind.or(departure).map(str::to_owned));
         }
         steps.extend(body(&text, "pub enum Step {").lines().filter_map(variant));
-        steps.extend(body(&text, "pub const WORDS: &[&str] = &[").split('"').skip(1).step_by(2).map(str::to_owned));
+        steps.extend(
+            body(&text, "pub const WORDS: &[&str] = &[")
+                .split('"')
+                .skip(1)
+                .step_by(2)
+                .map(str::to_owned),
+        );
     }
     steps
 }
 
 /// The text between a line and the next one that closes it.
 fn body<'a>(text: &'a str, opening: &str) -> &'a str {
-    let Some((_, rest)) = text.split_once(opening) else { return "" };
-    rest.split("\n}").next().and_then(|rest| rest.split("\n];").next()).unwrap_or_default()
+    let Some((_, rest)) = text.split_once(opening) else {
+        return "";
+    };
+    rest.split("\n}")
+        .next()
+        .and_then(|rest| rest.split("\n];").next())
+        .unwrap_or_default()
 }
 
 fn variant(line: &str) -> Option<String> {
-    let name: String = line.trim().chars().take_while(|c| c.is_ascii_alphanumeric()).collect();
-    name.starts_with(|c: char| c.is_ascii_uppercase()).then_some(name)
+    let name: String = line
+        .trim()
+        .chars()
+        .take_while(|c| c.is_ascii_alphanumeric())
+        .collect();
+    name.starts_with(|c: char| c.is_ascii_uppercase())
+        .then_some(name)
 }
 
 #[cfg(test)]
@@ -146,15 +202,23 @@ mod tests {
 
     #[test]
     fn checks_are_identified_by_name_only() {
-        let text =
-            "@check(\"bad version\")\ndef f():\n    demand(\"imok\")\n= quotas\n> setquota\n    {\"lock\", lock},\n";
-        assert_eq!(checks(text), BTreeSet::from(["bad version", "= quotas", "lock"]));
+        let text = "@check(\"bad version\")\ndef f():\n    demand(\"imok\")\n= quotas\n> setquota\n    {\"lock\", lock},\n";
+        assert_eq!(
+            checks(text),
+            BTreeSet::from(["bad version", "= quotas", "lock"])
+        );
     }
 
     #[test]
     fn the_differential_test_names_its_steps() {
         let steps = steps(&crate::root());
-        for step in ["Create", "Open", "mntr", "create_session_is_refused_from_clients", "barrier"] {
+        for step in [
+            "Create",
+            "Open",
+            "mntr",
+            "create_session_is_refused_from_clients",
+            "barrier",
+        ] {
             assert!(steps.contains(step), "{step} in {steps:?}");
         }
         assert!(!steps.contains("generate"));

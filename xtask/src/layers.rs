@@ -79,14 +79,21 @@ const REPLICA: Order = Order {
 
 /// Returns one finding for each import that breaks the order. Tests and comments are exempt.
 pub fn check(root: &Path) -> Vec<String> {
-    [SERVER, REPLICA].iter().flat_map(|order| check_crate(root, order)).collect()
+    [SERVER, REPLICA]
+        .iter()
+        .flat_map(|order| check_crate(root, order))
+        .collect()
 }
 
 fn check_crate(root: &Path, order: &Order) -> Vec<String> {
     let source = root.join(order.source);
     let mut findings = Vec::new();
     for path in rust_files(&source) {
-        let file = path.strip_prefix(&source).unwrap_or(&path).display().to_string();
+        let file = path
+            .strip_prefix(&source)
+            .unwrap_or(&path)
+            .display()
+            .to_string();
         match fs::read_to_string(&path) {
             Ok(text) => findings.extend(check_file(order, &file, &text)),
             Err(error) => findings.push(format!("{}/{file}: {error}", order.source)),
@@ -96,7 +103,12 @@ fn check_crate(root: &Path, order: &Order) -> Vec<String> {
 }
 
 fn check_file(order: &Order, file: &str, text: &str) -> Vec<String> {
-    let Order { source, base, layers, confined } = *order;
+    let Order {
+        source,
+        base,
+        layers,
+        confined,
+    } = *order;
     let is_test = file.ends_with("tests.rs") || file.contains("/tests/");
     if matches!(file, "lib.rs" | "legacy.rs") || file.starts_with("legacy/") || is_test {
         return Vec::new();
@@ -104,15 +116,24 @@ fn check_file(order: &Order, file: &str, text: &str) -> Vec<String> {
     let module = file.split(['/', '.']).next().unwrap_or(file);
     let modules = [base, layers].concat();
     let Some(level) = modules.iter().position(|layer| *layer == module) else {
-        return vec![format!("{source}/{file}: not in a layer; move it, or add its folder to xtask/src/layers.rs")];
+        return vec![format!(
+            "{source}/{file}: not in a layer; move it, or add its folder to xtask/src/layers.rs"
+        )];
     };
     let allowed = &modules[..base.len().max(level + 1)];
     let depth = file.trim_end_matches("/mod.rs").split('/').count();
     let relative_root = "super::".repeat(depth);
-    let production = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or(text);
+    let production = text
+        .split("\n#[cfg(test)]\nmod tests {")
+        .next()
+        .unwrap_or(text);
     let mut findings = Vec::new();
     for (number, line) in (1..).zip(production.lines()) {
-        let code = line.split("//").next().unwrap_or(line).replace(&relative_root, "crate::");
+        let code = line
+            .split("//")
+            .next()
+            .unwrap_or(line)
+            .replace(&relative_root, "crate::");
         for (name, users) in confined {
             if !users.contains(&module) && code.split(is_separator).any(|word| word == *name) {
                 findings.push(format!(
@@ -151,12 +172,22 @@ mod tests {
 
     #[test]
     fn upward_imports_legacy_paths_and_loose_files_fail() {
-        for text in
-            ["use crate::client::port;", "use super::super::client;", "use crate::{client};", "use crate::duty;"]
-        {
-            assert_eq!(check_file(&SERVER, "shared/queue.rs", text).len(), 1, "{text}");
+        for text in [
+            "use crate::client::port;",
+            "use super::super::client;",
+            "use crate::{client};",
+            "use crate::duty;",
+        ] {
+            assert_eq!(
+                check_file(&SERVER, "shared/queue.rs", text).len(),
+                1,
+                "{text}"
+            );
         }
-        assert_eq!(check_file(&SERVER, "shared/mod.rs", "use super::client;").len(), 1);
+        assert_eq!(
+            check_file(&SERVER, "shared/mod.rs", "use super::client;").len(),
+            1
+        );
         assert_eq!(check_file(&SERVER, "loose.rs", "").len(), 1);
     }
 
@@ -170,7 +201,11 @@ mod tests {
             ("ensemble/sessions.rs", "fn f(service: &mut Service) {}", 0),
             ("admission/mod.rs", "fn f(service: &mut Service) {}", 1),
         ] {
-            assert_eq!(check_file(&REPLICA, file, text).len(), findings, "{file}: {text}");
+            assert_eq!(
+                check_file(&REPLICA, file, text).len(),
+                findings,
+                "{file}: {text}"
+            );
         }
     }
 }

@@ -7,12 +7,32 @@ use std::process::Command;
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 /// Inline code that starts with one of these is a path in the repository.
-const TOP_LEVEL: &[&str] = &["bench/", "crates/", "docs/", "fuzz/", "packaging/", "tests/", "xtask/"];
+const TOP_LEVEL: &[&str] = &[
+    "bench/",
+    "crates/",
+    "docs/",
+    "fuzz/",
+    "packaging/",
+    "tests/",
+    "xtask/",
+];
 
 pub fn check(root: &Path) -> Vec<String> {
-    let arguments = ["ls-files", "--cached", "--others", "--exclude-standard", "*.md"];
-    let pages = match Command::new("git").args(arguments).current_dir(root).output() {
-        Ok(output) if output.status.success() => String::from_utf8_lossy(&output.stdout).into_owned(),
+    let arguments = [
+        "ls-files",
+        "--cached",
+        "--others",
+        "--exclude-standard",
+        "*.md",
+    ];
+    let pages = match Command::new("git")
+        .args(arguments)
+        .current_dir(root)
+        .output()
+    {
+        Ok(output) if output.status.success() => {
+            String::from_utf8_lossy(&output.stdout).into_owned()
+        }
         _ => return vec!["cannot list the Markdown files: `git ls-files` failed".to_owned()],
     };
     let check_file = |page: &str| match fs::read_to_string(root.join(page)) {
@@ -27,10 +47,16 @@ fn check_page(root: &Path, page: &str, text: &str) -> Vec<String> {
     let mut findings = Vec::new();
     for (event, range) in Parser::new_ext(text, Options::ENABLE_TABLES).into_offset_iter() {
         let missing = match event {
-            Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) if !resolves(&file, &dest_url) => {
+            Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. })
+                if !resolves(&file, &dest_url) =>
+            {
                 dest_url
             }
-            Event::Code(code) if repository_path(&code).is_some_and(|path| !root.join(path).exists()) => code,
+            Event::Code(code)
+                if repository_path(&code).is_some_and(|path| !root.join(path).exists()) =>
+            {
+                code
+            }
             _ => continue,
         };
         let line = text[..range.start].matches('\n').count() + 1;
@@ -44,7 +70,11 @@ fn resolves(page: &Path, link: &str) -> bool {
         return true;
     }
     let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
-    let target = if path.is_empty() { page.to_path_buf() } else { page.with_file_name(path) };
+    let target = if path.is_empty() {
+        page.to_path_buf()
+    } else {
+        page.with_file_name(path)
+    };
     if anchor.is_empty() {
         return target.exists();
     }

@@ -41,7 +41,11 @@ fn main() -> ExitCode {
                 println!("tidy: {finding}");
             }
             println!("tidy: {} findings", findings.len());
-            if findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+            if findings.is_empty() {
+                ExitCode::SUCCESS
+            } else {
+                ExitCode::FAILURE
+            }
         }
         Task::Mutants(options) => mutants::run(&root(), options),
     }
@@ -49,5 +53,8 @@ fn main() -> ExitCode {
 
 /// The root of the repository, from where this crate was built.
 fn root() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask lives in the repository").to_path_buf()
+    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .expect("xtask lives in the repository")
+        .to_path_buf()
 }

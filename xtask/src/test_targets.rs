@@ -5,20 +5,30 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 pub fn check(root: &Path) -> Vec<String> {
-    let crates = fs::read_dir(root.join("crates")).into_iter().flatten().flatten();
-    crates.flat_map(|entry| check_crate(&entry.path())).collect()
+    let crates = fs::read_dir(root.join("crates"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    crates
+        .flat_map(|entry| check_crate(&entry.path()))
+        .collect()
 }
 
 fn check_crate(dir: &Path) -> Vec<String> {
     let manifest = read(&dir.join("Cargo.toml"));
     let disables = |header: &str, key: &str| {
-        manifest.split("\n\n").any(|table| table.starts_with(header) && table.contains(&format!("\n{key} = false")))
+        manifest
+            .split("\n\n")
+            .any(|table| table.starts_with(header) && table.contains(&format!("\n{key} = false")))
     };
     let mut findings = Vec::new();
 
     if disables("[package]", "autotests") {
         for file in undeclared_files(&dir.join("tests"), &manifest) {
-            findings.push(format!("{}: never runs; declare it as a module in tests/main.rs", file.display()));
+            findings.push(format!(
+                "{}: never runs; declare it as a module in tests/main.rs",
+                file.display()
+            ));
         }
     }
 
@@ -27,10 +37,15 @@ fn check_crate(dir: &Path) -> Vec<String> {
         let is_binary = file.starts_with(dir.join("src/bin")) || file.ends_with("src/main.rs");
         let header = if is_binary { "[[bin]]" } else { "[lib]" };
 
-        for (key, is_needed) in [("test", has_unit_test(&text)), ("doctest", has_doctest(&text))] {
+        for (key, is_needed) in [
+            ("test", has_unit_test(&text)),
+            ("doctest", has_doctest(&text)),
+        ] {
             if is_needed && disables(header, key) {
-                findings
-                    .push(format!("{}: its {key}s never run; remove `{key} = false` from Cargo.toml", file.display()));
+                findings.push(format!(
+                    "{}: its {key}s never run; remove `{key} = false` from Cargo.toml",
+                    file.display()
+                ));
             }
         }
     }
@@ -42,9 +57,14 @@ fn undeclared_files(tests: &Path, manifest: &str) -> Vec<PathBuf> {
     let main = read(&tests.join("main.rs"));
     let is_declared = |file: &Path| {
         let name = file.file_stem().unwrap_or_default().to_string_lossy();
-        name == "main" || main.contains(&format!("\nmod {name};")) || manifest.contains(&format!("name = \"{name}\""))
+        name == "main"
+            || main.contains(&format!("\nmod {name};"))
+            || manifest.contains(&format!("name = \"{name}\""))
     };
-    rust_files(tests).into_iter().filter(|file| file.parent() == Some(tests) && !is_declared(file)).collect()
+    rust_files(tests)
+        .into_iter()
+        .filter(|file| file.parent() == Some(tests) && !is_declared(file))
+        .collect()
 }
 
 fn has_unit_test(text: &str) -> bool {
@@ -52,8 +72,10 @@ fn has_unit_test(text: &str) -> bool {
 }
 
 fn has_doctest(text: &str) -> bool {
-    let fences =
-        text.lines().map(str::trim).filter_map(|line| line.strip_prefix("/// ```").or(line.strip_prefix("//! ```")));
+    let fences = text.lines().map(str::trim).filter_map(|line| {
+        line.strip_prefix("/// ```")
+            .or(line.strip_prefix("//! ```"))
+    });
     // Every second fence closes a block.
     fences.step_by(2).any(|language| language != "text")
 }
@@ -75,7 +97,10 @@ mod tests {
     fn tests_that_a_manifest_turns_off_are_reported() {
         let dir = tempfile::tempdir().unwrap();
         for (name, text) in [
-            ("Cargo.toml", "[package]\nautotests = false\n\n[lib]\ndoctest = false\n\n[[bin]]\ntest = false\n"),
+            (
+                "Cargo.toml",
+                "[package]\nautotests = false\n\n[lib]\ndoctest = false\n\n[[bin]]\ntest = false\n",
+            ),
             ("tests/main.rs", "\nmod declared;"),
             ("tests/declared.rs", ""),
             ("tests/forgotten.rs", ""),
@@ -90,7 +115,11 @@ mod tests {
 
         let findings = check_crate(dir.path());
         assert_eq!(findings.len(), 3, "{findings:?}");
-        for expected in ["forgotten.rs: never runs", "example.rs: its doctests", "main.rs: its tests"] {
+        for expected in [
+            "forgotten.rs: never runs",
+            "example.rs: its doctests",
+            "main.rs: its tests",
+        ] {
             assert!(findings.concat().contains(expected), "{findings:?}");
         }
     }

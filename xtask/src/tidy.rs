@@ -17,52 +17,92 @@ const EDGES: &[(&str, &[&str])] = &[
     ("oxkeeper-zab", &["types", "proto"]),
     ("oxkeeper-replica", &["types", "proto", "tree", "zab"]),
     ("oxkeeper-storage", &["types", "proto", "tree"]),
-    ("oxkeeper-incident", &["types", "proto", "tree", "storage", "export"]),
+    (
+        "oxkeeper-incident",
+        &["types", "proto", "tree", "storage", "export"],
+    ),
     // Only the tests of these two use `server` and `launcher`.
-    ("oxkeeper-client", &["types", "proto", "tls", "sasl", "server", "launcher"]),
+    (
+        "oxkeeper-client",
+        &["types", "proto", "tls", "sasl", "server", "launcher"],
+    ),
     ("oxkeeper-recipes", &["client", "server", "launcher"]),
     ("oxkeeper-tls", &[]),
     ("oxkeeper-launcher", &[]),
     ("oxkeeper-sasl", &[]),
     ("oxkeeper-machine", &["tls"]),
-    ("oxkeeper-peer", &["machine", "tls", "sasl", "config", "types"]),
+    (
+        "oxkeeper-peer",
+        &["machine", "tls", "sasl", "config", "types"],
+    ),
     ("oxkeeper-export", &["client", "config", "types"]),
     (
         "oxkeeper-server",
         &[
-            "machine", "peer", "tls", "sasl", "config", "replica", "storage", "proto", "types", "tree", "zab",
-            "client", "incident", "launcher", "export",
+            "machine", "peer", "tls", "sasl", "config", "replica", "storage", "proto", "types",
+            "tree", "zab", "client", "incident", "launcher", "export",
         ],
     ),
     // `tree` for the text of a quota, `proto` for the commands in `sync` paths.
-    ("oxkeeper-cli", &["client", "recipes", "export", "config", "tree", "proto", "types"]),
+    (
+        "oxkeeper-cli",
+        &[
+            "client", "recipes", "export", "config", "tree", "proto", "types",
+        ],
+    ),
     // `config` for the Commons CLI parser.
-    ("oxkeeper-tools", &["config", "storage", "tree", "proto", "types"]),
+    (
+        "oxkeeper-tools",
+        &["config", "storage", "tree", "proto", "types"],
+    ),
     (
         "oxkeeper-backup",
-        &["peer", "machine", "incident", "export", "client", "config", "storage", "tree", "proto", "types"],
+        &[
+            "peer", "machine", "incident", "export", "client", "config", "storage", "tree",
+            "proto", "types",
+        ],
     ),
     // `storage` for the names and the lock of a data directory.
-    ("oxkeeper-scripts", &["client", "config", "storage", "tls", "types"]),
+    (
+        "oxkeeper-scripts",
+        &["client", "config", "storage", "tls", "types"],
+    ),
     // `proto` for the peers that its tests play.
     (
         "oxkeeper",
         &[
-            "server", "machine", "backup", "cli", "tools", "scripts", "tls", "sasl", "zab", "config", "types",
-            "client", "proto", "incident", "storage", "launcher",
+            "server", "machine", "backup", "cli", "tools", "scripts", "tls", "sasl", "zab",
+            "config", "types", "client", "proto", "incident", "storage", "launcher",
         ],
     ),
-    ("oxkeeper-compat", &["client", "recipes", "proto", "types", "storage", "tree", "launcher"]),
-    ("oxkeeper-bench", &["types", "proto", "client", "recipes", "tls", "sasl"]),
+    (
+        "oxkeeper-compat",
+        &[
+            "client", "recipes", "proto", "types", "storage", "tree", "launcher",
+        ],
+    ),
+    (
+        "oxkeeper-bench",
+        &["types", "proto", "client", "recipes", "tls", "sasl"],
+    ),
     (
         "oxkeeper-sim",
-        &["machine", "server", "config", "replica", "storage", "client", "recipes", "tree", "zab", "proto", "types"],
+        &[
+            "machine", "server", "config", "replica", "storage", "client", "recipes", "tree",
+            "zab", "proto", "types",
+        ],
     ),
     ("xtask", &[]),
 ];
 
 /// Crates that hold no clock, socket, file, thread, async, lock or randomness.
-const PURE: &[&str] = &["oxkeeper-types", "oxkeeper-proto", "oxkeeper-tree", "oxkeeper-zab", "oxkeeper-replica"];
+const PURE: &[&str] = &[
+    "oxkeeper-types",
+    "oxkeeper-proto",
+    "oxkeeper-tree",
+    "oxkeeper-zab",
+    "oxkeeper-replica",
+];
 
 /// The file name prefixes of pure modules in other crates.
 const PURE_PARTS: &[&str] = &[
@@ -85,7 +125,10 @@ const BANNED_IN_PURE: &[(&str, &str)] = &[
     ("std::sync::Mutex", "locks belong to oxkeeper-server"),
     ("std::sync::RwLock", "locks belong to oxkeeper-server"),
     ("std::env", "settings come in as options"),
-    ("RandomState", "use a hasher with a fixed state, so that runs repeat"),
+    (
+        "RandomState",
+        "use a hasher with a fixed state, so that runs repeat",
+    ),
     ("async fn", "the core is driven by step"),
     ("tokio", "the core is driven by step"),
 ];
@@ -110,11 +153,19 @@ const BANNED_IN_SERVER: &[&str] = &[
 pub fn check(root: &Path) -> Vec<String> {
     let mut findings = Vec::new();
     for dir in crate_dirs(root) {
-        let name = dir.file_name().expect("a crate directory has a name").to_string_lossy().into_owned();
+        let name = dir
+            .file_name()
+            .expect("a crate directory has a name")
+            .to_string_lossy()
+            .into_owned();
         check_edges(&name, &dir, &mut findings);
         for file in rust_files(&dir) {
             let text = fs::read_to_string(&file).unwrap_or_default();
-            let shown = file.strip_prefix(root).unwrap_or(&file).display().to_string();
+            let shown = file
+                .strip_prefix(root)
+                .unwrap_or(&file)
+                .display()
+                .to_string();
             check_file(&name, &shown, &text, &mut findings);
         }
     }
@@ -123,7 +174,13 @@ pub fn check(root: &Path) -> Vec<String> {
 
 pub fn crate_dirs(root: &Path) -> Vec<PathBuf> {
     let mut dirs: Vec<PathBuf> = fs::read_dir(root.join("crates"))
-        .map(|entries| entries.flatten().map(|e| e.path()).filter(|p| p.join("Cargo.toml").exists()).collect())
+        .map(|entries| {
+            entries
+                .flatten()
+                .map(|e| e.path())
+                .filter(|p| p.join("Cargo.toml").exists())
+                .collect()
+        })
         .unwrap_or_default();
     dirs.push(root.join("xtask"));
     dirs.sort();
@@ -151,14 +208,22 @@ pub fn rust_files(dir: &Path) -> Vec<PathBuf> {
 fn check_edges(name: &str, dir: &Path, findings: &mut Vec<String>) {
     let manifest = fs::read_to_string(dir.join("Cargo.toml")).unwrap_or_default();
     let Some((_, allowed)) = EDGES.iter().find(|(n, _)| *n == name) else {
-        findings
-            .push(format!("{name}: not in the table of crate edges (xtask/src/tidy.rs); say what it may depend on"));
+        findings.push(format!(
+            "{name}: not in the table of crate edges (xtask/src/tidy.rs); say what it may depend on"
+        ));
         return;
     };
     for line in manifest.lines() {
-        let Some(rest) = line.trim().strip_prefix("oxkeeper-") else { continue };
-        let dependency: String = rest.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
-        let is_name = rest[dependency.len()..].trim_start().starts_with(['.', '=', ' ']);
+        let Some(rest) = line.trim().strip_prefix("oxkeeper-") else {
+            continue;
+        };
+        let dependency: String = rest
+            .chars()
+            .take_while(|c| c.is_alphanumeric() || *c == '_')
+            .collect();
+        let is_name = rest[dependency.len()..]
+            .trim_start()
+            .starts_with(['.', '=', ' ']);
         if is_name && !allowed.contains(&dependency.as_str()) {
             findings.push(format!(
                 "{name}: depends on oxkeeper-{dependency}, which the table of crate edges does not allow"
@@ -168,7 +233,8 @@ fn check_edges(name: &str, dir: &Path, findings: &mut Vec<String>) {
 }
 
 fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<String>) {
-    let is_test = shown.contains("/tests/") || shown.ends_with("tests.rs") || shown.contains("/examples/");
+    let is_test =
+        shown.contains("/tests/") || shown.ends_with("tests.rs") || shown.contains("/examples/");
     if !text.starts_with("//!") {
         findings.push(format!("{shown}: starts without a module doc (//!)"));
     }
@@ -182,7 +248,10 @@ fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<Stri
     if matches!(crate_name, "oxkeeper-server" | "oxkeeper-peer") && !is_test {
         for (at, line) in production.lines().enumerate() {
             let code = line.split("//").next().unwrap_or(line);
-            for banned in BANNED_IN_SERVER.iter().filter(|banned| code.contains(**banned)) {
+            for banned in BANNED_IN_SERVER
+                .iter()
+                .filter(|banned| code.contains(**banned))
+            {
                 let place = at + 1;
                 findings.push(format!(
                     "{shown}:{place}: {banned}: take oxkeeper_machine's, which a simulator can stand for"
@@ -190,13 +259,17 @@ fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<Stri
             }
         }
     }
-    let is_pure = PURE.contains(&crate_name) || PURE_PARTS.iter().any(|part| shown.starts_with(part));
+    let is_pure =
+        PURE.contains(&crate_name) || PURE_PARTS.iter().any(|part| shown.starts_with(part));
     if is_pure && !is_test {
         for (at, line) in production.lines().enumerate() {
             let code = line.split("//").next().unwrap_or(line);
             for (banned, instead) in BANNED_IN_PURE {
                 if code.contains(banned) {
-                    findings.push(format!("{shown}:{}: {banned} in pure code: {instead}", at + 1));
+                    findings.push(format!(
+                        "{shown}:{}: {banned} in pure code: {instead}",
+                        at + 1
+                    ));
                 }
             }
         }

@@ -43,7 +43,11 @@ fn main() {
     let mut options = Options::parse();
     let started = options.servers.is_none().then(Server::start);
     let started_at = started.iter().map(|server| server.address.clone()).next();
-    let servers = options.servers.take().or(started_at).expect("a server that is there, or one that was started");
+    let servers = options
+        .servers
+        .take()
+        .or(started_at)
+        .expect("a server that is there, or one that was started");
     if options.writer {
         return writer::run(&servers);
     }
@@ -55,7 +59,16 @@ fn main() {
         "{} rounds, {} threads; medians. us is CPU of the client's process for one operation or event.",
         options.rounds, options.threads
     );
-    println!("{:<14}{:>21}{:>9}{:>23}{:>9}{:>8}{:>8}", "", Ours::NAME, "us", Other::NAME, "us", "rate", "CPU");
+    println!(
+        "{:<14}{:>21}{:>9}{:>23}{:>9}{:>8}{:>8}",
+        "",
+        Ours::NAME,
+        "us",
+        Other::NAME,
+        "us",
+        "rate",
+        "CPU"
+    );
     for workload in &options.workloads {
         let (mut ours, mut others) = (Vec::new(), Vec::new());
         for _ in 0..options.rounds {
@@ -78,10 +91,14 @@ fn main() {
 
 /// Uses a new runtime, so that no task of the other client remains.
 fn turn<S: Subject>(options: &Options, workload: Workload, servers: &str) -> Figure {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(options.threads).enable_all().build();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(options.threads)
+        .enable_all()
+        .build();
     let runtime = runtime.expect("a runtime");
     let running = workload.run::<S>(servers.to_string(), Duration::from_secs(options.seconds));
-    let figure = runtime.block_on(async { tokio::spawn(running).await.expect("the workload ends") });
+    let figure =
+        runtime.block_on(async { tokio::spawn(running).await.expect("the workload ends") });
     runtime.shutdown_timeout(Duration::from_secs(10));
     figure
 }

@@ -18,11 +18,25 @@ impl Server {
         std::fs::create_dir(&dir).expect("a directory for the server");
         let port = free_port().expect("a free port");
         let mut command = Command::new(&binary);
-        command.args(["server", "-Dzookeeper.admin.enableServer=false"]).arg(port.to_string()).arg(&dir);
-        let process = Process::spawn(&mut command, &dir.join("output"))
-            .unwrap_or_else(|error| panic!("{}: {error}; `cargo build --release -p oxkeeper` makes it", binary.display()));
-        let mut server = Server { address: format!("127.0.0.1:{port}"), process, dir };
-        if let Err(error) = server.process.wait_until_serving(([127, 0, 0, 1], port).into()) {
+        command
+            .args(["server", "-Dzookeeper.admin.enableServer=false"])
+            .arg(port.to_string())
+            .arg(&dir);
+        let process = Process::spawn(&mut command, &dir.join("output")).unwrap_or_else(|error| {
+            panic!(
+                "{}: {error}; `cargo build --release -p oxkeeper` makes it",
+                binary.display()
+            )
+        });
+        let mut server = Server {
+            address: format!("127.0.0.1:{port}"),
+            process,
+            dir,
+        };
+        if let Err(error) = server
+            .process
+            .wait_until_serving(([127, 0, 0, 1], port).into())
+        {
             panic!("{error}:\n{}", server.process.log());
         }
         server

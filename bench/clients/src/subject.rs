@@ -38,7 +38,9 @@ impl Subject for Ours {
     }
     fn set(&self, path: &str, data: &[u8]) -> impl Future<Output = ()> + Send {
         let answer = Ours::set(self, path, data, -1);
-        async { let _ = answer.await.expect("set"); }
+        async {
+            let _ = answer.await.expect("set");
+        }
     }
     #[expect(clippy::async_yields_async, reason = "the watch is awaited later")]
     fn get_and_watch(&self, path: &str) -> impl Future<Output = OneShotWatch> + Send {
@@ -73,7 +75,9 @@ impl Subject for Other {
     }
     fn set(&self, path: &str, data: &[u8]) -> impl Future<Output = ()> + Send {
         let answer = self.set_data(path, data, None);
-        async { let _ = answer.await.expect("set"); }
+        async {
+            let _ = answer.await.expect("set");
+        }
     }
     fn get_and_watch(&self, path: &str) -> impl Future<Output = Self::OneShot> + Send {
         let answer = self.get_and_watch_data(path);
@@ -83,7 +87,9 @@ impl Subject for Other {
         watch.changed().await;
     }
     async fn stream(&self, path: &str) -> Self::Stream {
-        self.watch(path, zookeeper_client::AddWatchMode::PersistentRecursive).await.expect("a stream")
+        self.watch(path, zookeeper_client::AddWatchMode::PersistentRecursive)
+            .await
+            .expect("a stream")
     }
     async fn next(stream: &mut Self::Stream) {
         stream.changed().await;

@@ -37,7 +37,16 @@ pub enum Workload {
 impl Workload {
     pub fn all() -> Vec<Workload> {
         use Workload::*;
-        vec![Get(1), Get(16), Get(256), Set(1), Set(16), Set(256), WatchOnce, WatchStream]
+        vec![
+            Get(1),
+            Get(16),
+            Get(256),
+            Set(1),
+            Set(16),
+            Set(256),
+            WatchOnce,
+            WatchStream,
+        ]
     }
 
     pub async fn run<S: Subject>(self, servers: String, time: Duration) -> Figure {
@@ -53,13 +62,20 @@ impl Workload {
 }
 
 /// Keeps `depth` requests in flight, and sends the next when the oldest completes.
-async fn under_way<F: Future<Output = ()>>(depth: usize, time: Duration, mut request: impl FnMut() -> F) -> Figure {
+async fn under_way<F: Future<Output = ()>>(
+    depth: usize,
+    time: Duration,
+    mut request: impl FnMut() -> F,
+) -> Figure {
     let mut waiting: VecDeque<_> = (0..depth).map(|_| Box::pin(request())).collect();
     let mut clock = Clock::start();
     let (mut done, mut is_warm) = (0, false);
     while clock.since.elapsed() < time {
         for _ in 0..depth {
-            waiting.pop_front().expect("as many as there were at first").await;
+            waiting
+                .pop_front()
+                .expect("as many as there were at first")
+                .await;
             waiting.push_back(Box::pin(request()));
             done += 1;
         }
@@ -131,7 +147,10 @@ impl Figure {
             sorted.sort_by(f64::total_cmp);
             sorted[sorted.len() / 2]
         };
-        Figure { rate: middle(|f| f.rate), cpu_us: middle(|f| f.cpu_us) }
+        Figure {
+            rate: middle(|f| f.rate),
+            cpu_us: middle(|f| f.cpu_us),
+        }
     }
 }
 
@@ -142,11 +161,17 @@ struct Clock {
 
 impl Clock {
     fn start() -> Clock {
-        Clock { since: Instant::now(), cpu: cpu() }
+        Clock {
+            since: Instant::now(),
+            cpu: cpu(),
+        }
     }
     fn stop(self, done: u64) -> Figure {
         let (time, cpu) = (self.since.elapsed(), cpu() - self.cpu);
-        Figure { rate: done as f64 / time.as_secs_f64(), cpu_us: cpu.as_secs_f64() * 1e6 / done as f64 }
+        Figure {
+            rate: done as f64 / time.as_secs_f64(),
+            cpu_us: cpu.as_secs_f64() * 1e6 / done as f64,
+        }
     }
 }
 

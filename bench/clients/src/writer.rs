@@ -27,7 +27,9 @@ pub fn prepare(servers: &str) {
             Err(error) if error.is(ErrorCode::NodeExists) => return,
             result => result.expect("a directory for the nodes"),
         };
-        let sent: Vec<_> = (0..NODES).map(|n| client.create(&node(n), [b'x'; 100], CreateMode::Persistent)).collect();
+        let sent: Vec<_> = (0..NODES)
+            .map(|n| client.create(&node(n), [b'x'; 100], CreateMode::Persistent))
+            .collect();
         for create in sent {
             create.await.expect("a node");
         }
@@ -38,16 +40,24 @@ pub fn prepare(servers: &str) {
 /// The writer's process: for each line of its input, sets every node that many times.
 pub fn run(servers: &str) {
     alone(async {
-        let client = Client::connect(servers).await.expect("a session for the writer");
+        let client = Client::connect(servers)
+            .await
+            .expect("a session for the writer");
         for line in stdin().lock().lines() {
             let times: usize = line.expect("a line").parse().expect("a number of rounds");
             let mut under_way = VecDeque::new();
             for first in (0..times).flat_map(|_| (0..NODES).step_by(WRITES_AT_ONCE)) {
                 let nodes = first..first + WRITES_AT_ONCE;
-                let writes = nodes.fold(client.transaction(), |writes, n| writes.set(&node(n), "y", -1));
+                let writes = nodes.fold(client.transaction(), |writes, n| {
+                    writes.set(&node(n), "y", -1)
+                });
                 under_way.push_back(writes.commit());
                 if under_way.len() == DEPTH {
-                    under_way.pop_front().expect("many").await.expect("a transaction");
+                    under_way
+                        .pop_front()
+                        .expect("many")
+                        .await
+                        .expect("a transaction");
                 }
             }
             for transaction in under_way {
@@ -59,7 +69,9 @@ pub fn run(servers: &str) {
 }
 
 fn alone(work: impl Future<Output = ()>) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
     runtime.expect("a runtime").block_on(work);
 }
 

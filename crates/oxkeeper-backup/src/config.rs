@@ -8,7 +8,11 @@ use std::path::Path;
 pub fn load(path: &Path, properties: &[(String, String)]) -> Result<ServerConfig> {
     let name = path.display().to_string();
     let text = read_text(path).map_err(cannot("read the configuration file", path))?;
-    let text = text.ok_or_else(|| fatal(format!("{name}: no such file; expected the zoo.cfg of a server")))?;
+    let text = text.ok_or_else(|| {
+        fatal(format!(
+            "{name}: no such file; expected the zoo.cfg of a server"
+        ))
+    })?;
     let mut ids: Vec<String> = member_ids(&text).collect();
     let variable = |name| process_variable(name).unwrap_or_default();
     let inputs = Inputs {
@@ -22,13 +26,21 @@ pub fn load(path: &Path, properties: &[(String, String)]) -> Result<ServerConfig
     });
     // Only validation needs the ID, so any member that fits the file's client port will do.
     for id in ids.iter().take(255) {
-        let mut read = |path: &Path| if path.ends_with("myid") { Ok(Some(id.clone())) } else { read_text(path) };
+        let mut read = |path: &Path| {
+            if path.ends_with("myid") {
+                Ok(Some(id.clone()))
+            } else {
+                read_text(path)
+            }
+        };
         loaded = loaded.or_else(|_| ServerConfig::load(&inputs, &process_variable, &mut read));
     }
     loaded.map_err(fatal)
 }
 
 fn member_ids(text: &str) -> impl Iterator<Item = String> {
-    let keys = text.split(['\n', '\r']).filter_map(|line| line.trim_start().strip_prefix("server."));
+    let keys = text
+        .split(['\n', '\r'])
+        .filter_map(|line| line.trim_start().strip_prefix("server."));
     keys.map(|key| key.chars().take_while(char::is_ascii_digit).collect())
 }

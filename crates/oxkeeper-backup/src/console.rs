@@ -17,7 +17,13 @@ pub fn print(line: impl Display) {
 
 /// Escapes control characters, since a note may quote a file or a server.
 pub fn note(line: impl Display) {
-    let escape = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
+    let escape = |c: char| {
+        if c.is_control() {
+            c.escape_default().to_string()
+        } else {
+            c.to_string()
+        }
+    };
     let line: String = line.to_string().chars().map(escape).collect();
     let priority = match line.split_once(": ") {
         Some(("error", _)) if journal::is_stderr() => journal::ERROR,
@@ -41,16 +47,30 @@ impl Progress {
             None => (ProgressBar::no_length(), "{msg}: {bytes}"),
         };
         let style = ProgressStyle::with_template(template).expect("both templates are valid");
-        let bar = bar.with_style(style).with_message(step.to_string()).with_finish(ProgressFinish::AndClear);
-        Progress { bar, lines: Arc::default() }
+        let bar = bar
+            .with_style(style)
+            .with_message(step.to_string())
+            .with_finish(ProgressFinish::AndClear);
+        Progress {
+            bar,
+            lines: Arc::default(),
+        }
     }
 
     pub fn advance(&self, bytes: usize) {
         self.bar.inc(bytes as u64);
         let due = self.bar.elapsed().as_secs() / SECONDS_PER_LINE;
         if self.lines.swap(due, Relaxed) < due && self.bar.is_hidden() {
-            let total = self.bar.length().map(|total| format!(" of {}", HumanBytes(total))).unwrap_or_default();
-            note(format!("{}: {}{total}", self.bar.message(), HumanBytes(self.bar.position())));
+            let total = self
+                .bar
+                .length()
+                .map(|total| format!(" of {}", HumanBytes(total)))
+                .unwrap_or_default();
+            note(format!(
+                "{}: {}{total}",
+                self.bar.message(),
+                HumanBytes(self.bar.position())
+            ));
         }
     }
 

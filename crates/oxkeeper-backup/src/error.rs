@@ -43,7 +43,9 @@ pub fn cannot(action: &'static str, path: &Path) -> impl Fn(io::Error) -> Error 
 }
 
 pub fn exit_code(result: Result) -> ExitCode {
-    let Err(error) = result else { return ExitCode::SUCCESS };
+    let Err(error) = result else {
+        return ExitCode::SUCCESS;
+    };
     console::note(format!("error: {error}"));
     ExitCode::FAILURE
 }

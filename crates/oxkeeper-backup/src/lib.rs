@@ -22,5 +22,7 @@ pub use restore::RestoreArguments;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub fn fuzz_manifest(dir: &std::path::Path) -> Result<(), String> {
-    archive::manifest::Manifest::read(dir).map(drop).map_err(|error| error.to_string())
+    archive::manifest::Manifest::read(dir)
+        .map(drop)
+        .map_err(|error| error.to_string())
 }

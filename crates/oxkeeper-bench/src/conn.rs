@@ -2,7 +2,9 @@
 
 use crate::tls;
 use mio::net::TcpStream;
-use oxkeeper_proto::client::{ConnectRequest, CreateRequest, DeleteRequest, PathWatchRequest, SetDataRequest};
+use oxkeeper_proto::client::{
+    ConnectRequest, CreateRequest, DeleteRequest, PathWatchRequest, SetDataRequest,
+};
 use oxkeeper_proto::frame::{self, Frame};
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_tls::rustls::ClientConnection;
@@ -77,7 +79,11 @@ impl Conn {
     }
 
     fn request(&mut self, op: OpCode, due: Instant, body: impl FnOnce(&mut Writer)) {
-        self.xid = if self.xid == i32::MAX { 1 } else { self.xid + 1 };
+        self.xid = if self.xid == i32::MAX {
+            1
+        } else {
+            self.xid + 1
+        };
         let xid = self.xid;
         frame::append(&mut self.unsent, |out| {
             let mut w = Writer::new(out);
@@ -88,26 +94,61 @@ impl Conn {
         self.waiting.push_back(due);
     }
     pub fn get(&mut self, path: &str, due: Instant) {
-        self.request(OpCode::GetData, due, |w| PathWatchRequest { path: path.into(), watch: false }.write(w));
+        self.request(OpCode::GetData, due, |w| {
+            PathWatchRequest {
+                path: path.into(),
+                watch: false,
+            }
+            .write(w)
+        });
     }
     pub fn exists(&mut self, path: &str, watch: bool, due: Instant) {
-        self.request(OpCode::Exists, due, |w| PathWatchRequest { path: path.into(), watch }.write(w));
+        self.request(OpCode::Exists, due, |w| {
+            PathWatchRequest {
+                path: path.into(),
+                watch,
+            }
+            .write(w)
+        });
     }
     pub fn list(&mut self, path: &str, due: Instant) {
-        self.request(OpCode::GetChildren, due, |w| PathWatchRequest { path: path.into(), watch: false }.write(w));
+        self.request(OpCode::GetChildren, due, |w| {
+            PathWatchRequest {
+                path: path.into(),
+                watch: false,
+            }
+            .write(w)
+        });
     }
     pub fn set(&mut self, path: &str, data: &[u8], due: Instant) {
         self.request(OpCode::SetData, due, |w| {
-            SetDataRequest { path: path.into(), data: Some(data), version: -1 }.write(w);
+            SetDataRequest {
+                path: path.into(),
+                data: Some(data),
+                version: -1,
+            }
+            .write(w);
         });
     }
     pub fn create(&mut self, path: &str, data: &[u8], flags: i32, due: Instant) {
         self.request(OpCode::Create, due, |w| {
-            CreateRequest { path: path.into(), data: Some(data), acl: Some(open_acl()), flags }.write(w);
+            CreateRequest {
+                path: path.into(),
+                data: Some(data),
+                acl: Some(open_acl()),
+                flags,
+            }
+            .write(w);
         });
     }
     pub fn delete(&mut self, path: &str, due: Instant) {
-        self.request(OpCode::Delete, due, |w| DeleteRequest { path: path.into(), version: -1 }.write(w));
+        self.request(OpCode::Delete, due, |w| {
+            DeleteRequest {
+                path: path.into(),
+                version: -1,
+            }
+            .write(w)
+        });
     }
 
     /// Writes as much as the socket accepts.
@@ -137,7 +178,9 @@ impl Conn {
                 self.buffer.resize((2 * self.filled).max(READ_BYTES), 0);
             }
             let read = match &mut self.tls {
-                Some(session) => tls::receive(session, &mut self.socket, &mut self.buffer[self.filled..]),
+                Some(session) => {
+                    tls::receive(session, &mut self.socket, &mut self.buffer[self.filled..])
+                }
                 None => self.socket.read(&mut self.buffer[self.filled..]),
             };
             match read {
@@ -149,19 +192,26 @@ impl Conn {
             // After a short read the socket is empty, and more input raises an event.
             let more = self.filled == self.buffer.len() || self.tls.is_some();
             let mut at = 0;
-            while let Frame::Whole { body, consumed } = frame::next(&self.buffer[at..self.filled], FRAME_BYTES_MAX) {
+            while let Frame::Whole { body, consumed } =
+                frame::next(&self.buffer[at..self.filled], FRAME_BYTES_MAX)
+            {
                 at += consumed;
                 if !self.ready {
                     self.ready = true;
                     continue;
                 }
-                let number = |from: usize| i32::from_be_bytes(body[from..from + 4].try_into().expect("four bytes"));
+                let number = |from: usize| {
+                    i32::from_be_bytes(body[from..from + 4].try_into().expect("four bytes"))
+                };
                 match number(0) {
                     -1 => self.events += 1,
                     -2 => {}
                     _ => {
                         let error = number(12);
-                        let due = self.waiting.pop_front().expect("an answer belongs to a request");
+                        let due = self
+                            .waiting
+                            .pop_front()
+                            .expect("an answer belongs to a request");
                         answered(self, error, due);
                     }
                 }

@@ -20,10 +20,19 @@ impl Usage {
     pub fn of(pids: &[u32]) -> Usage {
         let mut sum = Usage::default();
         for pid in pids {
-            let Ok(stat) = fs::read_to_string(format!("/proc/{pid}/stat")) else { continue };
+            let Ok(stat) = fs::read_to_string(format!("/proc/{pid}/stat")) else {
+                continue;
+            };
             // The second field is the command in brackets, and may hold blanks.
-            let Some((_, rest)) = stat.rsplit_once(") ") else { continue };
-            let field = |n: usize| rest.split(' ').nth(n - 3).and_then(|f| f.parse::<f64>().ok()).unwrap_or(0.0);
+            let Some((_, rest)) = stat.rsplit_once(") ") else {
+                continue;
+            };
+            let field = |n: usize| {
+                rest.split(' ')
+                    .nth(n - 3)
+                    .and_then(|f| f.parse::<f64>().ok())
+                    .unwrap_or(0.0)
+            };
             sum.cpu_seconds += (field(14) + field(15)) / TICKS_PER_SECOND;
             sum.rss_bytes += field(24) * PAGE_BYTES;
         }

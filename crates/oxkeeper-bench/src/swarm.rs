@@ -26,12 +26,20 @@ fn failed(index: usize, error: io::Error) -> io::Error {
 
 impl Swarm {
     pub fn new() -> io::Result<Swarm> {
-        Ok(Swarm { poll: Poll::new()?, events: Events::with_capacity(4096), tls: None, conns: Vec::new() })
+        Ok(Swarm {
+            poll: Poll::new()?,
+            events: Events::with_capacity(4096),
+            tls: None,
+            conns: Vec::new(),
+        })
     }
 
     /// Connections use TLS if `ca`, a PEM file, is given.
     pub fn trusting(ca: Option<&Path>) -> io::Result<Swarm> {
-        Ok(Swarm { tls: ca.map(crate::tls::config).transpose()?, ..Swarm::new()? })
+        Ok(Swarm {
+            tls: ca.map(crate::tls::config).transpose()?,
+            ..Swarm::new()?
+        })
     }
 
     /// `count` connections, spread over the servers, each with its session.
@@ -43,19 +51,27 @@ impl Swarm {
         for i in 0..count {
             self.add(addresses[i % addresses.len()])?;
         }
-        self.until(|s| s.conns.iter().all(|c| c.ready), "not every session was established")?;
+        self.until(
+            |s| s.conns.iter().all(|c| c.ready),
+            "not every session was established",
+        )?;
         Ok(self)
     }
 
     pub fn add(&mut self, address: SocketAddr) -> io::Result<()> {
         let mut conn = Conn::open(address)?;
         if let Some(config) = &self.tls {
-            let mut session = ClientConnection::new(config.clone(), address.ip().into()).map_err(io::Error::other)?;
+            let mut session = ClientConnection::new(config.clone(), address.ip().into())
+                .map_err(io::Error::other)?;
             session.set_buffer_limit(None);
             conn.tls = Some(Box::new(session));
         }
         let token = Token(self.conns.len());
-        self.poll.registry().register(&mut conn.socket, token, Interest::READABLE | Interest::WRITABLE)?;
+        self.poll.registry().register(
+            &mut conn.socket,
+            token,
+            Interest::READABLE | Interest::WRITABLE,
+        )?;
         self.conns.push(conn);
         Ok(())
     }
@@ -79,7 +95,8 @@ impl Swarm {
                 conn.flush().map_err(|e| failed(i, e))?;
             }
             if event.is_readable() || event.is_read_closed() {
-                conn.pump(|conn, error, due| answered(conn, i, error, due)).map_err(|e| failed(i, e))?;
+                conn.pump(|conn, error, due| answered(conn, i, error, due))
+                    .map_err(|e| failed(i, e))?;
                 conn.flush().map_err(|e| failed(i, e))?;
             }
         }
@@ -96,7 +113,10 @@ impl Swarm {
     /// Sends the queued requests and waits for all responses.
     pub fn drain(&mut self) -> io::Result<()> {
         self.flush()?;
-        self.until(|s| s.conns.iter().all(|c| c.in_flight() == 0), "not every request was answered")
+        self.until(
+            |s| s.conns.iter().all(|c| c.in_flight() == 0),
+            "not every request was answered",
+        )
     }
 
     /// Steps until `done`, and fails with `complaint` when that takes too long.
@@ -105,7 +125,10 @@ impl Swarm {
         while !done(self) {
             self.step(Duration::from_millis(50), |_, _, _, _| {})?;
             if start.elapsed() > TIMEOUT {
-                return Err(io::Error::other(format!("{complaint} within {} s", TIMEOUT.as_secs())));
+                return Err(io::Error::other(format!(
+                    "{complaint} within {} s",
+                    TIMEOUT.as_secs()
+                )));
             }
         }
         Ok(())

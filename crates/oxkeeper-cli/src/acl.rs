@@ -7,8 +7,13 @@ use oxkeeper_client::{Acl, Id, Perms};
 pub fn parse(text: &str, printer: &Printer) -> Vec<Acl> {
     let mut entries = Vec::new();
     for entry in text.trim_end_matches(',').split(',') {
-        match entry.split_once(':').and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once(':')?))) {
-            Some((scheme, (id, perms))) => entries.push(Acl::new(parse_perms(perms, printer), Id::new(scheme, id))),
+        match entry
+            .split_once(':')
+            .and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once(':')?)))
+        {
+            Some((scheme, (id, perms))) => {
+                entries.push(Acl::new(parse_perms(perms, printer), Id::new(scheme, id)))
+            }
             None => printer.err(&format!("{entry} does not have the form scheme:id:perm")),
         }
     }

@@ -17,14 +17,27 @@ pub struct CommandOption {
 
 impl CommandOption {
     pub const fn flag(name: &'static str, about: &'static str) -> CommandOption {
-        CommandOption { name, has_value: false, about, is_ours: false }
+        CommandOption {
+            name,
+            has_value: false,
+            about,
+            is_ours: false,
+        }
     }
     pub const fn value(name: &'static str, about: &'static str) -> CommandOption {
-        CommandOption { name, has_value: true, about, is_ours: false }
+        CommandOption {
+            name,
+            has_value: true,
+            about,
+            is_ours: false,
+        }
     }
     /// Marks an option that Oxkeeper adds to a ZooKeeper command.
     pub const fn ours(self) -> CommandOption {
-        CommandOption { is_ours: true, ..self }
+        CommandOption {
+            is_ours: true,
+            ..self
+        }
     }
 }
 
@@ -44,7 +57,9 @@ impl Takes {
     pub fn options(self) -> &'static [CommandOption] {
         match self {
             Takes::Words => &[],
-            Takes::Options(options) | Takes::OneOf(options) | Takes::OneRequired(options) => options,
+            Takes::Options(options) | Takes::OneOf(options) | Takes::OneRequired(options) => {
+                options
+            }
         }
     }
 }
@@ -61,18 +76,42 @@ pub struct Arguments {
 impl Arguments {
     pub fn read(takes: Takes, given: &[String]) -> Result<Arguments, Failure> {
         if let Takes::Words = takes {
-            return Ok(Arguments { words: given.to_vec(), options: Vec::new() });
+            return Ok(Arguments {
+                words: given.to_vec(),
+                options: Vec::new(),
+            });
         }
         let known = takes.options();
-        let specs = known.iter().map(|option| Spec { name: option.name, long: None, has_value: option.has_value });
-        let parsed = commons_cli::parse(&specs.collect::<Vec<_>>(), !matches!(takes, Takes::Options(_)), given);
+        let specs = known.iter().map(|option| Spec {
+            name: option.name,
+            long: None,
+            has_value: option.has_value,
+        });
+        let parsed = commons_cli::parse(
+            &specs.collect::<Vec<_>>(),
+            !matches!(takes, Takes::Options(_)),
+            given,
+        );
         let parsed = parsed.map_err(|error| refused(error.exception, error.message))?;
         if matches!(takes, Takes::OneRequired(_)) && parsed.options.is_empty() {
-            let each: Vec<String> = known.iter().map(|option| format!("-{} {}", option.name, option.about)).collect();
-            return Err(refused("MissingOption", format!("Missing required option: [{}]", each.join(", "))));
+            let each: Vec<String> = known
+                .iter()
+                .map(|option| format!("-{} {}", option.name, option.about))
+                .collect();
+            return Err(refused(
+                "MissingOption",
+                format!("Missing required option: [{}]", each.join(", ")),
+            ));
         }
-        let options = parsed.options.into_iter().map(|(at, value)| (known[at].name, value)).collect();
-        Ok(Arguments { words: parsed.words, options })
+        let options = parsed
+            .options
+            .into_iter()
+            .map(|(at, value)| (known[at].name, value))
+            .collect();
+        Ok(Arguments {
+            words: parsed.words,
+            options,
+        })
     }
 
     /// The number of positional arguments.
@@ -87,7 +126,11 @@ impl Arguments {
     }
     /// Its first value, where it was given several times.
     pub fn value(&self, option: &str) -> Option<&str> {
-        self.options.iter().find(|(name, _)| *name == option)?.1.as_deref()
+        self.options
+            .iter()
+            .find(|(name, _)| *name == option)?
+            .1
+            .as_deref()
     }
     /// Keeps `max` arguments, and returns the first of the others.
     pub fn leave_out(&mut self, max: usize) -> Option<String> {
@@ -104,7 +147,9 @@ impl Arguments {
 
 /// The message starts with the exception's name, which scripts look for.
 fn refused(exception: &str, text: String) -> Failure {
-    Failure::new(format!("org.apache.commons.cli.{exception}Exception: {text}"))
+    Failure::new(format!(
+        "org.apache.commons.cli.{exception}Exception: {text}"
+    ))
 }
 
 #[cfg(test)]
@@ -122,7 +167,9 @@ mod tests {
 
     fn read(line: &str) -> Result<Parsed, String> {
         let words: Vec<String> = line.split(' ').map(str::to_string).collect();
-        Arguments::read(Takes::Options(OPTIONS), &words).map(|read| (read.words, read.options)).map_err(|f| f.message)
+        Arguments::read(Takes::Options(OPTIONS), &words)
+            .map(|read| (read.words, read.options))
+            .map_err(|f| f.message)
     }
 
     #[test]
@@ -134,9 +181,17 @@ mod tests {
             ("-sv 3 /a", vec!["/a"], vec![s(), v("3")]),
             ("-v3 -v=4 -v -1", vec![], vec![v("3"), v("4"), v("-1")]),
             ("-v \"5\" -- -s /a", vec!["-s", "/a"], vec![v("5")]),
-            ("-add 1=h:1 -", vec!["-"], vec![("add", Some("1=h:1".into()))]),
+            (
+                "-add 1=h:1 -",
+                vec!["-"],
+                vec![("add", Some("1=h:1".into()))],
+            ),
         ] {
-            assert_eq!(read(line), Ok((words.into_iter().map(str::to_string).collect(), options)), "{line}");
+            assert_eq!(
+                read(line),
+                Ok((words.into_iter().map(str::to_string).collect(), options)),
+                "{line}"
+            );
         }
     }
 
@@ -144,13 +199,32 @@ mod tests {
     fn parse_errors_match_zookeepers_texts() {
         for (line, text) in [
             ("-x", "UnrecognizedOptionException: Unrecognized option: -x"),
-            ("-sx /a", "UnrecognizedOptionException: Unrecognized option: -sx"),
-            ("--s", "UnrecognizedOptionException: Unrecognized option: --s"),
-            ("-s=1", "UnrecognizedOptionException: Unrecognized option: -s=1"),
-            ("/a -5", "UnrecognizedOptionException: Unrecognized option: -5"),
-            ("-v -s", "MissingArgumentException: Missing argument for option: v"),
+            (
+                "-sx /a",
+                "UnrecognizedOptionException: Unrecognized option: -sx",
+            ),
+            (
+                "--s",
+                "UnrecognizedOptionException: Unrecognized option: --s",
+            ),
+            (
+                "-s=1",
+                "UnrecognizedOptionException: Unrecognized option: -s=1",
+            ),
+            (
+                "/a -5",
+                "UnrecognizedOptionException: Unrecognized option: -5",
+            ),
+            (
+                "-v -s",
+                "MissingArgumentException: Missing argument for option: v",
+            ),
         ] {
-            assert_eq!(read(line), Err(format!("org.apache.commons.cli.{text}")), "{line}");
+            assert_eq!(
+                read(line),
+                Err(format!("org.apache.commons.cli.{text}")),
+                "{line}"
+            );
         }
     }
 }

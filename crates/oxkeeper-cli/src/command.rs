@@ -67,15 +67,24 @@ impl Command {
 
     /// The same defaults, for a command that only Oxkeeper has.
     pub const fn extension(name: &'static str, run: Run) -> Command {
-        Command { origin: Origin::Ours, ..Command::zkcli(name, run) }
+        Command {
+            origin: Origin::Ours,
+            ..Command::zkcli(name, run)
+        }
     }
 
     /// Adds the usage to the reason why it was not run.
     pub fn misused(&self, failure: Failure) -> Failure {
         // ZooKeeper prefixes its reasons with a class name.
-        let why = failure.message.rsplit_once("Exception: ").map_or(failure.message.as_str(), |(_, why)| why);
+        let why = failure
+            .message
+            .rsplit_once("Exception: ")
+            .map_or(failure.message.as_str(), |(_, why)| why);
         let (name, usage) = (self.name, self.usage);
-        Failure { message: format!("{name}: {why}; expected '{name} {usage}', see 'help {name}'"), ..failure }
+        Failure {
+            message: format!("{name}: {why}; expected '{name} {usage}', see 'help {name}'"),
+            ..failure
+        }
     }
 
     /// The usage, as ZooKeeper prints it.
@@ -83,8 +92,13 @@ impl Command {
         let mut usage = format!("{} {}", self.name, self.usage);
         if self.lists_options {
             usage += "\n";
-            let options: Vec<CommandOption> =
-                self.takes.options().iter().copied().filter(|option| !option.is_ours).collect();
+            let options: Vec<CommandOption> = self
+                .takes
+                .options()
+                .iter()
+                .copied()
+                .filter(|option| !option.is_ours)
+                .collect();
             usage += &option_list(&options);
         }
         usage
@@ -95,12 +109,27 @@ impl Command {
 pub fn option_list(options: &[CommandOption]) -> String {
     let mut rows: Vec<(String, &str)> = options
         .iter()
-        .map(|option| (format!(" -{}{}", option.name, if option.has_value { " <arg>" } else { "" }), option.about))
+        .map(|option| {
+            (
+                format!(
+                    " -{}{}",
+                    option.name,
+                    if option.has_value { " <arg>" } else { "" }
+                ),
+                option.about,
+            )
+        })
         .collect();
     rows.sort_by_key(|(name, _)| name.to_lowercase());
     let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
-    debug_assert!(rows.iter().all(|(_, about)| width + 3 + about.len() <= TABLE_COLUMNS), "it would be wrapped there");
-    rows.iter().map(|(name, about)| format!("{name:width$}   {about}\n")).collect()
+    debug_assert!(
+        rows.iter()
+            .all(|(_, about)| width + 3 + about.len() <= TABLE_COLUMNS),
+        "it would be wrapped there"
+    );
+    rows.iter()
+        .map(|(name, about)| format!("{name:width$}   {about}\n"))
+        .collect()
 }
 
 /// A list of commands. It is passed to each command, so that `help` and `redo` need not import the list that contains them.
@@ -124,7 +153,10 @@ impl Table {
     /// What follows the name of an unknown command in a message.
     pub fn advice(self, name: &str) -> String {
         let nearest = self.nearest(name);
-        format!("{}'help' lists the commands", nearest.map_or(String::new(), |name| format!("did you mean '{name}'? ")))
+        format!(
+            "{}'help' lists the commands",
+            nearest.map_or(String::new(), |name| format!("did you mean '{name}'? "))
+        )
     }
 
     /// The usage that ZooKeeper prints for an unknown command. It lists no extensions.
@@ -135,7 +167,11 @@ impl Table {
             .map(|command| format!("\t{} {}", command.name, command.usage))
             .collect();
         lines.sort();
-        lines.insert(0, "ZooKeeper -server host:port -client-configuration properties-file cmd args".to_string());
+        lines.insert(
+            0,
+            "ZooKeeper -server host:port -client-configuration properties-file cmd args"
+                .to_string(),
+        );
         lines.join("\n")
     }
 }

@@ -41,14 +41,19 @@ pub async fn execute_words(shell: &mut Shell, table: Table, words: &[String]) {
 
 /// As [`execute_words`], for commands that run others.
 pub async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Outcome {
-    let Some((name, rest)) = words.split_first() else { return Ok(()) };
+    let Some((name, rest)) = words.split_first() else {
+        return Ok(());
+    };
     if rest == ["--help"] && table.find(name).is_some() {
         return Box::pin(run(shell, table, &["help".to_owned(), name.clone()])).await;
     }
     // ZooKeeper has no `help`, and prints its usage as for any unknown command.
     let wants_usage = shell.options.is_zkcli && words == ["help"];
     let Some(command) = table.find(name).filter(|_| !wants_usage) else {
-        let (advice, zkcli) = (table.advice(name), format!("Command not found: Command not found {name}"));
+        let (advice, zkcli) = (
+            table.advice(name),
+            format!("Command not found: Command not found {name}"),
+        );
         let is_typo = !shell.options.is_zkcli && table.nearest(name).is_some();
         let message = match (shell.is_interactive && !wants_usage, is_typo) {
             (true, _) => format!("unknown command '{name}'; {advice}"),
@@ -56,17 +61,25 @@ pub async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Outcome {
             (false, true) => format!("{zkcli}\n{advice}"),
             (false, false) => format!("{}\n{zkcli}", table.usage()),
         };
-        return Err(Failure { message, exit_code: EXIT_NOT_FOUND });
+        return Err(Failure {
+            message,
+            exit_code: EXIT_NOT_FOUND,
+        });
     };
     let state = shell.client().current_state();
     if command.needs == Needs::Session && state.is_final() {
         if state == SessionState::AuthFailed {
-            let path = rest.iter().find(|word| word.starts_with('/')).map_or("", String::as_str);
+            let path = rest
+                .iter()
+                .find(|word| word.starts_with('/'))
+                .map_or("", String::as_str);
             return Err(Failure::of(shell.client().ended().await, path));
         }
         // ZooKeeper's commands succeed here, but a skipped export or lock must not.
         if command.origin == Origin::Ours {
-            return Err(Failure::new("Not connected: the session has ended; run 'connect' to start a new one"));
+            return Err(Failure::new(
+                "Not connected: the session has ended; run 'connect' to start a new one",
+            ));
         }
         shell.printer.out("Not connected");
         return Ok(());
@@ -82,23 +95,40 @@ pub async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Outcome {
     let (words_min, words_max) = command.words;
     if arguments.len() < words_min {
         let missing = Failure::new("missing argument");
-        return Err(if is_plain { command.misused(missing) } else { Failure::new(command.usage()) });
+        return Err(if is_plain {
+            command.misused(missing)
+        } else {
+            Failure::new(command.usage())
+        });
     }
     if let Some(word) = arguments.leave_out(words_max) {
         // Ignoring `--server` would run the command against localhost.
         if let Some(misplaced) = misplaced_option(shell, name, rest) {
             return Err(misplaced);
         }
-        let hint = if words_max > 1 { "; quote text that contains spaces" } else { "" };
-        shell.printer.err(&format!("'{word}' is ignored; usage: {name} {}{hint}", command.usage));
+        let hint = if words_max > 1 {
+            "; quote text that contains spaces"
+        } else {
+            ""
+        };
+        shell.printer.err(&format!(
+            "'{word}' is ignored; usage: {name} {}{hint}",
+            command.usage
+        ));
     }
     (command.run)(shell, arguments, table).await
 }
 
 /// Explains a command line such as `oxkeeper cli ls / --server HOST`.
 fn misplaced_option(shell: &Shell, name: &str, words: &[String]) -> Option<Failure> {
-    let word = words.iter().find(|word| shell.is_native_command() && is_start_option(word))?;
+    let word = words
+        .iter()
+        .find(|word| shell.is_native_command() && is_start_option(word))?;
     // The value may be a password.
-    let option = word.split_once('=').map_or(word.as_str(), |(option, _)| option);
-    Some(Failure::new(format!("{option} must come before the command: oxkeeper cli {option} ... {name} ...")))
+    let option = word
+        .split_once('=')
+        .map_or(word.as_str(), |(option, _)| option);
+    Some(Failure::new(format!(
+        "{option} must come before the command: oxkeeper cli {option} ... {name} ..."
+    )))
 }

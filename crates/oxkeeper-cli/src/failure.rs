@@ -25,28 +25,42 @@ pub type Outcome = Result<(), Failure>;
 
 impl Failure {
     pub fn new(message: impl Into<String>) -> Failure {
-        Failure { message: message.into(), exit_code: EXIT_FAILURE }
+        Failure {
+            message: message.into(),
+            exit_code: EXIT_FAILURE,
+        }
     }
 
     /// A command that a signal has stopped, with the exit status that Unix shells report for it.
     pub fn signalled(signal: Signal, message: impl Into<String>) -> Failure {
-        Failure { message: message.into(), exit_code: 128 + signal.as_raw() as u8 }
+        Failure {
+            message: message.into(),
+            exit_code: 128 + signal.as_raw() as u8,
+        }
     }
 
     /// The same failure, followed by what it means for the user.
     pub fn followed_by(self, consequence: &str) -> Failure {
-        Failure { message: format!("{}; {consequence}", self.message), ..self }
+        Failure {
+            message: format!("{}; {consequence}", self.message),
+            ..self
+        }
     }
 
     /// For invalid options.
     pub fn usage(message: String) -> Failure {
-        Failure { message, exit_code: EXIT_USAGE }
+        Failure {
+            message,
+            exit_code: EXIT_USAGE,
+        }
     }
 
     /// The error of a request for `path`, which is the user's form of the path.
     pub fn of(error: ClientError, path: &str) -> Failure {
         Failure::new(match &error {
-            ClientError::Server { code, .. } | ClientError::Refused { code, .. } => of_code(*code, path),
+            ClientError::Server { code, .. } | ClientError::Refused { code, .. } => {
+                of_code(*code, path)
+            }
             ClientError::ConnectionLost { .. } => {
                 format!(
                     "{}: the request may or may not have been applied",
@@ -92,7 +106,10 @@ pub fn failed(client: &Client, error: ClientError) -> Failure {
     let path = match &error {
         ClientError::Server { path, .. }
         | ClientError::Refused { path, .. }
-        | ClientError::ConnectionLost { path, .. } => path.strip_prefix(client.chroot()).unwrap_or(path).to_owned(),
+        | ClientError::ConnectionLost { path, .. } => path
+            .strip_prefix(client.chroot())
+            .unwrap_or(path)
+            .to_owned(),
         _ => String::new(),
     };
     Failure::of(error, if path.is_empty() { "/" } else { &path })
@@ -128,7 +145,11 @@ fn of_code(number: i32, path: &str) -> String {
 
 /// The start of ZooKeeper's exception message; `path` may be empty.
 pub fn keeper_error(code: ErrorCode, path: &str) -> String {
-    let for_path = if path.is_empty() { String::new() } else { format!(" for {path}") };
+    let for_path = if path.is_empty() {
+        String::new()
+    } else {
+        format!(" for {path}")
+    };
     format!("KeeperErrorCode = {}{for_path}", code.text())
 }
 
@@ -160,7 +181,15 @@ mod tests {
     #[test]
     fn advice_fits_the_reason_why_no_server_was_reached() {
         let message = |last: &str| {
-            Failure::of(ClientError::Unreachable { hosts: "h:1".into(), after_ms: 0, last: last.into() }, "/").message
+            Failure::of(
+                ClientError::Unreachable {
+                    hosts: "h:1".into(),
+                    after_ms: 0,
+                    last: last.into(),
+                },
+                "/",
+            )
+            .message
         };
         assert!(message("h:1: Connection refused").ends_with("listening on that port"));
         assert!(message("h:1: the certificate has expired").ends_with("has expired)"));
@@ -169,8 +198,12 @@ mod tests {
     #[test]
     fn error_codes_match_zookeepers_texts() {
         let said = |code: ErrorCode, path: &str| {
-            let error =
-                ClientError::Server { code: code.number(), op: OpCode::SetData, path: "/app/a".into(), zxid: Zxid(1) };
+            let error = ClientError::Server {
+                code: code.number(),
+                op: OpCode::SetData,
+                path: "/app/a".into(),
+                zxid: Zxid(1),
+            };
             Failure::of(error, path).message
         };
         for (code, text) in [
@@ -178,7 +211,10 @@ mod tests {
             (ErrorCode::BadArguments, "Arguments are not valid : /a"),
             (ErrorCode::QuotaExceeded, "Quota has exceeded : /a"),
             (ErrorCode::BadVersion, "version No is not valid : /a"),
-            (ErrorCode::Unimplemented, "KeeperErrorCode = Unimplemented for /a"),
+            (
+                ErrorCode::Unimplemented,
+                "KeeperErrorCode = Unimplemented for /a",
+            ),
             (
                 ErrorCode::ReconfigInProgress,
                 "Another reconfiguration is in progress -- concurrent reconfigs not supported (yet)",
@@ -187,8 +223,12 @@ mod tests {
             assert_eq!(said(code, "/a"), text);
         }
         assert!(
-            said(ErrorCode::NewConfigNoQuorum, "").starts_with("No quorum of new config is connected and up-to-date")
+            said(ErrorCode::NewConfigNoQuorum, "")
+                .starts_with("No quorum of new config is connected and up-to-date")
         );
-        assert_eq!(said(ErrorCode::ReconfigDisabled, ""), "KeeperErrorCode = Reconfig is disabled");
+        assert_eq!(
+            said(ErrorCode::ReconfigDisabled, ""),
+            "KeeperErrorCode = Reconfig is disabled"
+        );
     }
 }

@@ -10,7 +10,9 @@ use std::path::{Path, PathBuf};
 
 pub fn read(shell: &Shell, file: &str) -> Result<Vec<u8>, Failure> {
     if file == "-" && shell.options.command.is_empty() && !shell.is_interactive {
-        return Err(Failure::new("cannot read data from standard input, which supplies the commands; use a file"));
+        return Err(Failure::new(
+            "cannot read data from standard input, which supplies the commands; use a file",
+        ));
     }
     let mut data = Vec::new();
     let result = match file {
@@ -22,7 +24,10 @@ pub fn read(shell: &Shell, file: &str) -> Result<Vec<u8>, Failure> {
 }
 
 pub fn unwritable(file: &str, error: io::Error) -> Failure {
-    Failure::new(format!("{} cannot be written: {error}", if file == "-" { "standard output" } else { file }))
+    Failure::new(format!(
+        "{} cannot be written: {error}",
+        if file == "-" { "standard output" } else { file }
+    ))
 }
 
 fn shown(file: &str) -> &str {
@@ -45,22 +50,41 @@ impl Target {
 
     fn create(file: &str) -> io::Result<Target> {
         if file == "-" {
-            return Ok(Target { out: io::stdout().as_fd().try_clone_to_owned()?.into(), names: None });
+            return Ok(Target {
+                out: io::stdout().as_fd().try_clone_to_owned()?.into(),
+                names: None,
+            });
         }
         let path = Path::new(file);
         let existing = fs::metadata(path).ok();
-        let is_descriptor =
-            ["/dev/stdout", "/dev/stderr", "/dev/fd", "/proc"].iter().any(|prefix| path.starts_with(prefix));
+        let is_descriptor = ["/dev/stdout", "/dev/stderr", "/dev/fd", "/proc"]
+            .iter()
+            .any(|prefix| path.starts_with(prefix));
         if is_descriptor || existing.as_ref().is_some_and(|found| !found.is_file()) {
-            return Ok(Target { out: File::options().write(true).truncate(true).open(path)?, names: None });
+            return Ok(Target {
+                out: File::options().write(true).truncate(true).open(path)?,
+                names: None,
+            });
         }
         // A symbolic link stays, and the file that it points to is replaced.
-        let path = if path.is_symlink() { fs::canonicalize(path)? } else { std::path::absolute(path)? };
+        let path = if path.is_symlink() {
+            fs::canonicalize(path)?
+        } else {
+            std::path::absolute(path)?
+        };
         let mut part = path.as_os_str().to_owned();
         part.push(format!(".{}.part", std::process::id()));
         let mode = existing.map_or(0o666, |found| found.permissions().mode() & 0o777);
-        let out = File::options().write(true).create(true).truncate(true).mode(mode).open(&part)?;
-        Ok(Target { out, names: Some((part.into(), path)) })
+        let out = File::options()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(mode)
+            .open(&part)?;
+        Ok(Target {
+            out,
+            names: Some((part.into(), path)),
+        })
     }
 
     pub fn out(&mut self) -> &mut (dyn Write + Send) {
@@ -88,7 +112,11 @@ impl Drop for Target {
 }
 
 /// Writes a whole file.
-pub fn write(shell: &Shell, file: &str, write: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<()>) -> Outcome {
+pub fn write(
+    shell: &Shell,
+    file: &str,
+    write: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<()>,
+) -> Outcome {
     let mut target = Target::open(shell, file)?;
     write(target.out()).map_err(|error| unwritable(file, error))?;
     target.finish().map_err(|error| unwritable(file, error))

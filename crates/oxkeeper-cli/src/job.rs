@@ -36,7 +36,11 @@ impl Watchdog {
             // Signals to the shell's process group must miss it.
             .process_group(0)
             .spawn()?;
-        Ok(Watchdog { process, pipe, grace })
+        Ok(Watchdog {
+            process,
+            pipe,
+            grace,
+        })
     }
 
     /// Call this on the main thread: Linux sends the parent-death signal when the spawning thread exits.
@@ -56,8 +60,16 @@ impl Watchdog {
         };
         // SAFETY: between fork and exec the closure only makes system calls. It neither allocates nor locks.
         let child = unsafe { command.pre_exec(register) }.spawn()?;
-        let pid = child.id().and_then(|id| Pid::from_raw(id as i32)).expect("a new child has a pid");
-        Ok(Job { child, pid, has_group, grace: self.grace })
+        let pid = child
+            .id()
+            .and_then(|id| Pid::from_raw(id as i32))
+            .expect("a new child has a pid");
+        Ok(Job {
+            child,
+            pid,
+            has_group,
+            grace: self.grace,
+        })
     }
 
     /// Ends the watchdog without stopping anything.
@@ -127,7 +139,10 @@ fn terminate(program: Pid, grace: Duration) {
 
 /// Errors are expected: there may be no such group, and any process may have just exited.
 fn send(group: Pid, processes: &[Pid], signal: Signal) {
-    for pid in processes.iter().filter(|pid| process::getpgid(Some(**pid)) != Ok(group)) {
+    for pid in processes
+        .iter()
+        .filter(|pid| process::getpgid(Some(**pid)) != Ok(group))
+    {
         let _ = process::kill_process(*pid, signal);
     }
     let _ = process::kill_process_group(group, signal);
@@ -139,10 +154,25 @@ fn family(mut members: Vec<Pid>) -> Vec<Pid> {
     let with_parent = |entry: fs::DirEntry| {
         let child = pid(entry.file_name().to_str()?)?;
         let stat = fs::read(entry.path().join("stat")).ok()?;
-        Some((child, pid(String::from_utf8_lossy(&stat).rsplit_once(") ")?.1.split(' ').nth(1)?)?))
+        Some((
+            child,
+            pid(String::from_utf8_lossy(&stat)
+                .rsplit_once(") ")?
+                .1
+                .split(' ')
+                .nth(1)?)?,
+        ))
     };
-    let mut others: Vec<_> = fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(with_parent).collect();
-    while let Some(at) = others.iter().position(|(_, parent)| members.contains(parent)) {
+    let mut others: Vec<_> = fs::read_dir("/proc")
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(with_parent)
+        .collect();
+    while let Some(at) = others
+        .iter()
+        .position(|(_, parent)| members.contains(parent))
+    {
         members.push(others.swap_remove(at).0);
     }
     members

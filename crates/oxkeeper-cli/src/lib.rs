@@ -88,17 +88,34 @@ fn print_result(
     result: &serde_json::Value,
     is_json: bool,
 ) -> ExitCode {
-    let printer = Printer::new(if is_json { Output::Json } else { Output::Simple }, false);
+    let printer = Printer::new(
+        if is_json {
+            Output::Json
+        } else {
+            Output::Simple
+        },
+        false,
+    );
     let outcome = print(&printer, result);
-    ExitCode::from(printer.check_output().and(outcome).map_or_else(report, |()| 0))
+    ExitCode::from(
+        printer
+            .check_output()
+            .and(outcome)
+            .map_or_else(report, |()| 0),
+    )
 }
 
 fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
     let options = match StartOptions::read(words) {
-        Ok(Start::Shell(options)) => StartOptions { is_zkcli, ..*options },
+        Ok(Start::Shell(options)) => StartOptions {
+            is_zkcli,
+            ..*options
+        },
         Ok(Start::Help) => {
             let printer = Printer::new(Output::Simple, false);
-            printer.out(&options::help(table::COMMANDS.iter().map(|command| command.name)));
+            printer.out(&options::help(
+                table::COMMANDS.iter().map(|command| command.name),
+            ));
             return ExitCode::from(printer.check_output().map_or_else(report, |()| 0));
         }
         Ok(Start::Watchdog(grace)) => {
@@ -112,23 +129,33 @@ fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
         printer.begin_answer();
         let printed = text.map(|text| printer.out(&text));
         printer.end_answer();
-        return ExitCode::from(printed.and(printer.check_output()).map_or_else(report, |()| 0));
+        return ExitCode::from(
+            printed
+                .and(printer.check_output())
+                .map_or_else(report, |()| 0),
+        );
     }
     let properties = match settings::Properties::gather(&options) {
         Ok(properties) => properties,
         Err(failure) => return report(failure).into(),
     };
     // The session runs on its own thread, so that events and pings continue while this one waits at a prompt.
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
         Err(error) => {
-            return report(Failure::new(format!("cannot start the shell: {error}; check ulimit -u and ulimit -n")))
-                .into();
+            return report(Failure::new(format!(
+                "cannot start the shell: {error}; check ulimit -u and ulimit -n"
+            )))
+            .into();
         }
     };
-    let code =
-        runtime.block_on(Shell::start(options, properties, runtime.handle().clone())).map_or_else(report, repl::run);
+    let code = runtime
+        .block_on(Shell::start(options, properties, runtime.handle().clone()))
+        .map_or_else(report, repl::run);
     // A session that is left open is not closed on the server.
     runtime.shutdown_background();
     ExitCode::from(code)

@@ -56,7 +56,8 @@ pub fn check(properties: &BTreeMap<String, String>, has_tls: bool) -> Outcome {
 }
 
 fn intended(key: &str) -> Option<&'static str> {
-    nearest_among(key, KNOWN.iter().copied()).filter(|meant| *meant != key && options::find_property(key).is_none())
+    nearest_among(key, KNOWN.iter().copied())
+        .filter(|meant| *meant != key && options::find_property(key).is_none())
 }
 
 #[cfg(test)]
@@ -69,8 +70,14 @@ mod tests {
             ("zookeeper.client.secur", Some(SECURE)),
             ("zookeper.client.secure", Some(SECURE)),
             ("zookeeper.clientSecure", Some(SECURE)),
-            ("zookeeper.ssl.truststore.location", Some("zookeeper.ssl.trustStore.location")),
-            ("zookeeper.sasl.clientConfig", Some("zookeeper.sasl.clientconfig")),
+            (
+                "zookeeper.ssl.truststore.location",
+                Some("zookeeper.ssl.trustStore.location"),
+            ),
+            (
+                "zookeeper.sasl.clientConfig",
+                Some("zookeeper.sasl.clientconfig"),
+            ),
             ("zookeeper.ssl.quorum.keyStore.location", None),
             ("zookeeper.clientCnxnSocket", None),
             ("java.security.krb5.kdc", None),

@@ -108,27 +108,40 @@ impl StartOptions {
                 _ => (word.as_str(), None),
             };
             let mut value = |expected: &str| {
-                attached
-                    .take()
-                    .or_else(|| words.next())
-                    .ok_or_else(|| format!("Error: no argument found for option {word}; expected {expected}"))
+                attached.take().or_else(|| words.next()).ok_or_else(|| {
+                    format!("Error: no argument found for option {word}; expected {expected}")
+                })
             };
             match name {
-                "-server" | "--server" => options.server = value("HOST:PORT[,HOST:PORT..][/CHROOT]")?,
-                "-timeout" | "--timeout" => options.timeout = milliseconds(&value("milliseconds, such as 30000")?)?,
+                "-server" | "--server" => {
+                    options.server = value("HOST:PORT[,HOST:PORT..][/CHROOT]")?
+                }
+                "-timeout" | "--timeout" => {
+                    options.timeout = milliseconds(&value("milliseconds, such as 30000")?)?
+                }
                 "-client-configuration" | "--client-configuration" => {
                     options.client_configuration = Some(value("a properties file")?.into())
                 }
-                "-login" | "--login" => options.login = Some(value("USER[:PASSWORD], kerberos or a JAAS file")?),
-                "--auth-file" => options.auth_file = Some(value("a file with USER:PASSWORD")?.into()),
-                "--tls-ca" => options.tls.issuers = Some(value("a PEM file with CA certificates")?.into()),
-                "--tls-cert" => options.tls.certificate = Some(value("a PEM file with a certificate")?.into()),
+                "-login" | "--login" => {
+                    options.login = Some(value("USER[:PASSWORD], kerberos or a JAAS file")?)
+                }
+                "--auth-file" => {
+                    options.auth_file = Some(value("a file with USER:PASSWORD")?.into())
+                }
+                "--tls-ca" => {
+                    options.tls.issuers = Some(value("a PEM file with CA certificates")?.into())
+                }
+                "--tls-cert" => {
+                    options.tls.certificate = Some(value("a PEM file with a certificate")?.into())
+                }
                 "--tls-key" => options.tls.key = Some(value("a PEM file with a key")?.into()),
                 "--output" => options.output = Output::read(&value("simple, json or table")?)?,
                 "--quiet" => options.quiet = true,
                 "-r" | "--read-only" => options.read_only = true,
                 "-waitforconnection" | "--waitforconnection" => options.wait_for_connection = true,
-                job::WATCHDOG_OPTION => return Ok(Start::Watchdog(milliseconds(&value("milliseconds")?)?)),
+                job::WATCHDOG_OPTION => {
+                    return Ok(Start::Watchdog(milliseconds(&value("milliseconds")?)?));
+                }
                 "-h" | "-help" | "--help" => return Ok(Start::Help),
                 _ if word.starts_with("--") => {
                     return Err(format!("unknown option {name}; see --help"));
@@ -136,7 +149,9 @@ impl StartOptions {
                 _ => match word.strip_prefix("-D") {
                     Some(property) => {
                         let (key, value) = property.split_once('=').unwrap_or((property, ""));
-                        options.properties.insert(key.to_string(), value.to_string());
+                        options
+                            .properties
+                            .insert(key.to_string(), value.to_string());
                     }
                     // Scripts may pass options that ZooKeeper silently ignores.
                     None if word.starts_with('-') => {
@@ -159,15 +174,23 @@ impl StartOptions {
 
 /// Whether `word` is one of the shell's own long options, which belong before the command.
 pub fn is_start_option(word: &str) -> bool {
-    let Some(name) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')) else { return false };
+    let Some(name) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')) else {
+        return false;
+    };
     let name = name.split_once('=').map_or(name, |(name, _)| name);
-    name != "help" && HELP.split([' ', ',', '\n']).any(|listed| listed.strip_prefix("--") == Some(name))
+    name != "help"
+        && HELP
+            .split([' ', ',', '\n'])
+            .any(|listed| listed.strip_prefix("--") == Some(name))
 }
 
 fn milliseconds(text: &str) -> Result<Duration, String> {
     match text.parse::<u32>() {
         Ok(ms) if ms > 0 && ms <= i32::MAX as u32 => Ok(Duration::from_millis(ms.into())),
-        _ => Err(format!("-timeout {text}: expected milliseconds between 1 and {}, such as 30000", i32::MAX)),
+        _ => Err(format!(
+            "-timeout {text}: expected milliseconds between 1 and {}, such as 30000",
+            i32::MAX
+        )),
     }
 }
 
@@ -194,8 +217,10 @@ mod tests {
 
     #[test]
     fn the_first_word_without_a_hyphen_begins_the_command() {
-        let given =
-            read(&["-server", "h:1/app", "-unknown", "-r", "-timeout", "5000", "-Da.b=c", "ls", "-s", "/", "-r"]);
+        let given = read(&[
+            "-server", "h:1/app", "-unknown", "-r", "-timeout", "5000", "-Da.b=c", "ls", "-s", "/",
+            "-r",
+        ]);
         let expected = StartOptions {
             server: "h:1/app".into(),
             timeout: Duration::from_secs(5),
@@ -210,8 +235,14 @@ mod tests {
     #[test]
     fn invalid_options_name_the_expected_value() {
         for (words, said) in [
-            (vec!["-server"], "Error: no argument found for option -server; expected HOST:PORT"),
-            (vec!["-timeout", "soon"], "-timeout soon: expected milliseconds"),
+            (
+                vec!["-server"],
+                "Error: no argument found for option -server; expected HOST:PORT",
+            ),
+            (
+                vec!["-timeout", "soon"],
+                "-timeout soon: expected milliseconds",
+            ),
             (vec!["--nonsense"], "unknown option --nonsense; see --help"),
         ] {
             let error = read(&words).expect_err("it is wrong");

@@ -29,7 +29,9 @@ impl Output {
             "simple" => Ok(Output::Simple),
             "json" => Ok(Output::Json),
             "table" => Ok(Output::Table),
-            _ => Err(format!("output '{text}' is unknown; expected simple, json or table")),
+            _ => Err(format!(
+                "output '{text}' is unknown; expected simple, json or table"
+            )),
         }
     }
 }
@@ -49,7 +51,11 @@ impl Fields {
     /// The members of a JSON object.
     pub fn of_object(object: &Value) -> Fields {
         let members = object.as_object().into_iter().flatten();
-        Fields(members.map(|(name, value)| (name.clone().into(), value.clone())).collect())
+        Fields(
+            members
+                .map(|(name, value)| (name.clone().into(), value.clone()))
+                .collect(),
+        )
     }
     /// Bytes as `name` where they are text, otherwise as base64.
     pub fn bytes(self, data: &[u8]) -> Fields {
@@ -80,12 +86,21 @@ impl Fields {
             .with("zxid", format!("0x{:x}", event.zxid.0))
     }
     pub fn json(&self) -> String {
-        let json = serde_json::to_string(self).expect("texts, numbers and lists always have a form");
+        let json =
+            serde_json::to_string(self).expect("texts, numbers and lists always have a form");
         if !json.contains(char::is_control) {
             return json;
         }
         // serde_json leaves DEL and the C1 controls, which terminals obey, unescaped.
-        json.chars().map(|c| if c.is_control() { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() }).collect()
+        json.chars()
+            .map(|c| {
+                if c.is_control() {
+                    format!("\\u{:04x}", u32::from(c))
+                } else {
+                    c.to_string()
+                }
+            })
+            .collect()
     }
 }
 
@@ -110,7 +125,10 @@ pub struct Answer {
 
 impl Answer {
     pub fn new(output: Output) -> Answer {
-        Answer { output, ..Answer::default() }
+        Answer {
+            output,
+            ..Answer::default()
+        }
     }
     /// Discards earlier output at the start of a command.
     pub fn begin(&mut self) {
@@ -152,7 +170,9 @@ impl Answer {
 
 fn plain(value: &Value) -> String {
     match value {
-        Value::String(text) => terminal::escaped(text).replace("\r\n", "\n").replace('\t', "\\t"),
+        Value::String(text) => terminal::escaped(text)
+            .replace("\r\n", "\n")
+            .replace('\t', "\\t"),
         Value::Null => String::new(),
         Value::Array(items) => items.iter().map(plain).collect::<Vec<_>>().join("\n"),
         other => other.to_string(),
@@ -164,7 +184,9 @@ fn empty_table() -> Table {
     let mut table = Table::new();
     table.load_style(presets::UTF8_FULL_CONDENSED);
     if let Some(columns) = terminal::columns().and_then(|columns| u16::try_from(columns).ok()) {
-        table.set_content_arrangement(ContentArrangement::Dynamic).set_width(columns);
+        table
+            .set_content_arrangement(ContentArrangement::Dynamic)
+            .set_width(columns);
     }
     table
 }
@@ -198,8 +220,14 @@ mod tests {
 
     #[test]
     fn json_keeps_the_order_and_every_byte() {
-        let fields = Fields::new().with("path", "/a \"b\"").with("bytes", 3).bytes(b"\xff\0a");
-        assert_eq!(fields.json(), r#"{"path":"/a \"b\"","bytes":3,"data_base64":"/wBh"}"#);
+        let fields = Fields::new()
+            .with("path", "/a \"b\"")
+            .with("bytes", 3)
+            .bytes(b"\xff\0a");
+        assert_eq!(
+            fields.json(),
+            r#"{"path":"/a \"b\"","bytes":3,"data_base64":"/wBh"}"#
+        );
     }
 
     #[test]
@@ -207,19 +235,31 @@ mod tests {
         let mut answer = Answer::new(Output::Json);
         answer.line("Connecting");
         answer.begin();
-        assert_eq!(answer.row(Fields::new().with("path", "/a")), Some(r#"{"path":"/a"}"#.into()));
+        assert_eq!(
+            answer.row(Fields::new().with("path", "/a")),
+            Some(r#"{"path":"/a"}"#.into())
+        );
         answer.fields(Fields::new().with("version", 1));
         answer.line("one");
         answer.line("two");
-        assert_eq!(answer.end(), Some(r#"{"version":1,"text":"one\ntwo"}"#.into()));
+        assert_eq!(
+            answer.end(),
+            Some(r#"{"version":1,"text":"one\ntwo"}"#.into())
+        );
         assert_eq!(answer.end(), None);
     }
 
     #[test]
     fn rows_form_a_table_with_a_header() {
         let mut answer = Answer::new(Output::Table);
-        assert_eq!(answer.row(Fields::new().with("path", "/a").with("bytes", 3)), None);
+        assert_eq!(
+            answer.row(Fields::new().with("path", "/a").with("bytes", 3)),
+            None
+        );
         let text = answer.end().unwrap();
-        assert!(text.contains("path") && text.contains("/a") && text.contains('3'), "{text}");
+        assert!(
+            text.contains("path") && text.contains("/a") && text.contains('3'),
+            "{text}"
+        );
     }
 }

@@ -8,23 +8,39 @@ use crate::subtree::location::Place;
 /// The connect string and the path of `HOST:PORT[,HOST:PORT..]/PATH`; `None` for a path of this ensemble.
 fn elsewhere(word: &str) -> Option<(&str, &str)> {
     let (servers, _) = word.split_once('/')?;
-    let has_port = |server: &str| server.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    let has_port = |server: &str| {
+        server
+            .rsplit_once(':')
+            .is_some_and(|(_, port)| port.parse::<u16>().is_ok())
+    };
     let is_list = !servers.is_empty() && servers.split(',').all(has_port);
     is_list.then(|| word.split_at(servers.len()))
 }
 
 /// Resolves a word to a path in this ensemble, or connects to the other ensemble that it names.
 pub async fn of(shell: &Shell, word: &str) -> Result<Place, Failure> {
-    let Some((servers, path)) = elsewhere(word) else { return local(shell, word) };
+    let Some((servers, path)) = elsewhere(word) else {
+        return local(shell, word);
+    };
     check_path(path, false)?;
     let client = shell.connect_beside(servers, false).await?;
-    Ok(Place { client, path: path.to_owned(), servers: servers.to_owned(), builder: shell.builder()? })
+    Ok(Place {
+        client,
+        path: path.to_owned(),
+        servers: servers.to_owned(),
+        builder: shell.builder()?,
+    })
 }
 
 /// A path in the shell's own session.
 pub fn local(shell: &Shell, word: &str) -> Result<Place, Failure> {
     let path = or_here(shell, Some(word))?;
-    Ok(Place { client: shell.client().clone(), path, servers: shell.server.clone(), builder: shell.builder()? })
+    Ok(Place {
+        client: shell.client().clone(),
+        path,
+        servers: shell.server.clone(),
+        builder: shell.builder()?,
+    })
 }
 
 /// The path argument, or the current directory.
@@ -40,7 +56,10 @@ mod tests {
 
     #[test]
     fn a_port_marks_a_path_in_another_ensemble() {
-        assert_eq!(elsewhere("h:2181,g:2182/a/b"), Some(("h:2181,g:2182", "/a/b")));
+        assert_eq!(
+            elsewhere("h:2181,g:2182/a/b"),
+            Some(("h:2181,g:2182", "/a/b"))
+        );
         for word in ["/a:1/b", "a/b", "a:x/b", "h:2181", ",/a"] {
             assert_eq!(elsewhere(word), None, "{word}");
         }

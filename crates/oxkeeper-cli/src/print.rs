@@ -30,7 +30,10 @@ pub fn stat(stat: &Stat) -> String {
 fn date(ms: i64) -> String {
     let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
     match Timestamp::from_millisecond(ms) {
-        Ok(time) => time.to_zoned(zone).strftime("%a %b %d %H:%M:%S %Z %Y").to_string(),
+        Ok(time) => time
+            .to_zoned(zone)
+            .strftime("%a %b %d %H:%M:%S %Z %Y")
+            .to_string(),
         // A server may send any number.
         Err(_) => format!("{ms} ms since 1970"),
     }
@@ -38,14 +41,30 @@ fn date(ms: i64) -> String {
 
 /// Two lines for each entry: who, and what they may do.
 pub fn acl(acl: &[Acl]) -> String {
-    let entry = |entry: &Acl| format!("'{},'{}\n: {}", entry.id.scheme, entry.id.id, perms(entry.perms));
+    let entry = |entry: &Acl| {
+        format!(
+            "'{},'{}\n: {}",
+            entry.id.scheme,
+            entry.id.id,
+            perms(entry.perms)
+        )
+    };
     acl.iter().map(entry).collect::<Vec<_>>().join("\n")
 }
 
 fn perms(perms: Perms) -> String {
-    let letters =
-        [(Perms::CREATE, 'c'), (Perms::DELETE, 'd'), (Perms::READ, 'r'), (Perms::WRITE, 'w'), (Perms::ADMIN, 'a')];
-    letters.into_iter().filter(|(perm, _)| perms.grants_any(*perm)).map(|(_, letter)| letter).collect()
+    let letters = [
+        (Perms::CREATE, 'c'),
+        (Perms::DELETE, 'd'),
+        (Perms::READ, 'r'),
+        (Perms::WRITE, 'w'),
+        (Perms::ADMIN, 'a'),
+    ];
+    letters
+        .into_iter()
+        .filter(|(perm, _)| perms.grants_any(*perm))
+        .map(|(_, letter)| letter)
+        .collect()
 }
 
 /// Rows of sixteen bytes, as in Netty's `ByteBufUtil.prettyHexDump`, which ZooKeeper uses. Empty for no data. A
@@ -55,17 +74,35 @@ pub fn hex_dump(data: &[u8], columns: Option<usize>) -> String {
         return String::new();
     }
     let width = |count: usize| 13 + 4 * count;
-    let count = [16, 8].into_iter().find(|count| columns.is_none_or(|columns| width(*count) <= columns)).unwrap_or(4);
+    let count = [16, 8]
+        .into_iter()
+        .find(|count| columns.is_none_or(|columns| width(*count) <= columns))
+        .unwrap_or(4);
     let (blank, line, text_line) = (" ".repeat(9), "-".repeat(3 * count + 1), "-".repeat(count));
     let places: String = (0..count).map(|at| format!("  {at:x}")).collect();
     let head = format!("{blank}+{line}+\n{blank}|{places} |\n+--------+{line}+{text_line}+");
     let rows = data.chunks(count).enumerate().map(|(at, row)| {
         let hex: String = row.iter().map(|byte| format!(" {byte:02x}")).collect();
-        let text: String =
-            row.iter().map(|byte| if (0x20..0x7f).contains(byte) { *byte as char } else { '.' }).collect();
-        format!("|{:08x}|{hex:<hex_width$} |{text:<count$}|\n", at * count, hex_width = 3 * count)
+        let text: String = row
+            .iter()
+            .map(|byte| {
+                if (0x20..0x7f).contains(byte) {
+                    *byte as char
+                } else {
+                    '.'
+                }
+            })
+            .collect();
+        format!(
+            "|{:08x}|{hex:<hex_width$} |{text:<count$}|\n",
+            at * count,
+            hex_width = 3 * count
+        )
     });
-    format!("{head}\n{}+--------+{line}+{text_line}+", rows.collect::<String>())
+    format!(
+        "{head}\n{}+--------+{line}+{text_line}+",
+        rows.collect::<String>()
+    )
 }
 
 /// `[a, b]`.
@@ -77,9 +114,12 @@ pub fn list<T: Borrow<str>>(items: &[T]) -> String {
 pub fn event(event: &Event) -> Option<String> {
     match event {
         Event::State(state) => Some(watched_event(state_of(*state), "None", "null", NO_ZXID)),
-        Event::Watch(event) => {
-            Some(watched_event("SyncConnected", &format!("{:?}", event.kind), &event.path, event.zxid.0))
-        }
+        Event::Watch(event) => Some(watched_event(
+            "SyncConnected",
+            &format!("{:?}", event.kind),
+            &event.path,
+            event.zxid.0,
+        )),
         Event::Rewatched { .. } => None,
     }
 }
@@ -118,15 +158,25 @@ mod tests {
 
     #[test]
     fn an_acl_has_two_lines_for_each_entry() {
-        let entries = [Acl::new(Perms::ALL, Id::anyone()), Acl::new(Perms(9), Id::new("ip", "127.0.0.1"))];
-        assert_eq!(acl(&entries), "'world,'anyone\n: cdrwa\n'ip,'127.0.0.1\n: dr");
+        let entries = [
+            Acl::new(Perms::ALL, Id::anyone()),
+            Acl::new(Perms(9), Id::new("ip", "127.0.0.1")),
+        ];
+        assert_eq!(
+            acl(&entries),
+            "'world,'anyone\n: cdrwa\n'ip,'127.0.0.1\n: dr"
+        );
     }
 
     #[test]
     fn a_hex_dump_fits_into_the_window() {
         for (columns, widest) in [(None, 77), (Some(77), 77), (Some(76), 45), (Some(40), 29)] {
             let text = hex_dump(b"0123456789abcdef0", columns);
-            assert_eq!(text.lines().map(str::len).max(), Some(widest), "{columns:?}\n{text}");
+            assert_eq!(
+                text.lines().map(str::len).max(),
+                Some(widest),
+                "{columns:?}\n{text}"
+            );
         }
         let due = "         +-------------+\n         |  0  1  2  3 |\n+--------+-------------+----+\n\
                    |00000000| 61 62 63 00 |abc.|\n|00000004| 64          |d   |\n+--------+-------------+----+";

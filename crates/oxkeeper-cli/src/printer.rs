@@ -74,7 +74,10 @@ impl Printer {
             above: None,
             colours,
         };
-        Printer { colours, inner: Arc::new(Mutex::new(inner)) }
+        Printer {
+            colours,
+            inner: Arc::new(Mutex::new(inner)),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -163,7 +166,11 @@ impl Printer {
     }
     /// A name as it is shown: at a terminal so that it can be pasted into a line.
     pub fn name<'a>(&self, name: &'a str) -> Cow<'a, str> {
-        if terminal::is_interactive() { terminal::quoted(name).into() } else { name.into() }
+        if terminal::is_interactive() {
+            terminal::quoted(name).into()
+        } else {
+            name.into()
+        }
     }
 
     /// A line, or several, to standard error.
@@ -181,7 +188,11 @@ impl Printer {
     pub fn progress(&self, action: &'static str) -> Progress {
         let mut inner = self.lock();
         inner.flush();
-        let progress = if inner.is_quiet { Progress::hidden() } else { Progress::new(action) };
+        let progress = if inner.is_quiet {
+            Progress::hidden()
+        } else {
+            Progress::new(action)
+        };
         inner.progress = progress.downgrade();
         progress
     }
@@ -190,7 +201,11 @@ impl Printer {
     pub fn check_output(&self) -> Outcome {
         self.flush();
         let error = self.lock().write_error.take();
-        error.map_or(Ok(()), |error| Err(Failure::new(format!("standard output cannot be written: {error}"))))
+        error.map_or(Ok(()), |error| {
+            Err(Failure::new(format!(
+                "standard output cannot be written: {error}"
+            )))
+        })
     }
 
     /// Prints without a newline, and flushes.
@@ -287,7 +302,10 @@ impl Inner {
 
     fn tell(&mut self, event: &Event) {
         let is_no_news = std::mem::take(&mut self.is_new)
-            && matches!(event, Event::State(SessionState::Disconnected | SessionState::Handshake));
+            && matches!(
+                event,
+                Event::State(SessionState::Disconnected | SessionState::Handshake)
+            );
         if !self.prints_events || is_no_news {
             return;
         }
@@ -318,7 +336,9 @@ impl Inner {
 
     fn line(&mut self, text: &str) {
         let result = match self.progress.upgrade().filter(|_| self.is_screen) {
-            Some(bar) => bar.suspend(|| writeln!(self.out, "{text}").and_then(|()| self.out.flush())),
+            Some(bar) => {
+                bar.suspend(|| writeln!(self.out, "{text}").and_then(|()| self.out.flush()))
+            }
             None => writeln!(self.out, "{text}"),
         };
         self.record(result);

@@ -8,10 +8,17 @@ pub struct Progress(ProgressBar);
 
 impl Progress {
     pub fn new(action: &'static str) -> Progress {
-        let style = ProgressStyle::with_template("{msg} [{wide_bar}] {human_pos}/{human_len} nodes {elapsed}")
-            .expect("the template is valid")
-            .progress_chars("=> ");
-        Progress(ProgressBar::new(0).with_style(style).with_message(action).with_finish(ProgressFinish::AndClear))
+        let style = ProgressStyle::with_template(
+            "{msg} [{wide_bar}] {human_pos}/{human_len} nodes {elapsed}",
+        )
+        .expect("the template is valid")
+        .progress_chars("=> ");
+        Progress(
+            ProgressBar::new(0)
+                .with_style(style)
+                .with_message(action)
+                .with_finish(ProgressFinish::AndClear),
+        )
     }
 
     pub fn hidden() -> Progress {
@@ -29,8 +36,11 @@ impl Progress {
 
     /// Shows how far a scan of transaction logs has come.
     pub fn show_scan(&self, transactions: u64, bytes: u64, total_bytes: u64) {
-        let style = ProgressStyle::with_template("Reading the logs [{wide_bar}] {msg} transactions {elapsed}");
-        self.0.set_style(style.expect("the template is valid").progress_chars("=> "));
+        let style = ProgressStyle::with_template(
+            "Reading the logs [{wide_bar}] {msg} transactions {elapsed}",
+        );
+        self.0
+            .set_style(style.expect("the template is valid").progress_chars("=> "));
         self.0.update(|state| {
             state.set_len(total_bytes);
             state.set_pos(bytes);

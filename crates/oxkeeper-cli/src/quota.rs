@@ -11,7 +11,11 @@ pub type SetLimit = fn(&mut StatsTrack, i64);
 
 /// The node of the quota for `path`.
 pub fn node(path: &str) -> String {
-    if path == "/" { QUOTA.to_string() } else { format!("{QUOTA}{path}") }
+    if path == "/" {
+        QUOTA.to_string()
+    } else {
+        format!("{QUOTA}{path}")
+    }
 }
 pub fn limits(path: &str) -> String {
     format!("{QUOTA}{path}/{QUOTA_LIMITS_NODE}")

@@ -28,13 +28,18 @@ fn read_lines(shell: &mut Shell) {
     let runtime = shell.runtime().clone();
     if terminal::is_interactive() {
         // So that the first prompt shows the connection state.
-        let _ = runtime.block_on(async { timeout(PROMPT_TIMEOUT, shell.client().connected()).await });
+        let _ =
+            runtime.block_on(async { timeout(PROMPT_TIMEOUT, shell.client().connected()).await });
         match line::read_lines(shell) {
             Ok(()) => return,
-            Err(why) => shell.printer.err(&format!("line editing is unavailable: {why}")),
+            Err(why) => shell
+                .printer
+                .err(&format!("line editing is unavailable: {why}")),
         }
     }
-    shell.printer.greet("Welcome to ZooKeeper!\nJLine support is enabled");
+    shell
+        .printer
+        .greet("Welcome to ZooKeeper!\nJLine support is enabled");
     shell.printer.flush();
     // So that the first prompt shows the connection state, after its events.
     let _ = runtime.block_on(async { timeout(PROMPT_TIMEOUT, shell.client().connected()).await });
@@ -52,7 +57,9 @@ fn read_lines(shell: &mut Shell) {
             Some(Ok(line)) => runtime.block_on(dispatch::execute(shell, COMMANDS, &line)),
             Some(Err(error)) => {
                 shell.exit_code = 1;
-                return shell.printer.err(&format!("standard input cannot be read: {error}"));
+                return shell
+                    .printer
+                    .err(&format!("standard input cannot be read: {error}"));
             }
         }
     }

@@ -5,7 +5,8 @@ use crate::printer::Printer;
 use crate::terminal;
 use rustix::process::getpgrp;
 use rustix::termios::{
-    LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetpgrp, tcgetwinsize, tcsetattr,
+    LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetpgrp, tcgetwinsize,
+    tcsetattr,
 };
 use std::io::{stdin, stdout};
 use std::time::Duration;
@@ -38,7 +39,10 @@ impl Screen {
         tcsetattr(stdin(), OptionalActions::Now, &keys).ok()?;
         printer.set_holds_events(true);
         printer.prompt(OPEN);
-        Some(Screen { printer: printer.clone(), before })
+        Some(Screen {
+            printer: printer.clone(),
+            before,
+        })
     }
 
     /// Replaces the screen's content. Lines below the bottom edge are omitted.
@@ -47,7 +51,8 @@ impl Screen {
         let rows = if rows == 0 { usize::MAX } else { rows };
         let lines: Vec<&str> = text.lines().take(rows).collect();
         // Each line clears the rest of its row, and the last one everything below, which avoids flicker.
-        self.printer.prompt(&format!("\x1b[H{}\x1b[K\x1b[J", lines.join("\x1b[K\n")));
+        self.printer
+            .prompt(&format!("\x1b[H{}\x1b[K\x1b[J", lines.join("\x1b[K\n")));
     }
 
     /// Waits until the user presses q or Ctrl-C, or the terminal is closed.

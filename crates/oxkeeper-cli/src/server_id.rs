@@ -23,7 +23,13 @@ pub async fn query(shell: &Shell, server: &str) -> Option<(Option<i64>, Vec<i64>
 }
 
 fn members(membership: &str) -> impl Iterator<Item = i64> {
-    membership.lines().filter_map(|line| line.strip_prefix("server.")?.split_once('=')?.0.parse().ok())
+    membership.lines().filter_map(|line| {
+        line.strip_prefix("server.")?
+            .split_once('=')?
+            .0
+            .parse()
+            .ok()
+    })
 }
 
 /// The only member that can have issued `session`.
@@ -38,7 +44,8 @@ mod tests {
 
     #[test]
     fn ids_above_255_are_found_unless_they_are_ambiguous() {
-        let membership = "server.1=a:1:2\nserver.257=b:1:2\nserver.200=c:1:2\nserver.1001=d:1:2\nversion=0";
+        let membership =
+            "server.1=a:1:2\nserver.257=b:1:2\nserver.200=c:1:2\nserver.1001=d:1:2\nversion=0";
         for (id, expected) in [(200, Some(200)), (1001, Some(1001)), (257, None), (7, None)] {
             assert_eq!(issuer(SessionId(id << 56 | 5), membership), expected);
         }

@@ -54,8 +54,9 @@ impl Report {
 
 /// Queries all servers of a connect string concurrently.
 pub async fn ask_all(servers: &str, transport: Arc<dyn Transport>) -> Result<Vec<Report>, Failure> {
-    let parsed: ConnectString =
-        servers.parse().map_err(|error: oxkeeper_client::ClientError| Failure::new(error.to_string()))?;
+    let parsed: ConnectString = servers
+        .parse()
+        .map_err(|error: oxkeeper_client::ClientError| Failure::new(error.to_string()))?;
     let Servers::Hosts(hosts) = parsed.servers else {
         return Err(Failure::new(format!(
             "{servers} is a DNS SRV name; connect to HOST:PORT,HOST:PORT to query the servers"
@@ -64,15 +65,26 @@ pub async fn ask_all(servers: &str, transport: Arc<dyn Transport>) -> Result<Vec
     let asked: Vec<_> = hosts
         .into_iter()
         .map(|(host, port)| {
-            let server = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+            let server = if host.contains(':') {
+                format!("[{host}]:{port}")
+            } else {
+                format!("{host}:{port}")
+            };
             let transport = transport.clone();
-            (server, tokio::spawn(async move { ask(&*transport, &host, port).await }))
+            (
+                server,
+                tokio::spawn(async move { ask(&*transport, &host, port).await }),
+            )
         })
         .collect();
     let mut reports = Vec::new();
     for (server, asked) in asked {
         let answer = asked.await.unwrap_or_else(|error| Err(error.to_string()));
-        reports.push(Report { server, at: Instant::now(), answer });
+        reports.push(Report {
+            server,
+            at: Instant::now(),
+            answer,
+        });
     }
     Ok(reports)
 }
@@ -83,13 +95,22 @@ async fn ask(transport: &dyn Transport, host: &str, port: u16) -> Result<Answer,
     let mut answer = srvr(&said).ok_or_else(|| match said.lines().next() {
         None => "closed without a response; the port may require TLS".to_owned(),
         Some(line) => {
-            let advice = said.lines().filter_map(|line| line.strip_prefix("Advice: "));
-            [line].into_iter().chain(advice).collect::<Vec<_>>().join("; ")
+            let advice = said
+                .lines()
+                .filter_map(|line| line.strip_prefix("Advice: "));
+            [line]
+                .into_iter()
+                .chain(advice)
+                .collect::<Vec<_>>()
+                .join("; ")
         }
     })?;
     // Many servers disallow this word, and it adds little.
     answer.watches = query("mntr").await.ok().and_then(|text| {
-        let values: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once('\t')).collect();
+        let values: BTreeMap<&str, &str> = text
+            .lines()
+            .filter_map(|line| line.split_once('\t'))
+            .collect();
         values.get("zk_watch_count")?.parse().ok()
     });
     Ok(answer)
@@ -99,7 +120,9 @@ async fn ask(transport: &dyn Transport, host: &str, port: u16) -> Result<Answer,
 fn srvr(text: &str) -> Option<Answer> {
     let mut answer = Answer::default();
     for line in text.lines() {
-        let Some((name, value)) = line.split_once(": ") else { continue };
+        let Some((name, value)) = line.split_once(": ") else {
+            continue;
+        };
         let number = || value.trim().parse().unwrap_or(0);
         match name {
             "Zookeeper version" => {
@@ -142,7 +165,13 @@ mod tests {
             warning: None,
         };
         assert_eq!(srvr(text), Some(due));
-        assert_eq!(srvr("This ZooKeeper instance is not currently serving requests\n"), None);
-        assert_eq!(srvr("srvr is not executed because it is not in the whitelist.\n"), None);
+        assert_eq!(
+            srvr("This ZooKeeper instance is not currently serving requests\n"),
+            None
+        );
+        assert_eq!(
+            srvr("srvr is not executed because it is not in the whitelist.\n"),
+            None
+        );
     }
 }

@@ -39,7 +39,10 @@ impl Properties {
         let given: Vec<_> = options.properties.clone().into_iter().collect();
         let values = jvm::properties(jvm::CLIENT, &given, &jvm::process_variable)
             .map_err(|error| Failure::usage(error.to_string()))?;
-        let mut gathered = Properties { values, ..Properties::default() };
+        let mut gathered = Properties {
+            values,
+            ..Properties::default()
+        };
         if let Some(file) = &options.client_configuration {
             gathered.take_file(file)?;
         }
@@ -47,7 +50,8 @@ impl Properties {
             gathered.digests = read_digest_credentials(file).map_err(Failure::usage)?;
         }
         let wrong = |error: TlsError| Failure::usage(error.to_string());
-        gathered.tls = Tls::from_properties(&|key| gathered.values.get(key).cloned(), &options.tls).map_err(wrong)?;
+        gathered.tls = Tls::from_properties(&|key| gathered.values.get(key).cloned(), &options.tls)
+            .map_err(wrong)?;
         if gathered.tls.is_none() && !gathered.values.contains_key(tls::SECURE) {
             gathered.check_plaintext()?;
         }
@@ -63,11 +67,14 @@ impl Properties {
             self.login = Some(login.map_err(|error| Failure::usage(error.to_string()))?);
             return Ok(self);
         }
-        let checked = |login: Option<Login>| login.as_ref().map_or(Ok(()), Login::check).map(|()| login);
+        let checked =
+            |login: Option<Login>| login.as_ref().map_or(Ok(()), Login::check).map(|()| login);
         match Login::from_properties(&self.values).and_then(checked) {
             Ok(login) => self.login = login,
             // As in ZooKeeper: JVMFLAGS often names a file that only the server may read, or the user has no ticket.
-            Err(error) => self.login_warning = Some(format!("warning: connecting without SASL: {error}")),
+            Err(error) => {
+                self.login_warning = Some(format!("warning: connecting without SASL: {error}"))
+            }
         }
         Ok(self)
     }
@@ -85,26 +92,40 @@ impl Properties {
             }
         }
         if let Some(key) = self.values.keys().find(|key| key.starts_with(tls::PREFIX)) {
-            terminal::report(&format!("warning: connecting without TLS: {key:?} has no effect unless {secure}=true"));
+            terminal::report(&format!(
+                "warning: connecting without TLS: {key:?} has no effect unless {secure}=true"
+            ));
         }
         Ok(())
     }
 
     fn take_file(&mut self, file: &Path) -> Result<(), Failure> {
-        let wrong = |why: String| Failure::usage(format!("-client-configuration {}: {why}", file.display()));
-        let text =
-            read_text(file).map_err(|error| wrong(error.to_string()))?.ok_or_else(|| wrong("no such file".into()))?;
-        let entries =
-            properties::parse(&text).map_err(|bad| wrong(format!("line {} has a malformed \\uXXXX", bad.line)))?;
+        let wrong = |why: String| {
+            Failure::usage(format!("-client-configuration {}: {why}", file.display()))
+        };
+        let text = read_text(file)
+            .map_err(|error| wrong(error.to_string()))?
+            .ok_or_else(|| wrong("no such file".into()))?;
+        let entries = properties::parse(&text)
+            .map_err(|bad| wrong(format!("line {} has a malformed \\uXXXX", bad.line)))?;
         if entries.is_empty() {
-            terminal::report(&format!("warning: {} contains no properties", file.display()));
+            terminal::report(&format!(
+                "warning: {} contains no properties",
+                file.display()
+            ));
         }
         for entry in entries {
             let previous = self.values.insert(entry.key.clone(), entry.value.clone());
             if entry.key == tls::SECURE
-                && previous.is_some_and(|previous| !previous.trim().eq_ignore_ascii_case(entry.value.trim()))
+                && previous.is_some_and(|previous| {
+                    !previous.trim().eq_ignore_ascii_case(entry.value.trim())
+                })
             {
-                terminal::report(&format!("warning: {} in {} overrides an earlier value", entry.key, file.display()));
+                terminal::report(&format!(
+                    "warning: {} in {} overrides an earlier value",
+                    entry.key,
+                    file.display()
+                ));
             }
         }
         Ok(())
@@ -120,9 +141,14 @@ impl Properties {
 
     /// A builder configured from the properties, and warnings about those that it ignores.
     pub fn builder(&self) -> Result<(Builder, Vec<String>), Failure> {
-        let mut builder = Client::builder().shuffle_dns_response(self.is_true(SHUFFLE_DNS_RESPONSE));
+        let mut builder =
+            Client::builder().shuffle_dns_response(self.is_true(SHUFFLE_DNS_RESPONSE));
         if let Some(ms) = self.number(REQUEST_TIMEOUT)? {
-            builder = builder.request_timeout(if ms == 0 { FOREVER } else { Duration::from_millis(ms) });
+            builder = builder.request_timeout(if ms == 0 {
+                FOREVER
+            } else {
+                Duration::from_millis(ms)
+            });
         }
         if let Some(bytes) = self.number(MAX_BUFFER)? {
             builder = builder.request_bytes_max(bytes as usize);
@@ -138,7 +164,9 @@ impl Properties {
         if let Some(login) = &self.login {
             builder = builder.login(login.clone());
         }
-        builder = self.digests.iter().fold(builder, |builder, text| builder.auth("digest", text.as_bytes()));
+        builder = self.digests.iter().fold(builder, |builder, text| {
+            builder.auth("digest", text.as_bytes())
+        });
         left_out.extend(self.login_warning.clone());
         Ok((builder, left_out))
     }
@@ -149,15 +177,22 @@ impl Properties {
     }
 
     fn is_true(&self, key: &str) -> bool {
-        self.values.get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+        self.values
+            .get(key)
+            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
     fn number(&self, key: &str) -> Result<Option<u64>, Failure> {
-        let Some(text) = self.values.get(key) else { return Ok(None) };
+        let Some(text) = self.values.get(key) else {
+            return Ok(None);
+        };
         let number = text.trim().parse::<u32>().map(u64::from);
-        number
-            .map(Some)
-            .map_err(|_| Failure::usage(format!("{key}={text}: expected a whole number from 0 to {}", u32::MAX)))
+        number.map(Some).map_err(|_| {
+            Failure::usage(format!(
+                "{key}={text}: expected a whole number from 0 to {}",
+                u32::MAX
+            ))
+        })
     }
 }
 
@@ -166,26 +201,53 @@ mod tests {
     use super::*;
 
     fn of(flags: &str) -> Properties {
-        Properties { values: properties::of_flags(flags).collect(), ..Properties::default() }.with_login(None).unwrap()
+        Properties {
+            values: properties::of_flags(flags).collect(),
+            ..Properties::default()
+        }
+        .with_login(None)
+        .unwrap()
     }
 
     #[test]
     fn only_properties_are_taken_from_jvm_flags() {
-        let properties = of("-Xmx256m -Dzookeeper.request.timeout=5000 -Djute.maxbuffer=4194304 -server");
+        let properties =
+            of("-Xmx256m -Dzookeeper.request.timeout=5000 -Djute.maxbuffer=4194304 -server");
         let expected = [(REQUEST_TIMEOUT, "5000"), (MAX_BUFFER, "4194304")];
-        assert_eq!(properties.values, expected.map(|(key, value)| (key.to_string(), value.to_string())).into());
-        assert_eq!(properties.builder().map(|(_, left_out)| left_out), Ok(vec![]));
+        assert_eq!(
+            properties.values,
+            expected
+                .map(|(key, value)| (key.to_string(), value.to_string()))
+                .into()
+        );
+        assert_eq!(
+            properties.builder().map(|(_, left_out)| left_out),
+            Ok(vec![])
+        );
     }
 
     #[test]
     fn unsupported_properties_fail_or_warn() {
-        let refusal = |flags| of(flags).builder().map(drop).expect_err("it is refused").message;
-        assert!(refusal("-Djute.maxbuffer=1MB").starts_with("jute.maxbuffer=1MB: expected a whole number"));
+        let refusal = |flags| {
+            of(flags)
+                .builder()
+                .map(drop)
+                .expect_err("it is refused")
+                .message
+        };
         assert!(
-            refusal("-Dzookeeper.hostProvider.dnsSrvRefreshIntervalSeconds=-1").contains("expected a whole number")
+            refusal("-Djute.maxbuffer=1MB")
+                .starts_with("jute.maxbuffer=1MB: expected a whole number")
+        );
+        assert!(
+            refusal("-Dzookeeper.hostProvider.dnsSrvRefreshIntervalSeconds=-1")
+                .contains("expected a whole number")
         );
         let said = |flags| of(flags).builder().expect("it works").1.len();
         assert_eq!(said("-Djava.security.auth.login.config=jaas.conf"), 1);
-        assert_eq!(said("-Djava.security.auth.login.config=jaas.conf -Dzookeeper.sasl.client=false"), 0);
+        assert_eq!(
+            said("-Djava.security.auth.login.config=jaas.conf -Dzookeeper.sasl.client=false"),
+            0
+        );
     }
 }

@@ -46,7 +46,11 @@ pub struct Shell {
 /// Start and end.
 impl Shell {
     /// Begins a session with the server of the options; does not wait for it unless they say so.
-    pub async fn start(options: StartOptions, properties: Properties, runtime: Handle) -> Result<Shell, Failure> {
+    pub async fn start(
+        options: StartOptions,
+        properties: Properties,
+        runtime: Handle,
+    ) -> Result<Shell, Failure> {
         let hosts = parse(&options.server)?;
         let printer = Printer::new(options.output, options.quiet);
         if options.command.is_empty() && terminal::is_interactive() {
@@ -77,8 +81,16 @@ impl Shell {
     pub fn prompt(&self) -> String {
         let state = print::prompt_state(self.client.current_state());
         // Scripts know the short form, which is all there is at the root.
-        let directory = if self.directory == "/" { "" } else { &self.directory };
-        format!("[zk: {}({state}){directory} {}] ", self.server, self.history.len())
+        let directory = if self.directory == "/" {
+            ""
+        } else {
+            &self.directory
+        };
+        format!(
+            "[zk: {}({state}){directory} {}] ",
+            self.server,
+            self.history.len()
+        )
     }
 
     /// A session with ephemeral nodes is left to expire, as ZooKeeper does with every session, so that a script's
@@ -113,7 +125,9 @@ impl Shell {
     /// Resolves a path against the current directory, unless that is the root.
     pub fn path<'a>(&self, word: &'a str) -> Cow<'a, str> {
         match word {
-            _ if word.starts_with('/') || self.directory == "/" && !self.is_interactive => word.into(),
+            _ if word.starts_with('/') || self.directory == "/" && !self.is_interactive => {
+                word.into()
+            }
             _ => resolve(&self.directory, word).into(),
         }
     }
@@ -130,8 +144,17 @@ impl Shell {
     /// Opens further sessions with this shell's settings and credentials.
     pub fn builder(&self) -> Result<Builder, Failure> {
         // The warnings were printed at start-up.
-        let builder = self.properties.builder()?.0.session_timeout(self.options.timeout);
-        Ok(self.credentials.iter().fold(builder, |builder, (scheme, data)| builder.auth(scheme, data)))
+        let builder = self
+            .properties
+            .builder()?
+            .0
+            .session_timeout(self.options.timeout);
+        Ok(self
+            .credentials
+            .iter()
+            .fold(builder, |builder, (scheme, data)| {
+                builder.auth(scheme, data)
+            }))
     }
 
     /// Opens an additional session with the same credentials. If `is_patient`, its requests wait for a server;
@@ -139,7 +162,12 @@ impl Shell {
     pub async fn connect_beside(&self, server: &str, is_patient: bool) -> Result<Client, Failure> {
         let builder = self.builder()?;
         let client = match is_patient {
-            true => builder.connect_timeout(self.options.timeout).connect(server).await,
+            true => {
+                builder
+                    .connect_timeout(self.options.timeout)
+                    .connect(server)
+                    .await
+            }
             false => parse(server).map(|hosts| builder.impatient().start(&hosts))?,
         };
         client.map_err(|error| Failure::new(error.to_string()))
@@ -148,7 +176,11 @@ impl Shell {
     /// A connection for incident queries alone, which a server accepts even without a quorum.
     pub fn connect_without_session(&self) -> Result<Client, Failure> {
         let (session, password) = IncidentQuery::SESSIONLESS;
-        let started = self.builder()?.resume(session, password).impatient().start(&parse(&self.server)?);
+        let started = self
+            .builder()?
+            .resume(session, password)
+            .impatient()
+            .start(&parse(&self.server)?);
         started.map_err(|error| Failure::new(error.to_string()))
     }
 
@@ -175,9 +207,16 @@ impl Shell {
     }
 
     /// Sends a request for a user's path. The path is validated, and messages show it as it was typed.
-    pub async fn ask<T>(&self, path: &str, call: impl FnOnce(&str) -> Call<T>) -> Result<T, Failure> {
+    pub async fn ask<T>(
+        &self,
+        path: &str,
+        call: impl FnOnce(&str) -> Call<T>,
+    ) -> Result<T, Failure> {
         let full = server_path(&self.client, path)?;
-        self.client.call(call(&full)).await.map_err(|error| Failure::of(error, path))
+        self.client
+            .call(call(&full))
+            .await
+            .map_err(|error| Failure::of(error, path))
     }
 
     /// Replaces the session. The current one stays if `server` is not a valid connect string.
@@ -204,11 +243,17 @@ impl Shell {
 pub fn server_path(client: &Client, path: &str) -> Result<String, Failure> {
     check_path(path, false)?;
     let chroot = client.chroot();
-    Ok(if path == "/" && !chroot.is_empty() { chroot.to_string() } else { format!("{chroot}{path}") })
+    Ok(if path == "/" && !chroot.is_empty() {
+        chroot.to_string()
+    } else {
+        format!("{chroot}{path}")
+    })
 }
 
 pub(crate) fn parse(server: &str) -> Result<ConnectString, Failure> {
-    server.parse().map_err(|error: ClientError| Failure::new(error.to_string()))
+    server
+        .parse()
+        .map_err(|error: ClientError| Failure::new(error.to_string()))
 }
 
 async fn open(
@@ -219,12 +264,16 @@ async fn open(
 ) -> Result<Client, Failure> {
     let (builder, left_out) = properties.builder()?;
     left_out.iter().for_each(|text| printer.err(text));
-    let mut builder =
-        builder.session_timeout(options.timeout).impatient().restore_watches(properties.restores_watches());
+    let mut builder = builder
+        .session_timeout(options.timeout)
+        .impatient()
+        .restore_watches(properties.restores_watches());
     if options.read_only {
         builder = builder.read_only();
     }
-    let client = builder.start(hosts).map_err(|error| Failure::new(error.to_string()))?;
+    let client = builder
+        .start(hosts)
+        .map_err(|error| Failure::new(error.to_string()))?;
     printer.follow(&client);
     if options.wait_for_connection {
         let connected = timeout(options.timeout, client.connected());
@@ -232,7 +281,9 @@ async fn open(
             // Only a failed request reveals why the connection attempts fail.
             let cause = match timeout(CAUSE_TIMEOUT, client.exists("/")).await {
                 Ok(Err(ClientError::Unreachable { last, .. })) => format!(" (last try: {last})"),
-                Ok(Err(error @ ClientError::AuthFailed { .. })) => return Err(Failure::of(error, "/")),
+                Ok(Err(error @ ClientError::AuthFailed { .. })) => {
+                    return Err(Failure::of(error, "/"));
+                }
                 _ => String::new(),
             };
             return Err(Failure::new(format!(

@@ -22,7 +22,8 @@ impl Signals {
     pub fn catch() -> Result<Signals, Failure> {
         let mut streams = Vec::new();
         for signal in [Signal::INT, Signal::TERM, Signal::HUP] {
-            let stream = listen(signal).map_err(|error| Failure::new(format!("cannot handle signals: {error}")))?;
+            let stream = listen(signal)
+                .map_err(|error| Failure::new(format!("cannot handle signals: {error}")))?;
             streams.extend(stream.map(|stream| (signal, stream)));
         }
         UNCAUGHT.store(false, SeqCst);
@@ -31,12 +32,17 @@ impl Signals {
 
     pub async fn next(&mut self) -> Signal {
         let signal = poll_fn(|cx| {
-            let ready =
-                self.0.iter_mut().find_map(|(signal, stream)| stream.poll_recv(cx).is_ready().then_some(*signal));
+            let ready = self
+                .0
+                .iter_mut()
+                .find_map(|(signal, stream)| stream.poll_recv(cx).is_ready().then_some(*signal));
             ready.map_or(Poll::Pending, Poll::Ready)
         })
         .await;
-        MUST_EXIT.fetch_or(signal != Signal::INT || !SURVIVES_INTERRUPT.load(SeqCst), SeqCst);
+        MUST_EXIT.fetch_or(
+            signal != Signal::INT || !SURVIVES_INTERRUPT.load(SeqCst),
+            SeqCst,
+        );
         signal
     }
 }

@@ -70,6 +70,8 @@ pub static COMMANDS: Table = Table(&[
 mod tests {
     #[test]
     fn every_command_has_a_summary() {
-        super::COMMANDS.iter().for_each(|command| assert_ne!(command.about, "", "{}", command.name));
+        super::COMMANDS
+            .iter()
+            .for_each(|command| assert_ne!(command.about, "", "{}", command.name));
     }
 }

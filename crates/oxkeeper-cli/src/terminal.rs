@@ -20,7 +20,9 @@ pub fn confirm(question: &str) -> bool {
 }
 
 pub fn confirm_on_stderr(question: &str) -> bool {
-    let answer = write!(stderr(), "{}", escaped(question)).ok().and_then(|()| stdin().lines().next()?.ok());
+    let answer = write!(stderr(), "{}", escaped(question))
+        .ok()
+        .and_then(|()| stdin().lines().next()?.ok());
     answer.is_some_and(|answer| is_yes(&answer))
 }
 
@@ -34,7 +36,9 @@ pub fn read_password(user: &str) -> Option<String> {
     let mut silent = original.clone();
     silent.local_modes = (silent.local_modes - LocalModes::ECHO) | LocalModes::ECHONL;
     tcsetattr(stdin(), OptionalActions::Now, &silent).ok()?;
-    let line = write!(stderr(), "Password for {}: ", escaped(user)).ok().and_then(|()| stdin().lines().next());
+    let line = write!(stderr(), "Password for {}: ", escaped(user))
+        .ok()
+        .and_then(|()| stdin().lines().next());
     tcsetattr(stdin(), OptionalActions::Now, &original).ok()?;
     line?.ok()
 }
@@ -67,7 +71,11 @@ impl Colours {
         Colours(stderr().is_terminal() && are_wanted())
     }
     pub fn paint(self, colour: Colour, text: &str) -> String {
-        if self.0 && !text.is_empty() { format!("\x1b[{}m{text}\x1b[0m", colour as u8) } else { text.to_owned() }
+        if self.0 && !text.is_empty() {
+            format!("\x1b[{}m{text}\x1b[0m", colour as u8)
+        } else {
+            text.to_owned()
+        }
     }
 }
 
@@ -114,9 +122,24 @@ mod tests {
 
     #[test]
     fn a_quoted_word_is_split_as_one() {
-        for word in ["a", "/a/b", "two words", "", "\"", "it's so", "say \"hi\" now", "it's \"so\" \\ so", "a\"b", "'x"]
-        {
-            assert_eq!(crate::words::split(&quoted(word)), [word], "{}", quoted(word));
+        for word in [
+            "a",
+            "/a/b",
+            "two words",
+            "",
+            "\"",
+            "it's so",
+            "say \"hi\" now",
+            "it's \"so\" \\ so",
+            "a\"b",
+            "'x",
+        ] {
+            assert_eq!(
+                crate::words::split(&quoted(word)),
+                [word],
+                "{}",
+                quoted(word)
+            );
         }
         assert_eq!(quoted("/a/b'c"), "/a/b'c");
     }

@@ -11,12 +11,20 @@ const AHEAD_MAX: usize = 1000;
 
 /// Calls `found` with each path, skipping nodes that are deleted meanwhile. `watch` sets a watch on each node's
 /// children, and on the first node's data.
-pub async fn visit(client: &Client, path: &str, watch: bool, mut found: impl AsyncFnMut(&str) -> Outcome) -> Outcome {
+pub async fn visit(
+    client: &Client,
+    path: &str,
+    watch: bool,
+    mut found: impl AsyncFnMut(&str) -> Outcome,
+) -> Outcome {
     let ask = |path: &str| -> Result<Request<Vec<String>>, Failure> {
         Ok(client.call(call::get_children(&server_path(client, path)?, watch)))
     };
     let full = server_path(client, path)?;
-    client.call(call::get_data(&full, watch)).await.map_err(|error| Failure::of(error, path))?;
+    client
+        .call(call::get_data(&full, watch))
+        .await
+        .map_err(|error| Failure::of(error, path))?;
     found(path).await?;
     // A stack: the last entry is listed next.
     let mut open = vec![(path.to_string(), None)];

@@ -57,9 +57,10 @@ pub fn unescape(text: &str) -> String {
     let (mut plain, mut rest) = (String::new(), text);
     while let Some((before, after)) = rest.split_once('\\') {
         let mut chars = after.chars();
-        let (c, after) = after
-            .strip_prefix("x27")
-            .map_or_else(|| (chars.next().unwrap_or('\\'), chars.as_str()), |after| ('\'', after));
+        let (c, after) = after.strip_prefix("x27").map_or_else(
+            || (chars.next().unwrap_or('\\'), chars.as_str()),
+            |after| ('\'', after),
+        );
         plain += before;
         plain.push(c);
         rest = after;
@@ -75,7 +76,10 @@ mod tests {
     fn quotes_group_and_nothing_escapes() {
         for (line, words) in [
             ("  get   /a\t", vec!["get", "/a"]),
-            ("create /a \"two words\" 'it''s'", vec!["create", "/a", "two words", "it", "s"]),
+            (
+                "create /a \"two words\" 'it''s'",
+                vec!["create", "/a", "two words", "it", "s"],
+            ),
             ("set /a 'say \"hi\"'x", vec!["set", "/a", "say \"hi\"", "x"]),
             ("set /a b\"c d\" \"\"", vec!["set", "/a", "b\"c", "d\"", ""]),
             ("set /a \"open end", vec!["set", "/a", "open", "end"]),

@@ -50,16 +50,24 @@ pub(crate) struct Addresses {
 
 impl Addresses {
     pub fn new(shuffle: bool) -> Addresses {
-        Addresses { shuffle, ..Addresses::default() }
+        Addresses {
+            shuffle,
+            ..Addresses::default()
+        }
     }
 
     pub fn fully_shuffled() -> Addresses {
-        Addresses { mix_families: true, ..Addresses::new(true) }
+        Addresses {
+            mix_families: true,
+            ..Addresses::new(true)
+        }
     }
 
     /// A target that is due before the next name is resolved.
     pub fn pending(&mut self, all_names_tried: bool) -> Option<Target> {
-        self.preferred.take().or_else(|| all_names_tried.then(|| self.deferred.pop_front())?)
+        self.preferred
+            .take()
+            .or_else(|| all_names_tried.then(|| self.deferred.pop_front())?)
     }
 
     pub fn is_exhausted(&self) -> bool {
@@ -69,7 +77,10 @@ impl Addresses {
     /// Returns the first target for a resolved name and defers the others.
     pub fn begin(&mut self, server: &(String, u16), mut addresses: Vec<SocketAddr>) -> Target {
         // The resolver's preferred family stays first, because `ip` ACLs depend on it.
-        let (ipv4_first, random) = (addresses.first().is_some_and(SocketAddr::is_ipv4), RandomState::new());
+        let (ipv4_first, random) = (
+            addresses.first().is_some_and(SocketAddr::is_ipv4),
+            RandomState::new(),
+        );
         addresses.sort_by_key(|&address| {
             (
                 address.is_ipv4() != ipv4_first && !self.mix_families,
@@ -87,17 +98,28 @@ impl Addresses {
     /// more useful error, such as a bad certificate on the first one.
     pub fn failed(&mut self, target: &Target, error: &io::Error) -> bool {
         use ErrorKind::{AddrNotAvailable, ConnectionRefused, NetworkUnreachable};
-        if !matches!(error.kind(), AddrNotAvailable | ConnectionRefused | NetworkUnreachable) {
+        if !matches!(
+            error.kind(),
+            AddrNotAvailable | ConnectionRefused | NetworkUnreachable
+        ) {
             return true;
         }
-        let sibling = self.deferred.iter().position(|other| other.server == target.server);
+        let sibling = self
+            .deferred
+            .iter()
+            .position(|other| other.server == target.server);
         self.preferred = sibling.and_then(|at| self.deferred.remove(at));
         !target.is_fallback
     }
 
     /// Starts a new round after a working connection to `target` has ended.
     pub fn restart(&mut self, target: &Target, preferred: Option<Target>) {
-        *self = Addresses { lost: target.address, preferred, deferred: VecDeque::new(), ..*self };
+        *self = Addresses {
+            lost: target.address,
+            preferred,
+            deferred: VecDeque::new(),
+            ..*self
+        };
     }
 }
 
@@ -107,7 +129,8 @@ mod tests {
 
     #[test]
     fn only_a_full_shuffle_mixes_the_address_families() {
-        let all = ["127.0.0.1:1", "127.0.0.2:1", "127.0.0.3:1", "[::1]:1"].map(|text| text.parse().unwrap());
+        let all = ["127.0.0.1:1", "127.0.0.2:1", "127.0.0.3:1", "[::1]:1"]
+            .map(|text| text.parse().unwrap());
         let distinct_firsts = |mut addresses: Addresses| {
             let firsts = (0..500).map(|_| {
                 let first = addresses.begin(&("zk".into(), 1), all.into());
@@ -116,7 +139,10 @@ mod tests {
             });
             std::collections::BTreeSet::from_iter(firsts.skip(1)).len()
         };
-        assert_eq!([Addresses::new(true), Addresses::fully_shuffled()].map(distinct_firsts), [3, 4]);
+        assert_eq!(
+            [Addresses::new(true), Addresses::fully_shuffled()].map(distinct_firsts),
+            [3, 4]
+        );
     }
 
     #[test]
@@ -131,9 +157,16 @@ mod tests {
         let third = addresses.pending(true).unwrap();
         assert!(!addresses.failed(&third, &ErrorKind::ConnectionRefused.into()));
         assert!(addresses.is_exhausted());
-        assert_eq!([first.address, second.address, third.address], all.map(Some));
+        assert_eq!(
+            [first.address, second.address, third.address],
+            all.map(Some)
+        );
 
         addresses.restart(&first, None);
-        assert_eq!(addresses.begin(&server, all.into()).address, second.address, "the lost address goes last");
+        assert_eq!(
+            addresses.begin(&server, all.into()).address,
+            second.address,
+            "the lost address goes last"
+        );
     }
 }

@@ -29,7 +29,10 @@ pub(crate) fn install(session: &mut Session, prepared: Option<Prepared>) -> Resu
             session.set_sasl(exchange);
             Ok(())
         }
-        Err(Unprepared { reason, is_transient }) => {
+        Err(Unprepared {
+            reason,
+            is_transient,
+        }) => {
             if !is_transient && session.id() == SessionId::NONE {
                 session.refuse(format!("sasl ({reason})"));
             }
@@ -48,11 +51,24 @@ mod tests {
         for (resume, is_transient, expected) in [
             (None, false, SessionState::AuthFailed),
             (None, true, SessionState::Disconnected),
-            (Some((SessionId(7), [0; 16])), false, SessionState::Disconnected),
+            (
+                Some((SessionId(7), [0; 16])),
+                false,
+                SessionState::Disconnected,
+            ),
         ] {
-            let mut session = Session::new(SessionOptions { resume, ..SessionOptions::default() });
-            let failure = Unprepared { reason: "no ticket".into(), is_transient };
-            assert_eq!(install(&mut session, Some(Err(failure))), Err("no ticket".into()));
+            let mut session = Session::new(SessionOptions {
+                resume,
+                ..SessionOptions::default()
+            });
+            let failure = Unprepared {
+                reason: "no ticket".into(),
+                is_transient,
+            };
+            assert_eq!(
+                install(&mut session, Some(Err(failure))),
+                Err("no ticket".into())
+            );
             assert_eq!(session.state(), expected);
         }
     }

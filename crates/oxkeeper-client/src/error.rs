@@ -23,12 +23,23 @@ pub enum ClientError {
         "connection to {host} was lost during {} {path}: it may or may not have been applied; \
          read the node before retrying", .op.name()
     )]
-    ConnectionLost { op: OpCode, path: String, host: String },
+    ConnectionLost {
+        op: OpCode,
+        path: String,
+        host: String,
+    },
     /// No response arrived in time. `sent` is false if the request was never sent.
     #[error("no response to {} {path} within {after_ms} ms{}", .op.name(), timeout_advice(*.sent))]
-    Timeout { op: OpCode, path: String, after_ms: i64, sent: bool },
+    Timeout {
+        op: OpCode,
+        path: String,
+        after_ms: i64,
+        sent: bool,
+    },
     /// The session has expired. Writes that were in flight may or may not have been applied.
-    #[error("session {session} has expired: its ephemeral nodes and watches are gone; connect a new client")]
+    #[error(
+        "session {session} has expired: its ephemeral nodes and watches are gone; connect a new client"
+    )]
     SessionExpired { session: SessionId },
     /// The server rejected the credentials, or the SASL exchange failed. The client can no longer be used.
     #[error(
@@ -40,7 +51,11 @@ pub enum ClientError {
     Closed,
     /// No server granted a session in time. `last` describes the most recent failure.
     #[error("could not reach any of {hosts} within {after_ms} ms (last attempt: {last}){}", unreachable_advice(.last))]
-    Unreachable { hosts: String, after_ms: i64, last: String },
+    Unreachable {
+        hosts: String,
+        after_ms: i64,
+        last: String,
+    },
     #[error(
         "connect string '{text}': {reason}; expected host:port[,host:port...][/chroot], or dns-srv://NAME[/chroot]"
     )]
@@ -50,29 +65,52 @@ pub enum ClientError {
     Path { path: String, error: PathError },
     /// The server's response could not be decoded.
     #[error("cannot decode the response to {} {path}: {error}; check that {host} is a ZooKeeper server", .op.name())]
-    Malformed { op: OpCode, path: String, host: String, error: DecodeError },
+    Malformed {
+        op: OpCode,
+        path: String,
+        host: String,
+        error: DecodeError,
+    },
     /// The request exceeds the size limit. It was not sent, because the server would close the connection.
     #[error(
         "{} {path} is {bytes} bytes, over the request limit of {max}; store less data per node, \
          or raise jute.maxbuffer on both servers and clients", .op.name()
     )]
-    TooLarge { op: OpCode, path: String, bytes: usize, max: usize },
+    TooLarge {
+        op: OpCode,
+        path: String,
+        bytes: usize,
+        max: usize,
+    },
     /// The operation at index `at` of a transaction failed, so none was applied.
     #[error(
         "KeeperErrorCode = {} for {} {path}, operation {at} of a transaction (code {code}): no operation was applied",
         text(*.code), .op.name()
     )]
-    Refused { at: usize, code: i32, op: OpCode, path: String },
+    Refused {
+        at: usize,
+        code: i32,
+        op: OpCode,
+        path: String,
+    },
     /// Too many requests are pending. Nothing was sent.
-    #[error("{waiting} requests are already pending, which is the limit; wait for responses before sending more")]
+    #[error(
+        "{waiting} requests are already pending, which is the limit; wait for responses before sending more"
+    )]
     TooManyRequests { waiting: usize },
     /// A counter recipe found data that is too short to be its number. The node was not changed.
     #[error(
         "{path} holds {bytes} bytes, but a counter is a big-endian integer of {expected} bytes; check the path, or reset the node"
     )]
-    CorruptCounter { path: String, bytes: usize, expected: usize },
+    CorruptCounter {
+        path: String,
+        bytes: usize,
+        expected: usize,
+    },
     /// The connection was lost, and the client is configured not to restore watches.
-    #[error("the watch on {path} ended with its connection, because watches are not restored; set it again")]
+    #[error(
+        "the watch on {path} ended with its connection, because watches are not restored; set it again"
+    )]
     WatchLost { path: String },
 }
 
@@ -80,7 +118,9 @@ impl ClientError {
     /// The corresponding ZooKeeper error code, if any.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
-            ClientError::Server { code, .. } | ClientError::Refused { code, .. } => ErrorCode::from_number(*code),
+            ClientError::Server { code, .. } | ClientError::Refused { code, .. } => {
+                ErrorCode::from_number(*code)
+            }
             ClientError::SessionExpired { .. } => Some(ErrorCode::SessionExpired),
             ClientError::AuthFailed { .. } => Some(ErrorCode::AuthFailed),
             ClientError::ConnectionLost { .. } => Some(ErrorCode::ConnectionLoss),
@@ -95,7 +135,9 @@ impl ClientError {
             ClientError::ConnectionLost { .. } | ClientError::Malformed { .. } => true,
             ClientError::Timeout { sent, .. } => *sent,
             // These also fail the writes that were in flight when the session ended or the client was closed.
-            ClientError::SessionExpired { .. } | ClientError::Closed | ClientError::AuthFailed { .. } => true,
+            ClientError::SessionExpired { .. }
+            | ClientError::Closed
+            | ClientError::AuthFailed { .. } => true,
             // The server lost track of its own write.
             ClientError::Server { code, .. } => *code == ErrorCode::OperationTimeout.number(),
             _ => false,
@@ -104,7 +146,10 @@ impl ClientError {
 
     /// Whether this is a connection loss or a timeout, after which idempotent requests can be retried.
     pub fn is_of_the_connection(&self) -> bool {
-        matches!(self, ClientError::ConnectionLost { .. } | ClientError::Timeout { .. })
+        matches!(
+            self,
+            ClientError::ConnectionLost { .. } | ClientError::Timeout { .. }
+        )
     }
 
     /// Whether this error has the given ZooKeeper error code.

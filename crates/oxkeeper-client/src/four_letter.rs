@@ -35,20 +35,33 @@ pub async fn query(
         .await;
         // Read even if the write failed: a TLS alert that explains the failure may be waiting.
         let mut response = Vec::new();
-        match connection.take(RESPONSE_BYTES_MAX + 1).read_to_end(&mut response).await {
+        match connection
+            .take(RESPONSE_BYTES_MAX + 1)
+            .read_to_end(&mut response)
+            .await
+        {
             // Servers may close without a TLS close_notify, or reset the connection because of unread input.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => {}
             Err(error) if error.kind() == ErrorKind::ConnectionReset && !response.is_empty() => {}
             Err(error) => return Err(error),
             Ok(length) if length as u64 > RESPONSE_BYTES_MAX => {
-                return Err(io::Error::other(format!("the response exceeds {RESPONSE_BYTES_MAX} bytes")));
+                return Err(io::Error::other(format!(
+                    "the response exceeds {RESPONSE_BYTES_MAX} bytes"
+                )));
             }
             Ok(_) => {}
         }
         sent.map(|()| String::from_utf8_lossy(&response).into_owned())
     };
-    let timed_out = |_| io::Error::new(ErrorKind::TimedOut, format!("no response within {timeout:?}"));
-    tokio::time::timeout(timeout, exchange).await.map_err(timed_out)?
+    let timed_out = |_| {
+        io::Error::new(
+            ErrorKind::TimedOut,
+            format!("no response within {timeout:?}"),
+        )
+    };
+    tokio::time::timeout(timeout, exchange)
+        .await
+        .map_err(timed_out)?
 }
 
 /// [`query`] for synchronous code.
@@ -60,7 +73,9 @@ pub fn query_blocking(
     timeout: Duration,
 ) -> io::Result<String> {
     let run = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
         let response = runtime.block_on(query(transport, host, port, word, timeout));
         // Dropping the runtime would wait for a stalled name lookup.
         runtime.shutdown_background();
@@ -69,6 +84,8 @@ pub fn query_blocking(
     // `block_on` panics on a thread that already drives a runtime.
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().spawn_scoped(scope, run)?;
-        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        thread
+            .join()
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })
 }

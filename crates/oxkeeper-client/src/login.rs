@@ -48,7 +48,11 @@ pub struct Login {
 
 impl Login {
     fn new(initiator: Initiator) -> Login {
-        Login { initiator, server_principal: format!("zookeeper/{HOST}"), canonicalize: false }
+        Login {
+            initiator,
+            server_principal: format!("zookeeper/{HOST}"),
+            canonicalize: false,
+        }
     }
 
     /// DIGEST-MD5, as a user in the servers' JAAS file.
@@ -69,7 +73,10 @@ impl Login {
     /// Sets the servers' Kerberos principal (default: `zookeeper/_HOST`). `_HOST` is the host in the connect string.
     #[must_use]
     pub fn server_principal(self, principal: &str) -> Login {
-        Login { server_principal: principal.to_owned(), ..self }
+        Login {
+            server_principal: principal.to_owned(),
+            ..self
+        }
     }
 
     /// Reads `java.security.auth.login.config` and the other SASL properties of ZooKeeper's Java client. Returns `None` if
@@ -80,7 +87,11 @@ impl Login {
         }
         let names_section = properties.contains_key(SECTION);
         let Some(path) = properties.get(JAAS_FILE) else {
-            return if names_section { Err(LoginError(format!("{SECTION} requires {JAAS_FILE}"))) } else { Ok(None) };
+            return if names_section {
+                Err(LoginError(format!("{SECTION} requires {JAAS_FILE}")))
+            } else {
+                Ok(None)
+            };
         };
         let jaas = Jaas::load(Path::new(path), properties)?;
         // JVMFLAGS gives clients the server's file too.
@@ -98,7 +109,9 @@ impl Login {
         prompt: impl FnOnce(&str) -> Option<String>,
     ) -> Result<Login, LoginError> {
         if option.is_empty() || option.starts_with([':', '-']) {
-            Err(LoginError("--login: expected USER, USER:PASSWORD, kerberos or a JAAS file".into()))
+            Err(LoginError(
+                "--login: expected USER, USER:PASSWORD, kerberos or a JAAS file".into(),
+            ))
         } else if let Some((user, password)) = option.split_once(':') {
             Ok(Login::digest(user, password))
         } else if option == "kerberos" {
@@ -106,14 +119,23 @@ impl Login {
         } else if option.contains('/') || option.ends_with(".conf") {
             Login::from_jaas(&Jaas::load(Path::new(option), properties)?, properties)
         } else {
-            let password = std::env::var(PASSWORD_VARIABLE).ok().or_else(|| prompt(option));
-            let missing = || LoginError(format!("--login: no password; set {PASSWORD_VARIABLE} or use USER:PASSWORD"));
+            let password = std::env::var(PASSWORD_VARIABLE)
+                .ok()
+                .or_else(|| prompt(option));
+            let missing = || {
+                LoginError(format!(
+                    "--login: no password; set {PASSWORD_VARIABLE} or use USER:PASSWORD"
+                ))
+            };
             Ok(Login::digest(option, &password.ok_or_else(missing)?))
         }
     }
 
     /// [`Login::from_option`] without a prompt if there is an option, otherwise [`Login::from_properties`].
-    pub fn resolve(option: Option<&str>, properties: &Properties) -> Result<Option<Login>, LoginError> {
+    pub fn resolve(
+        option: Option<&str>,
+        properties: &Properties,
+    ) -> Result<Option<Login>, LoginError> {
         match option {
             Some(option) => Login::from_option(option, properties, |_| None).map(Some),
             None => Login::from_properties(properties),
@@ -137,8 +159,8 @@ impl Login {
         } else if let Some(service) = value(properties, "zookeeper.sasl.client.username") {
             self.server_principal = format!("{service}/{HOST}");
         }
-        if let Some(realm) =
-            value(properties, "zookeeper.server.realm").filter(|_| !self.server_principal.contains('@'))
+        if let Some(realm) = value(properties, "zookeeper.server.realm")
+            .filter(|_| !self.server_principal.contains('@'))
         {
             self.server_principal += &format!("@{realm}");
         }
@@ -148,11 +170,16 @@ impl Login {
     }
 
     fn principal_of(&self, target: &Target) -> String {
-        let looks_up =
-            self.canonicalize && self.initiator.mechanism().may_block() && self.server_principal.contains(HOST);
-        let canonical = target.address.filter(|_| looks_up).and_then(|address| canonical_name(address.ip()));
+        let looks_up = self.canonicalize
+            && self.initiator.mechanism().may_block()
+            && self.server_principal.contains(HOST);
+        let canonical = target
+            .address
+            .filter(|_| looks_up)
+            .and_then(|address| canonical_name(address.ip()));
         let host = canonical.as_ref().unwrap_or(&target.server.0);
-        self.server_principal.replace(HOST, &host.trim_end_matches('.').to_lowercase())
+        self.server_principal
+            .replace(HOST, &host.trim_end_matches('.').to_lowercase())
     }
 
     /// With Kerberos, blocks on DNS and the KDC.
@@ -160,7 +187,10 @@ impl Login {
         let mut exchange = self.initiator.start(&self.principal_of(target));
         match exchange.initial() {
             Ok(initial) => Ok(Box::new(Exchange { exchange, initial })),
-            Err(error) => Err(Unprepared { reason: error.to_string(), is_transient: error.is_transient() }),
+            Err(error) => Err(Unprepared {
+                reason: error.to_string(),
+                is_transient: error.is_transient(),
+            }),
         }
     }
 }
@@ -172,14 +202,19 @@ impl Authenticator for Login {
         }
         let (login, target) = (self.clone(), target.clone());
         // Detached, so that a silent KDC cannot delay shutdown. A failed spawn drops `done`, which the caller reports.
-        let _ = std::thread::Builder::new().name("client-kerberos".into()).spawn(move || done(login.begin(&target)));
+        let _ = std::thread::Builder::new()
+            .name("client-kerberos".into())
+            .spawn(move || done(login.begin(&target)));
     }
 }
 
 /// As Java's `getCanonicalHostName`: the reverse lookup counts only if that name resolves to the address.
 fn canonical_name(address: IpAddr) -> Option<String> {
     let name = dns_lookup::lookup_addr(&address).ok()?;
-    let is_confirmed = (name.as_str(), 0).to_socket_addrs().ok()?.any(|found| found.ip() == address);
+    let is_confirmed = (name.as_str(), 0)
+        .to_socket_addrs()
+        .ok()?
+        .any(|found| found.ip() == address);
     is_confirmed.then_some(name)
 }
 
@@ -190,7 +225,9 @@ fn value<'a>(properties: &'a Properties, key: &str) -> Option<&'a str> {
 /// Reads a switch that is on by default.
 fn is_on(properties: &Properties, key: &str) -> Result<bool, LoginError> {
     let text = value(properties, key).unwrap_or("true");
-    text.to_lowercase().parse().map_err(|_| LoginError(format!("{key}: expected true or false, got {text:?}")))
+    text.to_lowercase()
+        .parse()
+        .map_err(|_| LoginError(format!("{key}: expected true or false, got {text:?}")))
 }
 
 /// The exchange of one connection.
@@ -205,10 +242,12 @@ impl Sasl for Exchange {
     }
 
     fn answer(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, String> {
-        self.exchange.step(challenge).map_err(|error| match challenge {
-            [] => "the server does not use SASL, or it rejected the credentials".to_owned(),
-            _ => error.to_string(),
-        })
+        self.exchange
+            .step(challenge)
+            .map_err(|error| match challenge {
+                [] => "the server does not use SASL, or it rejected the credentials".to_owned(),
+                _ => error.to_string(),
+            })
     }
 }
 
@@ -218,22 +257,42 @@ mod tests {
 
     #[test]
     fn properties_choose_the_server_principal() {
-        let target = Target::all(&("ZK1.example.com.".into(), 2181), &[]).next().unwrap();
+        let target = Target::all(&("ZK1.example.com.".into(), 2181), &[])
+            .next()
+            .unwrap();
         for (given, expected) in [
             ("", "zookeeper/zk1.example.com"),
-            ("sasl.client.username=zk server.realm=B", "zk/zk1.example.com@B"),
-            ("sasl.client.username=zk server.realm=B server.principal=all/hosts@A", "all/hosts@A"),
+            (
+                "sasl.client.username=zk server.realm=B",
+                "zk/zk1.example.com@B",
+            ),
+            (
+                "sasl.client.username=zk server.realm=B server.principal=all/hosts@A",
+                "all/hosts@A",
+            ),
         ] {
             let pairs = given.split(' ').filter_map(|pair| pair.split_once('='));
-            let properties = pairs.map(|(key, value)| (format!("zookeeper.{key}"), value.into())).collect();
-            assert_eq!(Login::digest("a", "b").with_properties(&properties).unwrap().principal_of(&target), expected);
+            let properties = pairs
+                .map(|(key, value)| (format!("zookeeper.{key}"), value.into()))
+                .collect();
+            assert_eq!(
+                Login::digest("a", "b")
+                    .with_properties(&properties)
+                    .unwrap()
+                    .principal_of(&target),
+                expected
+            );
         }
     }
 
     #[test]
     fn neither_errors_nor_debug_output_show_the_password() {
-        for (option, is_valid) in [("ann:hunter2", true), ("ann:/hunter2.conf", true), (":hunter2", false), ("", false)]
-        {
+        for (option, is_valid) in [
+            ("ann:hunter2", true),
+            ("ann:/hunter2.conf", true),
+            (":hunter2", false),
+            ("", false),
+        ] {
             let login = Login::resolve(Some(option), &Properties::new());
             assert_eq!(login.is_ok(), is_valid, "{option}");
             assert!(!format!("{login:?}").contains("hunter2"), "{login:?}");

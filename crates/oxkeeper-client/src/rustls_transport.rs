@@ -26,7 +26,9 @@ impl Transport for Arc<ClientConfig> {
 fn secure<'a>(config: Arc<ClientConfig>, host: &'a str, plain: Connecting<'a>) -> Connecting<'a> {
     Box::pin(async move {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let secured = TlsConnector::from(config).connect(name, plain.await?).await?;
+        let secured = TlsConnector::from(config)
+            .connect(name, plain.await?)
+            .await?;
         Ok(Box::new(secured) as Box<dyn Connection>)
     })
 }

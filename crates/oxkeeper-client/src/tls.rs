@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_rustls::TlsConnector;
 
-pub use oxkeeper_tls::{Options, Password, Reload, StoreFile, StoreKind, TlsError, client as properties, rustls};
+pub use oxkeeper_tls::{
+    Options, Password, Reload, StoreFile, StoreKind, TlsError, client as properties, rustls,
+};
 
 /// A handshake cannot wait for a CRL or OCSP response without blocking the runtime, so it is repeated with doubling pauses.
 const REVOCATION_PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -49,15 +51,23 @@ impl Tls {
     /// Trusts the CAs in `trusted` and presents `own`, which servers require unless `ssl.clientAuth` is `want` or `none`.
     /// Stores may be PEM, PKCS12, JKS or BCFKS. Changed files are reloaded before the next connection.
     pub fn new(trusted: StoreFile, own: Option<StoreFile>) -> Result<Tls, TlsError> {
-        Tls::with_options(Options { trust_store: Some(trusted), key_store: own, ..Options::new("") })
+        Tls::with_options(Options {
+            trust_store: Some(trusted),
+            key_store: own,
+            ..Options::new("")
+        })
     }
     /// Takes the full set of options. `Options::new("")` has the defaults, `properties::options` reads ZooKeeper's properties.
     pub fn with_options(options: Options) -> Result<Tls, TlsError> {
         Context::for_client(options, Reload::WhenChanged).map(|context| Tls(Arc::new(context)))
     }
     /// Reads ZooKeeper's client properties, including `zookeeper.ssl.crl` and `.ocsp`. `None` if neither they nor `files` request TLS.
-    pub fn from_properties(find: &properties::Find, files: &properties::PemFiles) -> Result<Option<Tls>, TlsError> {
-        Ok(properties::context(find, files, Reload::WhenChanged)?.map(|context| Tls(Arc::new(context))))
+    pub fn from_properties(
+        find: &properties::Find,
+        files: &properties::PemFiles,
+    ) -> Result<Option<Tls>, TlsError> {
+        Ok(properties::context(find, files, Reload::WhenChanged)?
+            .map(|context| Tls(Arc::new(context))))
     }
     /// Uses a `rustls` configuration as it is.
     pub fn with_config(config: Arc<rustls::ClientConfig>) -> Tls {
@@ -90,18 +100,28 @@ impl Transport for Tls {
 }
 
 impl Tls {
-    fn secure<'a>(&'a self, host: &'a str, dial: impl Fn() -> Connecting<'a> + Send + 'a) -> Connecting<'a> {
+    fn secure<'a>(
+        &'a self,
+        host: &'a str,
+        dial: impl Fn() -> Connecting<'a> + Send + 'a,
+    ) -> Connecting<'a> {
         Box::pin(async move {
-            let name = rustls::pki_types::ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+            let name = rustls::pki_types::ServerName::try_from(host.to_owned())
+                .map_err(io::Error::other)?;
             let mut pause = REVOCATION_PAUSE_MIN;
             loop {
                 let plain = dial().await?;
-                let error = match TlsConnector::from(self.0.client(None)).connect(name.clone(), plain).await {
+                let error = match TlsConnector::from(self.0.client(None))
+                    .connect(name.clone(), plain)
+                    .await
+                {
                     Ok(secured) => return Ok(Box::new(secured) as Box<dyn Connection>),
                     Err(error) => error,
                 };
                 let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
-                if !cause.is_some_and(oxkeeper_tls::is_revocation_pending) || pause > REVOCATION_PAUSE_MAX {
+                if !cause.is_some_and(oxkeeper_tls::is_revocation_pending)
+                    || pause > REVOCATION_PAUSE_MAX
+                {
                     return Err(reason(error, self.0.options.prefix));
                 }
                 tokio::time::sleep(pause).await;
@@ -132,7 +152,12 @@ impl Connector for Tls {
         TcpConnector.addresses(host, port)
     }
 
-    fn connect_address(&self, host: &str, address: SocketAddr, timeout: Duration) -> io::Result<Wire> {
+    fn connect_address(
+        &self,
+        host: &str,
+        address: SocketAddr,
+        timeout: Duration,
+    ) -> io::Result<Wire> {
         self.secure_blocking(host, connect_tcp(address, timeout)?, timeout)
     }
 }
@@ -143,7 +168,11 @@ impl Tls {
         stream.finish_handshake(timeout)?;
         let (reader, writer) = (Half(stream.clone()), Half(stream.clone()));
         let shutdown = Box::new(move || drop(stream.shutdown(Shutdown::Both)));
-        Ok(Wire { reader: Box::new(reader), writer: Box::new(writer), shutdown })
+        Ok(Wire {
+            reader: Box::new(reader),
+            writer: Box::new(writer),
+            shutdown,
+        })
     }
 }
 

@@ -5,7 +5,9 @@
 
 use oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_client::{Acl, ClientError, CreateMode, Id, MultiOp, OpCode, Perms, call};
-use oxkeeper_proto::client::{CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, SetDataRequest};
+use oxkeeper_proto::client::{
+    CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, SetDataRequest,
+};
 use oxkeeper_types::acl::open_acl;
 
 /// Apache ZooKeeper 3.9.6's audit log for [`play`], normalised by [`neutral`].
@@ -27,8 +29,12 @@ pub fn play(server: &str) -> Vec<String> {
     let named = Client::connect(server, Options::default()).unwrap_or_else(|e| panic!("{e}"));
     sessions.push(named.session().to_string());
     named.auth("digest", b"alice:secret").expect("digest is on");
-    named.create("/named", b"", CreateMode::Persistent).expect("the create succeeds");
-    named.create("/named/mine", b"", CreateMode::Ephemeral).expect("the create succeeds");
+    named
+        .create("/named", b"", CreateMode::Persistent)
+        .expect("the create succeeds");
+    named
+        .create("/named/mine", b"", CreateMode::Ephemeral)
+        .expect("the create succeeds");
     named.auth("digest", b"bob:secret").expect("digest is on");
     named.set("/named", b"1", -1).expect("the node exists");
     named.close().expect("the server responds");
@@ -36,30 +42,56 @@ pub fn play(server: &str) -> Vec<String> {
 }
 
 fn refused<T>(result: Result<T, ClientError>) {
-    assert!(result.is_err_and(|e| e.code().is_some()), "the server is to refuse this");
+    assert!(
+        result.is_err_and(|e| e.code().is_some()),
+        "the server is to refuse this"
+    );
 }
 
 fn creates(client: &Client) {
     use CreateMode::*;
-    for mode in [Persistent, PersistentSequential, Ephemeral, EphemeralSequential, Container] {
-        client.create(&format!("/{mode:?}"), b"", mode).expect("the create succeeds");
+    for mode in [
+        Persistent,
+        PersistentSequential,
+        Ephemeral,
+        EphemeralSequential,
+        Container,
+    ] {
+        client
+            .create(&format!("/{mode:?}"), b"", mode)
+            .expect("the create succeeds");
     }
     for mode in [PersistentWithTtl, PersistentSequentialWithTtl] {
-        client.create_ttl(&format!("/{mode:?}"), None, &open_acl(), mode, 3_600_000).expect("the create succeeds");
+        client
+            .create_ttl(&format!("/{mode:?}"), None, &open_acl(), mode, 3_600_000)
+            .expect("the create succeeds");
     }
-    client.call(call::create("/old", None, &open_acl(), Persistent)).expect("the create succeeds");
+    client
+        .call(call::create("/old", None, &open_acl(), Persistent))
+        .expect("the create succeeds");
     refused(client.create("/Persistent", b"", Persistent));
     refused(client.create("/nowhere/x", b"", EphemeralSequential));
-    refused(client.create_ttl("/nowhere/x", None, &open_acl(), PersistentWithTtl, 3_600_000));
+    refused(client.create_ttl(
+        "/nowhere/x",
+        None,
+        &open_acl(),
+        PersistentWithTtl,
+        3_600_000,
+    ));
 }
 
 fn changes(client: &Client) {
     client.set("/old", b"1", -1).expect("the node exists");
     refused(client.set("/old", b"2", 7));
     let some = Perms(Perms::READ.0 | Perms::ADMIN.0 | Perms::DELETE.0);
-    let acl = [Acl::new(Perms::ALL, Id::new("ip", "127.0.0.1")), Acl::new(some, Id::new("world", "anyone"))];
+    let acl = [
+        Acl::new(Perms::ALL, Id::new("ip", "127.0.0.1")),
+        Acl::new(some, Id::new("world", "anyone")),
+    ];
     client.set_acl("/old", &acl, -1).expect("the node exists");
-    client.set_acl("/old", &acl[..1], -1).expect("the node exists");
+    client
+        .set_acl("/old", &acl[..1], -1)
+        .expect("the node exists");
     refused(client.set_acl("/none", &acl, -1));
     client.delete("/old", -1).expect("the node exists");
     refused(client.delete("/old", -1));
@@ -68,7 +100,12 @@ fn changes(client: &Client) {
 fn multis(client: &Client) {
     let create = |path: &'static str, mode: CreateMode| MultiOp::Create {
         op: OpCode::Create,
-        request: CreateRequest { path: path.into(), data: None, acl: Some(open_acl()), flags: mode.flag() },
+        request: CreateRequest {
+            path: path.into(),
+            data: None,
+            acl: Some(open_acl()),
+            flags: mode.flag(),
+        },
     };
     let ttl = MultiOp::CreateTtl(CreateTtlRequest {
         path: "/m/ttl".into(),
@@ -77,9 +114,21 @@ fn multis(client: &Client) {
         flags: CreateMode::PersistentWithTtl.flag(),
         ttl_ms: 3_600_000,
     });
-    let delete = |path: &'static str| MultiOp::Delete(DeleteRequest { path: path.into(), version: -1 });
-    let set = MultiOp::SetData(SetDataRequest { path: "/m".into(), data: Some(b"x"), version: -1 });
-    let check = MultiOp::Check(CheckVersionRequest { path: "/m".into(), version: 1 });
+    let delete = |path: &'static str| {
+        MultiOp::Delete(DeleteRequest {
+            path: path.into(),
+            version: -1,
+        })
+    };
+    let set = MultiOp::SetData(SetDataRequest {
+        path: "/m".into(),
+        data: Some(b"x"),
+        version: -1,
+    });
+    let check = MultiOp::Check(CheckVersionRequest {
+        path: "/m".into(),
+        version: 1,
+    });
     let good = [
         create("/m", CreateMode::Persistent),
         create("/m/e", CreateMode::Ephemeral),
@@ -91,7 +140,9 @@ fn multis(client: &Client) {
     ];
     let results = client.multi(&good).expect("the server responds");
     assert_eq!(call::multi_failure(&results), None);
-    let results = client.multi(&[create("/x", CreateMode::Persistent), delete("/none")]).expect("the server responds");
+    let results = client
+        .multi(&[create("/x", CreateMode::Persistent), delete("/none")])
+        .expect("the server responds");
     assert!(call::multi_failure(&results).is_some(), "{results:?}");
 }
 
@@ -101,27 +152,37 @@ pub fn neutral(log: &str, sessions: &[String], os_user: &str) -> String {
     let mut lines: Vec<String> = Vec::new();
     for line in log.lines() {
         let (time, rest) = line.split_at(line.len().min("2026-12-31 23:59:59,999 ".len()));
-        let digits: String = time.chars().map(|c| if c.is_ascii_digit() { '0' } else { c }).collect();
+        let digits: String = time
+            .chars()
+            .map(|c| if c.is_ascii_digit() { '0' } else { c })
+            .collect();
         assert_eq!(digits, "0000-00-00 00:00:00,000 ", "{line}");
         let mut line = rest.replace(&format!("user={os_user}\t"), "user=OS\t");
         for (at, session) in sessions.iter().enumerate() {
-            line = line.replace(&format!("session={session}\t"), &format!("session={}\t", at + 1));
+            line = line.replace(
+                &format!("session={session}\t"),
+                &format!("session={}\t", at + 1),
+            );
         }
         lines.push(with_sorted_users(&line));
     }
     let ends = |line: &String| line.contains("ephemeralZNodeDeletionOnSessionCloseOrExpire");
-    lines.chunk_by_mut(|a, b| ends(a) && ends(b)).for_each(<[String]>::sort);
+    lines
+        .chunk_by_mut(|a, b| ends(a) && ends(b))
+        .for_each(<[String]>::sort);
     lines.iter().map(|line| format!("{line}\n")).collect()
 }
 
 fn with_sorted_users(line: &str) -> String {
-    let fields = line.split('\t').map(|field| match field.strip_prefix("user=") {
-        None => field.to_string(),
-        Some(users) => {
-            let mut users: Vec<&str> = users.split(',').collect();
-            users.sort_unstable();
-            format!("user={}", users.join(","))
-        }
-    });
+    let fields = line
+        .split('\t')
+        .map(|field| match field.strip_prefix("user=") {
+            None => field.to_string(),
+            Some(users) => {
+                let mut users: Vec<&str> = users.split(',').collect();
+                users.sort_unstable();
+                format!("user={}", users.join(","))
+            }
+        });
     fields.collect::<Vec<_>>().join("\t")
 }

@@ -46,7 +46,15 @@ pub fn tree(address: SocketAddr) -> Result<Tree, ClientError> {
         let (acl, _) = client.get_acl(&path)?;
         let below = |name: &String| format!("{}/{name}", path.trim_end_matches('/'));
         open.extend(names.iter().map(below).filter(|child| child != CONFIG_PATH));
-        tree.insert(path, Node { data, acl, stat, children: names.into_iter().collect() });
+        tree.insert(
+            path,
+            Node {
+                data,
+                acl,
+                stat,
+                children: names.into_iter().collect(),
+            },
+        );
     }
     client.close()?;
     Ok(tree)
@@ -60,7 +68,11 @@ pub fn resume(
 ) -> Result<Option<BTreeSet<String>>, ClientError> {
     let client = match Client::connect(
         &address.to_string(),
-        Options { resume: Some((session, password)), session_timeout: Duration::from_secs(120), ..Options::default() },
+        Options {
+            resume: Some((session, password)),
+            session_timeout: Duration::from_secs(120),
+            ..Options::default()
+        },
     ) {
         Ok(client) => client,
         Err(e) if e.is(ErrorCode::SessionExpired) => return Ok(None),
@@ -77,7 +89,13 @@ pub fn differences(left: (&str, &Tree), right: (&str, &Tree)) -> Vec<String> {
     for path in paths {
         match (left.1.get(path), right.1.get(path)) {
             (Some(l), Some(r)) if l == r => {}
-            (Some(l), Some(r)) => lines.push(format!("{path}: {} {}; {} {}", left.0, show(l), right.0, show(r))),
+            (Some(l), Some(r)) => lines.push(format!(
+                "{path}: {} {}; {} {}",
+                left.0,
+                show(l),
+                right.0,
+                show(r)
+            )),
             (l, r) => lines.push(format!(
                 "{path}: {} {}; {} {}",
                 left.0,
@@ -96,6 +114,14 @@ pub fn differences(left: (&str, &Tree), right: (&str, &Tree)) -> Vec<String> {
 }
 
 fn show(node: &Node) -> String {
-    let data = node.data.as_ref().map(|data| String::from_utf8_lossy(&data[..data.len().min(40)]).into_owned());
-    format!("data={data:?} acl={:?} children={} {:?}", node.acl, node.children.len(), node.stat)
+    let data = node
+        .data
+        .as_ref()
+        .map(|data| String::from_utf8_lossy(&data[..data.len().min(40)]).into_owned());
+    format!(
+        "data={data:?} acl={:?} children={} {:?}",
+        node.acl,
+        node.children.len(),
+        node.stat
+    )
 }

@@ -54,8 +54,15 @@ impl Round {
     }
 
     pub fn show(&self) -> String {
-        let compression = if self.compression.is_empty() { "uncompressed" } else { self.compression };
-        format!("snapCount {}, {compression}, kill after {} writes", self.snap_count, self.kill_after)
+        let compression = if self.compression.is_empty() {
+            "uncompressed"
+        } else {
+            self.compression
+        };
+        format!(
+            "snapCount {}, {compression}, kill after {} writes",
+            self.snap_count, self.kill_after
+        )
     }
 
     fn config(&self) -> ServerConfig {
@@ -63,7 +70,10 @@ impl Round {
         if !self.compression.is_empty() {
             extra.push(format!("snapshot.compression.method={}", self.compression));
         }
-        ServerConfig { extra, ..ServerConfig::default() }
+        ServerConfig {
+            extra,
+            ..ServerConfig::default()
+        }
     }
 
     /// `writer` writes and is killed; `other` opens the files, and `writer` a copy.
@@ -81,24 +91,46 @@ impl Round {
         let mut lines = Vec::new();
         match opened {
             Ok((left, right)) => {
-                let (left_name, right_name) = (format!("[{}]", other.name()), format!("[{} again]", writer.name()));
+                let (left_name, right_name) = (
+                    format!("[{}]", other.name()),
+                    format!("[{} again]", writer.name()),
+                );
                 let prefixed = |name: &str, tree: &Tree| {
-                    ledger.check(tree).into_iter().map(|line| format!("  {name} {line}")).collect::<Vec<_>>()
+                    ledger
+                        .check(tree)
+                        .into_iter()
+                        .map(|line| format!("  {name} {line}"))
+                        .collect::<Vec<_>>()
                 };
                 lines.extend(prefixed(&left_name, &left.tree));
                 lines.extend(prefixed(&right_name, &right.tree));
-                let differences = dump::differences((&left_name, &left.tree), (&right_name, &right.tree));
+                let differences =
+                    dump::differences((&left_name, &left.tree), (&right_name, &right.tree));
                 lines.extend(differences.into_iter().map(|line| format!("  {line}")));
-                lines.extend(left.trouble.into_iter().map(|line| format!("  {left_name} {line}")));
-                lines.extend(right.trouble.into_iter().map(|line| format!("  {right_name} {line}")));
+                lines.extend(
+                    left.trouble
+                        .into_iter()
+                        .map(|line| format!("  {left_name} {line}")),
+                );
+                lines.extend(
+                    right
+                        .trouble
+                        .into_iter()
+                        .map(|line| format!("  {right_name} {line}")),
+                );
                 if lines.is_empty() {
-                    return Ok(Summary { text: summary(&ledger, &left.tree, survivors.len(), &files) });
+                    return Ok(Summary {
+                        text: summary(&ledger, &left.tree, survivors.len(), &files),
+                    });
                 }
             }
             Err(trouble) => lines.extend(trouble),
         }
         lines.insert(0, format!("  {held}: {} ({files})", self.show()));
-        Err(RoundError::Mismatch { lines, kept: directories.keep() })
+        Err(RoundError::Mismatch {
+            lines,
+            kept: directories.keep(),
+        })
     }
 
     /// Writes until the kill, and a moment longer.
@@ -120,16 +152,24 @@ impl Round {
         let (mut ledger, mut survivors) = (Ledger::default(), Vec::new());
         let mut dir = PathBuf::new();
         let results = std::thread::scope(|scope| {
-            let threads: Vec<_> =
-                plans.into_iter().map(|plan| scope.spawn(|| writers::write(&address, plan, &progress))).collect();
+            let threads: Vec<_> = plans
+                .into_iter()
+                .map(|plan| scope.spawn(|| writers::write(&address, plan, &progress)))
+                .collect();
             let deadline = Instant::now() + LOAD_TIME_MAX;
             let short = || progress.acknowledged.load(Ordering::Relaxed) < self.kill_after;
-            while short() && Instant::now() < deadline && threads.iter().any(|thread| !thread.is_finished()) {
+            while short()
+                && Instant::now() < deadline
+                && threads.iter().any(|thread| !thread.is_finished())
+            {
                 std::thread::sleep(Duration::from_micros(200));
             }
             dir = server.keep_files();
             progress.over.store(true, Ordering::Relaxed);
-            threads.into_iter().map(|thread| thread.join().expect("a writer has panicked")).collect::<Vec<_>>()
+            threads
+                .into_iter()
+                .map(|thread| thread.join().expect("a writer has panicked"))
+                .collect::<Vec<_>>()
         });
         for result in results {
             let (part, survivor) = result.map_err(broken)?;
@@ -138,7 +178,10 @@ impl Round {
         }
         if progress.acknowledged.load(Ordering::Relaxed) < self.kill_after {
             let n = progress.acknowledged.load(Ordering::Relaxed);
-            return Err(RoundError::Broken(format!("only {n} writes before the kill, expected {}", self.kill_after)));
+            return Err(RoundError::Broken(format!(
+                "only {n} writes before the kill, expected {}",
+                self.kill_after
+            )));
         }
         Ok((ledger, survivors, dir))
     }
@@ -173,7 +216,8 @@ pub(crate) fn open(
     survivors: &[Survivor],
 ) -> Result<Opened, Vec<String>> {
     let name = kind.name();
-    let server = Server::start_on(kind, config, dir).map_err(|e| vec![format!("  {name} does not start: {e}")])?;
+    let server = Server::start_on(kind, config, dir)
+        .map_err(|e| vec![format!("  {name} does not start: {e}")])?;
     let read = dump::tree(server.address);
     let mut trouble = Vec::new();
     if let Ok(tree) = &read {
@@ -190,7 +234,10 @@ pub(crate) fn open(
                     paths.len(),
                     owned.len()
                 )),
-                Ok(None) => trouble.push(format!("session {} was not taken up again", survivor.session)),
+                Ok(None) => trouble.push(format!(
+                    "session {} was not taken up again",
+                    survivor.session
+                )),
                 Err(e) => trouble.push(format!("session {}: {e}", survivor.session)),
             }
         }
@@ -200,7 +247,9 @@ pub(crate) fn open(
     let _ = server.keep_files();
     match read {
         Ok(tree) => Ok(Opened { tree, trouble }),
-        Err(e) => Err(vec![format!("  {name} can not be read: {e}; its output: {output}")]),
+        Err(e) => Err(vec![format!(
+            "  {name} can not be read: {e}; its output: {output}"
+        )]),
     }
 }
 
@@ -215,10 +264,16 @@ pub(crate) struct Directories {
 impl Directories {
     pub(crate) fn copied_from(left: PathBuf) -> Result<Directories, RoundError> {
         let beside = |name: &str| left.with_extension(name);
-        let directories = Directories { other: beside("other"), writer: beside("writer"), left, keep: false };
+        let directories = Directories {
+            other: beside("other"),
+            writer: beside("writer"),
+            left,
+            keep: false,
+        };
         for copy in [&directories.other, &directories.writer] {
-            copy_dir(&directories.left.join("data"), &copy.join("data"))
-                .map_err(|e| RoundError::Broken(format!("can not copy {}: {e}", directories.left.display())))?;
+            copy_dir(&directories.left.join("data"), &copy.join("data")).map_err(|e| {
+                RoundError::Broken(format!("can not copy {}: {e}", directories.left.display()))
+            })?;
         }
         Ok(directories)
     }
@@ -231,7 +286,10 @@ impl Directories {
 
 impl Drop for Directories {
     fn drop(&mut self) {
-        for dir in [&self.other, &self.writer].into_iter().chain((!self.keep).then_some(&self.left)) {
+        for dir in [&self.other, &self.writer]
+            .into_iter()
+            .chain((!self.keep).then_some(&self.left))
+        {
             // Left-over files are no reason to fail.
             let _ = fs::remove_dir_all(dir);
         }

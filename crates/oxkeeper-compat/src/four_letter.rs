@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 
 /// The words to compare, in order. Those that reset counters come last.
 pub const WORDS: &[&str] = &[
-    "conf", "cons", "srvr", "stat", "mntr", "dump", "wchs", "wchp", "wchc", "envi", "ruok", "isro", "dirs", "hash",
-    "gtmk", "crst", "srst",
+    "conf", "cons", "srvr", "stat", "mntr", "dump", "wchs", "wchp", "wchc", "envi", "ruok", "isro",
+    "dirs", "hash", "gtmk", "crst", "srst",
 ];
 
 /// Keys of `mntr` and `envi` that only a Java server can have.
@@ -49,13 +49,19 @@ pub fn compare(left: SocketAddr, right: SocketAddr) -> std::io::Result<Vec<Diffe
 
 /// A response's lines without the parts that vary between runs.
 pub fn shape(word: &str, response: &str) -> BTreeSet<String> {
-    let mut shapes: BTreeSet<String> = response.lines().filter_map(|line| line_shape(word, line)).collect();
+    let mut shapes: BTreeSet<String> = response
+        .lines()
+        .filter_map(|line| line_shape(word, line))
+        .collect();
     shapes.insert(format!("ends with a newline: {}", response.ends_with('\n')));
     shapes
 }
 
 fn line_shape(word: &str, line: &str) -> Option<String> {
-    let keyed = |separator: char| line.split_once(separator).filter(|(key, _)| !is_java_only(word, key));
+    let keyed = |separator: char| {
+        line.split_once(separator)
+            .filter(|(key, _)| !is_java_only(word, key))
+    };
     match word {
         // Added in ZooKeeper 3.10.
         "mntr" if line.starts_with("zk_ttl_node_") => None,
@@ -71,21 +77,33 @@ fn line_shape(word: &str, line: &str) -> Option<String> {
         "envi" if line.contains('=') => keyed('=').map(|(key, _)| format!("{key}=")),
         "conf" => match line.split_once('=') {
             Some((key, value)) if value.starts_with('/') => Some(format!("{key}=path")),
-            Some((key @ ("clientPort" | "secureClientPort" | "dataDirSize" | "dataLogSize"), _)) => {
-                Some(format!("{key}=number"))
-            }
+            Some((
+                key @ ("clientPort" | "secureClientPort" | "dataDirSize" | "dataLogSize"),
+                _,
+            )) => Some(format!("{key}=number")),
             _ => Some(line.to_string()),
         },
-        "srvr" | "stat" if line.starts_with("Zookeeper version:") => Some("Zookeeper version:".to_string()),
+        "srvr" | "stat" if line.starts_with("Zookeeper version:") => {
+            Some("Zookeeper version:".to_string())
+        }
         _ => Some(without_numbers(line)),
     }
 }
 
 /// Some metrics have a row for each first-level node that was used: `zk_avg_a_read_per_namespace`.
 fn without_namespace(key: &str) -> String {
-    let Some(at) = key.find("_read_per_namespace").or(key.find("_write_per_namespace")) else { return key.to_string() };
+    let Some(at) = key
+        .find("_read_per_namespace")
+        .or(key.find("_write_per_namespace"))
+    else {
+        return key.to_string();
+    };
     let statistic_end = key.match_indices('_').nth(1).map_or(0, |(at, _)| at + 1);
-    if statistic_end <= at { format!("{}*{}", &key[..statistic_end], &key[at..]) } else { key.to_string() }
+    if statistic_end <= at {
+        format!("{}*{}", &key[..statistic_end], &key[at..])
+    } else {
+        key.to_string()
+    }
 }
 
 /// Digits become `#`, hexadecimal numbers `0x#`; decimals too.
@@ -97,10 +115,16 @@ fn without_numbers(line: &str) -> String {
         if bytes[at..].starts_with(b"0x") {
             out.push_str("0x#");
             at += 2;
-            at += bytes[at..].iter().take_while(|b| b.is_ascii_hexdigit()).count();
+            at += bytes[at..]
+                .iter()
+                .take_while(|b| b.is_ascii_hexdigit())
+                .count();
         } else if bytes[at].is_ascii_digit() {
             out.push('#');
-            at += bytes[at..].iter().take_while(|b| b.is_ascii_digit()).count();
+            at += bytes[at..]
+                .iter()
+                .take_while(|b| b.is_ascii_digit())
+                .count();
         } else {
             let c = line[at..].chars().next().expect("there is a byte left");
             out.push(c);
@@ -119,13 +143,19 @@ mod tests {
         let a = "/127.0.0.1:40000[1](queued=0,recved=5,sent=6,sid=0x1000,lop=PING)\n";
         let b = "/127.0.0.1:5[1](queued=10,recved=7,sent=1,sid=0xabcdef,lop=PING)\n";
         assert_eq!(shape("cons", a), shape("cons", b));
-        assert_ne!(shape("cons", a), shape("cons", &b.replace("lop=PING", "lop=NA")));
+        assert_ne!(
+            shape("cons", a),
+            shape("cons", &b.replace("lop=PING", "lop=NA"))
+        );
         assert_ne!(shape("cons", a), shape("cons", a.trim_end()));
     }
 
     #[test]
     fn metrics_are_compared_by_key_and_form() {
-        assert_eq!(shape("mntr", "zk_a\t1\nzk_jvm_x\t3\n"), shape("mntr", "zk_a\t20\n"));
+        assert_eq!(
+            shape("mntr", "zk_a\t1\nzk_jvm_x\t3\n"),
+            shape("mntr", "zk_a\t20\n")
+        );
         assert_ne!(shape("mntr", "zk_a\t1\n"), shape("mntr", "zk_a\t1.5\n"));
     }
 }

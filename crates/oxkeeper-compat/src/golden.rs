@@ -39,8 +39,12 @@ impl Proxy {
         let sink = frames.clone();
         std::thread::spawn(move || {
             for (connection, client) in listener.incoming().flatten().enumerate() {
-                let Ok(server) = TcpStream::connect(upstream) else { continue };
-                let (Ok(client2), Ok(server2)) = (client.try_clone(), server.try_clone()) else { continue };
+                let Ok(server) = TcpStream::connect(upstream) else {
+                    continue;
+                };
+                let (Ok(client2), Ok(server2)) = (client.try_clone(), server.try_clone()) else {
+                    continue;
+                };
                 let (up, down) = (sink.clone(), sink.clone());
                 std::thread::spawn(move || pass(client, server, connection, true, &up));
                 std::thread::spawn(move || pass(server2, client2, connection, false, &down));
@@ -55,7 +59,13 @@ impl Proxy {
 }
 
 /// Copies one direction, frame by frame, until it ends.
-fn pass(mut from: TcpStream, mut to: TcpStream, connection: usize, from_client: bool, sink: &Mutex<Vec<Recorded>>) {
+fn pass(
+    mut from: TcpStream,
+    mut to: TcpStream,
+    connection: usize,
+    from_client: bool,
+    sink: &Mutex<Vec<Recorded>>,
+) {
     let mut buffer = Vec::new();
     let mut chunk = [0; 65536];
     while let Ok(n @ 1..) = from.read(&mut chunk) {
@@ -66,7 +76,11 @@ fn pass(mut from: TcpStream, mut to: TcpStream, connection: usize, from_client: 
                 let _ = to.shutdown(Shutdown::Both);
                 return;
             }
-            let recorded = Recorded { connection, from_client, body: body.to_vec() };
+            let recorded = Recorded {
+                connection,
+                from_client,
+                body: body.to_vec(),
+            };
             // Record before forwarding, so that a response never precedes its request.
             sink.lock().expect("no recorder panics").push(recorded);
             if to.write_all(&buffer[..consumed]).is_err() {
@@ -91,13 +105,27 @@ pub fn exchanges(frames: &[Recorded]) -> BTreeMap<String, String> {
         format!("{name}-{n}")
     };
     for frame in frames {
-        let word = |at: usize| frame.body[at..at + 4].try_into().map(i32::from_be_bytes).expect("four bytes");
+        let word = |at: usize| {
+            frame.body[at..at + 4]
+                .try_into()
+                .map(i32::from_be_bytes)
+                .expect("four bytes")
+        };
         if !greeted.contains_key(&(frame.connection, frame.from_client)) {
             let file = match greeted.get(&(frame.connection, !frame.from_client)) {
                 Some(file) => file.clone(),
                 None => number("connect"),
             };
-            add(&mut files, &file, if frame.from_client { "connect request" } else { "connect response" }, &frame.body);
+            add(
+                &mut files,
+                &file,
+                if frame.from_client {
+                    "connect request"
+                } else {
+                    "connect response"
+                },
+                &frame.body,
+            );
             greeted.insert((frame.connection, frame.from_client), file);
             continue;
         }
@@ -106,11 +134,17 @@ pub fn exchanges(frames: &[Recorded]) -> BTreeMap<String, String> {
             let name = OpCode::from_number(word(4)).map_or("unknown", OpCode::name);
             let file = number(name);
             add(&mut files, &file, &format!("{name} request"), &frame.body);
-            waiting.entry((frame.connection, xid)).or_default().push_back((file, name));
+            waiting
+                .entry((frame.connection, xid))
+                .or_default()
+                .push_back((file, name));
         } else if xid == -1 {
             let file = number("watchEvent");
             add(&mut files, &file, "watch event", &frame.body);
-        } else if let Some((file, name)) = waiting.get_mut(&(frame.connection, xid)).and_then(VecDeque::pop_front) {
+        } else if let Some((file, name)) = waiting
+            .get_mut(&(frame.connection, xid))
+            .and_then(VecDeque::pop_front)
+        {
             add(&mut files, &file, &format!("{name} reply"), &frame.body);
         }
     }
@@ -118,7 +152,10 @@ pub fn exchanges(frames: &[Recorded]) -> BTreeMap<String, String> {
 }
 
 fn add(files: &mut BTreeMap<String, String>, file: &str, name: &str, body: &[u8]) {
-    files.entry(file.to_string()).or_default().push_str(&format!("{name}\n{}\n", hex(body)));
+    files
+        .entry(file.to_string())
+        .or_default()
+        .push_str(&format!("{name}\n{}\n", hex(body)));
 }
 
 /// Where captured bytes go.
@@ -143,9 +180,15 @@ pub fn capture(version: &str, target: &Target) -> Outcome<()> {
         }
         fs::create_dir_all(dir).map_err(text("create", dir))?;
     }
-    let mut config = ServerConfig { reaper_interval_ms: Some(200), ..ServerConfig::default() };
+    let mut config = ServerConfig {
+        reaper_interval_ms: Some(200),
+        ..ServerConfig::default()
+    };
     // Small files: they are to be committed.
-    config.extra = vec!["preAllocSize=1".to_string(), "minSessionTimeout=4000".to_string()];
+    config.extra = vec![
+        "preAllocSize=1".to_string(),
+        "minSessionTimeout=4000".to_string(),
+    ];
     let mut server = Server::start(&kind, &config).map_err(|e| e.to_string())?;
     let proxy = Proxy::start(server.address).map_err(|e| e.to_string())?;
     run_client(&kind, proxy.address, "all")?;
@@ -155,7 +198,10 @@ pub fn capture(version: &str, target: &Target) -> Outcome<()> {
     }
     // A snapshot is written at each start, in the way that is configured then.
     for method in ["", "gz", "snappy"] {
-        config.extra = vec!["preAllocSize=1".to_string(), format!("snapshot.compression.method={method}")];
+        config.extra = vec![
+            "preAllocSize=1".to_string(),
+            format!("snapshot.compression.method={method}"),
+        ];
         server.restart(&kind, &config).map_err(|e| e.to_string())?;
     }
     copy_files(&server, &target.storage)?;
@@ -199,8 +245,13 @@ fn copy_files(server: &Server, to: &Path) -> Outcome<()> {
 
 /// Runs the Java client that sends one of each request.
 fn run_client(kind: &ServerKind, address: SocketAddr, what: &str) -> Outcome<()> {
-    let ServerKind::Java { version, script } = kind else { return Err("only ZooKeeper can be captured".into()) };
-    let classpath = Command::new(script).args([version, "--classpath"]).output().map_err(text("run", script))?;
+    let ServerKind::Java { version, script } = kind else {
+        return Err("only ZooKeeper can be captured".into());
+    };
+    let classpath = Command::new(script)
+        .args([version, "--classpath"])
+        .output()
+        .map_err(text("run", script))?;
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/GoldenClient.java");
     let output = Command::new("java")
         .arg("-XX:-UsePerfData")
@@ -214,5 +265,9 @@ fn run_client(kind: &ServerKind, address: SocketAddr, what: &str) -> Outcome<()>
     if output.status.success() {
         return Ok(());
     }
-    Err(format!("the client ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr)))
+    Err(format!(
+        "the client ended with {}: {}",
+        output.status,
+        String::from_utf8_lossy(&output.stderr)
+    ))
 }

@@ -83,18 +83,30 @@ impl Ledger {
                     let explained = same || newer && self.may_have_changed(path);
                     if !explained {
                         let (has, should) = (changes_of(&node.stat), changes_of(stat));
-                        let data = if same_data { "the same data" } else { "other data" };
-                        lines.push(format!("{path} has {data} and {has}, acknowledged was {should}"));
+                        let data = if same_data {
+                            "the same data"
+                        } else {
+                            "other data"
+                        };
+                        lines.push(format!(
+                            "{path} has {data} and {has}, acknowledged was {should}"
+                        ));
                     }
                 }
                 (Known::Present { stat, .. }, None) => {
                     if !self.may_be_gone(path, stat) {
-                        lines.push(format!("{path} is lost, acknowledged was {}", changes_of(stat)));
+                        lines.push(format!(
+                            "{path} is lost, acknowledged was {}",
+                            changes_of(stat)
+                        ));
                     }
                 }
                 (Known::Absent, Some(node)) => {
                     if !self.may_be_created(path) {
-                        lines.push(format!("{path} was deleted and is back with {}", changes_of(&node.stat)));
+                        lines.push(format!(
+                            "{path} was deleted and is back with {}",
+                            changes_of(&node.stat)
+                        ));
                     }
                 }
                 (Known::Absent, None) => {}
@@ -103,10 +115,16 @@ impl Ledger {
         for (path, node) in tree {
             let system = path == "/" || path.starts_with("/zookeeper");
             if !system && !known.contains_key(path) && !self.may_be_created(path) {
-                lines.push(format!("{path} was never written: {}", changes_of(&node.stat)));
+                lines.push(format!(
+                    "{path} was never written: {}",
+                    changes_of(&node.stat)
+                ));
             }
             if self.closed.contains(&node.stat.ephemeral_owner) {
-                lines.push(format!("{path} belongs to a session that was closed: {}", changes_of(&node.stat)));
+                lines.push(format!(
+                    "{path} belongs to a session that was closed: {}",
+                    changes_of(&node.stat)
+                ));
             }
         }
         lines
@@ -120,11 +138,29 @@ impl Ledger {
         for Done { changes, .. } in done {
             for change in changes {
                 match change {
-                    Change::Create { path, data, stat: Some(stat), .. }
-                    | Change::Set { path, data, stat: Some(stat) } => {
-                        nodes.insert(path.clone(), Known::Present { data: Some(data.clone()), stat: *stat });
+                    Change::Create {
+                        path,
+                        data,
+                        stat: Some(stat),
+                        ..
                     }
-                    Change::SetAcl { path, stat: Some(new) } => {
+                    | Change::Set {
+                        path,
+                        data,
+                        stat: Some(stat),
+                    } => {
+                        nodes.insert(
+                            path.clone(),
+                            Known::Present {
+                                data: Some(data.clone()),
+                                stat: *stat,
+                            },
+                        );
+                    }
+                    Change::SetAcl {
+                        path,
+                        stat: Some(new),
+                    } => {
                         // If its create was not acknowledged, nothing is known about the node.
                         if let Some(Known::Present { stat, data }) = nodes.get_mut(path) {
                             if stat.mzxid != new.mzxid {
@@ -141,7 +177,8 @@ impl Ledger {
             }
         }
         for known in nodes.values_mut() {
-            if matches!(known, Known::Present { stat, .. } if self.closed.contains(&stat.ephemeral_owner)) {
+            if matches!(known, Known::Present { stat, .. } if self.closed.contains(&stat.ephemeral_owner))
+            {
                 *known = Known::Absent;
             }
         }
@@ -150,9 +187,13 @@ impl Ledger {
 
     fn may_be_created(&self, path: &str) -> bool {
         self.unsure.iter().any(|change| match change {
-            Change::Create { path: prefix, numbered: true, .. } => {
-                path.strip_prefix(prefix.as_str()).is_some_and(|number| number.len() >= 10)
-            }
+            Change::Create {
+                path: prefix,
+                numbered: true,
+                ..
+            } => path
+                .strip_prefix(prefix.as_str())
+                .is_some_and(|number| number.len() >= 10),
             Change::Create { path: created, .. } => created == path,
             _ => false,
         })
@@ -167,7 +208,10 @@ impl Ledger {
 
     fn may_be_gone(&self, path: &str, stat: &Stat) -> bool {
         self.closing.contains(&stat.ephemeral_owner)
-            || self.unsure.iter().any(|change| matches!(change, Change::Delete { path: p } if p == path))
+            || self
+                .unsure
+                .iter()
+                .any(|change| matches!(change, Change::Delete { path: p } if p == path))
     }
 }
 
@@ -175,7 +219,13 @@ impl Ledger {
 fn changes_of(stat: &Stat) -> String {
     format!(
         "czxid={} mzxid={} ctime={} mtime={} version={} aversion={} owner={:#x}",
-        stat.czxid, stat.mzxid, stat.ctime, stat.mtime, stat.version, stat.aversion, stat.ephemeral_owner
+        stat.czxid,
+        stat.mzxid,
+        stat.ctime,
+        stat.mtime,
+        stat.version,
+        stat.aversion,
+        stat.ephemeral_owner
     )
 }
 
@@ -185,58 +235,131 @@ mod tests {
     use crate::dump::Node;
 
     fn stat(czxid: i64, mzxid: i64, owner: i64) -> Stat {
-        Stat { czxid: Zxid(czxid), mzxid: Zxid(mzxid), ephemeral_owner: owner, ..Stat::default() }
+        Stat {
+            czxid: Zxid(czxid),
+            mzxid: Zxid(mzxid),
+            ephemeral_owner: owner,
+            ..Stat::default()
+        }
     }
     fn create(path: &str, zxid: i64, owner: i64) -> Done {
         let stat = Some(stat(zxid, zxid, owner));
-        let change = Change::Create { path: path.into(), data: Some(b"x".to_vec()), numbered: false, stat };
-        Done { zxid: Zxid(zxid), changes: vec![change] }
+        let change = Change::Create {
+            path: path.into(),
+            data: Some(b"x".to_vec()),
+            numbered: false,
+            stat,
+        };
+        Done {
+            zxid: Zxid(zxid),
+            changes: vec![change],
+        }
     }
     fn delete(path: &str, zxid: i64) -> Done {
-        Done { zxid: Zxid(zxid), changes: vec![Change::Delete { path: path.into() }] }
+        Done {
+            zxid: Zxid(zxid),
+            changes: vec![Change::Delete { path: path.into() }],
+        }
     }
     fn tree(nodes: &[(&str, Stat)]) -> Tree {
-        let node =
-            |stat: &Stat| Node { data: Some(b"x".to_vec()), acl: Vec::new(), stat: *stat, children: BTreeSet::new() };
-        nodes.iter().map(|(path, stat)| (path.to_string(), node(stat))).collect()
+        let node = |stat: &Stat| Node {
+            data: Some(b"x".to_vec()),
+            acl: Vec::new(),
+            stat: *stat,
+            children: BTreeSet::new(),
+        };
+        nodes
+            .iter()
+            .map(|(path, stat)| (path.to_string(), node(stat)))
+            .collect()
     }
 
     #[test]
     fn an_acknowledged_create_must_be_there() {
-        let ledger = Ledger { done: vec![create("/a", 2, 0)], ..Ledger::default() };
-        assert_eq!(ledger.check(&tree(&[("/a", stat(2, 2, 0))])), Vec::<String>::new());
+        let ledger = Ledger {
+            done: vec![create("/a", 2, 0)],
+            ..Ledger::default()
+        };
+        assert_eq!(
+            ledger.check(&tree(&[("/a", stat(2, 2, 0))])),
+            Vec::<String>::new()
+        );
         assert_eq!(ledger.check(&tree(&[])).len(), 1);
-        assert_eq!(ledger.check(&tree(&[("/a", stat(2, 3, 0))])).len(), 1, "a set that nobody asked for");
+        assert_eq!(
+            ledger.check(&tree(&[("/a", stat(2, 3, 0))])).len(),
+            1,
+            "a set that nobody asked for"
+        );
     }
 
     #[test]
     fn unacknowledged_delete_may_take_effect() {
         let unsure = vec![Change::Delete { path: "/a".into() }];
-        let ledger = Ledger { done: vec![create("/a", 2, 0), create("/b", 3, 0)], unsure, ..Ledger::default() };
-        assert_eq!(ledger.check(&tree(&[("/b", stat(3, 3, 0))])), Vec::<String>::new());
-        assert_eq!(ledger.check(&tree(&[("/a", stat(2, 2, 0))])).len(), 1, "/b is lost");
+        let ledger = Ledger {
+            done: vec![create("/a", 2, 0), create("/b", 3, 0)],
+            unsure,
+            ..Ledger::default()
+        };
+        assert_eq!(
+            ledger.check(&tree(&[("/b", stat(3, 3, 0))])),
+            Vec::<String>::new()
+        );
+        assert_eq!(
+            ledger.check(&tree(&[("/a", stat(2, 2, 0))])).len(),
+            1,
+            "/b is lost"
+        );
     }
 
     #[test]
     fn resurrected_and_unwritten_nodes_are_found() {
-        let ledger = Ledger { done: vec![delete("/a", 3), create("/a", 2, 0)], ..Ledger::default() };
+        let ledger = Ledger {
+            done: vec![delete("/a", 3), create("/a", 2, 0)],
+            ..Ledger::default()
+        };
         assert_eq!(ledger.check(&tree(&[])), Vec::<String>::new());
-        assert_eq!(ledger.check(&tree(&[("/a", stat(2, 2, 0)), ("/c", stat(1, 1, 0))])).len(), 2);
+        assert_eq!(
+            ledger
+                .check(&tree(&[("/a", stat(2, 2, 0)), ("/c", stat(1, 1, 0))]))
+                .len(),
+            2
+        );
     }
 
     #[test]
     fn ephemeral_nodes_of_a_closed_session_are_gone() {
         let closed = BTreeSet::from([7]);
-        let ledger = Ledger { done: vec![create("/a", 2, 7)], closing: closed.clone(), closed, ..Ledger::default() };
+        let ledger = Ledger {
+            done: vec![create("/a", 2, 7)],
+            closing: closed.clone(),
+            closed,
+            ..Ledger::default()
+        };
         assert_eq!(ledger.check(&tree(&[])), Vec::<String>::new());
         assert!(!ledger.check(&tree(&[("/a", stat(2, 2, 7))])).is_empty());
     }
 
     #[test]
     fn unacknowledged_sequential_create_may_have_any_number() {
-        let change = Change::Create { path: "/s-".into(), data: None, numbered: true, stat: None };
-        let ledger = Ledger { unsure: vec![change], ..Ledger::default() };
-        assert_eq!(ledger.check(&tree(&[("/s-0000000004", stat(2, 2, 0))])), Vec::<String>::new());
-        assert_eq!(ledger.check(&tree(&[("/t-0000000004", stat(2, 2, 0))])).len(), 1);
+        let change = Change::Create {
+            path: "/s-".into(),
+            data: None,
+            numbered: true,
+            stat: None,
+        };
+        let ledger = Ledger {
+            unsure: vec![change],
+            ..Ledger::default()
+        };
+        assert_eq!(
+            ledger.check(&tree(&[("/s-0000000004", stat(2, 2, 0))])),
+            Vec::<String>::new()
+        );
+        assert_eq!(
+            ledger
+                .check(&tree(&[("/t-0000000004", stat(2, 2, 0))]))
+                .len(),
+            1
+        );
     }
 }

@@ -34,12 +34,20 @@ pub struct Pair {
 }
 
 /// Starts two fresh servers and plays the program on them.
-pub fn run(program: &Program, left: &ServerKind, right: &ServerKind) -> Result<Option<Mismatch>, ServerError> {
+pub fn run(
+    program: &Program,
+    left: &ServerKind,
+    right: &ServerKind,
+) -> Result<Option<Mismatch>, ServerError> {
     Pair::start(program, left, right)?.compare(program, |_, _| {})
 }
 
 impl Pair {
-    pub fn start(program: &Program, left: &ServerKind, right: &ServerKind) -> Result<Pair, ServerError> {
+    pub fn start(
+        program: &Program,
+        left: &ServerKind,
+        right: &ServerKind,
+    ) -> Result<Pair, ServerError> {
         let start = |kind: &ServerKind| {
             let server = Server::start(kind, &program.config)?;
             let player = Player::new(server.address, kind.is_java());
@@ -70,7 +78,12 @@ impl Pair {
             // A program that crashes both servers proves nothing. It has hit a ZooKeeper defect that programs must
             // avoid.
             if l != r || l.iter().any(|line| line.contains(NO_SERVER)) {
-                return Ok(Some(Mismatch { at, left: l, right: r, before }));
+                return Ok(Some(Mismatch {
+                    at,
+                    left: l,
+                    right: r,
+                    before,
+                }));
             }
             show(step, &l);
             before.push((at, l));
@@ -115,7 +128,12 @@ impl Side {
         // writes wrong digests for some creates (CW122).
         if matches!(step, Step::Restart { .. }) && self.kind.is_java() && !self.java_wrote_before {
             let output = self.server.output();
-            lines.extend(output.lines().filter(|line| line.contains("igest mismatch")).map(|line| line.to_string()));
+            lines.extend(
+                output
+                    .lines()
+                    .filter(|line| line.contains("igest mismatch"))
+                    .map(|line| line.to_string()),
+            );
         }
         lines
     }
@@ -129,6 +147,9 @@ fn both<T: Send, E: Send>(
     std::thread::scope(|scope| {
         let left = scope.spawn(left);
         let right = right();
-        Ok((left.join().expect("starting a server does not panic")?, right?))
+        Ok((
+            left.join().expect("starting a server does not panic")?,
+            right?,
+        ))
     })
 }

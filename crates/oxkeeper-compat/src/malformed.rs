@@ -26,15 +26,21 @@ fn form(op: OpCode) -> &'static [Field] {
     match op {
         OpCode::Create | OpCode::Create2 | OpCode::CreateContainer => &[Counted, Counted, Acl, INT],
         OpCode::CreateTtl => &[Counted, Counted, Acl, INT, LONG],
-        OpCode::Delete | OpCode::Check | OpCode::CheckWatches | OpCode::RemoveWatches | OpCode::AddWatch => {
-            &[Counted, INT]
-        }
+        OpCode::Delete
+        | OpCode::Check
+        | OpCode::CheckWatches
+        | OpCode::RemoveWatches
+        | OpCode::AddWatch => &[Counted, INT],
         OpCode::SetData => &[Counted, Counted, INT],
         OpCode::SetAcl => &[Counted, Acl, INT],
-        OpCode::Exists | OpCode::GetData | OpCode::GetChildren | OpCode::GetChildren2 => &[Counted, FLAG],
-        OpCode::GetAcl | OpCode::GetAllChildrenNumber | OpCode::GetEphemerals | OpCode::Sync | OpCode::Sasl => {
-            &[Counted]
+        OpCode::Exists | OpCode::GetData | OpCode::GetChildren | OpCode::GetChildren2 => {
+            &[Counted, FLAG]
         }
+        OpCode::GetAcl
+        | OpCode::GetAllChildrenNumber
+        | OpCode::GetEphemerals
+        | OpCode::Sync
+        | OpCode::Sasl => &[Counted],
         OpCode::Reconfig => &[Counted, Counted, Counted, LONG],
         OpCode::SetWatches => &[LONG, Strings, Strings, Strings],
         OpCode::SetWatches2 => &[LONG, Strings, Strings, Strings, Strings, Strings],
@@ -84,10 +90,16 @@ fn take<'a>(n: usize, body: &'a [u8], at: &mut usize) -> Option<&'a [u8]> {
 /// Whether this is an undecodable write, which ZooKeeper gives the previous transaction's zxid. A multi still gets its
 /// own, by a special case in release 3.9.4.
 pub fn takes_no_zxid(request: &Request) -> bool {
-    let Request::Raw { op, body } = request else { return false };
-    let Some(op) = OpCode::from_number(*op) else { return false };
-    let has_form =
-        !matches!(op, OpCode::Multi | OpCode::CloseSession | OpCode::CreateSession | OpCode::DeleteContainer);
+    let Request::Raw { op, body } = request else {
+        return false;
+    };
+    let Some(op) = OpCode::from_number(*op) else {
+        return false;
+    };
+    let has_form = !matches!(
+        op,
+        OpCode::Multi | OpCode::CloseSession | OpCode::CreateSession | OpCode::DeleteContainer
+    );
     op.is_write() && has_form && spans(op, body.0.as_deref().unwrap_or_default()).is_none()
 }
 
@@ -107,8 +119,11 @@ pub fn body(op: OpCode, proper: Vec<u8>, rng: &mut Rng) -> Data {
         return Data(Some(body));
     }
     let spans = spans(op, &body).expect("a proper body has all its fields");
-    let mut counted: Vec<usize> =
-        spans.iter().filter(|(f, _)| !matches!(f, Field::Bytes(_))).map(|(_, s)| s.start).collect();
+    let mut counted: Vec<usize> = spans
+        .iter()
+        .filter(|(f, _)| !matches!(f, Field::Bytes(_)))
+        .map(|(_, s)| s.start)
+        .collect();
     if matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
         // ZooKeeper registers the watches of the lists before the malformed one.
         counted.clear();
@@ -119,7 +134,11 @@ pub fn body(op: OpCode, proper: Vec<u8>, rng: &mut Rng) -> Data {
         2 => body.truncate(spans[rng.below(spans.len())].1.start),
         // Not for addWatch: ZooKeeper accepts its null path and then fails on every later event.
         3 | 4 if op != OpCode::AddWatch && !counted.is_empty() => {
-            let field = if rng.chance(50) { 0 } else { rng.below(counted.len()) };
+            let field = if rng.chance(50) {
+                0
+            } else {
+                rng.below(counted.len())
+            };
             null(&mut body, counted[field], &spans);
         }
         5 if !counted.is_empty() => {
@@ -134,7 +153,10 @@ pub fn body(op: OpCode, proper: Vec<u8>, rng: &mut Rng) -> Data {
 
 /// Replaces a field with null.
 fn null(body: &mut Vec<u8>, start: usize, spans: &[(Field, Range<usize>)]) {
-    let (_, span) = spans.iter().find(|(_, span)| span.start == start).expect("it is one of them");
+    let (_, span) = spans
+        .iter()
+        .find(|(_, span)| span.start == start)
+        .expect("it is one of them");
     body.splice(span.clone(), (-1_i32).to_be_bytes());
 }
 
@@ -168,13 +190,22 @@ mod tests {
 
     fn create() -> Request {
         let (path, data, acl) = ("/a".to_string(), Data::text("x"), AclArg(Some(open_acl())));
-        Request::Create { op: OpCode::Create, path, data, acl, flags: 0 }
+        Request::Create {
+            op: OpCode::Create,
+            path,
+            data,
+            acl,
+            flags: 0,
+        }
     }
 
     #[test]
     fn only_undecodable_writes_take_no_zxid() {
         let proper = create().body(Zxid(0));
-        let raw = |body: &[u8]| Request::Raw { op: OpCode::Create.number(), body: Data(Some(body.to_vec())) };
+        let raw = |body: &[u8]| Request::Raw {
+            op: OpCode::Create.number(),
+            body: Data(Some(body.to_vec())),
+        };
         assert!(!takes_no_zxid(&raw(&proper)));
         for cut in 0..proper.len() {
             assert!(takes_no_zxid(&raw(&proper[..cut])), "{cut}");
@@ -186,7 +217,13 @@ mod tests {
         let negative = [&[0xff, 0xff, 0xff, 0xfe], &proper[4..]].concat();
         assert!(takes_no_zxid(&raw(&negative)));
         for op in [OpCode::Multi, OpCode::GetData, OpCode::CloseSession] {
-            assert!(!takes_no_zxid(&Request::Raw { op: op.number(), body: Data(None) }), "{op:?}");
+            assert!(
+                !takes_no_zxid(&Request::Raw {
+                    op: op.number(),
+                    body: Data(None)
+                }),
+                "{op:?}"
+            );
         }
     }
 
@@ -194,13 +231,29 @@ mod tests {
     fn every_kind_of_fault_is_drawn() {
         let mut rng = Rng::new(1);
         let proper = create().body(Zxid(0));
-        let bodies: Vec<Vec<u8>> =
-            (0..400).map(|_| body(OpCode::Create, proper.clone(), &mut rng).0.expect("a body")).collect();
+        let bodies: Vec<Vec<u8>> = (0..400)
+            .map(|_| {
+                body(OpCode::Create, proper.clone(), &mut rng)
+                    .0
+                    .expect("a body")
+            })
+            .collect();
         assert!(bodies.iter().any(Vec::is_empty));
         assert!(bodies.iter().any(|b| b.len() > proper.len()));
-        assert!(bodies.iter().any(|b| b.starts_with(&[0xff; 4])), "a null path");
-        assert!(bodies.iter().any(|b| b.starts_with(&[0x80, 0, 0, 0])), "a negative length");
-        assert!(bodies.iter().any(|b| b.starts_with(&[0, 0, 0, 2]) && b.len() < proper.len()), "a field is missing");
+        assert!(
+            bodies.iter().any(|b| b.starts_with(&[0xff; 4])),
+            "a null path"
+        );
+        assert!(
+            bodies.iter().any(|b| b.starts_with(&[0x80, 0, 0, 0])),
+            "a negative length"
+        );
+        assert!(
+            bodies
+                .iter()
+                .any(|b| b.starts_with(&[0, 0, 0, 2]) && b.len() < proper.len()),
+            "a field is missing"
+        );
         assert!(bodies.iter().all(|b| *b != proper));
     }
 }

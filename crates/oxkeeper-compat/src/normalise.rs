@@ -22,7 +22,10 @@ impl Names {
     /// The name of a session; a new one gets the next number.
     pub fn session(&mut self, id: SessionId) -> String {
         let next = self.sessions.len() + 1;
-        self.sessions.entry(id.0).or_insert_with(|| format!("S{next}")).clone()
+        self.sessions
+            .entry(id.0)
+            .or_insert_with(|| format!("S{next}"))
+            .clone()
     }
     fn owner(&self, raw: i64) -> String {
         match self.sessions.get(&raw) {
@@ -36,13 +39,22 @@ impl Names {
     pub fn connect_response(&mut self, body: &[u8]) -> String {
         self.record(body, |names, r, out| {
             let (version, timeout, id) = (r.int()?, r.int()?, SessionId(r.long()?));
-            let session = if id.0 == 0 { "0".to_string() } else { names.session(id) };
+            let session = if id.0 == 0 {
+                "0".to_string()
+            } else {
+                names.session(id)
+            };
             let password = r.buffer()?;
             let password = match password {
                 Some(bytes) if bytes == password_of(id) => "derived from the session".to_string(),
                 other => show_bytes(other),
             };
-            write_to(out, format_args!("version={version} timeout={timeout} session={session} password={password}"));
+            write_to(
+                out,
+                format_args!(
+                    "version={version} timeout={timeout} session={session} password={password}"
+                ),
+            );
             if !r.is_empty() {
                 write_to(out, format_args!(" readOnly={}", r.take(1)?[0]));
             }
@@ -68,9 +80,13 @@ impl Names {
         self.clone().record(frame, |_, r, out| {
             let (_, zxid, error) = (r.int()?, r.long()?, r.int()?);
             let (kind, state) = (r.int()?, r.int()?);
-            let kind = EventType::from_number(kind).map_or(format!("type {kind}"), |kind| format!("{kind:?}"));
+            let kind = EventType::from_number(kind)
+                .map_or(format!("type {kind}"), |kind| format!("{kind:?}"));
             let path = show_bytes(r.buffer()?);
-            write_to(out, format_args!("{kind} {path} state={state} zxid={zxid:#x} err={error}"));
+            write_to(
+                out,
+                format_args!("{kind} {path} state={state} zxid={zxid:#x} err={error}"),
+            );
             Ok(())
         })
     }
@@ -92,7 +108,12 @@ impl Names {
         out
     }
 
-    fn body(&self, op: Option<OpCode>, r: &mut Reader, out: &mut String) -> Result<(), DecodeError> {
+    fn body(
+        &self,
+        op: Option<OpCode>,
+        r: &mut Reader,
+        out: &mut String,
+    ) -> Result<(), DecodeError> {
         use OpCode::*;
         match op {
             Some(Create | Sync) => out.push_str(&show_bytes(r.buffer()?)),
@@ -137,7 +158,13 @@ impl Names {
                 Some(OpCode::Error) => write_to(out, format_args!("{}", r.int()?)),
                 Some(OpCode::Delete | OpCode::Check) => {}
                 Some(op) => self.body(Some(op), r, out)?,
-                None => return Err(DecodeError::Unknown { at: r.position(), what: "result", value: number.into() }),
+                None => {
+                    return Err(DecodeError::Unknown {
+                        at: r.position(),
+                        what: "result",
+                        value: number.into(),
+                    });
+                }
             }
             out.push_str("} ");
         }
@@ -174,8 +201,14 @@ pub fn password_of(id: SessionId) -> [u8; PASSWORD_BYTES] {
 
 /// A time of about now shows as `now`; anything else as it is.
 fn time(ms: i64) -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as i64);
-    if (ms - now).abs() < TIME_SLACK_MS { "now".to_string() } else { ms.to_string() }
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |d| d.as_millis() as i64);
+    if (ms - now).abs() < TIME_SLACK_MS {
+        "now".to_string()
+    } else {
+        ms.to_string()
+    }
 }
 
 /// The order of children is not part of the protocol (CW107); their number and names are.
@@ -197,11 +230,16 @@ fn acl_list(r: &mut Reader, out: &mut String) -> Result<(), DecodeError> {
         out.push_str("null");
         return Ok(());
     };
-    let mut entries = r.items(n, |r| Ok((r.int()?, show_bytes(r.buffer()?), show_bytes(r.buffer()?))))?;
+    let mut entries = r.items(n, |r| {
+        Ok((r.int()?, show_bytes(r.buffer()?), show_bytes(r.buffer()?)))
+    })?;
     for run in entries.chunk_by_mut(|a, b| a.0 == b.0) {
         run.sort();
     }
-    let shown: Vec<String> = entries.iter().map(|(perms, scheme, id)| format!("{scheme}:{id}:{perms:#x}")).collect();
+    let shown: Vec<String> = entries
+        .iter()
+        .map(|(perms, scheme, id)| format!("{scheme}:{id}:{perms:#x}"))
+        .collect();
     write_to(out, format_args!("{n}[{}]", shown.join(",")));
     Ok(())
 }
@@ -209,7 +247,13 @@ fn acl_list(r: &mut Reader, out: &mut String) -> Result<(), DecodeError> {
 /// Identities come from a set, so their order is unspecified.
 fn identities(r: &mut Reader, out: &mut String) -> Result<(), DecodeError> {
     let n = r.count()?.unwrap_or(0);
-    let mut all = r.items(n, |r| Ok(format!("{}:{}", show_bytes(r.buffer()?), show_bytes(r.buffer()?))))?;
+    let mut all = r.items(n, |r| {
+        Ok(format!(
+            "{}:{}",
+            show_bytes(r.buffer()?),
+            show_bytes(r.buffer()?)
+        ))
+    })?;
     all.sort();
     write_to(out, format_args!("{n}[{}]", all.join(",")));
     Ok(())
@@ -219,13 +263,17 @@ fn identities(r: &mut Reader, out: &mut String) -> Result<(), DecodeError> {
 fn show_bytes(bytes: Option<&[u8]>) -> String {
     match bytes {
         None => "null".to_string(),
-        Some(bytes) if bytes.len() > 400 => format!("<{} bytes, fnv {:#018x}>", bytes.len(), fnv(bytes)),
+        Some(bytes) if bytes.len() > 400 => {
+            format!("<{} bytes, fnv {:#018x}>", bytes.len(), fnv(bytes))
+        }
         Some(bytes) => format!("\"{}\"", bytes.escape_ascii()),
     }
 }
 
 fn fnv(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, b| (hash ^ u64::from(*b)).wrapping_mul(0x100_0000_01b3))
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, b| {
+        (hash ^ u64::from(*b)).wrapping_mul(0x100_0000_01b3)
+    })
 }
 
 pub fn hex(bytes: &[u8]) -> String {
@@ -237,7 +285,8 @@ pub fn hex(bytes: &[u8]) -> String {
 }
 
 fn write_to(out: &mut String, text: std::fmt::Arguments) {
-    out.write_fmt(text).expect("writing to a string can not fail");
+    out.write_fmt(text)
+        .expect("writing to a string can not fail");
 }
 
 #[cfg(test)]
@@ -247,12 +296,24 @@ mod tests {
     #[test]
     fn trailing_bytes_of_a_record_are_shown() {
         let mut frame = vec![0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 7];
-        let request = Request::Path { op: OpCode::GetAllChildrenNumber, path: None };
-        assert_eq!(Names::default().reply(&request, &frame), "xid=1 zxid=0x2 err=0 7");
+        let request = Request::Path {
+            op: OpCode::GetAllChildrenNumber,
+            path: None,
+        };
+        assert_eq!(
+            Names::default().reply(&request, &frame),
+            "xid=1 zxid=0x2 err=0 7"
+        );
         frame.push(0xab);
-        assert_eq!(Names::default().reply(&request, &frame), "xid=1 zxid=0x2 err=0 7 AND ab");
+        assert_eq!(
+            Names::default().reply(&request, &frame),
+            "xid=1 zxid=0x2 err=0 7 AND ab"
+        );
         let short = Names::default().reply(&request, &frame[..18]);
-        assert!(short.starts_with("xid=1 zxid=0x2 err=0  UNDECODABLE"), "{short}");
+        assert!(
+            short.starts_with("xid=1 zxid=0x2 err=0  UNDECODABLE"),
+            "{short}"
+        );
     }
 
     #[test]

@@ -27,7 +27,10 @@ const FILLER_XID: Xid = Xid(-77);
 
 /// Takes a zxid and changes nothing.
 fn filler() -> Request {
-    Request::Delete { path: String::new(), version: -1 }
+    Request::Delete {
+        path: String::new(),
+        version: -1,
+    }
 }
 
 fn is_filler(line: &str) -> bool {
@@ -91,8 +94,21 @@ impl Player {
     pub fn play(&mut self, step: &Step) -> Vec<String> {
         let mut lines = Vec::new();
         match step {
-            Step::Open { slot, identity, timeout_ms, read_only, zxid_ahead } => {
-                self.open(*slot, *identity, *timeout_ms, *read_only, *zxid_ahead, &mut lines);
+            Step::Open {
+                slot,
+                identity,
+                timeout_ms,
+                read_only,
+                zxid_ahead,
+            } => {
+                self.open(
+                    *slot,
+                    *identity,
+                    *timeout_ms,
+                    *read_only,
+                    *zxid_ahead,
+                    &mut lines,
+                );
             }
             Step::Drop { slot } => {
                 if self.slot(*slot).take().is_none() {
@@ -146,7 +162,13 @@ impl Player {
         lines: &mut Vec<String>,
     ) {
         let (id, known) = match identity {
-            Identity::New(id) => (id, Known { session: SessionId(0), password: vec![0; 16] }),
+            Identity::New(id) => (
+                id,
+                Known {
+                    session: SessionId(0),
+                    password: vec![0; 16],
+                },
+            ),
             Identity::Resume { of, right_password } => {
                 let Some(mut known) = self.known.get(&of).cloned() else {
                     lines.push(format!("c{slot} nothing to resume"));
@@ -155,7 +177,9 @@ impl Player {
                 let live = self.slots.iter().flatten().any(|open| open.identity == of);
                 if live && !right_password && !self.play_departures {
                     // A departure: ZooKeeper closes the live connection, and Oxkeeper keeps it.
-                    lines.push(format!("c{slot} wrong password for a live session: left out"));
+                    lines.push(format!(
+                        "c{slot} wrong password for a live session: left out"
+                    ));
                     return;
                 }
                 if !right_password {
@@ -173,20 +197,44 @@ impl Player {
                 return;
             }
         };
-        let mut open = Open { connection, identity: id, last_zxid: Zxid(0), next_xid: 1 };
-        let last_zxid = if zxid_ahead { Zxid(0x7_0000_0000) } else { Zxid(0) };
+        let mut open = Open {
+            connection,
+            identity: id,
+            last_zxid: Zxid(0),
+            next_xid: 1,
+        };
+        let last_zxid = if zxid_ahead {
+            Zxid(0x7_0000_0000)
+        } else {
+            Zxid(0)
+        };
         let password = known.password;
-        open.connection.send_hello(&Hello { session: known.session, password, timeout_ms, last_zxid, read_only });
+        open.connection.send_hello(&Hello {
+            session: known.session,
+            password,
+            timeout_ms,
+            last_zxid,
+            read_only,
+        });
         let Received::Frame(body) = open.connection.receive() else {
             lines.push(format!("c{slot} closed without an answer"));
             return;
         };
-        lines.push(format!("c{slot} connected {}", self.names.connect_response(&body)));
+        lines.push(format!(
+            "c{slot} connected {}",
+            self.names.connect_response(&body)
+        ));
         if let Ok(response) = ConnectResponse::read(&mut Reader::unbounded(&body))
             && response.session.0 != 0
         {
             let password = response.password.to_vec();
-            self.known.insert(id, Known { session: response.session, password });
+            self.known.insert(
+                id,
+                Known {
+                    session: response.session,
+                    password,
+                },
+            );
         }
         *self.slot(slot) = Some(open);
     }
@@ -195,11 +243,24 @@ impl Player {
     fn open_if_closed(&mut self, slot: usize, lines: &mut Vec<String>) {
         if self.slot(slot).is_none() {
             self.unforeseen += 1;
-            self.open(slot, Identity::New(UNFORESEEN + self.unforeseen), 150_000, Some(false), false, lines);
+            self.open(
+                slot,
+                Identity::New(UNFORESEEN + self.unforeseen),
+                150_000,
+                Some(false),
+                false,
+                lines,
+            );
         }
     }
 
-    fn request(&mut self, slot: usize, xid: Option<i32>, request: &Request, lines: &mut Vec<String>) {
+    fn request(
+        &mut self,
+        slot: usize,
+        xid: Option<i32>,
+        request: &Request,
+        lines: &mut Vec<String>,
+    ) {
         let Some(open) = self.slot(slot) else {
             lines.push(format!("c{slot} is not open"));
             return;
@@ -225,7 +286,8 @@ impl Player {
     fn fill(&mut self, slot: usize, lines: &mut Vec<String>) {
         let filler = filler();
         let Some(open) = self.slot(slot) else { return };
-        open.connection.send_request(FILLER_XID, filler.number(), &filler.body(Zxid(0)));
+        open.connection
+            .send_request(FILLER_XID, filler.number(), &filler.body(Zxid(0)));
         self.read_filler(slot, lines);
     }
 
@@ -237,7 +299,10 @@ impl Player {
 
     /// Sends all requests at once, then reads all responses.
     fn burst(&mut self, slot: usize, requests: &[Request], lines: &mut Vec<String>) {
-        let repeats: Vec<bool> = requests.iter().map(|request| self.repeats(request)).collect();
+        let repeats: Vec<bool> = requests
+            .iter()
+            .map(|request| self.repeats(request))
+            .collect();
         let Some(open) = self.slot(slot) else {
             lines.push(format!("c{slot} is not open"));
             return;
@@ -246,7 +311,12 @@ impl Player {
         let filler = filler();
         for (request, repeats) in requests.iter().zip(&repeats) {
             let xid = open.next_xid();
-            wire::append_request(xid, request.number(), &request.body(open.last_zxid), &mut out);
+            wire::append_request(
+                xid,
+                request.number(),
+                &request.body(open.last_zxid),
+                &mut out,
+            );
             if *repeats {
                 wire::append_request(FILLER_XID, filler.number(), &filler.body(Zxid(0)), &mut out);
             }
@@ -274,7 +344,10 @@ impl Player {
                     let Some(open) = self.slot(slot) else { return };
                     let closes = request.number() == OpCode::CloseSession.number();
                     let last = open.note_header(&frame) || closes;
-                    lines.push(format!("c{slot} reply {}", self.names.reply(request, &frame)));
+                    lines.push(format!(
+                        "c{slot} reply {}",
+                        self.names.reply(request, &frame)
+                    ));
                     if last {
                         self.await_close(slot, lines);
                     }
@@ -299,13 +372,19 @@ impl Player {
 
     fn record_unsolicited(&mut self, slot: usize, received: Received, lines: &mut Vec<String>) {
         match received {
-            Received::Frame(frame) => lines.push(format!("c{slot} frame {}", crate::normalise::hex(&frame))),
+            Received::Frame(frame) => {
+                lines.push(format!("c{slot} frame {}", crate::normalise::hex(&frame)))
+            }
             ended => self.end(slot, &ended, lines),
         }
     }
 
     fn end(&mut self, slot: usize, how: &Received, lines: &mut Vec<String>) {
-        let how = if *how == Received::Closed { "closed" } else { "SILENT" };
+        let how = if *how == Received::Closed {
+            "closed"
+        } else {
+            "SILENT"
+        };
         lines.push(format!("c{slot} {how}"));
         *self.slot(slot) = None;
     }
@@ -314,7 +393,8 @@ impl Player {
     fn barrier(&mut self, lines: &mut Vec<String>) {
         for slot in 0..self.slots.len() {
             if let Some(open) = self.slot(slot) {
-                open.connection.send_request(XID_PING, OpCode::Ping.number(), &[]);
+                open.connection
+                    .send_request(XID_PING, OpCode::Ping.number(), &[]);
             }
         }
         for slot in 0..self.slots.len() {
@@ -324,7 +404,9 @@ impl Player {
                         lines.push(format!("c{slot} event {}", self.names.event(&frame)));
                     }
                     Received::Frame(frame) => {
-                        let pong = self.names.reply(&Request::Bare { op: OpCode::Ping }, &frame);
+                        let pong = self
+                            .names
+                            .reply(&Request::Bare { op: OpCode::Ping }, &frame);
                         lines.push(format!("c{slot} pong {pong}"));
                         break;
                     }
@@ -339,18 +421,29 @@ impl Player {
     /// Polls until the node is gone. Reads consume no zxid, so their number does not matter.
     fn await_gone(&mut self, slot: usize, path: &str, lines: &mut Vec<String>) {
         let deadline = Instant::now() + REAPER_TIMEOUT;
-        let request = Request::Read { op: OpCode::Exists, path: path.to_string(), watch: false };
+        let request = Request::Read {
+            op: OpCode::Exists,
+            path: path.to_string(),
+            watch: false,
+        };
         loop {
             let Some(open) = self.slot(slot) else { return };
             let body = request.body(open.last_zxid);
-            open.connection.send_request(Xid(0), request.number(), &body);
+            open.connection
+                .send_request(Xid(0), request.number(), &body);
             let mut response = Vec::new();
             self.read_reply(slot, &request, &mut response);
             let gone = response.last().is_none_or(|line| line.contains("err=-101"));
-            let events = response.iter().filter(|line| line.contains(" event ")).cloned();
+            let events = response
+                .iter()
+                .filter(|line| line.contains(" event "))
+                .cloned();
             lines.extend(events);
             if gone || Instant::now() >= deadline {
-                lines.push(format!("c{slot} {path} {}", if gone { "is gone" } else { "STAYS" }));
+                lines.push(format!(
+                    "c{slot} {path} {}",
+                    if gone { "is gone" } else { "STAYS" }
+                ));
                 return;
             }
             std::thread::sleep(Duration::from_millis(20));
@@ -363,21 +456,38 @@ impl Player {
     fn dump(&mut self, lines: &mut Vec<String>) {
         const SLOT: usize = 0;
         self.open_if_closed(SLOT, lines);
-        let auth = Request::Auth { scheme: Some("digest".into()), data: Data::text("super:secret") };
+        let auth = Request::Auth {
+            scheme: Some("digest".into()),
+            data: Data::text("super:secret"),
+        };
         self.request(SLOT, Some(-4), &auth, lines);
         let mut paths = vec!["/".to_string()];
         while let Some(path) = paths.pop() {
             for op in [OpCode::GetData, OpCode::GetAcl] {
                 let request = match op {
-                    OpCode::GetAcl => Request::Path { op, path: Some(path.clone()) },
-                    op => Request::Read { op, path: path.clone(), watch: false },
+                    OpCode::GetAcl => Request::Path {
+                        op,
+                        path: Some(path.clone()),
+                    },
+                    op => Request::Read {
+                        op,
+                        path: path.clone(),
+                        watch: false,
+                    },
                 };
                 self.request(SLOT, Some(0), &request, lines);
             }
             let Some(open) = self.slot(SLOT) else { return };
-            let request = Request::Read { op: OpCode::GetChildren, path: path.clone(), watch: false };
-            open.connection.send_request(Xid(0), request.number(), &request.body(Zxid(0)));
-            let Received::Frame(frame) = open.connection.receive() else { return };
+            let request = Request::Read {
+                op: OpCode::GetChildren,
+                path: path.clone(),
+                watch: false,
+            };
+            open.connection
+                .send_request(Xid(0), request.number(), &request.body(Zxid(0)));
+            let Received::Frame(frame) = open.connection.receive() else {
+                return;
+            };
             lines.push(format!("{path}: {}", self.names.reply(&request, &frame)));
             let mut r = Reader::unbounded(&frame);
             let mut names: Vec<String> = match ReplyHeader::read(&mut r).and_then(|_| r.strings()) {
@@ -385,7 +495,12 @@ impl Player {
                 Err(_) => continue,
             };
             names.sort();
-            paths.extend(names.iter().rev().map(|name| oxkeeper_types::path::join(&path, name)));
+            paths.extend(
+                names
+                    .iter()
+                    .rev()
+                    .map(|name| oxkeeper_types::path::join(&path, name)),
+            );
         }
     }
 }
@@ -398,7 +513,9 @@ impl Open {
     /// Records a response's zxid. Returns true if the server closes the connection after it: for an unknown operation
     /// or a failed authentication.
     fn note_header(&mut self, frame: &[u8]) -> bool {
-        let Ok(header) = ReplyHeader::read(&mut Reader::unbounded(frame)) else { return false };
+        let Ok(header) = ReplyHeader::read(&mut Reader::unbounded(frame)) else {
+            return false;
+        };
         if header.zxid.0 > 0 {
             self.last_zxid = header.zxid;
         }

@@ -63,7 +63,11 @@ pub fn generate(seed: u64, requests: usize) -> Program {
         reconfig_enabled: rng.chance(30),
         ..ServerConfig::default()
     };
-    let acl_percent = if rng.chance(50) { 0 } else { 5 + rng.below(40) as u32 };
+    let acl_percent = if rng.chance(50) {
+        0
+    } else {
+        5 + rng.below(40) as u32
+    };
     let mut weights: Vec<u32> = KINDS.iter().map(|(_, weight)| *weight).collect();
     for weight in &mut weights {
         // Some kinds come much more often in this program, some not at all.
@@ -71,7 +75,10 @@ pub fn generate(seed: u64, requests: usize) -> Program {
     }
     weights[0] = weights[0].max(KINDS[0].1);
     if acl_percent > 0 {
-        weights[KINDS.iter().position(|(k, _)| *k == Kind::SetWatches).expect("it is in the table")] = 0;
+        weights[KINDS
+            .iter()
+            .position(|(k, _)| *k == Kind::SetWatches)
+            .expect("it is in the table")] = 0;
     }
     let theme = Theme {
         acl_percent,
@@ -80,7 +87,13 @@ pub fn generate(seed: u64, requests: usize) -> Program {
         weights,
     };
     let enforces_quota = config.enforce_quota && theme.quota_percent > 0;
-    let mut generator = Generator { rng, theme, enforces_quota, next_identity: 1, open: [None; SLOTS] };
+    let mut generator = Generator {
+        rng,
+        theme,
+        enforces_quota,
+        next_identity: 1,
+        open: [None; SLOTS],
+    };
     let mut steps = vec![generator.open_new(0), generator.open_new(1)];
     if generator.theme.quota_percent > 0 {
         steps.extend(generator.quota_nodes());
@@ -88,12 +101,20 @@ pub fn generate(seed: u64, requests: usize) -> Program {
     while steps.len() < requests {
         steps.push(generator.step());
     }
-    Program { seed, config, steps }
+    Program {
+        seed,
+        config,
+        steps,
+    }
 }
 
 /// The nodes of a quota on `/a`, as an ordinary program with quotas begins.
-const QUOTA_NODES: [&str; 4] =
-    ["/a", "/zookeeper/quota/a", "/zookeeper/quota/a/zookeeper_limits", "/zookeeper/quota/a/zookeeper_stats"];
+const QUOTA_NODES: [&str; 4] = [
+    "/a",
+    "/zookeeper/quota/a",
+    "/zookeeper/quota/a/zookeeper_limits",
+    "/zookeeper/quota/a/zookeeper_stats",
+];
 
 /// A program with restarts, on each server's own files and on the other's, that ends by dumping the tree.
 ///
@@ -102,22 +123,34 @@ const QUOTA_NODES: [&str; 4] =
 pub fn generate_with_restarts(seed: u64, requests: usize) -> Program {
     let mut program = generate(seed, requests);
     // Two connections, then perhaps the quota.
-    let mut set_up = program.steps.drain(..2 + QUOTA_NODES.len()).collect::<Vec<_>>();
+    let mut set_up = program
+        .steps
+        .drain(..2 + QUOTA_NODES.len())
+        .collect::<Vec<_>>();
     program.steps.retain(|step| !rewrites_quota(step));
     set_up.append(&mut program.steps);
     program.steps = set_up;
     let mut rng = Rng::fork(seed, 1);
     for part in [1, 2, 3] {
         let at = program.steps.len() * part / 4 + rng.below(1 + requests / 20);
-        program.steps.insert(at.min(program.steps.len()), Step::Restart { swap: rng.chance(50) });
+        program.steps.insert(
+            at.min(program.steps.len()),
+            Step::Restart {
+                swap: rng.chance(50),
+            },
+        );
     }
-    program.steps.extend([Step::Dump, Step::Restart { swap: true }, Step::Dump]);
+    program
+        .steps
+        .extend([Step::Dump, Step::Restart { swap: true }, Step::Dump]);
     program
 }
 
 /// Whether a step creates, changes or deletes a node of a quota.
 fn rewrites_quota(step: &Step) -> bool {
-    step.requests().iter().any(|request| request.writes_below(path::QUOTA))
+    step.requests()
+        .iter()
+        .any(|request| request.writes_below(path::QUOTA))
 }
 
 struct Generator {
@@ -136,7 +169,13 @@ impl Generator {
         self.open[slot] = Some(identity);
         let timeout_ms = *self.rng.pick(&[0, -1, 5000, 120_000, 300_000, i32::MAX]);
         let read_only = *self.rng.pick(&[None, Some(false), Some(true)]);
-        Step::Open { slot, identity: Identity::New(identity), timeout_ms, read_only, zxid_ahead: false }
+        Step::Open {
+            slot,
+            identity: Identity::New(identity),
+            timeout_ms,
+            read_only,
+            zxid_ahead: false,
+        }
     }
 
     /// Creates a quota on /a, which random creates would rarely assemble.
@@ -145,8 +184,18 @@ impl Generator {
         for path in QUOTA_NODES {
             let data = self.theme.data(path, &mut self.rng);
             let acl = AclArg(Some(open_acl()));
-            let request = Request::Create { op: OpCode::Create, path: path.to_string(), data, acl, flags: 0 };
-            steps.push(Step::Request { slot: 0, xid: None, request });
+            let request = Request::Create {
+                op: OpCode::Create,
+                path: path.to_string(),
+                data,
+                acl,
+                flags: 0,
+            };
+            steps.push(Step::Request {
+                slot: 0,
+                xid: None,
+                request,
+            });
         }
         steps
     }
@@ -166,13 +215,23 @@ impl Generator {
             self.open[slot] = None;
         }
         let identity = Identity::Resume { of, right_password };
-        Step::Open { slot, identity, timeout_ms: 150_000, read_only: Some(false), zxid_ahead }
+        Step::Open {
+            slot,
+            identity,
+            timeout_ms: 150_000,
+            read_only: Some(false),
+            zxid_ahead,
+        }
     }
 
     fn step(&mut self) -> Step {
         let slot = self.rng.below(SLOTS);
         if self.open[slot].is_none() {
-            return if self.rng.chance(40) { self.reopen(slot) } else { self.open_new(slot) };
+            return if self.rng.chance(40) {
+                self.reopen(slot)
+            } else {
+                self.open_new(slot)
+            };
         }
         match self.rng.weighted(&[915, 55, 8, 8, 8, 6]) {
             0 => self.request_step(slot),
@@ -183,7 +242,13 @@ impl Generator {
             }
             3 => {
                 self.open[slot] = None;
-                Step::Request { slot, xid: None, request: Request::Bare { op: OpCode::CloseSession } }
+                Step::Request {
+                    slot,
+                    xid: None,
+                    request: Request::Bare {
+                        op: OpCode::CloseSession,
+                    },
+                }
             }
             4 => self.reopen(slot),
             _ => self.bad_frame(slot),
@@ -202,7 +267,11 @@ impl Generator {
             }
             Kind::Malformed => {
                 let request = self.malformed(slot);
-                return Step::Request { slot, xid: None, request };
+                return Step::Request {
+                    slot,
+                    xid: None,
+                    request,
+                };
             }
             Kind::Rare => self.rare(slot),
             kind => self.plain(kind),
@@ -223,7 +292,11 @@ impl Generator {
         let is_deep = self.rng.chance(20);
         let n = 2 + self.rng.below(if is_deep { 120 } else { 6 });
         // The player reads no response until it has sent everything.
-        let bytes_max = if is_deep { DEEP_BURST_REQUEST_BYTES_MAX } else { BURST_REQUEST_BYTES_MAX };
+        let bytes_max = if is_deep {
+            DEEP_BURST_REQUEST_BYTES_MAX
+        } else {
+            BURST_REQUEST_BYTES_MAX
+        };
         let mut requests = Vec::new();
         while requests.len() < n {
             let request = match KINDS[self.rng.weighted(&self.theme.weights.clone())].0 {
@@ -237,7 +310,9 @@ impl Generator {
             if request.writes_below(path::QUOTA) {
                 continue;
             }
-            if request.body(Zxid(0)).len() < bytes_max && departures::when_pipelined(&request).is_none() {
+            if request.body(Zxid(0)).len() < bytes_max
+                && departures::when_pipelined(&request).is_none()
+            {
                 requests.push(request);
             }
         }
@@ -267,33 +342,60 @@ impl Generator {
         let (theme, rng) = (&self.theme, &mut self.rng);
         match kind {
             Kind::Create => self.create(),
-            Kind::Delete => Request::Delete { path: theme.path(rng), version: universe::version(rng) },
+            Kind::Delete => Request::Delete {
+                path: theme.path(rng),
+                version: universe::version(rng),
+            },
             Kind::SetData => self.set_data(),
-            Kind::SetAcl => {
-                Request::SetAcl { path: theme.path(rng), acl: theme.acl(rng), version: universe::version(rng) }
-            }
+            Kind::SetAcl => Request::SetAcl {
+                path: theme.path(rng),
+                acl: theme.acl(rng),
+                version: universe::version(rng),
+            },
             Kind::Read => {
                 use OpCode::{Exists, GetChildren, GetChildren2, GetData};
                 let op = *rng.pick(&[Exists, GetData, GetData, GetChildren, GetChildren2]);
-                Request::Read { op, path: theme.path(rng), watch: rng.chance(45) }
+                Request::Read {
+                    op,
+                    path: theme.path(rng),
+                    watch: rng.chance(45),
+                }
             }
             Kind::PathRead => {
-                let op =
-                    *rng.pick(&[OpCode::GetAcl, OpCode::Sync, OpCode::GetEphemerals, OpCode::GetAllChildrenNumber]);
+                let op = *rng.pick(&[
+                    OpCode::GetAcl,
+                    OpCode::Sync,
+                    OpCode::GetEphemerals,
+                    OpCode::GetAllChildrenNumber,
+                ]);
                 let null = op == OpCode::GetEphemerals && rng.chance(10);
-                Request::Path { op, path: if null { None } else { Some(theme.path(rng)) } }
+                Request::Path {
+                    op,
+                    path: if null { None } else { Some(theme.path(rng)) },
+                }
             }
             Kind::Multi => self.multi(),
             Kind::MultiRead => self.multi_read(),
             Kind::WatchOps => {
                 let op = *rng.pick(&[OpCode::CheckWatches, OpCode::RemoveWatches]);
-                Request::Watches { op, path: theme.path(rng), kind: *rng.pick(&[1, 2, 3, 3, 4, 5, 0, 6, -1]) }
+                Request::Watches {
+                    op,
+                    path: theme.path(rng),
+                    kind: *rng.pick(&[1, 2, 3, 3, 4, 5, 0, 6, -1]),
+                }
             }
-            Kind::AddWatch => Request::AddWatch { path: theme.path(rng), mode: *rng.pick(&[0, 0, 1, 1, 0, 1, 2, -1]) },
+            Kind::AddWatch => Request::AddWatch {
+                path: theme.path(rng),
+                mode: *rng.pick(&[0, 0, 1, 1, 0, 1, 2, -1]),
+            },
             Kind::SetWatches => {
                 let op = *rng.pick(&[OpCode::SetWatches, OpCode::SetWatches2]);
                 let back = *rng.pick(&[0, 0, 1, 3, 10, 1000, -5]);
-                Request::SetWatches { op, back, lists: std::array::from_fn(|_| universe::watch_list(rng)) }
+                Request::SetWatches {
+                    op,
+                    back,
+                    lists: std::array::from_fn(|_| universe::watch_list(rng)),
+                }
             }
             Kind::Auth | Kind::Rare | Kind::Malformed => unreachable!("{kind:?} is not plain"),
         }
@@ -305,32 +407,63 @@ impl Generator {
             7 => *rng.pick(&[7, 8, -1, 100]),
             flag => flag as i32,
         };
-        let path =
-            if matches!(flags, 2 | 3 | 6) && rng.chance(80) { theme.sequence_path(rng) } else { theme.path(rng) };
+        let path = if matches!(flags, 2 | 3 | 6) && rng.chance(80) {
+            theme.sequence_path(rng)
+        } else {
+            theme.path(rng)
+        };
         let (data, acl) = (theme.data(&path, rng), theme.acl(rng));
         let ttl_op = matches!(flags, 5 | 6) && rng.chance(80) || rng.chance(2);
         if ttl_op {
-            let mut ttl_ms = *rng.pick(&[3_600_000, 1_000_000, 0xff_ffff_ffff, 0x100_0000_0000, 0, -1, i64::MIN]);
+            let mut ttl_ms = *rng.pick(&[
+                3_600_000,
+                1_000_000,
+                0xff_ffff_ffff,
+                0x100_0000_0000,
+                0,
+                -1,
+                i64::MIN,
+            ]);
             if !matches!(flags, 5 | 6) {
                 // With a non-TTL flag and a negative TTL, ZooKeeper logs a transaction that it cannot apply, and exits.
                 ttl_ms = ttl_ms.max(0);
             }
-            return Request::CreateTtl { path, data, acl, flags, ttl_ms };
+            return Request::CreateTtl {
+                path,
+                data,
+                acl,
+                flags,
+                ttl_ms,
+            };
         }
         let op = match flags {
             4 if rng.chance(70) => OpCode::CreateContainer,
-            _ => {
-                *rng.pick(&[OpCode::Create, OpCode::Create, OpCode::Create2, OpCode::Create2, OpCode::CreateContainer])
-            }
+            _ => *rng.pick(&[
+                OpCode::Create,
+                OpCode::Create,
+                OpCode::Create2,
+                OpCode::Create2,
+                OpCode::CreateContainer,
+            ]),
         };
-        Request::Create { op, path, data, acl, flags }
+        Request::Create {
+            op,
+            path,
+            data,
+            acl,
+            flags,
+        }
     }
 
     fn set_data(&mut self) -> Request {
         let (theme, rng) = (&self.theme, &mut self.rng);
         let path = theme.path(rng);
         let data = theme.data(&path, rng);
-        Request::SetData { path, data, version: universe::version(rng) }
+        Request::SetData {
+            path,
+            data,
+            version: universe::version(rng),
+        }
     }
 
     fn multi(&mut self) -> Request {
@@ -342,22 +475,33 @@ impl Generator {
             let at = self.rng.below(parts.len() + 1);
             parts.insert(at, odd);
         }
-        Request::Multi { op: OpCode::Multi, parts }
+        Request::Multi {
+            op: OpCode::Multi,
+            parts,
+        }
     }
 
     fn multi_part(&mut self) -> Part {
         let request = loop {
             let request = match self.rng.weighted(&[40, 20, 20, 20]) {
                 0 => self.create(),
-                1 => {
-                    Request::Delete { path: self.theme.path(&mut self.rng), version: universe::version(&mut self.rng) }
-                }
+                1 => Request::Delete {
+                    path: self.theme.path(&mut self.rng),
+                    version: universe::version(&mut self.rng),
+                },
                 2 => self.set_data(),
-                _ => Request::Check { path: self.theme.path(&mut self.rng), version: universe::version(&mut self.rng) },
+                _ => Request::Check {
+                    path: self.theme.path(&mut self.rng),
+                    version: universe::version(&mut self.rng),
+                },
             };
             // Bad flags fail the whole multi: seldom, or little else would be seen.
             match &request {
-                Request::Create { flags, .. } if !(0..=4).contains(flags) && !self.rng.chance(10) => continue,
+                Request::Create { flags, .. }
+                    if !(0..=4).contains(flags) && !self.rng.chance(10) =>
+                {
+                    continue;
+                }
                 _ => break request,
             }
         };
@@ -367,10 +511,24 @@ impl Generator {
     fn odd_part(&mut self) -> Part {
         let path = self.theme.path(&mut self.rng);
         match self.rng.below(4) {
-            0 => Part::of(Request::Read { op: OpCode::GetData, path, watch: false }),
-            1 => Part::of(Request::Read { op: OpCode::Exists, path, watch: false }),
-            2 => Part { number: 99, request: Request::Delete { path, version: -1 } },
-            _ => Part { number: 0, request: Request::Bare { op: OpCode::Ping } },
+            0 => Part::of(Request::Read {
+                op: OpCode::GetData,
+                path,
+                watch: false,
+            }),
+            1 => Part::of(Request::Read {
+                op: OpCode::Exists,
+                path,
+                watch: false,
+            }),
+            2 => Part {
+                number: 99,
+                request: Request::Delete { path, version: -1 },
+            },
+            _ => Part {
+                number: 0,
+                request: Request::Bare { op: OpCode::Ping },
+            },
         }
     }
 
@@ -386,7 +544,10 @@ impl Generator {
         if self.rng.chance(8) {
             parts.push(self.multi_part());
         }
-        Request::Multi { op: OpCode::MultiRead, parts }
+        Request::Multi {
+            op: OpCode::MultiRead,
+            parts,
+        }
     }
 
     /// Uncommon requests with distinctive responses.
@@ -395,7 +556,9 @@ impl Generator {
         match rng.below(7) {
             0 | 1 => Request::Bare { op: OpCode::WhoAmI },
             2 => {
-                let token = rng.pick(&[Data::text("token"), Data(Some(Vec::new())), Data(None)]).clone();
+                let token = rng
+                    .pick(&[Data::text("token"), Data(Some(Vec::new())), Data(None)])
+                    .clone();
                 if token.0.is_none() {
                     // Without SASL, ZooKeeper responds to any token except null, for which it closes the connection.
                     self.open[slot] = None;
@@ -408,9 +571,20 @@ impl Generator {
                 members: None,
                 version: *rng.pick(&[-1, 0, 5]),
             },
-            4 => Request::Reconfig { joining: None, leaving: Some("1".into()), members: None, version: -1 },
-            5 => Request::Path { op: OpCode::Sync, path: None },
-            _ => Request::Path { op: OpCode::GetEphemerals, path: Some(rng.pick(&["", " ", "/", "/a"]).to_string()) },
+            4 => Request::Reconfig {
+                joining: None,
+                leaving: Some("1".into()),
+                members: None,
+                version: -1,
+            },
+            5 => Request::Path {
+                op: OpCode::Sync,
+                path: None,
+            },
+            _ => Request::Path {
+                op: OpCode::GetEphemerals,
+                path: Some(rng.pick(&["", " ", "/", "/a"]).to_string()),
+            },
         }
     }
 
@@ -421,18 +595,30 @@ impl Generator {
             self.open[slot] = None;
             return match self.rng.below(3) {
                 0 => Request::Check { path, version: -1 },
-                1 => {
-                    Request::Raw { op: *self.rng.pick(&[-2, 0, 10, 23, 50, 99, 108, 1000, i32::MAX]), body: Data(None) }
-                }
-                _ => Request::Raw { op: -1, body: Data(None) },
+                1 => Request::Raw {
+                    op: *self.rng.pick(&[-2, 0, 10, 23, 50, 99, 108, 1000, i32::MAX]),
+                    body: Data(None),
+                },
+                _ => Request::Raw {
+                    op: -1,
+                    body: Data(None),
+                },
             };
         }
         if self.rng.chance(10) {
             // These get no response: the connection is closed.
             self.open[slot] = None;
             let op = *self.rng.pick(&[OpCode::Auth, OpCode::Sasl]);
-            let body = [&b""[..], &[0, 0], &[0xff, 0xff, 0xff, 0xfe], &[0x7f, 0xff, 0xff, 0xff, b'/']];
-            return Request::Raw { op: op.number(), body: Data(Some(self.rng.pick(&body).to_vec())) };
+            let body = [
+                &b""[..],
+                &[0, 0],
+                &[0xff, 0xff, 0xff, 0xfe],
+                &[0x7f, 0xff, 0xff, 0xff, b'/'],
+            ];
+            return Request::Raw {
+                op: op.number(),
+                body: Data(Some(self.rng.pick(&body).to_vec())),
+            };
         }
         self.with_malformed_body()
     }
@@ -466,45 +652,111 @@ impl Generator {
             SetWatches2,
         ]);
         let proper = self.proper(op).body(Zxid(0));
-        Request::Raw { op: op.number(), body: malformed::body(op, proper, &mut self.rng) }
+        Request::Raw {
+            op: op.number(),
+            body: malformed::body(op, proper, &mut self.rng),
+        }
     }
 
     /// A request of this operation as a client would send it.
     fn proper(&mut self, op: OpCode) -> Request {
         let (theme, rng) = (&self.theme, &mut self.rng);
         let (path, acl) = (theme.path(rng), || AclArg(Some(open_acl())));
-        let data = if path.starts_with(path::QUOTA) { theme.data(&path, rng) } else { Data::text("x") };
+        let data = if path.starts_with(path::QUOTA) {
+            theme.data(&path, rng)
+        } else {
+            Data::text("x")
+        };
         match op {
-            OpCode::Create | OpCode::Create2 => {
-                Request::Create { op, path, data, acl: acl(), flags: *rng.pick(&[0, 0, 1, 2, 5, 77]) }
-            }
-            OpCode::CreateContainer => Request::Create { op, path, data, acl: acl(), flags: 4 },
+            OpCode::Create | OpCode::Create2 => Request::Create {
+                op,
+                path,
+                data,
+                acl: acl(),
+                flags: *rng.pick(&[0, 0, 1, 2, 5, 77]),
+            },
+            OpCode::CreateContainer => Request::Create {
+                op,
+                path,
+                data,
+                acl: acl(),
+                flags: 4,
+            },
             OpCode::CreateTtl => {
                 let flags = *rng.pick(&[5, 5, 6, 0, 77]);
-                Request::CreateTtl { path, data, acl: acl(), flags, ttl_ms: *rng.pick(&[3_600_000, 0]) }
+                Request::CreateTtl {
+                    path,
+                    data,
+                    acl: acl(),
+                    flags,
+                    ttl_ms: *rng.pick(&[3_600_000, 0]),
+                }
             }
             OpCode::Delete => Request::Delete { path, version: -1 },
-            OpCode::SetData => Request::SetData { path, data, version: -1 },
-            OpCode::SetAcl => Request::SetAcl { path, acl: acl(), version: -1 },
-            OpCode::Reconfig => {
-                Request::Reconfig { joining: None, leaving: Some("1".into()), members: None, version: -1 }
-            }
+            OpCode::SetData => Request::SetData {
+                path,
+                data,
+                version: -1,
+            },
+            OpCode::SetAcl => Request::SetAcl {
+                path,
+                acl: acl(),
+                version: -1,
+            },
+            OpCode::Reconfig => Request::Reconfig {
+                joining: None,
+                leaving: Some("1".into()),
+                members: None,
+                version: -1,
+            },
             OpCode::Multi => {
-                let set = Request::SetData { path: path.clone(), data: data.clone(), version: -1 };
-                let create = Request::Create { op: OpCode::Create, path, data, acl: acl(), flags: 0 };
-                Request::Multi { op, parts: vec![Part::of(create), Part::of(set)] }
+                let set = Request::SetData {
+                    path: path.clone(),
+                    data: data.clone(),
+                    version: -1,
+                };
+                let create = Request::Create {
+                    op: OpCode::Create,
+                    path,
+                    data,
+                    acl: acl(),
+                    flags: 0,
+                };
+                Request::Multi {
+                    op,
+                    parts: vec![Part::of(create), Part::of(set)],
+                }
             }
             OpCode::MultiRead => {
-                let get = Request::Read { op: OpCode::GetData, path, watch: false };
-                Request::Multi { op, parts: vec![Part::of(get.clone()), Part::of(get)] }
+                let get = Request::Read {
+                    op: OpCode::GetData,
+                    path,
+                    watch: false,
+                };
+                Request::Multi {
+                    op,
+                    parts: vec![Part::of(get.clone()), Part::of(get)],
+                }
             }
             OpCode::CheckWatches | OpCode::RemoveWatches => Request::Watches { op, path, kind: 3 },
             OpCode::AddWatch => Request::AddWatch { path, mode: 0 },
-            OpCode::SetWatches | OpCode::SetWatches2 => Request::SetWatches { op, back: 0, lists: Default::default() },
-            OpCode::GetAcl | OpCode::GetEphemerals | OpCode::GetAllChildrenNumber | OpCode::Sync => {
-                Request::Path { op, path: Some(path) }
-            }
-            _ => Request::Read { op, path, watch: rng.chance(50) },
+            OpCode::SetWatches | OpCode::SetWatches2 => Request::SetWatches {
+                op,
+                back: 0,
+                lists: Default::default(),
+            },
+            OpCode::GetAcl
+            | OpCode::GetEphemerals
+            | OpCode::GetAllChildrenNumber
+            | OpCode::Sync => Request::Path {
+                op,
+                path: Some(path),
+            },
+            _ => Request::Read {
+                op,
+                path,
+                watch: rng.chance(50),
+            },
         }
     }
 
@@ -523,17 +775,41 @@ impl Generator {
 /// A program that waits for the reaper to delete containers and TTL nodes, one at a time, since each takes a zxid.
 pub fn reaper_program(seed: u64) -> Program {
     let mut rng = Rng::new(seed);
-    let config = ServerConfig { reaper_interval_ms: Some(300), ..ServerConfig::default() };
-    let theme = Theme { acl_percent: 0, quota_percent: 0, bad_path_percent: 0, weights: vec![1] };
-    let mut generator =
-        Generator { rng: rng.clone(), theme, enforces_quota: false, next_identity: 1, open: [None; SLOTS] };
+    let config = ServerConfig {
+        reaper_interval_ms: Some(300),
+        ..ServerConfig::default()
+    };
+    let theme = Theme {
+        acl_percent: 0,
+        quota_percent: 0,
+        bad_path_percent: 0,
+        weights: vec![1],
+    };
+    let mut generator = Generator {
+        rng: rng.clone(),
+        theme,
+        enforces_quota: false,
+        next_identity: 1,
+        open: [None; SLOTS],
+    };
     let mut steps = vec![generator.open_new(0), generator.open_new(1)];
-    let request = |request| Step::Request { slot: 0, xid: None, request };
+    let request = |request| Step::Request {
+        slot: 0,
+        xid: None,
+        request,
+    };
     let open = || AclArg(Some(open_acl()));
     for i in 0..6 {
         let path = format!("/n{i}");
         if rng.chance(50) {
-            steps.push(Step::Request { slot: 1, xid: None, request: Request::AddWatch { path: "/".into(), mode: 1 } });
+            steps.push(Step::Request {
+                slot: 1,
+                xid: None,
+                request: Request::AddWatch {
+                    path: "/".into(),
+                    mode: 1,
+                },
+            });
         }
         if rng.chance(50) {
             let (data, flags) = (Data::text("x"), 4);
@@ -553,15 +829,32 @@ pub fn reaper_program(seed: u64) -> Program {
                 acl: open(),
                 flags: 0,
             }));
-            steps.push(request(Request::Delete { path: child, version: -1 }));
+            steps.push(request(Request::Delete {
+                path: child,
+                version: -1,
+            }));
         } else {
             let (data, flags, ttl_ms) = (Data::text("x"), 5, 1 + rng.below(200) as i64);
-            steps.push(request(Request::CreateTtl { path: path.clone(), data, acl: open(), flags, ttl_ms }));
+            steps.push(request(Request::CreateTtl {
+                path: path.clone(),
+                data,
+                acl: open(),
+                flags,
+                ttl_ms,
+            }));
         }
         steps.push(Step::AwaitGone { slot: 0, path });
-        steps.push(request(Request::Read { op: OpCode::GetChildren2, path: "/".into(), watch: false }));
+        steps.push(request(Request::Read {
+            op: OpCode::GetChildren2,
+            path: "/".into(),
+            watch: false,
+        }));
     }
-    Program { seed, config, steps }
+    Program {
+        seed,
+        config,
+        steps,
+    }
 }
 
 #[cfg(test)]
@@ -580,11 +873,16 @@ mod tests {
         let mut with_quotas = 0;
         for seed in 0..200 {
             let steps = generate_with_restarts(seed, 300).steps;
-            let writes: Vec<usize> = (0..steps.len()).filter(|at| rewrites_quota(&steps[*at])).collect();
+            let writes: Vec<usize> = (0..steps.len())
+                .filter(|at| rewrites_quota(&steps[*at]))
+                .collect();
             assert!(writes.iter().all(|at| *at < 6), "seed {seed}: {writes:?}");
             with_quotas += usize::from(writes == [3, 4, 5]);
         }
-        assert!(with_quotas > 20, "{with_quotas} of 200 programs have quotas");
+        assert!(
+            with_quotas > 20,
+            "{with_quotas} of 200 programs have quotas"
+        );
     }
 
     #[test]

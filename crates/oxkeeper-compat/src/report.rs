@@ -9,7 +9,8 @@ const STEPS_BEFORE_MAX: usize = 25;
 
 pub fn mismatch(program: &Program, mismatch: &Mismatch, left: &str, right: &str) -> String {
     let mut out = String::new();
-    let mut line = |text: String| writeln!(out, "{text}").expect("writing to a string can not fail");
+    let mut line =
+        |text: String| writeln!(out, "{text}").expect("writing to a string can not fail");
     line(format!("seed {}, {:?}", program.seed, program.config));
     let from = mismatch.before.len().saturating_sub(STEPS_BEFORE_MAX);
     if from > 0 {
@@ -21,7 +22,10 @@ pub fn mismatch(program: &Program, mismatch: &Mismatch, left: &str, right: &str)
             line(format!("        {text}"));
         }
     }
-    line(format!("* {:>3} {:?}", mismatch.at, program.steps[mismatch.at]));
+    line(format!(
+        "* {:>3} {:?}",
+        mismatch.at, program.steps[mismatch.at]
+    ));
     let (l, r) = (&mismatch.left, &mismatch.right);
     for text in l.iter().filter(|text| r.contains(text)) {
         line(format!("    both:  {text}"));

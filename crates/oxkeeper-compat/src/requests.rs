@@ -18,7 +18,9 @@ impl fmt::Debug for Data {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             None => f.write_str("null"),
-            Some(bytes) if bytes.len() > 80 => write!(f, "<{} bytes of {:#04x}>", bytes.len(), bytes[0]),
+            Some(bytes) if bytes.len() > 80 => {
+                write!(f, "<{} bytes of {:#04x}>", bytes.len(), bytes[0])
+            }
             Some(bytes) => write!(f, "\"{}\"", bytes.escape_ascii()),
         }
     }
@@ -30,9 +32,13 @@ pub struct AclArg(pub Option<Vec<Acl>>);
 
 impl fmt::Debug for AclArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(list) = &self.0 else { return f.write_str("null") };
-        let entries: Vec<String> =
-            list.iter().map(|a| format!("{}:{}:{:#x}", a.id.scheme, a.id.id, a.perms.0)).collect();
+        let Some(list) = &self.0 else {
+            return f.write_str("null");
+        };
+        let entries: Vec<String> = list
+            .iter()
+            .map(|a| format!("{}:{}:{:#x}", a.id.scheme, a.id.id, a.perms.0))
+            .collect();
         write!(f, "[{}]", entries.join(","))
     }
 }
@@ -138,7 +144,10 @@ pub struct Part {
 
 impl Part {
     pub fn of(request: Request) -> Part {
-        Part { number: request.number(), request }
+        Part {
+            number: request.number(),
+            request,
+        }
     }
 }
 
@@ -172,7 +181,9 @@ impl Request {
             Request::Create { path, .. }
             | Request::CreateTtl { path, .. }
             | Request::Delete { path, .. }
-            | Request::SetData { path, .. } => path.strip_prefix(top).is_some_and(|rest| rest.starts_with('/')),
+            | Request::SetData { path, .. } => path
+                .strip_prefix(top)
+                .is_some_and(|rest| rest.starts_with('/')),
             Request::Multi { parts, .. } => parts.iter().any(|part| part.request.writes_below(top)),
             _ => false,
         }
@@ -181,8 +192,20 @@ impl Request {
     /// Appends the body. `last_zxid` is what the connection has seen last.
     pub fn write(&self, last_zxid: Zxid, w: &mut Writer) {
         match self {
-            Request::Create { path, data, acl, flags, .. } => write_create(path, data, acl, *flags, w),
-            Request::CreateTtl { path, data, acl, flags, ttl_ms } => {
+            Request::Create {
+                path,
+                data,
+                acl,
+                flags,
+                ..
+            } => write_create(path, data, acl, *flags, w),
+            Request::CreateTtl {
+                path,
+                data,
+                acl,
+                flags,
+                ttl_ms,
+            } => {
                 write_create(path, data, acl, *flags, w);
                 w.long(*ttl_ms);
             }
@@ -190,7 +213,11 @@ impl Request {
                 w.string(path);
                 w.int(*version);
             }
-            Request::SetData { path, data, version } => {
+            Request::SetData {
+                path,
+                data,
+                version,
+            } => {
                 w.string(path);
                 w.buffer(data.0.as_deref());
                 w.int(*version);
@@ -220,21 +247,30 @@ impl Request {
                 w.string(path);
                 w.int(*mode);
             }
-            Request::SetWatches { op, back, lists } => write_set_watches(*op, Zxid(last_zxid.0 - back), lists, w),
+            Request::SetWatches { op, back, lists } => {
+                write_set_watches(*op, Zxid(last_zxid.0 - back), lists, w)
+            }
             Request::Auth { scheme, data } => {
                 w.int(0);
                 w.optional_string(scheme.as_deref());
                 w.buffer(data.0.as_deref());
             }
             Request::Sasl { token } => w.buffer(token.0.as_deref()),
-            Request::Reconfig { joining, leaving, members, version } => {
+            Request::Reconfig {
+                joining,
+                leaving,
+                members,
+                version,
+            } => {
                 w.optional_string(joining.as_deref());
                 w.optional_string(leaving.as_deref());
                 w.optional_string(members.as_deref());
                 w.long(*version);
             }
             Request::Bare { .. } => {}
-            Request::Raw { body, .. } => w.out.extend_from_slice(body.0.as_deref().unwrap_or_default()),
+            Request::Raw { body, .. } => w
+                .out
+                .extend_from_slice(body.0.as_deref().unwrap_or_default()),
         }
     }
 
@@ -269,9 +305,23 @@ fn write_set_watches(op: OpCode, relative_zxid: Zxid, lists: &[Vec<String>; 5], 
     let list = |i: usize| lists[i].iter().map(|p| p.as_str().into()).collect();
     let (data, exist, child) = (list(0), list(1), list(2));
     if op == OpCode::SetWatches {
-        SetWatchesRequest { relative_zxid, data, exist, child }.write(w);
+        SetWatchesRequest {
+            relative_zxid,
+            data,
+            exist,
+            child,
+        }
+        .write(w);
     } else {
         let (persistent, recursive) = (list(3), list(4));
-        SetWatches2Request { relative_zxid, data, exist, child, persistent, recursive }.write(w);
+        SetWatches2Request {
+            relative_zxid,
+            data,
+            exist,
+            child,
+            persistent,
+            recursive,
+        }
+        .write(w);
     }
 }

@@ -16,7 +16,10 @@ pub const REFERENCE_SCRIPT_VARIABLE: &str = "OXKEEPER_REFERENCE";
 /// Where that script is in a checkout.
 const REFERENCE_SCRIPT_DEFAULT: &str = "tests/reference/zookeeper";
 /// The command that runs this checkout's release build.
-pub const DEFAULT_CANDIDATE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/release/oxkeeper server {conf}");
+pub const DEFAULT_CANDIDATE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../target/release/oxkeeper server {conf}"
+);
 /// The super user of all servers started here, and its `superDigest` value.
 pub const SUPER: &str = "super:secret";
 pub(crate) const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
@@ -24,13 +27,26 @@ pub(crate) const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
     #[error("can not {doing} {what}: {error}")]
-    Io { doing: &'static str, what: String, error: std::io::Error },
+    Io {
+        doing: &'static str,
+        what: String,
+        error: std::io::Error,
+    },
     #[error(
         "server '{command}' did not serve within {seconds} s (its output: {output}); does it run with this zoo.cfg?\n{conf}"
     )]
-    NotServing { command: String, seconds: u64, output: String, conf: String },
+    NotServing {
+        command: String,
+        seconds: u64,
+        output: String,
+        conf: String,
+    },
     #[error("server '{command}' ended at its start with {status} (its output: {output})")]
-    Ended { command: String, status: String, output: String },
+    Ended {
+        command: String,
+        status: String,
+        output: String,
+    },
 }
 
 /// What to start.
@@ -46,14 +62,21 @@ impl ServerKind {
     /// `java:VERSION`, or a command with `{conf}` in it.
     pub fn parse(text: &str) -> ServerKind {
         match text.strip_prefix("java:") {
-            Some(version) => ServerKind::Java { version: version.to_string(), script: reference_script() },
+            Some(version) => ServerKind::Java {
+                version: version.to_string(),
+                script: reference_script(),
+            },
             None => ServerKind::Command(text.to_string()),
         }
     }
     pub fn name(&self) -> String {
         match self {
             ServerKind::Java { version, .. } => format!("ZooKeeper {version}"),
-            ServerKind::Command(command) => command.split_whitespace().next().unwrap_or("candidate").to_string(),
+            ServerKind::Command(command) => command
+                .split_whitespace()
+                .next()
+                .unwrap_or("candidate")
+                .to_string(),
         }
     }
     /// One word for each kind.
@@ -85,7 +108,10 @@ pub fn reference_script() -> PathBuf {
 /// The root of the checkout that this was built from.
 pub fn workspace_root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    here.parent().and_then(Path::parent).expect("this crate lies two levels below the root").to_path_buf()
+    here.parent()
+        .and_then(Path::parent)
+        .expect("this crate lies two levels below the root")
+        .to_path_buf()
 }
 
 /// What varies between runs in a server's configuration.
@@ -118,7 +144,8 @@ impl Default for ServerConfig {
 impl ServerConfig {
     fn text(&self, data_dir: &Path, port: u16) -> String {
         let mut conf = base_config(data_dir, (Ipv4Addr::LOCALHOST, port).into());
-        let mut line = |text: String| writeln!(conf, "{text}").expect("writing to a string can not fail");
+        let mut line =
+            |text: String| writeln!(conf, "{text}").expect("writing to a string can not fail");
         line("tickTime=2000".into());
         // An expiring session would consume a zxid at an unpredictable moment.
         line("minSessionTimeout=120000".into());
@@ -127,7 +154,9 @@ impl ServerConfig {
         line("admin.enableServer=false".into());
         line("4lw.commands.whitelist=*".into());
         line("forceSync=no".into());
-        line(format!("DigestAuthenticationProvider.superDigest={SUPER_DIGEST}"));
+        line(format!(
+            "DigestAuthenticationProvider.superDigest={SUPER_DIGEST}"
+        ));
         line(format!("extendedTypesEnabled={}", self.extended_types));
         line(format!("enforceQuota={}", self.enforce_quota));
         line(format!("reconfigEnabled={}", self.reconfig_enabled));
@@ -136,7 +165,10 @@ impl ServerConfig {
         }
         if self.audited {
             line("audit.enable=true".into());
-            line(format!("log.dir={}", data_dir.parent().unwrap_or(data_dir).display()));
+            line(format!(
+                "log.dir={}",
+                data_dir.parent().unwrap_or(data_dir).display()
+            ));
         }
         for text in &self.extra {
             line(text.clone());
@@ -161,7 +193,11 @@ impl Server {
     }
 
     /// The same with a `myid` file, for a member of an ensemble.
-    pub fn start_as(kind: &ServerKind, config: &ServerConfig, myid: Option<u8>) -> Result<Server, ServerError> {
+    pub fn start_as(
+        kind: &ServerKind,
+        config: &ServerConfig,
+        myid: Option<u8>,
+    ) -> Result<Server, ServerError> {
         let dir = new_dir()?;
         if let Some(myid) = myid {
             let path = dir.join("data").join("myid");
@@ -177,7 +213,11 @@ impl Server {
     }
 
     /// Starts on a directory returned by [`Server::keep_files`], or on a copy of it.
-    pub fn start_on(kind: &ServerKind, config: &ServerConfig, dir: &Path) -> Result<Server, ServerError> {
+    pub fn start_on(
+        kind: &ServerKind,
+        config: &ServerConfig,
+        dir: &Path,
+    ) -> Result<Server, ServerError> {
         Server::start_in(kind, config, dir)
     }
 
@@ -187,7 +227,11 @@ impl Server {
         std::mem::take(&mut self.dir)
     }
 
-    fn start_in(kind: &ServerKind, config: &ServerConfig, dir: &Path) -> Result<Server, ServerError> {
+    fn start_in(
+        kind: &ServerKind,
+        config: &ServerConfig,
+        dir: &Path,
+    ) -> Result<Server, ServerError> {
         let mut last = None;
         // Another process may take the free port before the server does.
         for _ in 0..3 {
@@ -216,7 +260,12 @@ impl Server {
         Ok(())
     }
 
-    fn start_at(kind: &ServerKind, config: &ServerConfig, dir: &Path, port: u16) -> Result<Server, ServerError> {
+    fn start_at(
+        kind: &ServerKind,
+        config: &ServerConfig,
+        dir: &Path,
+        port: u16,
+    ) -> Result<Server, ServerError> {
         let data_dir = dir.join("data");
         fs::create_dir_all(&data_dir).map_err(io("create", &data_dir))?;
         let conf_path = dir.join("zoo.cfg");
@@ -227,13 +276,19 @@ impl Server {
         fs::write(&output_path, "").map_err(io("create", &output_path))?;
         let mut command = command(kind, config, &conf_path);
         let shown = format!("{command:?}");
-        let child = Process::spawn(&mut command, &output_path).map_err(|error| ServerError::Io {
-            doing: "start",
-            what: shown.clone(),
-            error,
-        })?;
+        let child =
+            Process::spawn(&mut command, &output_path).map_err(|error| ServerError::Io {
+                doing: "start",
+                what: shown.clone(),
+                error,
+            })?;
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let mut server = Server { child, address, dir: dir.to_path_buf(), command: shown };
+        let mut server = Server {
+            child,
+            address,
+            dir: dir.to_path_buf(),
+            command: shown,
+        };
         match server.wait_until_serving(&conf) {
             Ok(()) => Ok(server),
             Err(e) => {
@@ -251,8 +306,17 @@ impl Server {
         }
         let (command, output) = (self.command.clone(), self.output());
         Err(match self.child.try_wait() {
-            Ok(Some(status)) => ServerError::Ended { command, status: status.to_string(), output },
-            _ => ServerError::NotServing { command, seconds: TIMEOUT.as_secs(), output, conf: conf.to_string() },
+            Ok(Some(status)) => ServerError::Ended {
+                command,
+                status: status.to_string(),
+                output,
+            },
+            _ => ServerError::NotServing {
+                command,
+                seconds: TIMEOUT.as_secs(),
+                output,
+                conf: conf.to_string(),
+            },
         })
     }
 
@@ -306,19 +370,26 @@ fn command(kind: &ServerKind, config: &ServerConfig, conf: &Path) -> Command {
             }
             if config.audited {
                 // The log's settings are read before zoo.cfg is.
-                let (logging, dir) = (script.with_file_name("logback-audit.xml"), conf.with_file_name(""));
+                let (logging, dir) = (
+                    script.with_file_name("logback-audit.xml"),
+                    conf.with_file_name(""),
+                );
                 flags.push_str(&format!(
                     " -Dlogback.configurationFile={} -Dzookeeper.log.dir={}",
                     logging.display(),
                     dir.display()
                 ));
             }
-            command.env("SERVER_JVMFLAGS", flags).env("ZK_SERVER_HEAP", "256");
+            command
+                .env("SERVER_JVMFLAGS", flags)
+                .env("ZK_SERVER_HEAP", "256");
             command
         }
         ServerKind::Command(text) => {
             let conf = conf.display().to_string();
-            let mut words = text.split_whitespace().map(|word| word.replace("{conf}", &conf));
+            let mut words = text
+                .split_whitespace()
+                .map(|word| word.replace("{conf}", &conf));
             let mut command = Command::new(words.next().unwrap_or_default());
             command.args(words);
             command
@@ -340,7 +411,11 @@ pub(crate) fn new_dir() -> Result<PathBuf, ServerError> {
 }
 
 pub(crate) fn free_port() -> Result<u16, ServerError> {
-    oxkeeper_launcher::free_port().map_err(|error| ServerError::Io { doing: "find", what: "a free port".into(), error })
+    oxkeeper_launcher::free_port().map_err(|error| ServerError::Io {
+        doing: "find",
+        what: "a free port".into(),
+        error,
+    })
 }
 
 /// Sends a four-letter word and reads the whole response.
@@ -349,5 +424,11 @@ pub fn four_letter(address: SocketAddr, word: &str) -> std::io::Result<String> {
 }
 
 pub(crate) fn ask(address: SocketAddr, word: &str, patience: Duration) -> std::io::Result<String> {
-    query_blocking(&Tcp, &address.ip().to_string(), address.port(), word, patience)
+    query_blocking(
+        &Tcp,
+        &address.ip().to_string(),
+        address.port(),
+        word,
+        patience,
+    )
 }

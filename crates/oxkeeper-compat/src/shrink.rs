@@ -31,8 +31,13 @@ pub fn shrink(
             return false;
         }
         tries += 1;
-        let candidate = Program { steps, ..best.clone() };
-        let Some(mismatch) = run(&candidate) else { return false };
+        let candidate = Program {
+            steps,
+            ..best.clone()
+        };
+        let Some(mismatch) = run(&candidate) else {
+            return false;
+        };
         *best = candidate;
         best.steps.truncate(mismatch.at + 1);
         *found = mismatch;
@@ -71,14 +76,28 @@ fn smaller_steps(step: Option<&Step>) -> Vec<Step> {
             .map(|i| {
                 let mut fewer = requests.clone();
                 fewer.remove(i);
-                Step::Burst { slot: *slot, requests: fewer }
+                Step::Burst {
+                    slot: *slot,
+                    requests: fewer,
+                }
             })
             .collect(),
-        Some(Step::Request { slot, xid, request: Request::Multi { op, parts } }) => (0..parts.len())
+        Some(Step::Request {
+            slot,
+            xid,
+            request: Request::Multi { op, parts },
+        }) => (0..parts.len())
             .map(|i| {
                 let mut fewer = parts.clone();
                 fewer.remove(i);
-                Step::Request { slot: *slot, xid: *xid, request: Request::Multi { op: *op, parts: fewer } }
+                Step::Request {
+                    slot: *slot,
+                    xid: *xid,
+                    request: Request::Multi {
+                        op: *op,
+                        parts: fewer,
+                    },
+                }
             })
             .collect(),
         _ => Vec::new(),
@@ -93,16 +112,35 @@ mod tests {
     #[test]
     fn a_failing_program_shrinks_to_the_steps_that_matter() {
         let steps: Vec<Step> = (0..100).map(|slot| Step::Drop { slot }).collect();
-        let program = Program { seed: 1, config: ServerConfig::default(), steps };
+        let program = Program {
+            seed: 1,
+            config: ServerConfig::default(),
+            steps,
+        };
         // Fails as soon as slots 17 and 63 have both been dropped.
         let run = |p: &Program| {
-            let at = |wanted| p.steps.iter().position(|s| *s == Step::Drop { slot: wanted });
+            let at = |wanted| {
+                p.steps
+                    .iter()
+                    .position(|s| *s == Step::Drop { slot: wanted })
+            };
             let at = at(17)?.max(at(63)?);
-            Some(Mismatch { at, left: vec![], right: vec![], before: vec![] })
+            Some(Mismatch {
+                at,
+                left: vec![],
+                right: vec![],
+                before: vec![],
+            })
         };
         let first = run(&program).unwrap();
-        let bounds = Bounds { tries_max: 200, time_max: Duration::from_secs(60) };
+        let bounds = Bounds {
+            tries_max: 200,
+            time_max: Duration::from_secs(60),
+        };
         let (small, _) = shrink(&program, first, bounds, run);
-        assert_eq!(small.steps, [Step::Drop { slot: 17 }, Step::Drop { slot: 63 }]);
+        assert_eq!(
+            small.steps,
+            [Step::Drop { slot: 17 }, Step::Drop { slot: 63 }]
+        );
     }
 }

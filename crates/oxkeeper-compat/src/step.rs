@@ -15,11 +15,21 @@ pub enum Identity {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
     /// Connects `slot`; a connection that was there is dropped first.
-    Open { slot: usize, identity: Identity, timeout_ms: i32, read_only: Option<bool>, zxid_ahead: bool },
+    Open {
+        slot: usize,
+        identity: Identity,
+        timeout_ms: i32,
+        read_only: Option<bool>,
+        zxid_ahead: bool,
+    },
     /// Closes the socket; the session lives on.
     Drop { slot: usize },
     /// `xid` `None` is the connection's next number.
-    Request { slot: usize, xid: Option<i32>, request: Request },
+    Request {
+        slot: usize,
+        xid: Option<i32>,
+        request: Request,
+    },
     /// Pipelined requests, sent in one write.
     Burst { slot: usize, requests: Vec<Request> },
     /// A frame that is no request.
@@ -44,7 +54,9 @@ impl Step {
 
     /// Whether this closes a session, with all its ephemeral nodes.
     pub fn deletes_ephemerals(&self) -> bool {
-        self.requests().iter().any(|request| request.number() == OpCode::CloseSession.number())
+        self.requests()
+            .iter()
+            .any(|request| request.number() == OpCode::CloseSession.number())
     }
 }
 

@@ -99,7 +99,11 @@ pub const ALL: &[Story] = &[
         name: "every_kind_of_write_without_digests_and_paths_of_closed_sessions",
         why: "switches of 3.6 and later leave out what they log",
         writers: &[By::Release("3.6.4"), By::Release("3.9.6")],
-        extra: &["digest.enabled=false", "closeSessionTxn.enabled=false", "serializeLastProcessedZxid.enabled=false"],
+        extra: &[
+            "digest.enabled=false",
+            "closeSessionTxn.enabled=false",
+            "serializeLastProcessedZxid.enabled=false",
+        ],
         before: NOTHING,
         script: every_write,
         after: NOTHING,
@@ -148,13 +152,26 @@ pub const ALL: &[Story] = &[
 ];
 
 /// Runs the scenario on `writer`, then compares the trees that `reference` and `candidate` recover.
-pub fn play(story: &Story, writer: By, reference: &ServerKind, candidate: &ServerKind) -> Result<String, String> {
+pub fn play(
+    story: &Story,
+    writer: By,
+    reference: &ServerKind,
+    candidate: &ServerKind,
+) -> Result<String, String> {
     let mut config = ServerConfig::default();
-    config.extra.extend(story.extra.iter().map(|line| line.to_string()));
+    config
+        .extra
+        .extend(story.extra.iter().map(|line| line.to_string()));
     let (kind, minor) = match writer {
         By::Release(version) => {
-            let minor = version.split('.').nth(1).and_then(|minor| minor.parse().ok());
-            (ServerKind::parse(&format!("java:{version}")), minor.ok_or(format!("{version} is no release"))?)
+            let minor = version
+                .split('.')
+                .nth(1)
+                .and_then(|minor| minor.parse().ok());
+            (
+                ServerKind::parse(&format!("java:{version}")),
+                minor.ok_or(format!("{version} is no release"))?,
+            )
         }
         By::Candidate => (candidate.clone(), 9),
     };
@@ -162,15 +179,27 @@ pub fn play(story: &Story, writer: By, reference: &ServerKind, candidate: &Serve
     server.stop();
     (story.before)(&server.data_dir())?;
     server.restart(&kind, &config).map_err(|e| e.to_string())?;
-    let mut runner = Runner { server, kind, config, minor, session: (SessionId(0), vec![0; 16]), open: None, xid: 0 };
-    (story.script)(&mut runner).map_err(|e| format!("{e}\n  the server's output: {}", runner.server.output()))?;
+    let mut runner = Runner {
+        server,
+        kind,
+        config,
+        minor,
+        session: (SessionId(0), vec![0; 16]),
+        open: None,
+        xid: 0,
+    };
+    (story.script)(&mut runner)
+        .map_err(|e| format!("{e}\n  the server's output: {}", runner.server.output()))?;
     let Runner { server, config, .. } = runner;
     let left = server.keep_files();
     let result = (story.after)(&left.join("data"));
     let directories = Directories::copied_from(left).map_err(|e| e.to_string())?;
     match result.and_then(|()| compare(story, &config, &directories, reference, candidate)) {
         Ok(nodes) => Ok(format!("{nodes} nodes")),
-        Err(why) => Err(format!("{why}\n  files as the kill left them: {}", directories.keep())),
+        Err(why) => Err(format!(
+            "{why}\n  files as the kill left them: {}",
+            directories.keep()
+        )),
     }
 }
 
@@ -182,10 +211,15 @@ fn compare(
     reference: &ServerKind,
     candidate: &ServerKind,
 ) -> Result<usize, String> {
-    let read = |kind: &ServerKind, dir: &Path| open(kind, config, dir, &[]).map_err(|lines| lines.join("\n"));
+    let read = |kind: &ServerKind, dir: &Path| {
+        open(kind, config, dir, &[]).map_err(|lines| lines.join("\n"))
+    };
     let ours = read(candidate, &directories.other)?.tree;
     // Each release opens the files that the previous one left.
-    let others = story.readers.iter().map(|version| ServerKind::parse(&format!("java:{version}")));
+    let others = story
+        .readers
+        .iter()
+        .map(|version| ServerKind::parse(&format!("java:{version}")));
     for kind in others.chain([reference.clone()]) {
         let theirs = read(&kind, &directories.writer)?.tree;
         let lines = dump::differences((&kind.name(), &theirs), (&candidate.name(), &ours));
@@ -211,10 +245,19 @@ struct Runner {
 impl Runner {
     fn connection(&mut self) -> Result<&mut Connection, String> {
         if self.open.is_none() {
-            let mut connection = Connection::open(self.server.address, PATIENCE).map_err(|e| e.to_string())?;
+            let mut connection =
+                Connection::open(self.server.address, PATIENCE).map_err(|e| e.to_string())?;
             let (session, password) = self.session.clone();
-            let hello = Hello { session, password, timeout_ms: 150_000, last_zxid: Zxid(0), read_only: Some(false) };
-            let response = connection.handshake(&hello).ok_or("the server answers no handshake")?;
+            let hello = Hello {
+                session,
+                password,
+                timeout_ms: 150_000,
+                last_zxid: Zxid(0),
+                read_only: Some(false),
+            };
+            let response = connection
+                .handshake(&hello)
+                .ok_or("the server answers no handshake")?;
             self.session = (response.session, response.password.to_vec());
             self.open = Some(connection);
         }
@@ -250,7 +293,9 @@ impl Runner {
     fn refused(&mut self, request: Request) -> ScriptResult {
         match self.call(&request)? {
             // A multi reports its failure in the body.
-            Some(0) if !matches!(request, Request::Multi { .. }) => Err(format!("{request:?} is not refused")),
+            Some(0) if !matches!(request, Request::Multi { .. }) => {
+                Err(format!("{request:?} is not refused"))
+            }
             _ => Ok(()),
         }
     }
@@ -258,7 +303,9 @@ impl Runner {
     /// Kills the server and restarts it on the same files.
     fn restart(&mut self) -> ScriptResult {
         self.open = None;
-        self.server.restart(&self.kind, &self.config).map_err(|e| e.to_string())
+        self.server
+            .restart(&self.kind, &self.config)
+            .map_err(|e| e.to_string())
     }
 }
 
@@ -266,10 +313,20 @@ fn create(path: &str) -> Request {
     create_as(path, Data::text("x"), open_acl(), 0)
 }
 fn create_as(path: &str, data: Data, acl: Vec<Acl>, flags: i32) -> Request {
-    Request::Create { op: OpCode::Create, path: path.into(), data, acl: AclArg(Some(acl)), flags }
+    Request::Create {
+        op: OpCode::Create,
+        path: path.into(),
+        data,
+        acl: AclArg(Some(acl)),
+        flags,
+    }
 }
 fn set(path: &str, data: Data, version: i32) -> Request {
-    Request::SetData { path: path.into(), data, version }
+    Request::SetData {
+        path: path.into(),
+        data,
+        version,
+    }
 }
 
 /// Writes that are truncated or lack a required field.
@@ -279,7 +336,10 @@ fn unreadable(minor: u32) -> Vec<Request> {
         write(&mut Writer::new(&mut bytes));
         Data(Some(bytes))
     };
-    let raw = |op: OpCode, body: Data| Request::Raw { op: op.number(), body };
+    let raw = |op: OpCode, body: Data| Request::Raw {
+        op: op.number(),
+        body,
+    };
     let null_acl = Request::Create {
         op: OpCode::Create,
         path: "/null-acl".into(),
@@ -288,7 +348,10 @@ fn unreadable(minor: u32) -> Vec<Request> {
         flags: 0,
     };
     let mut requests = vec![
-        Request::Multi { op: OpCode::Multi, parts: vec![Part::of(null_acl)] },
+        Request::Multi {
+            op: OpCode::Multi,
+            parts: vec![Part::of(null_acl)],
+        },
         raw(
             OpCode::SetData,
             body(&|w| {
@@ -318,7 +381,10 @@ fn unreadable(minor: u32) -> Vec<Request> {
     ];
     // Releases before 3.5 have no such operations, and close the connection.
     requests.retain(|request| {
-        minor >= 5 || ![OpCode::CreateTtl, OpCode::Reconfig].map(OpCode::number).contains(&request.number())
+        minor >= 5
+            || ![OpCode::CreateTtl, OpCode::Reconfig]
+                .map(OpCode::number)
+                .contains(&request.number())
     });
     requests
 }
@@ -331,9 +397,14 @@ fn unreadable_writes(runner: &mut Runner) -> ScriptResult {
     }
     // Several under one zxid, then as the first transaction after a restart.
     for round in 0..2 {
-        unreadable(runner.minor).into_iter().try_for_each(|request| runner.refused(request))?;
+        unreadable(runner.minor)
+            .into_iter()
+            .try_for_each(|request| runner.refused(request))?;
         runner.restart()?;
-        unreadable(runner.minor).into_iter().take(2).try_for_each(|request| runner.refused(request))?;
+        unreadable(runner.minor)
+            .into_iter()
+            .take(2)
+            .try_for_each(|request| runner.refused(request))?;
         runner.done(create(&format!("/round-{round}")))?;
     }
     Ok(())
@@ -360,9 +431,16 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
         }
         runner.done(create(&top))?;
         runner.done(create_as(&below("null"), Data(None), open_acl(), 0))?;
-        runner.done(create_as(&below("odd\u{e9}\u{4e2d}"), Data::text(""), odd.clone(), 0))?;
+        runner.done(create_as(
+            &below("odd\u{e9}\u{4e2d}"),
+            Data::text(""),
+            odd.clone(),
+            0,
+        ))?;
         runner.done(create_as(&below("ephemeral"), Data(None), open_acl(), 1))?;
-        (0..3).try_for_each(|_| runner.done(create_as(&below("s-"), Data::text("s"), open_acl(), 2)))?;
+        (0..3).try_for_each(|_| {
+            runner.done(create_as(&below("s-"), Data::text("s"), open_acl(), 2))
+        })?;
         runner.done(create_as(&below("es-"), Data::text("s"), open_acl(), 3))?;
         if runner.minor >= 5 {
             let (op, acl) = (OpCode::CreateContainer, AclArg(Some(open_acl())));
@@ -375,29 +453,67 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
                 flags,
             })?;
             let op = OpCode::Create2;
-            runner.done(Request::Create { op, path: below("two"), data: data.clone(), acl: acl.clone(), flags: 0 })?;
-            runner.done(Request::CreateTtl { path: below("ttl"), data, acl, flags: 5, ttl_ms: 3_600_000 })?;
+            runner.done(Request::Create {
+                op,
+                path: below("two"),
+                data: data.clone(),
+                acl: acl.clone(),
+                flags: 0,
+            })?;
+            runner.done(Request::CreateTtl {
+                path: below("ttl"),
+                data,
+                acl,
+                flags: 5,
+                ttl_ms: 3_600_000,
+            })?;
         }
         runner.done(set(&below("null"), Data::text("now some"), 0))?;
         runner.done(set(&below("null"), Data(None), 1))?;
         runner.refused(set(&below("null"), Data::text("late"), 1))?;
-        runner.done(Request::SetAcl { path: below("null"), acl: AclArg(Some(odd)), version: -1 })?;
+        runner.done(Request::SetAcl {
+            path: below("null"),
+            acl: AclArg(Some(odd)),
+            version: -1,
+        })?;
         runner.done(create(&below("gone")))?;
-        runner.done(Request::Delete { path: below("gone"), version: -1 })?;
-        runner.refused(Request::Delete { path: top.clone(), version: -1 })?;
-        let check = |version| Part::of(Request::Check { path: top.clone(), version });
+        runner.done(Request::Delete {
+            path: below("gone"),
+            version: -1,
+        })?;
+        runner.refused(Request::Delete {
+            path: top.clone(),
+            version: -1,
+        })?;
+        let check = |version| {
+            Part::of(Request::Check {
+                path: top.clone(),
+                version,
+            })
+        };
         for (name, version) in [("good", 0), ("bad", 9)] {
             let path = below(name);
             let node = Part::of(create(&path));
             let change = Part::of(set(&path, Data::text("changed"), 0));
-            let delete = Part::of(Request::Delete { path: below("s-0000000003"), version: -1 });
+            let delete = Part::of(Request::Delete {
+                path: below("s-0000000003"),
+                version: -1,
+            });
             // A multi's header has error code 0 even if a part fails.
             let parts = vec![node, check(version), change, delete];
-            runner.call(&Request::Multi { op: OpCode::Multi, parts })?;
+            runner.call(&Request::Multi {
+                op: OpCode::Multi,
+                parts,
+            })?;
         }
-        runner.call(&Request::Multi { op: OpCode::Multi, parts: Vec::new() })?;
+        runner.call(&Request::Multi {
+            op: OpCode::Multi,
+            parts: Vec::new(),
+        })?;
         if round == 0 {
-            runner.done(Request::Bare { op: OpCode::CloseSession })?;
+            runner.done(Request::Bare {
+                op: OpCode::CloseSession,
+            })?;
             (runner.open, runner.session) = (None, (SessionId(0), vec![0; 16]));
             runner.done(create("/between"))?;
             runner.restart()?;
@@ -417,18 +533,27 @@ fn text(error: impl std::fmt::Display) -> String {
 fn snapshot_before_the_end(data: &Path) -> ScriptResult {
     let dirs = dirs(data);
     std::fs::remove_dir_all(&dirs.snapshots).map_err(text)?;
-    let mut tree = recover(Arc::new(RealDisk), &dirs, &RecoverOptions::default()).map_err(text)?.tree;
+    let mut tree = recover(Arc::new(RealDisk), &dirs, &RecoverOptions::default())
+        .map_err(text)?
+        .tree;
     remove_snapshots(data)?;
     tree.set_last_processed(BEFORE_THE_END);
     // As 3.4 wrote them.
-    let options = SnapshotOptions { digest: false, last_processed: false, ..Default::default() };
+    let options = SnapshotOptions {
+        digest: false,
+        last_processed: false,
+        ..Default::default()
+    };
     write_frozen(Arc::new(RealDisk), &dirs, &mut tree, &options).map_err(text)?;
     Ok(())
 }
 
 fn remove_snapshots(data: &Path) -> ScriptResult {
     let snapshots = list_snapshots(&RealDisk, &dirs(data).snapshots).map_err(text)?;
-    snapshots.iter().try_for_each(|snapshot| std::fs::remove_file(&snapshot.path)).map_err(text)
+    snapshots
+        .iter()
+        .try_for_each(|snapshot| std::fs::remove_file(&snapshot.path))
+        .map_err(text)
 }
 
 /// Appends the last ten transactions to the log a second time.
@@ -446,6 +571,14 @@ fn repeat_the_last(data: &Path) -> ScriptResult {
         }
     };
     let mut again = Vec::new();
-    records.iter().rev().take(10).rev().for_each(|body| format::write_record(&mut again, body));
-    RealDisk.open(log).and_then(|file| file.write_at(end, &again)).map_err(text)
+    records
+        .iter()
+        .rev()
+        .take(10)
+        .rev()
+        .for_each(|body| format::write_record(&mut again, body));
+    RealDisk
+        .open(log)
+        .and_then(|file| file.write_at(end, &again))
+        .map_err(text)
 }

@@ -21,7 +21,16 @@ pub struct Theme {
 const NAMES: &[&str] = &["a", "b", "c"];
 
 /// Valid but unusual paths.
-const ODD_PATHS: &[&str] = &["/\u{e9}", "/a/\u{4e2d}\u{6587}", "/a b", "/..x", "/a/...", "/-", "/a/.h", "/\u{a0}"];
+const ODD_PATHS: &[&str] = &[
+    "/\u{e9}",
+    "/a/\u{4e2d}\u{6587}",
+    "/a b",
+    "/..x",
+    "/a/...",
+    "/-",
+    "/a/.h",
+    "/\u{a0}",
+];
 
 const BAD_PATHS: &[&str] = &[
     "",
@@ -51,8 +60,14 @@ const BAD_PATHS: &[&str] = &[
     " /a",
 ];
 
-const SYSTEM_PATHS: &[&str] =
-    &["/", "/zookeeper", "/zookeeper/config", "/zookeeper/quota", "/zookeeper/a", "/zookeeper/quota/a"];
+const SYSTEM_PATHS: &[&str] = &[
+    "/",
+    "/zookeeper",
+    "/zookeeper/config",
+    "/zookeeper/quota",
+    "/zookeeper/a",
+    "/zookeeper/quota/a",
+];
 
 /// Quota nodes, and their possible contents.
 const QUOTA_PATHS: &[&str] = &[
@@ -109,7 +124,11 @@ impl Theme {
 
     /// The path prefix for a sequential create.
     pub fn sequence_path(&self, rng: &mut Rng) -> String {
-        if rng.chance(self.bad_path_percent) { self.path(rng) } else { sequence_prefix(rng) }
+        if rng.chance(self.bad_path_percent) {
+            self.path(rng)
+        } else {
+            sequence_prefix(rng)
+        }
     }
 
     pub fn data(&self, path: &str, rng: &mut Rng) -> Data {
@@ -151,11 +170,14 @@ impl Theme {
 
 fn plain_path(rng: &mut Rng) -> String {
     let depth = 1 + rng.weighted(&[45, 40, 15]);
-    (0..depth).map(|_| format!("/{}", rng.pick(NAMES))).collect()
+    (0..depth)
+        .map(|_| format!("/{}", rng.pick(NAMES)))
+        .collect()
 }
 
 fn sequence_prefix(rng: &mut Rng) -> String {
-    rng.pick(&["/a/s-", "/b/", "/s", "/a/b/q-", "/"]).to_string()
+    rng.pick(&["/a/s-", "/b/", "/s", "/a/b/q-", "/"])
+        .to_string()
 }
 
 pub fn version(rng: &mut Rng) -> i32 {
@@ -194,13 +216,26 @@ fn good_id(rng: &mut Rng) -> Id {
         4 => Id::new("auth", ""),
         5 => Id::new("auth", "anything"),
         6 => Id::new("ip", "127.0.0.1"),
-        7 => Id::new("ip", *rng.pick(&["127.0.0.0/8", "127.0.0.1/32", "0.0.0.0/0", "127.0.0.1/0"])),
-        _ => Id::new("ip", *rng.pick(&["10.0.0.1", "10.0.0.0/8", "::1", "fe80::/10", "2001:db8::1/128"])),
+        7 => Id::new(
+            "ip",
+            *rng.pick(&["127.0.0.0/8", "127.0.0.1/32", "0.0.0.0/0", "127.0.0.1/0"]),
+        ),
+        _ => Id::new(
+            "ip",
+            *rng.pick(&[
+                "10.0.0.1",
+                "10.0.0.0/8",
+                "::1",
+                "fe80::/10",
+                "2001:db8::1/128",
+            ]),
+        ),
     }
 }
 
 fn bad_acl(rng: &mut Rng) -> AclArg {
-    let one = |scheme: &str, id: &str| AclArg(Some(vec![Acl::new(Perms::ALL, Id::new(scheme, id))]));
+    let one =
+        |scheme: &str, id: &str| AclArg(Some(vec![Acl::new(Perms::ALL, Id::new(scheme, id))]));
     match rng.below(14) {
         0 => AclArg(None),
         1 => AclArg(Some(Vec::new())),
@@ -238,6 +273,12 @@ pub fn credentials(rng: &mut Rng) -> (Option<String>, Data, bool) {
 /// Paths for setWatches, which ZooKeeper does not validate.
 pub fn watch_list(rng: &mut Rng) -> Vec<String> {
     (0..rng.below(4))
-        .map(|_| if rng.chance(10) { rng.pick(&["/", "/zookeeper", "/a b"]).to_string() } else { plain_path(rng) })
+        .map(|_| {
+            if rng.chance(10) {
+                rng.pick(&["/", "/zookeeper", "/a b"]).to_string()
+            } else {
+                plain_path(rng)
+            }
+        })
         .collect()
 }

@@ -90,5 +90,7 @@ pub fn append_request(xid: Xid, op: i32, body: &[u8], out: &mut Vec<u8>) {
 
 /// Whether a frame is a watch event.
 pub fn is_event(frame: &[u8]) -> bool {
-    frame.first_chunk::<4>().is_some_and(|xid| i32::from_be_bytes(*xid) == XID_EVENT.0)
+    frame
+        .first_chunk::<4>()
+        .is_some_and(|xid| i32::from_be_bytes(*xid) == XID_EVENT.0)
 }

@@ -91,21 +91,35 @@ pub struct Survivor {
 }
 
 /// Writes until the server is gone or the plan ends.
-pub fn write(server: &str, plan: Plan, progress: &Progress) -> Result<(Ledger, Option<Survivor>), ClientError> {
+pub fn write(
+    server: &str,
+    plan: Plan,
+    progress: &Progress,
+) -> Result<(Ledger, Option<Survivor>), ClientError> {
     let options = Options {
-        session_timeout: if plan.survives { LONG_SESSION } else { Duration::from_secs(120) },
+        session_timeout: if plan.survives {
+            LONG_SESSION
+        } else {
+            Duration::from_secs(120)
+        },
         call_timeout: RESPONSE_TIMEOUT,
         connect_timeout: Duration::from_secs(60),
         auth: vec![("digest".into(), b"u1:p1".to_vec())],
         ..Options::default()
     };
     let client = Client::connect(server, options)?;
-    let survivor = Survivor { session: client.session(), password: client.password() };
+    let survivor = Survivor {
+        session: client.session(),
+        password: client.password(),
+    };
     let mut rng = plan.rng;
     let mut ledger = Ledger::default();
     let mut waiting: VecDeque<(Write, Response)> = VecDeque::new();
     let (mut sent, mut broken) = (0, false);
-    while !broken && !progress.over.load(Ordering::Relaxed) && plan.close_after.is_none_or(|n| sent < n) {
+    while !broken
+        && !progress.over.load(Ordering::Relaxed)
+        && plan.close_after.is_none_or(|n| sent < n)
+    {
         while waiting.len() < WINDOW {
             let write = random(&mut rng, plan.multi_creates);
             let response = send(&client, &write)?;
@@ -113,7 +127,8 @@ pub fn write(server: &str, plan: Plan, progress: &Progress) -> Result<(Ledger, O
             sent += 1;
         }
         let (write, response) = waiting.pop_front().expect("the window was just filled");
-        broken = !record(write, response, RESPONSE_TIMEOUT, progress, &mut ledger) && !plan.survives;
+        broken =
+            !record(write, response, RESPONSE_TIMEOUT, progress, &mut ledger) && !plan.survives;
         if plan.survives {
             // Server restarts take seconds, so limit the growth of the tree meanwhile.
             std::thread::sleep(Duration::from_millis(3));
@@ -124,7 +139,11 @@ pub fn write(server: &str, plan: Plan, progress: &Progress) -> Result<(Ledger, O
     }
     for (write, response) in waiting {
         let gone = progress.over.load(Ordering::Relaxed) && !plan.survives;
-        let timeout = if gone { FINAL_TIMEOUT } else { RESPONSE_TIMEOUT };
+        let timeout = if gone {
+            FINAL_TIMEOUT
+        } else {
+            RESPONSE_TIMEOUT
+        };
         broken |= !record(write, response, timeout, progress, &mut ledger);
     }
     if plan.close_after.is_some_and(|n| sent >= n) && !broken {
@@ -138,7 +157,13 @@ pub fn write(server: &str, plan: Plan, progress: &Progress) -> Result<(Ledger, O
 }
 
 /// Waits for a response and records it. Returns false if none came.
-fn record(write: Write, response: Response, timeout: Duration, progress: &Progress, ledger: &mut Ledger) -> bool {
+fn record(
+    write: Write,
+    response: Response,
+    timeout: Duration,
+    progress: &Progress,
+    ledger: &mut Ledger,
+) -> bool {
     match wait(&write, response, timeout) {
         Ok(Some(done)) if done.changes.is_empty() => true,
         Ok(Some(done)) => {
@@ -204,10 +229,21 @@ fn complete(change: &mut Change, final_path: Option<String>, returned: Option<St
 
 fn changes(write: &Write) -> Vec<Change> {
     match write.clone() {
-        Write::Create { path, data, mode, .. } => {
-            vec![Change::Create { path, data, numbered: mode.is_sequential(), stat: None }]
+        Write::Create {
+            path, data, mode, ..
+        } => {
+            vec![Change::Create {
+                path,
+                data,
+                numbered: mode.is_sequential(),
+                stat: None,
+            }]
         }
-        Write::Set { path, data } => vec![Change::Set { path, data, stat: None }],
+        Write::Set { path, data } => vec![Change::Set {
+            path,
+            data,
+            stat: None,
+        }],
         Write::SetAcl { path, .. } => vec![Change::SetAcl { path, stat: None }],
         Write::Delete { path } => vec![Change::Delete { path }],
         Write::Multi(parts) => parts.iter().flat_map(changes).collect(),
@@ -217,7 +253,12 @@ fn changes(write: &Write) -> Vec<Change> {
 
 fn send(client: &Client, write: &Write) -> Result<Response, ClientError> {
     Ok(match write {
-        Write::Create { path, data, acl, mode } => {
+        Write::Create {
+            path,
+            data,
+            acl,
+            mode,
+        } => {
             let ttl = mode.is_ttl();
             let call = if ttl {
                 call::create_ttl(path, data.as_deref(), acl, *mode, TTL_MS)
@@ -226,7 +267,9 @@ fn send(client: &Client, write: &Write) -> Result<Response, ClientError> {
             };
             Response::Created(client.send(call)?)
         }
-        Write::Set { path, data } => Response::Stat(client.send(call::set_data(path, data.as_deref(), -1))?),
+        Write::Set { path, data } => {
+            Response::Stat(client.send(call::set_data(path, data.as_deref(), -1))?)
+        }
         Write::SetAcl { path, acl } => Response::Stat(client.send(call::set_acl(path, acl, -1))?),
         Write::Delete { path } => Response::Deleted(client.send(call::delete(path, -1))?),
         Write::Multi(parts) => {
@@ -240,7 +283,12 @@ fn send(client: &Client, write: &Write) -> Result<Response, ClientError> {
 
 fn multi_op(write: &Write) -> MultiOp<'_> {
     match write {
-        Write::Create { path, data, acl, mode } => MultiOp::Create {
+        Write::Create {
+            path,
+            data,
+            acl,
+            mode,
+        } => MultiOp::Create {
             op: OpCode::Create2,
             request: CreateRequest {
                 path: path.as_str().into(),
@@ -249,10 +297,15 @@ fn multi_op(write: &Write) -> MultiOp<'_> {
                 flags: mode.flag(),
             },
         },
-        Write::Set { path, data } => {
-            MultiOp::SetData(SetDataRequest { path: path.as_str().into(), data: data.as_deref(), version: -1 })
-        }
-        Write::Delete { path } => MultiOp::Delete(DeleteRequest { path: path.as_str().into(), version: -1 }),
+        Write::Set { path, data } => MultiOp::SetData(SetDataRequest {
+            path: path.as_str().into(),
+            data: data.as_deref(),
+            version: -1,
+        }),
+        Write::Delete { path } => MultiOp::Delete(DeleteRequest {
+            path: path.as_str().into(),
+            version: -1,
+        }),
         Write::SetAcl { .. } | Write::Multi(_) | Write::Sync { .. } | Write::Read { .. } => {
             unreachable!("{write:?} has no place in a multi")
         }
@@ -262,17 +315,27 @@ fn multi_op(write: &Write) -> MultiOp<'_> {
 fn random(rng: &mut Rng, multi_creates: bool) -> Write {
     match rng.weighted(&[70, 6, 10, 10, 4]) {
         0 => simple(rng),
-        1 => Write::SetAcl { path: path(rng), acl: acl(rng) },
+        1 => Write::SetAcl {
+            path: path(rng),
+            acl: acl(rng),
+        },
         3 => Write::Sync { path: path(rng) },
         4 => Write::Read { path: path(rng) },
-        _ => Write::Multi((0..1 + rng.below(4)).map(|_| multi_part(rng, multi_creates)).collect()),
+        _ => Write::Multi(
+            (0..1 + rng.below(4))
+                .map(|_| multi_part(rng, multi_creates))
+                .collect(),
+        ),
     }
 }
 
 fn simple(rng: &mut Rng) -> Write {
     match rng.weighted(&[60, 26, 14]) {
         0 => create(rng),
-        1 => Write::Set { path: path(rng), data: data(rng) },
+        1 => Write::Set {
+            path: path(rng),
+            data: data(rng),
+        },
         _ => Write::Delete { path: path(rng) },
     }
 }
@@ -297,14 +360,30 @@ fn create(rng: &mut Rng) -> Write {
         5 => CreateMode::PersistentWithTtl,
         _ => CreateMode::PersistentSequentialWithTtl,
     };
-    let path = if mode.is_sequential() { format!("{}-", path(rng)) } else { path(rng) };
-    Write::Create { path, data: data(rng), acl: acl(rng), mode }
+    let path = if mode.is_sequential() {
+        format!("{}-", path(rng))
+    } else {
+        path(rng)
+    };
+    Write::Create {
+        path,
+        data: data(rng),
+        acl: acl(rng),
+        mode,
+    }
 }
 
 /// Few enough paths that writes conflict, and enough that most succeed.
 fn path(rng: &mut Rng) -> String {
     let depth = 1 + rng.weighted(&[50, 40, 10]);
-    (0..depth).map(|level| format!("/{}", (b'a' + rng.below(if level == 0 { 12 } else { 8 }) as u8) as char)).collect()
+    (0..depth)
+        .map(|level| {
+            format!(
+                "/{}",
+                (b'a' + rng.below(if level == 0 { 12 } else { 8 }) as u8) as char
+            )
+        })
+        .collect()
 }
 
 fn data(rng: &mut Rng) -> Option<Vec<u8>> {
@@ -321,9 +400,15 @@ fn data(rng: &mut Rng) -> Option<Vec<u8>> {
 fn acl(rng: &mut Rng) -> Vec<Acl> {
     match rng.weighted(&[80, 8, 4, 4, 4]) {
         0 => open_acl(),
-        1 => vec![Acl::new(Perms::ALL, Id::new("digest", DIGEST_U1)), Acl::new(Perms::READ, Id::anyone())],
+        1 => vec![
+            Acl::new(Perms::ALL, Id::new("digest", DIGEST_U1)),
+            Acl::new(Perms::READ, Id::anyone()),
+        ],
         2 => vec![Acl::new(Perms::ALL, Id::new("digest", DIGEST_U2))],
         3 => vec![Acl::new(Perms::ALL, Id::new("auth", ""))],
-        _ => vec![Acl::new(Perms(31), Id::new("ip", "127.0.0.0/8")), Acl::new(Perms(1), Id::anyone())],
+        _ => vec![
+            Acl::new(Perms(31), Id::new("ip", "127.0.0.0/8")),
+            Acl::new(Perms(1), Id::anyone()),
+        ],
     }
 }

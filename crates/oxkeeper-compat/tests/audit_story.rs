@@ -7,15 +7,24 @@ use oxkeeper_compat::servers::{Server, ServerConfig, ServerKind, workspace_root}
 #[test]
 #[ignore = "needs a server: run by `./test --only live`"]
 fn every_operation_leaves_the_lines_of_the_reference() {
-    let candidate = std::env::var("OXKEEPER_CANDIDATE").unwrap_or_else(|_| "java:3.9.6".to_string());
-    let config = ServerConfig { audited: true, ..ServerConfig::default() };
-    let mut server = Server::start(&ServerKind::parse(&candidate), &config).unwrap_or_else(|e| panic!("{e}"));
+    let candidate =
+        std::env::var("OXKEEPER_CANDIDATE").unwrap_or_else(|_| "java:3.9.6".to_string());
+    let config = ServerConfig {
+        audited: true,
+        ..ServerConfig::default()
+    };
+    let mut server =
+        Server::start(&ServerKind::parse(&candidate), &config).unwrap_or_else(|e| panic!("{e}"));
     let sessions = play(&server.address.to_string());
     server.end().unwrap();
     let log = server.audit_log().unwrap();
     let lines = neutral(&log, &sessions, &os_user());
     if std::env::var_os("OXKEEPER_RECORD").is_some() {
-        std::fs::write(workspace_root().join("crates/oxkeeper-compat/golden/audit-3.9.6.txt"), &lines).unwrap();
+        std::fs::write(
+            workspace_root().join("crates/oxkeeper-compat/golden/audit-3.9.6.txt"),
+            &lines,
+        )
+        .unwrap();
         return;
     }
     assert_eq!(lines, RECORDED, "{log}");
@@ -23,6 +32,9 @@ fn every_operation_leaves_the_lines_of_the_reference() {
 
 /// The name of the process's user ID, as the JVM finds it.
 fn os_user() -> String {
-    let output = std::process::Command::new("id").arg("-un").output().unwrap();
+    let output = std::process::Command::new("id")
+        .arg("-un")
+        .output()
+        .unwrap();
     String::from_utf8(output.stdout).unwrap().trim().to_string()
 }

@@ -29,9 +29,17 @@ type Result<T = ()> = std::result::Result<T, ParseError>;
 
 /// With `is_exclusive`, the options form one `OptionGroup`, of which only one may be given.
 pub fn parse(specs: &[Spec], is_exclusive: bool, words: &[String]) -> Result<Parsed> {
-    let mut parser = Parser { specs, is_exclusive, parsed: Parsed::default(), needs_value: false };
+    let mut parser = Parser {
+        specs,
+        is_exclusive,
+        parsed: Parsed::default(),
+        needs_value: false,
+    };
     let mut words = words.iter();
-    words.by_ref().take_while(|word| *word != "--").try_for_each(|word| parser.take(word))?;
+    words
+        .by_ref()
+        .take_while(|word| *word != "--")
+        .try_for_each(|word| parser.take(word))?;
     parser.parsed.words.extend(words.cloned());
     parser.check_value().map(|()| parser.parsed)
 }
@@ -47,8 +55,14 @@ struct Parser<'a> {
 impl Parser<'_> {
     fn take(&mut self, word: &str) -> Result {
         if self.needs_value && (!self.is_option(word) || word.parse::<f64>().is_ok()) {
-            let unquoted = word.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-            return self.set_value(unquoted.filter(|inner| !inner.contains('"')).unwrap_or(word));
+            let unquoted = word
+                .strip_prefix('"')
+                .and_then(|rest| rest.strip_suffix('"'));
+            return self.set_value(
+                unquoted
+                    .filter(|inner| !inner.contains('"'))
+                    .unwrap_or(word),
+            );
         }
         let Some(rest) = word.strip_prefix('-').filter(|rest| !rest.is_empty()) else {
             self.parsed.words.push(word.to_owned());
@@ -62,7 +76,11 @@ impl Parser<'_> {
                 short if name.chars().count() == 1 => short,
                 _ => self.find_long(word, name)?,
             };
-            self.begin(found.filter(|at| self.specs[*at].has_value).ok_or_else(unknown)?)?;
+            self.begin(
+                found
+                    .filter(|at| self.specs[*at].has_value)
+                    .ok_or_else(unknown)?,
+            )?;
             return self.set_value(value);
         }
         if let Some(at) = self.find(rest) {
@@ -90,9 +108,16 @@ impl Parser<'_> {
     /// The option with this long name, or else all whose long name starts with it.
     fn matching(&self, name: &str) -> Vec<usize> {
         let name = name.trim_start_matches('-');
-        let is_match = |at: &usize| self.specs[*at].long.is_some_and(|long| long.starts_with(name));
+        let is_match = |at: &usize| {
+            self.specs[*at]
+                .long
+                .is_some_and(|long| long.starts_with(name))
+        };
         let exact = self.specs.iter().position(|spec| spec.long == Some(name));
-        exact.map_or_else(|| (0..self.specs.len()).filter(is_match).collect(), |at| vec![at])
+        exact.map_or_else(
+            || (0..self.specs.len()).filter(is_match).collect(),
+            |at| vec![at],
+        )
     }
 
     fn find_long(&self, word: &str, name: &str) -> Result<Option<usize>> {
@@ -101,12 +126,20 @@ impl Parser<'_> {
             return Ok(found.first().copied());
         }
         let names: Vec<_> = found.iter().filter_map(|at| self.specs[*at].long).collect();
-        Err(error("AmbiguousOption", format!("Ambiguous option: '{word}'  (could be: '{}')", names.join("', '"))))
+        Err(error(
+            "AmbiguousOption",
+            format!(
+                "Ambiguous option: '{word}'  (could be: '{}')",
+                names.join("', '")
+            ),
+        ))
     }
 
     /// Whether `word` cannot be a value. `--s` counts as `-s` here, although it is rejected afterwards.
     fn is_option(&self, word: &str) -> bool {
-        let Some(rest) = word.strip_prefix('-').filter(|rest| !rest.is_empty()) else { return false };
+        let Some(rest) = word.strip_prefix('-').filter(|rest| !rest.is_empty()) else {
+            return false;
+        };
         let name = rest.split_once('=').map_or(rest, |(name, _)| name);
         let first = &name[..name.chars().next().map_or(0, char::len_utf8)];
         let names = [name, name.trim_start_matches('-'), first];
@@ -115,7 +148,12 @@ impl Parser<'_> {
 
     fn begin(&mut self, at: usize) -> Result {
         self.check_value()?;
-        if let Some((first, _)) = self.parsed.options.first().filter(|(first, _)| self.is_exclusive && *first != at) {
+        if let Some((first, _)) = self
+            .parsed
+            .options
+            .first()
+            .filter(|(first, _)| self.is_exclusive && *first != at)
+        {
             let (name, first) = (self.specs[at].name, self.specs[*first].name);
             let message = format!(
                 "The option '{name}' was specified but an option from this group has already been selected: '{first}'"
@@ -128,14 +166,23 @@ impl Parser<'_> {
     }
 
     fn set_value(&mut self, value: &str) -> Result {
-        self.parsed.options.last_mut().expect("a value follows its option").1 = Some(value.to_owned());
+        self.parsed
+            .options
+            .last_mut()
+            .expect("a value follows its option")
+            .1 = Some(value.to_owned());
         self.needs_value = false;
         Ok(())
     }
 
     fn check_value(&self) -> Result {
-        let Some((at, _)) = self.parsed.options.last().filter(|_| self.needs_value) else { return Ok(()) };
-        Err(error("MissingArgument", format!("Missing argument for option: {}", self.specs[*at].name)))
+        let Some((at, _)) = self.parsed.options.last().filter(|_| self.needs_value) else {
+            return Ok(());
+        };
+        Err(error(
+            "MissingArgument",
+            format!("Missing argument for option: {}", self.specs[*at].name),
+        ))
     }
 }
 

@@ -79,7 +79,11 @@ impl Deref for ServerConfig {
 impl ServerConfig {
     /// Reads and validates all settings. `variable` looks up the environment variables that a JVM reads by itself, such as
     /// `JAVA_TOOL_OPTIONS`. `read_file` reads the dynamic configuration and `myid`; see [`crate::read_text`].
-    pub fn load(inputs: &Inputs, variable: &Variable, read_file: &mut ReadFile) -> Result<ServerConfig, ConfigError> {
+    pub fn load(
+        inputs: &Inputs,
+        variable: &Variable,
+        read_file: &mut ReadFile,
+    ) -> Result<ServerConfig, ConfigError> {
         ServerConfig::load_with_reader(inputs, variable, read_file).map(|(config, _)| config)
     }
 
@@ -93,10 +97,13 @@ impl ServerConfig {
         if let MainSource::File { path, text } = &inputs.main {
             reader.warnings.extend(lint::file(path, text));
         }
-        reader.warnings.extend(lint::jvm_options(&reader.sources.jvm_options));
-        let config =
-            Config::read(&mut reader, inputs, read_file).and_then(|base| ServerConfig::read(&mut reader, base));
-        let mut config = config.map_err(|error| lint::with_spelling_hint(error, &reader.sources))?;
+        reader
+            .warnings
+            .extend(lint::jvm_options(&reader.sources.jvm_options));
+        let config = Config::read(&mut reader, inputs, read_file)
+            .and_then(|base| ServerConfig::read(&mut reader, base));
+        let mut config =
+            config.map_err(|error| lint::with_spelling_hint(error, &reader.sources))?;
         config.base.warnings = std::mem::take(&mut reader.warnings);
         Ok((config, reader))
     }
@@ -108,7 +115,9 @@ impl ServerConfig {
             move_leader_enabled: r.flag("admin.moveLeader.enabled")?,
             path_stats: PathStats::read(r)?,
             tracked_messages: tracked_messages(r)?,
-            slow_request_threshold: Duration::from_millis(checked(r.int("slowRequestThresholdMs")?)),
+            slow_request_threshold: Duration::from_millis(checked(
+                r.int("slowRequestThresholdMs")?,
+            )),
             oracle_path: oracle_path(r, base.ensemble.as_ref())?,
             keep_connections: r.flag("keepConnectionsOnLeaderLoss")?,
             incident_commands: r.flag("incidentCommands")?,
@@ -119,7 +128,8 @@ impl ServerConfig {
             quorum_crl_file: r.path("ssl.quorum.crl.location"),
             canonicalizes_member_hosts: r.flag("kerberos.canonicalizeHostNames")?,
             requests_fips_mode: r.is_set("fips-mode") && base.security.fips_mode,
-            requires_tls13: r.is_set("ssl.protocol") && base.security.client_tls.protocol == "TLSv1.3",
+            requires_tls13: r.is_set("ssl.protocol")
+                && base.security.client_tls.protocol == "TLSv1.3",
             budgets: Budgets::read(r)?,
             base,
         })
@@ -159,28 +169,43 @@ pub struct Config {
 }
 
 impl Config {
-    fn read(r: &mut Reader, inputs: &Inputs, read_file: &mut ReadFile) -> Result<Config, ConfigError> {
+    fn read(
+        r: &mut Reader,
+        inputs: &Inputs,
+        read_file: &mut ReadFile,
+    ) -> Result<Config, ConfigError> {
         let storage = Storage::read(r)?;
         let tree = Tree::read(r)?;
         let sessions = Sessions::read(r)?;
         let mut client = ClientEdge::read(r)?;
         let limits = Limits::read(r)?;
-        let membership = Membership::read(r, &inputs.main, &storage.data_dir, &mut client, read_file)?;
+        let membership =
+            Membership::read(r, &inputs.main, &storage.data_dir, &mut client, read_file)?;
         if let Some(path) = membership.dynamic_config_file.clone() {
             warn_if_relative(r, "dynamicConfigFile", &path);
         }
         let my_id = membership.my_id;
         let ensemble = EnsembleConfig::read(r, membership, &storage.data_dir, tree.extended_types)?;
         if client.client_address.is_none() && client.secure_client_address.is_none() {
-            r.warn_all("no client port is set: no client can connect; set clientPort or secureClientPort".to_string());
+            r.warn_all(
+                "no client port is set: no client can connect; set clientPort or secureClientPort"
+                    .to_string(),
+            );
         }
-        let security = Security::read(r, client.secure_client_address.is_some() || client.port_unification)?;
+        let security = Security::read(
+            r,
+            client.secure_client_address.is_some() || client.port_unification,
+        )?;
         let (config_file, config_text) = match &inputs.main {
             MainSource::File { path, text } => (Some(PathBuf::from(path)), Some(text.clone())),
             _ => (None, None),
         };
         let reconfig_enabled = r.flag("reconfigEnabled")?;
-        if reconfig_enabled && ensemble.as_ref().is_some_and(|e| e.role == Role::Observer && !e.sync_enabled) {
+        if reconfig_enabled
+            && ensemble
+                .as_ref()
+                .is_some_and(|e| e.role == Role::Observer && !e.sync_enabled)
+        {
             r.warn_all(
                 "syncEnabled=false is ignored with reconfigEnabled=true: an observer that may become a voter needs its log"
                     .to_string(),

@@ -30,11 +30,17 @@ fn holds_data(dir: &str) -> Result<bool, String> {
     let found = std::fs::read_dir(&dir).and_then(|mut entries| {
         entries.try_fold(false, |found, entry| {
             let name = entry?.file_name();
-            Ok(found || ["log.", "snapshot."].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)))
+            Ok(found
+                || ["log.", "snapshot."]
+                    .iter()
+                    .any(|prefix| name.to_string_lossy().starts_with(prefix)))
         })
     });
     match found {
-        Err(error) if matches!(error.kind(), NotFound | NotADirectory | InvalidFilename) => Ok(false),
-        other => other.map_err(|error| format!("cannot check whether {} holds data: {error}", dir.display())),
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory | InvalidFilename) => {
+            Ok(false)
+        }
+        other => other
+            .map_err(|error| format!("cannot check whether {} holds data: {error}", dir.display())),
     }
 }

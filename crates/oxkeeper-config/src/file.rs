@@ -13,7 +13,9 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 pub fn read_text(path: &Path) -> io::Result<Option<String>> {
     let file = match File::open(path) {
         // A parent that is not a directory is reported by the code that needs the directory.
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            return Ok(None);
+        }
         opened => opened?,
     };
     // Pipes and devices report no length, so the read itself is bounded.
@@ -29,11 +31,18 @@ pub fn read_text(path: &Path) -> io::Result<Option<String>> {
 /// such a line yields both readings; a session can hold both identities.
 pub fn read_digest_credentials(path: &Path) -> Result<Vec<String>, String> {
     let wrong = |why: &dyn Display| format!("--auth-file {}: {why}", path.display());
-    let text = read_text(path).map_err(|error| wrong(&error))?.ok_or_else(|| wrong(&"no such file"))?;
-    match Vec::from_iter(text.split(['\r', '\n']).filter(|line| !line.trim().is_empty()))[..] {
-        [line] if line.contains(':') => {
-            Ok(BTreeSet::from([line, line.trim()]).into_iter().map(str::to_owned).collect())
-        }
+    let text = read_text(path)
+        .map_err(|error| wrong(&error))?
+        .ok_or_else(|| wrong(&"no such file"))?;
+    match Vec::from_iter(
+        text.split(['\r', '\n'])
+            .filter(|line| !line.trim().is_empty()),
+    )[..]
+    {
+        [line] if line.contains(':') => Ok(BTreeSet::from([line, line.trim()])
+            .into_iter()
+            .map(str::to_owned)
+            .collect()),
         _ => Err(wrong(&"expected one line, USER:PASSWORD")),
     }
 }
@@ -49,8 +58,14 @@ mod tests {
         let path = dir.join("zoo.cfg");
         assert_eq!(read_text(&path).unwrap(), None);
         std::fs::write(&path, b"dataDir=/d\xe9").unwrap();
-        assert_eq!(read_text(&path).unwrap().as_deref(), Some("dataDir=/d\u{e9}"));
+        assert_eq!(
+            read_text(&path).unwrap().as_deref(),
+            Some("dataDir=/d\u{e9}")
+        );
         std::fs::write(&path, "dataDir=/d\u{e9}").unwrap();
-        assert_eq!(read_text(&path).unwrap().as_deref(), Some("dataDir=/d\u{e9}"));
+        assert_eq!(
+            read_text(&path).unwrap().as_deref(),
+            Some("dataDir=/d\u{e9}")
+        );
     }
 }

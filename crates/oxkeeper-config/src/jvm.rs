@@ -32,7 +32,10 @@ pub struct JvmOption {
 impl JvmOption {
     /// The key and value of a `-D` option.
     pub fn property(&self) -> Option<(&str, &str)> {
-        let property = self.text.strip_prefix("-D").filter(|rest| !rest.is_empty())?;
+        let property = self
+            .text
+            .strip_prefix("-D")
+            .filter(|rest| !rest.is_empty())?;
         Some(property.split_once('=').unwrap_or((property, "")))
     }
 }
@@ -49,7 +52,11 @@ pub fn properties(
     variable: &Variable,
 ) -> Result<BTreeMap<String, String>, ConfigError> {
     let options = options(script, command_line, variable, &mut crate::read_text)?;
-    Ok(options.iter().filter_map(JvmOption::property).map(|(key, value)| (key.into(), value.into())).collect())
+    Ok(options
+        .iter()
+        .filter_map(JvmOption::property)
+        .map(|(key, value)| (key.into(), value.into()))
+        .collect())
 }
 
 /// All options; a later one overrides an earlier one. Unmatched quotes and unreadable option files are errors, as in Java.
@@ -67,9 +74,19 @@ pub fn options(
     for name in script {
         all.extend(split_unquoted(name, &value(name))?);
     }
-    all.extend(from("command line", command_line.iter().map(|(key, value)| format!("-D{key}={value}"))));
+    all.extend(from(
+        "command line",
+        command_line
+            .iter()
+            .map(|(key, value)| format!("-D{key}={value}")),
+    ));
     all.extend(split_quoted("_JAVA_OPTIONS", &value("_JAVA_OPTIONS"))?);
-    let all = expand(all, "@", |path, text| Ok(split_argfile(path, text)), read_file)?;
+    let all = expand(
+        all,
+        "@",
+        |path, text| Ok(split_argfile(path, text)),
+        read_file,
+    )?;
     let mut all = expand(all, "-XX:VMOptionsFile=", split_quoted, read_file)?;
     match login_config::implied_option(&all, variable, read_file) {
         Ok(option) => all.extend(option),
@@ -83,15 +100,33 @@ pub fn options(
 type Options = Result<Vec<JvmOption>, ConfigError>;
 
 fn from(source: &str, words: impl IntoIterator<Item = String>) -> Vec<JvmOption> {
-    words.into_iter().filter(|text| !text.is_empty()).map(|text| JvmOption { source: source.into(), text }).collect()
+    words
+        .into_iter()
+        .filter(|text| !text.is_empty())
+        .map(|text| JvmOption {
+            source: source.into(),
+            text,
+        })
+        .collect()
 }
 
 fn syntax_error(source: &str, text: &str) -> ConfigError {
-    ConfigError::Conflict { at: At { source: source.into(), line: None }, text: text.into() }
+    ConfigError::Conflict {
+        at: At {
+            source: source.into(),
+            line: None,
+        },
+        text: text.into(),
+    }
 }
 
 /// Replaces each option that is `prefix` and a path with the options in that file.
-fn expand(all: Vec<JvmOption>, prefix: &str, split: fn(&str, &str) -> Options, read_file: &mut ReadFile) -> Options {
+fn expand(
+    all: Vec<JvmOption>,
+    prefix: &str,
+    split: fn(&str, &str) -> Options,
+    read_file: &mut ReadFile,
+) -> Options {
     let mut expanded = Vec::new();
     for option in all {
         let Some(path) = option.text.strip_prefix(prefix) else {
@@ -101,18 +136,31 @@ fn expand(all: Vec<JvmOption>, prefix: &str, split: fn(&str, &str) -> Options, r
         let unreadable = |reason| ConfigError::File {
             path: path.into(),
             reason,
-            advice: format!("it may set properties, so provide it or remove {} from {}", option.text, option.source),
+            advice: format!(
+                "it may set properties, so provide it or remove {} from {}",
+                option.text, option.source
+            ),
         };
         let text = read_file(Path::new(path)).map_err(|error| unreadable(error.to_string()))?;
-        expanded.extend(split(path, &text.ok_or_else(|| unreadable("there is no such file".into()))?)?);
+        expanded.extend(split(
+            path,
+            &text.ok_or_else(|| unreadable("there is no such file".into()))?,
+        )?);
     }
     Ok(expanded)
 }
 
 /// A shell expands the scripts' variables without interpreting quotes. Java would fail on a word that starts with one.
 fn split_unquoted(source: &str, text: &str) -> Options {
-    if text.contains("-D") && text.split_whitespace().any(|word| word.starts_with(['"', '\''])) {
-        return Err(syntax_error(source, "an option starts with a literal quote; remove the quotes from the value"));
+    if text.contains("-D")
+        && text
+            .split_whitespace()
+            .any(|word| word.starts_with(['"', '\'']))
+    {
+        return Err(syntax_error(
+            source,
+            "an option starts with a literal quote; remove the quotes from the value",
+        ));
     }
     Ok(from(source, text.split_whitespace().map(str::to_owned)))
 }
@@ -173,12 +221,23 @@ mod tests {
 
     /// `given` holds both variables and files.
     fn effective(given: &[(&str, &str)]) -> Result<String, String> {
-        let find = |name: &str| given.iter().find(|(key, _)| *key == name).map(|(_, text)| text.to_string());
+        let find = |name: &str| {
+            given
+                .iter()
+                .find(|(key, _)| *key == name)
+                .map(|(_, text)| text.to_string())
+        };
         let command_line = [("y".into(), "cmd".into()), ("z".into(), "cmd".into())];
-        let all = options(SERVER, &command_line, &find, &mut |path| Ok(find(path.to_str().unwrap())))
-            .map_err(|error| error.to_string())?;
+        let all = options(SERVER, &command_line, &find, &mut |path| {
+            Ok(find(path.to_str().unwrap()))
+        })
+        .map_err(|error| error.to_string())?;
         let map: BTreeMap<_, _> = all.iter().filter_map(JvmOption::property).collect();
-        Ok(map.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join("|"))
+        Ok(map
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect::<Vec<_>>()
+            .join("|"))
     }
 
     // The rules below were checked with `java -XshowSettings:properties` of OpenJDK 17.
@@ -197,22 +256,40 @@ mod tests {
     #[test]
     fn quotes_and_option_files_match_java() {
         let got = effective(&[
-            ("JAVA_TOOL_OPTIONS", r#"-Ds='a b'"c\" -XX:VMOptionsFile=vm -Dw=after"#),
+            (
+                "JAVA_TOOL_OPTIONS",
+                r#"-Ds='a b'"c\" -XX:VMOptionsFile=vm -Dw=after"#,
+            ),
             ("JDK_JAVA_OPTIONS", "'-Dt=x y' @args"),
             ("vm", "-Dv='v w' -Dw=vm\n"),
-            ("args", "# c\n-Df=\"a b\\\\c\\t\" -Dg=x#y z\n-Dh=\"one\\\n   two\" #-Di=1\n-Dj=\"open\n-Dk=a\\b\n"),
+            (
+                "args",
+                "# c\n-Df=\"a b\\\\c\\t\" -Dg=x#y z\n-Dh=\"one\\\n   two\" #-Di=1\n-Dj=\"open\n-Dk=a\\b\n",
+            ),
         ]);
-        assert_eq!(got.unwrap(), "f=a b\\c\t|h=onetwo|j=open|k=a\\b|s=a bc\\|t=x y|v=v w|w=after|y=cmd|z=cmd");
+        assert_eq!(
+            got.unwrap(),
+            "f=a b\\c\t|h=onetwo|j=open|k=a\\b|s=a bc\\|t=x y|v=v w|w=after|y=cmd|z=cmd"
+        );
     }
 
     #[test]
     fn input_that_could_hide_a_property_is_an_error() {
         for (name, value, expected) in [
             ("_JAVA_OPTIONS", "-Da='x", "_JAVA_OPTIONS: unmatched quote"),
-            ("JVMFLAGS", "\"-Da=b\"", "JVMFLAGS: an option starts with a literal quote"),
+            (
+                "JVMFLAGS",
+                "\"-Da=b\"",
+                "JVMFLAGS: an option starts with a literal quote",
+            ),
             ("JVMFLAGS", "@gone", "gone: cannot be read"),
         ] {
-            assert!(effective(&[(name, value)]).unwrap_err().starts_with(expected), "{value}");
+            assert!(
+                effective(&[(name, value)])
+                    .unwrap_err()
+                    .starts_with(expected),
+                "{value}"
+            );
         }
     }
 }

@@ -8,7 +8,9 @@ use crate::config::SLOW_REQUEST_MS_DEFAULT;
 use crate::jvm::Variable;
 use crate::reader::Reader;
 use crate::sources::{Sources, entry};
-use crate::{At, Config, ConfigError, Console, Inputs, MainSource, PathStats, ReadFile, ServerConfig};
+use crate::{
+    At, Config, ConfigError, Console, Inputs, MainSource, PathStats, ReadFile, ServerConfig,
+};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -35,8 +37,14 @@ impl Config {
         let mut config = ServerConfig::read(&mut reader, config.base)?.base;
         for name in std::mem::take(&mut reader.keys_read) {
             let row = reader.row(name);
-            let key = row.properties().into_iter().next().unwrap_or_else(|| format!("{name}{FILE_ONLY}"));
-            config.properties.extend(reader.sources.find(row).map(|found| (key, found.value)));
+            let key = row
+                .properties()
+                .into_iter()
+                .next()
+                .unwrap_or_else(|| format!("{name}{FILE_ONLY}"));
+            config
+                .properties
+                .extend(reader.sources.find(row).map(|found| (key, found.value)));
         }
         Ok(config)
     }
@@ -50,8 +58,14 @@ impl Config {
         max_cnxns: Option<&str>,
     ) -> Result<Config, ConfigError> {
         let words = [Some(port), Some(data_dir), tick_time, max_cnxns];
-        let words = words.into_iter().map_while(|word| word.map(str::to_string)).collect();
-        let inputs = Inputs { main: MainSource::Arguments(words), ..Inputs::default() };
+        let words = words
+            .into_iter()
+            .map_while(|word| word.map(str::to_string))
+            .collect();
+        let inputs = Inputs {
+            main: MainSource::Arguments(words),
+            ..Inputs::default()
+        };
         Config::load(&inputs, &mut |_| Ok(None))
     }
 
@@ -60,10 +74,17 @@ impl Config {
     #[deprecated(note = "use ServerConfig::load")]
     pub fn upgrade(&self) -> std::io::Result<ServerConfig> {
         let mut sources = Sources::default();
-        let at = At { source: "Config::properties".into(), line: None };
+        let at = At {
+            source: "Config::properties".into(),
+            line: None,
+        };
         for (name, value) in &self.properties {
-            sources.entries.extend(name.strip_suffix(FILE_ONLY).map(|key| entry(key, value)));
-            sources.properties.insert(name.clone(), (value.clone(), at.clone()));
+            sources
+                .entries
+                .extend(name.strip_suffix(FILE_ONLY).map(|key| entry(key, value)));
+            sources
+                .properties
+                .insert(name.clone(), (value.clone(), at.clone()));
         }
         ServerConfig::read(&mut Reader::new(sources), self.clone()).map_err(std::io::Error::other)
     }
@@ -71,7 +92,8 @@ impl Config {
     #[doc(hidden)]
     #[deprecated(note = "use ServerConfig::canonicalizes_member_hosts")]
     pub fn canonicalizes_member_hosts(&self) -> bool {
-        self.upgrade().is_ok_and(|config| config.canonicalizes_member_hosts)
+        self.upgrade()
+            .is_ok_and(|config| config.canonicalizes_member_hosts)
     }
 
     #[doc(hidden)]
@@ -83,14 +105,18 @@ impl Config {
     #[doc(hidden)]
     #[deprecated(note = "use ServerConfig::client_crl_file or quorum_crl_file")]
     pub fn crl_file(&self, prefix: &str) -> Option<&Path> {
-        self.properties.get(&format!("zookeeper.{prefix}crl.location")).filter(|path| !path.is_empty()).map(Path::new)
+        self.properties
+            .get(&format!("zookeeper.{prefix}crl.location"))
+            .filter(|path| !path.is_empty())
+            .map(Path::new)
     }
 
     #[doc(hidden)]
     #[deprecated(note = "use ServerConfig::slow_request_threshold")]
     pub fn slow_request_threshold(&self) -> Duration {
         let default = Duration::from_millis(SLOW_REQUEST_MS_DEFAULT.unsigned_abs());
-        self.upgrade().map_or(default, |config| config.slow_request_threshold)
+        self.upgrade()
+            .map_or(default, |config| config.slow_request_threshold)
     }
 
     #[doc(hidden)]

@@ -38,9 +38,13 @@ pub use file::read_text;
 pub use lint::is_misspelling;
 pub use nearest::nearest_among;
 pub use report::{At, ConfigError, Warning};
-pub use settings::admin::{AdminServer, Audit, LogFile, LogLevel, Metrics, MetricsProvider, ServerLog, StallDetector};
+pub use settings::admin::{
+    AdminServer, Audit, LogFile, LogLevel, Metrics, MetricsProvider, ServerLog, StallDetector,
+};
 pub use settings::budgets::Budgets;
-pub use settings::client::{ClientEdge, ConnectionThrottle, FourLetterWords, Limits, RequestThrottle, Sessions};
+pub use settings::client::{
+    ClientEdge, ConnectionThrottle, FourLetterWords, Limits, RequestThrottle, Sessions,
+};
 pub use settings::console::Console;
 pub use settings::diagnostics::PathStats;
 pub use settings::ensemble::{ElectionSettings, EnsembleConfig, QuorumSasl};

@@ -12,12 +12,23 @@ pub(crate) fn nearest(key: &str) -> Option<String> {
 }
 
 /// The name nearest to `key`, ignoring case, if it is a likely misspelling.
-pub fn nearest_among<Name: AsRef<str> + Ord>(key: &str, names: impl IntoIterator<Item = Name>) -> Option<Name> {
+pub fn nearest_among<Name: AsRef<str> + Ord>(
+    key: &str,
+    names: impl IntoIterator<Item = Name>,
+) -> Option<Name> {
     // No name is this long, and the cost grows with the length.
     let lower: String = key.to_lowercase().chars().take(100).collect();
-    let (distance, name) =
-        names.into_iter().map(|name| (strsim::osa_distance(&lower, &name.as_ref().to_lowercase()), name)).min()?;
-    (distance <= near_enough(key.chars().count().min(name.as_ref().chars().count()))).then_some(name)
+    let (distance, name) = names
+        .into_iter()
+        .map(|name| {
+            (
+                strsim::osa_distance(&lower, &name.as_ref().to_lowercase()),
+                name,
+            )
+        })
+        .min()?;
+    (distance <= near_enough(key.chars().count().min(name.as_ref().chars().count())))
+        .then_some(name)
 }
 
 /// A family is suggested with N in place of its `*`.
@@ -40,7 +51,9 @@ mod tests {
 
     #[test]
     fn only_a_similar_name_is_suggested() {
-        let check = |key: &str, expected: Option<&str>| assert_eq!(nearest(key).as_deref(), expected, "{key}");
+        let check = |key: &str, expected: Option<&str>| {
+            assert_eq!(nearest(key).as_deref(), expected, "{key}")
+        };
         check("tickTme", Some("tickTime"));
         check("ticktime", Some("tickTime"));
         check("clinetPort", Some("clientPort"));

@@ -55,7 +55,13 @@ pub enum Status {
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Kind {
     /// An integer from `min` to `max`. Without a default it depends on other keys, as `unset` explains.
-    Int { unit: Unit, min: i64, max: i64, default: Option<i64>, unset: &'static str },
+    Int {
+        unit: Unit,
+        min: i64,
+        max: i64,
+        default: Option<i64>,
+        unset: &'static str,
+    },
     /// A floating-point number.
     Float { min: f64, max: f64, default: f64 },
     /// Hours, or a number with a unit (`ms`, `s`, `m`, `h`, `d`).
@@ -67,7 +73,10 @@ pub enum Kind {
     /// Switched by one specific word; any other value means the default.
     Word { word: &'static str, sets: bool },
     /// One of several words, in any case.
-    Choice { allowed: &'static [&'static str], default: &'static str },
+    Choice {
+        allowed: &'static [&'static str],
+        default: &'static str,
+    },
     /// Any text.
     Text { default: Option<&'static str> },
     /// Text that no message may show.
@@ -138,14 +147,19 @@ pub fn all() -> impl Iterator<Item = &'static OptionDef> {
 
 /// The row of a key in zoo.cfg. An exact name takes precedence over a family.
 pub fn find(key: &str) -> Option<&'static OptionDef> {
-    all().find(|row| row.name == key).or_else(|| all().find(|row| row.covers(key)))
+    all()
+        .find(|row| row.name == key)
+        .or_else(|| all().find(|row| row.covers(key)))
 }
 
 /// The row that reads a system property, given by its full name.
 pub fn find_property(property: &str) -> Option<&'static OptionDef> {
     let reads = |row: &&OptionDef| row.properties().iter().any(|p| p == property);
     let family = |row: &&OptionDef| {
-        row.place == Place::Generic && property.strip_prefix("zookeeper.").is_some_and(|k| row.covers(k))
+        row.place == Place::Generic
+            && property
+                .strip_prefix("zookeeper.")
+                .is_some_and(|k| row.covers(k))
     };
     all().find(reads).or_else(|| all().find(family))
 }
@@ -158,12 +172,16 @@ impl OptionDef {
             Place::Property => Some(self.name.to_string()),
             Place::ZooCfg | Place::Members => None,
         };
-        main.into_iter().chain(self.also.iter().map(|name| name.to_string())).collect()
+        main.into_iter()
+            .chain(self.also.iter().map(|name| name.to_string()))
+            .collect()
     }
 
     /// Whether it is a family that `key` belongs to.
     pub fn covers(&self, key: &str) -> bool {
-        self.name.strip_suffix('*').is_some_and(|prefix| key.len() > prefix.len() && key.starts_with(prefix))
+        self.name
+            .strip_suffix('*')
+            .is_some_and(|prefix| key.len() > prefix.len() && key.starts_with(prefix))
     }
 
     /// Whether messages must not show the value.
@@ -184,17 +202,32 @@ impl OptionDef {
                     (min, max) => format!("{whole} from {min} to {max}"),
                 }
             }
-            Kind::Float { min: f64::MIN, max, .. } if max < f64::MAX => format!("a number of at most {max}"),
-            Kind::Float { min, max, .. } if max < f64::MAX => format!("a number from {min} to {max}"),
+            Kind::Float {
+                min: f64::MIN, max, ..
+            } if max < f64::MAX => format!("a number of at most {max}"),
+            Kind::Float { min, max, .. } if max < f64::MAX => {
+                format!("a number from {min} to {max}")
+            }
             Kind::Float { .. } => "a number".to_string(),
-            Kind::Hours { .. } => "a whole number of hours, or a number with one of ms, s, m, h, d".to_string(),
-            Kind::Size { .. } => "a whole number of bytes above 0, or a number with one of KB, MB, GB".to_string(),
+            Kind::Hours { .. } => {
+                "a whole number of hours, or a number with one of ms, s, m, h, d".to_string()
+            }
+            Kind::Size { .. } => {
+                "a whole number of bytes above 0, or a number with one of KB, MB, GB".to_string()
+            }
             Kind::Bool { .. } => "true or false".to_string(),
             Kind::Word { word, sets } => {
-                format!("'{word}' to switch it {}; anything else leaves it {}", on(sets), on(!sets))
+                format!(
+                    "'{word}' to switch it {}; anything else leaves it {}",
+                    on(sets),
+                    on(!sets)
+                )
             }
             Kind::Choice { allowed, .. } => {
-                let words: Vec<&str> = allowed.iter().map(|w| if w.is_empty() { "nothing" } else { w }).collect();
+                let words: Vec<&str> = allowed
+                    .iter()
+                    .map(|w| if w.is_empty() { "nothing" } else { w })
+                    .collect();
                 format!("one of {}", words.join(", "))
             }
             Kind::Host { .. } => "a host name or an address".to_string(),
@@ -207,14 +240,24 @@ impl OptionDef {
     /// The default, for messages and documentation.
     pub fn default_text(&self) -> String {
         match self.kind {
-            Kind::Int { default: Some(default), .. } => default.to_string(),
-            Kind::Int { default: None, unset, .. } | Kind::Path { unset } => unset.to_string(),
+            Kind::Int {
+                default: Some(default),
+                ..
+            } => default.to_string(),
+            Kind::Int {
+                default: None,
+                unset,
+                ..
+            }
+            | Kind::Path { unset } => unset.to_string(),
             Kind::Float { default, .. } => default.to_string(),
             Kind::Hours { default_ms } => (default_ms / 3_600_000).to_string(),
             Kind::Size { default_bytes } => format!("{}MB", default_bytes >> 20),
             Kind::Bool { default } => default.to_string(),
             Kind::Word { sets, .. } => on(!sets).to_string(),
-            Kind::Choice { default, .. } | Kind::Host { default } | Kind::List { default } => default.to_string(),
+            Kind::Choice { default, .. } | Kind::Host { default } | Kind::List { default } => {
+                default.to_string()
+            }
             Kind::Text { default } => default.unwrap_or("unset").to_string(),
             Kind::Secret | Kind::Member => "unset".to_string(),
         }
@@ -249,8 +292,22 @@ fn on(sets: bool) -> &'static str {
 const MIN_INT: i64 = i32::MIN as i64;
 const MAX_INT: i64 = i32::MAX as i64;
 
-const fn row(place: Place, outside: Outside, name: &'static str, kind: Kind, doc: &'static str) -> OptionDef {
-    OptionDef { name, place, also: &[], kind, outside, status: Status::Used, doc }
+const fn row(
+    place: Place,
+    outside: Outside,
+    name: &'static str,
+    kind: Kind,
+    doc: &'static str,
+) -> OptionDef {
+    OptionDef {
+        name,
+        place,
+        also: &[],
+        kind,
+        outside,
+        status: Status::Used,
+        doc,
+    }
 }
 /// A key that only zoo.cfg can set. An invalid value prevents the start.
 const fn z(name: &'static str, kind: Kind, doc: &'static str) -> OptionDef {
@@ -271,27 +328,59 @@ const fn m(name: &'static str, doc: &'static str) -> OptionDef {
 
 /// A 32-bit number with a default.
 const fn int(unit: Unit, min: i64, default: i64) -> Kind {
-    Kind::Int { unit, min, max: MAX_INT, default: Some(default), unset: "" }
+    Kind::Int {
+        unit,
+        min,
+        max: MAX_INT,
+        default: Some(default),
+        unset: "",
+    }
 }
 /// A 64-bit number with a default.
 const fn long(unit: Unit, min: i64, default: i64) -> Kind {
-    Kind::Int { unit, min, max: i64::MAX, default: Some(default), unset: "" }
+    Kind::Int {
+        unit,
+        min,
+        max: i64::MAX,
+        default: Some(default),
+        unset: "",
+    }
 }
 /// A 32-bit number whose default depends on others.
 const fn int_unset(unit: Unit, min: i64, unset: &'static str) -> Kind {
-    Kind::Int { unit, min, max: MAX_INT, default: None, unset }
+    Kind::Int {
+        unit,
+        min,
+        max: MAX_INT,
+        default: None,
+        unset,
+    }
 }
 const fn port(default: i64) -> Kind {
-    Kind::Int { unit: Unit::Port, min: 0, max: 65535, default: Some(default), unset: "" }
+    Kind::Int {
+        unit: Unit::Port,
+        min: 0,
+        max: 65535,
+        default: Some(default),
+        unset: "",
+    }
 }
 const fn port_unset() -> Kind {
-    Kind::Int { unit: Unit::Port, min: 0, max: 65535, default: None, unset: "unset" }
+    Kind::Int {
+        unit: Unit::Port,
+        min: 0,
+        max: 65535,
+        default: None,
+        unset: "unset",
+    }
 }
 const fn flag(default: bool) -> Kind {
     Kind::Bool { default }
 }
 const fn text(default: &'static str) -> Kind {
-    Kind::Text { default: Some(default) }
+    Kind::Text {
+        default: Some(default),
+    }
 }
 const fn path() -> Kind {
     Kind::Path { unset: "unset" }
@@ -307,9 +396,16 @@ mod tests {
     fn names_and_properties_are_unique() {
         let mut seen = BTreeSet::new();
         for row in all() {
-            assert!(seen.insert(row.name.to_string()), "{} stands twice", row.name);
+            assert!(
+                seen.insert(row.name.to_string()),
+                "{} stands twice",
+                row.name
+            );
             for property in row.properties() {
-                assert!(seen.insert(format!("-D{property}")), "{property} is read by two rows");
+                assert!(
+                    seen.insert(format!("-D{property}")),
+                    "{property} is read by two rows"
+                );
             }
         }
         assert!(seen.len() > 300, "{} names", seen.len());
@@ -318,13 +414,32 @@ mod tests {
     #[test]
     fn every_key_has_a_valid_default_and_a_description() {
         for row in all() {
-            if let Kind::Int { min, max, default: Some(default), .. } = row.kind {
-                assert!((min..=max).contains(&default), "{}: default {default} outside {min}..={max}", row.name);
+            if let Kind::Int {
+                min,
+                max,
+                default: Some(default),
+                ..
+            } = row.kind
+            {
+                assert!(
+                    (min..=max).contains(&default),
+                    "{}: default {default} outside {min}..={max}",
+                    row.name
+                );
             }
             if let Kind::Choice { allowed, default } = row.kind {
-                assert!(allowed.contains(&default), "{}: default {default}", row.name);
+                assert!(
+                    allowed.contains(&default),
+                    "{}: default {default}",
+                    row.name
+                );
             }
-            assert!(row.doc.len() > 8 && row.doc.ends_with('.'), "{}: '{}'", row.name, row.doc);
+            assert!(
+                row.doc.len() > 8 && row.doc.ends_with('.'),
+                "{}: '{}'",
+                row.name,
+                row.doc
+            );
         }
     }
 
@@ -334,8 +449,14 @@ mod tests {
         assert_eq!(find("superUser.2").unwrap().name, "superUser.*");
         assert_eq!(find("server.1").unwrap().name, "server.*");
         assert!(find("server.").is_none() && find("serverr").is_none());
-        assert_eq!(find_property("zookeeper.authProvider.x509").unwrap().name, "authProvider.*");
-        assert_eq!(find_property("fsync.warningthresholdms").unwrap().name, "fsync.warningthresholdms");
+        assert_eq!(
+            find_property("zookeeper.authProvider.x509").unwrap().name,
+            "authProvider.*"
+        );
+        assert_eq!(
+            find_property("fsync.warningthresholdms").unwrap().name,
+            "fsync.warningthresholdms"
+        );
         assert!(find_property("zookeeper.clientPort").is_none());
     }
 }

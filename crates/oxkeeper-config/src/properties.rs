@@ -39,7 +39,12 @@ pub(crate) fn parse_all(text: &str) -> Result<Vec<Entry>, MalformedEscape> {
         // ZooKeeper trims both (`QuorumPeerConfig.parseProperties`). If two keys are equal only after that, its choice
         // is arbitrary.
         let (key, value) = (key.trim().to_string(), value.trim().to_string());
-        entries.push(Entry { key, value, line, line_last });
+        entries.push(Entry {
+            key,
+            value,
+            line,
+            line_last,
+        });
     }
     Ok(entries)
 }
@@ -63,13 +68,19 @@ fn logical_lines(text: &str) -> Vec<(usize, usize, String)> {
     let mut open: Option<(usize, usize, String)> = None;
     for (at, natural) in natural_lines(text).into_iter().enumerate() {
         // Concatenated files have byte order marks in the middle.
-        let natural = natural.trim_start_matches('\u{feff}').trim_start_matches(is_blank);
+        let natural = natural
+            .trim_start_matches('\u{feff}')
+            .trim_start_matches(is_blank);
         if open.is_none() && (natural.is_empty() || natural.starts_with(['#', '!'])) {
             continue;
         }
         let backslashes = natural.len() - natural.trim_end_matches('\\').len();
         let continued = backslashes % 2 == 1;
-        let part = if continued { &natural[..natural.len() - 1] } else { natural };
+        let part = if continued {
+            &natural[..natural.len() - 1]
+        } else {
+            natural
+        };
         let (_, last, line) = open.get_or_insert_with(|| (at + 1, at + 1, String::new()));
         *last = at + 1;
         line.push_str(part);
@@ -143,7 +154,10 @@ mod tests {
 
     fn check(text: &str, expected: &[(&str, &str, usize)]) {
         let entries = parse(text).unwrap();
-        let got: Vec<_> = entries.iter().map(|e| (e.key.as_str(), e.value.as_str(), e.line)).collect();
+        let got: Vec<_> = entries
+            .iter()
+            .map(|e| (e.key.as_str(), e.value.as_str(), e.line))
+            .collect();
         assert_eq!(got, expected);
     }
 
@@ -151,9 +165,20 @@ mod tests {
     fn separators_are_equals_colon_and_blank() {
         check(
             "a=1\nb:2\nc 3\nd\t=\t4\ne : 5\nf==6\ng\n",
-            &[("a", "1", 1), ("b", "2", 2), ("c", "3", 3), ("d", "4", 4), ("e", "5", 5), ("f", "=6", 6), ("g", "", 7)],
+            &[
+                ("a", "1", 1),
+                ("b", "2", 2),
+                ("c", "3", 3),
+                ("d", "4", 4),
+                ("e", "5", 5),
+                ("f", "=6", 6),
+                ("g", "", 7),
+            ],
         );
-        check("server.1=host:2888:3888;2181", &[("server.1", "host:2888:3888;2181", 1)]);
+        check(
+            "server.1=host:2888:3888;2181",
+            &[("server.1", "host:2888:3888;2181", 1)],
+        );
     }
 
     #[test]
@@ -166,7 +191,10 @@ mod tests {
 
     #[test]
     fn a_backslash_at_the_end_continues_the_line() {
-        check("a=1,\\\n   2,\\\r\n  3\nb=x\\\\\nc=\\\n", &[("a", "1,2,3", 1), ("b", "x\\", 4), ("c", "", 5)]);
+        check(
+            "a=1,\\\n   2,\\\r\n  3\nb=x\\\\\nc=\\\n",
+            &[("a", "1,2,3", 1), ("b", "x\\", 4), ("c", "", 5)],
+        );
     }
 
     #[test]

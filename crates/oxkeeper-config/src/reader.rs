@@ -24,7 +24,11 @@ type Result<T> = std::result::Result<T, ConfigError>;
 
 impl Reader {
     pub fn new(sources: Sources) -> Reader {
-        Reader { sources, warnings: Vec::new(), keys_read: BTreeSet::new() }
+        Reader {
+            sources,
+            warnings: Vec::new(),
+            keys_read: BTreeSet::new(),
+        }
     }
 
     pub fn row(&mut self, name: &str) -> &'static OptionDef {
@@ -35,7 +39,10 @@ impl Reader {
     }
 
     pub fn warn(&mut self, found: &Found, text: String) {
-        self.warnings.push(Warning { at: Some(found.at.clone()), text });
+        self.warnings.push(Warning {
+            at: Some(found.at.clone()),
+            text,
+        });
     }
     pub fn warn_all(&mut self, text: String) {
         self.warnings.push(Warning { at: None, text });
@@ -44,27 +51,52 @@ impl Reader {
     /// A number that has a default.
     pub fn int(&mut self, name: &str) -> Result<i64> {
         let row = self.row(name);
-        let Kind::Int { default: Some(default), .. } = row.kind else { panic!("{name} is no number with a default") };
+        let Kind::Int {
+            default: Some(default),
+            ..
+        } = row.kind
+        else {
+            panic!("{name} is no number with a default")
+        };
         Ok(self.int_opt(name)?.unwrap_or(default))
     }
 
     /// A number, `None` if it is not set.
     pub fn int_opt(&mut self, name: &str) -> Result<Option<i64>> {
         let row = self.row(name);
-        let Kind::Int { min, max, default, .. } = row.kind else { panic!("{name} is no number") };
-        let Some(found) = self.sources.find(row) else { return Ok(None) };
+        let Kind::Int {
+            min, max, default, ..
+        } = row.kind
+        else {
+            panic!("{name} is no number")
+        };
+        let Some(found) = self.sources.find(row) else {
+            return Ok(None);
+        };
         let number = number(row, &found);
-        if let Some(number) = number.filter(|number| found.value.parse().is_ok_and(|decimal: i64| decimal != *number)) {
+        if let Some(number) = number.filter(|number| {
+            found
+                .value
+                .parse()
+                .is_ok_and(|decimal: i64| decimal != *number)
+        }) {
             self.warn(
                 &found,
-                format!("{}={} has a leading zero and is read as octal: {number}", found.key, found.value),
+                format!(
+                    "{}={} has a leading zero and is read as octal: {number}",
+                    found.key, found.value
+                ),
             );
         }
         match number {
             Some(number) if (min..=max).contains(&number) => Ok(Some(number)),
             Some(number) if row.outside == Outside::Clamp => {
                 let nearest = number.clamp(min, max);
-                let text = format!("{}={number} is not {}; {nearest} is used", found.key, row.allowed());
+                let text = format!(
+                    "{}={number} is not {}; {nearest} is used",
+                    found.key,
+                    row.allowed()
+                );
                 self.warn(&found, text);
                 Ok(Some(nearest))
             }
@@ -75,9 +107,16 @@ impl Reader {
     /// A size that counts in `unit_bytes` unless it has a unit of its own. Returns bytes, or the default if it is not set.
     pub fn scaled_size(&mut self, name: &str, unit_bytes: u64) -> Result<Option<u64>> {
         let row = self.row(name);
-        let Kind::Int { min, max, default, .. } = row.kind else { panic!("{name} is no number") };
+        let Kind::Int {
+            min, max, default, ..
+        } = row.kind
+        else {
+            panic!("{name} is no number")
+        };
         let bytes = |count: i64| count.unsigned_abs().saturating_mul(unit_bytes);
-        let Some(found) = self.sources.find(row) else { return Ok(default.map(bytes)) };
+        let Some(found) = self.sources.find(row) else {
+            return Ok(default.map(bytes));
+        };
         if number(row, &found).is_some() {
             return Ok(self.int_opt(name)?.map(bytes));
         }
@@ -86,15 +125,20 @@ impl Reader {
             Some(size) => Ok(Some(size)),
             None => {
                 let allowed = format!("{}, or a size such as 512m or 2Gi", row.allowed());
-                self.bad_expecting(row, &found, allowed).map(|()| default.map(bytes))
+                self.bad_expecting(row, &found, allowed)
+                    .map(|()| default.map(bytes))
             }
         }
     }
 
     pub fn float(&mut self, name: &str) -> Result<f64> {
         let row = self.row(name);
-        let Kind::Float { min, max, default } = row.kind else { panic!("{name} is no fraction") };
-        let Some(found) = self.sources.find(row) else { return Ok(default) };
+        let Kind::Float { min, max, default } = row.kind else {
+            panic!("{name} is no fraction")
+        };
+        let Some(found) = self.sources.find(row) else {
+            return Ok(default);
+        };
         match found.value.parse::<f64>() {
             Ok(number) if (min..=max).contains(&number) => Ok(number),
             _ => self.bad(row, &found).map(|()| default),
@@ -104,8 +148,12 @@ impl Reader {
     /// A duration in milliseconds, written in hours unless it has a unit (3.10's `autopurge.purgeInterval`).
     pub fn hours_ms(&mut self, name: &str) -> Result<i64> {
         let row = self.row(name);
-        let Kind::Hours { default_ms } = row.kind else { panic!("{name} is not in hours") };
-        let Some(found) = self.sources.find(row) else { return Ok(default_ms) };
+        let Kind::Hours { default_ms } = row.kind else {
+            panic!("{name} is not in hours")
+        };
+        let Some(found) = self.sources.find(row) else {
+            return Ok(default_ms);
+        };
         match hours_ms(&found.value) {
             Some(ms) => Ok(ms),
             None => self.bad(row, &found).map(|()| default_ms),
@@ -115,8 +163,12 @@ impl Reader {
     /// A size in bytes, which may have a unit.
     pub fn size(&mut self, name: &str) -> Result<u64> {
         let row = self.row(name);
-        let Kind::Size { default_bytes } = row.kind else { panic!("{name} is no size") };
-        let Some(found) = self.sources.find(row) else { return Ok(default_bytes) };
+        let Kind::Size { default_bytes } = row.kind else {
+            panic!("{name} is no size")
+        };
+        let Some(found) = self.sources.find(row) else {
+            return Ok(default_bytes);
+        };
         match size(&found.value) {
             Some(bytes) => Ok(bytes),
             None => self.bad(row, &found).map(|()| default_bytes),
@@ -136,7 +188,9 @@ impl Reader {
         let found = self.sources.find(row);
         if let Some(found) = &found {
             let value = found.value.to_ascii_lowercase();
-            let first_word = value.split(|c: char| !c.is_alphanumeric()).find(|word| !word.is_empty());
+            let first_word = value
+                .split(|c: char| !c.is_alphanumeric())
+                .find(|word| !word.is_empty());
             if value != "true" && !matches!(first_word, None | Some("false" | "no" | "off" | "0")) {
                 return Err(wrong(row, found, row.allowed()));
             }
@@ -150,13 +204,22 @@ impl Reader {
             Kind::Word { sets, .. } => !sets,
             _ => panic!("{} is no switch", row.name),
         };
-        let Some(found) = found else { return Ok(default) };
+        let Some(found) = found else {
+            return Ok(default);
+        };
         if let Kind::Word { word, sets } = row.kind {
             if found.value == word {
                 return Ok(sets);
             }
-            if !["yes", "no", "true", "false"].contains(&found.value.as_str()) || says(&found.value) != default {
-                let text = format!("{}={} has no effect: expected {}", found.key, found.value, row.allowed());
+            if !["yes", "no", "true", "false"].contains(&found.value.as_str())
+                || says(&found.value) != default
+            {
+                let text = format!(
+                    "{}={} has no effect: expected {}",
+                    found.key,
+                    found.value,
+                    row.allowed()
+                );
                 self.warn(&found, text);
             }
             return Ok(default);
@@ -166,7 +229,10 @@ impl Reader {
             "false" => Ok(false),
             _ if row.place == Place::ZooCfg => self.bad(row, &found).map(|()| default),
             _ => {
-                let text = format!("{}={} is read as false: expected true or false", found.key, found.value);
+                let text = format!(
+                    "{}={} is read as false: expected true or false",
+                    found.key, found.value
+                );
                 self.warn(&found, with_hint(text, &found));
                 Ok(false)
             }
@@ -176,9 +242,16 @@ impl Reader {
     /// One of the allowed words, as the table spells it.
     pub fn choice(&mut self, name: &str) -> Result<&'static str> {
         let row = self.row(name);
-        let Kind::Choice { allowed, default } = row.kind else { panic!("{name} is no choice") };
-        let Some(found) = self.sources.find(row) else { return Ok(default) };
-        match allowed.iter().find(|word| word.eq_ignore_ascii_case(&found.value)) {
+        let Kind::Choice { allowed, default } = row.kind else {
+            panic!("{name} is no choice")
+        };
+        let Some(found) = self.sources.find(row) else {
+            return Ok(default);
+        };
+        match allowed
+            .iter()
+            .find(|word| word.eq_ignore_ascii_case(&found.value))
+        {
             Some(word) => Ok(word),
             None => self.bad(row, &found).map(|()| default),
         }
@@ -187,10 +260,16 @@ impl Reader {
     /// Any text that has a default.
     pub fn text(&mut self, name: &str) -> String {
         let row = self.row(name);
-        let (Kind::Text { default: Some(default) } | Kind::Host { default }) = row.kind else {
+        let (Kind::Text {
+            default: Some(default),
+        }
+        | Kind::Host { default }) = row.kind
+        else {
             panic!("{name} is no text with a default")
         };
-        self.sources.find(row).map_or_else(|| default.to_string(), |found| found.value)
+        self.sources
+            .find(row)
+            .map_or_else(|| default.to_string(), |found| found.value)
     }
 
     /// Any text, `None` if it is not set.
@@ -203,10 +282,12 @@ impl Reader {
     pub fn is_set(&mut self, name: &str) -> bool {
         let row = self.row(name);
         self.sources.find(row).is_some_and(|found| match row.kind {
-            Kind::Int { min, max, .. } => {
-                number(row, &found).is_some_and(|number| (min..=max).contains(&number) || row.outside == Outside::Clamp)
-            }
-            Kind::Choice { allowed, .. } => allowed.iter().any(|word| word.eq_ignore_ascii_case(&found.value)),
+            Kind::Int { min, max, .. } => number(row, &found).is_some_and(|number| {
+                (min..=max).contains(&number) || row.outside == Outside::Clamp
+            }),
+            Kind::Choice { allowed, .. } => allowed
+                .iter()
+                .any(|word| word.eq_ignore_ascii_case(&found.value)),
             _ => true,
         })
     }
@@ -214,7 +295,9 @@ impl Reader {
     /// A host to listen on, formatted as a [`HostPort`] with `port`.
     pub fn listen(&mut self, host: &str, port: u16) -> Result<HostPort> {
         let row = self.row(host);
-        let Kind::Host { default } = row.kind else { panic!("{host} is no host") };
+        let Kind::Host { default } = row.kind else {
+            panic!("{host} is no host")
+        };
         let Some(found) = self.sources.find(row) else {
             return Ok(HostPort::new(default, port).unwrap_or_else(|_| HostPort::any(port)));
         };
@@ -226,15 +309,26 @@ impl Reader {
 
     /// A path, `None` if it is not set or empty.
     pub fn path(&mut self, name: &str) -> Option<PathBuf> {
-        self.text_opt(name).filter(|path| !path.is_empty()).map(PathBuf::from)
+        self.text_opt(name)
+            .filter(|path| !path.is_empty())
+            .map(PathBuf::from)
     }
 
     /// Comma-separated words, trimmed, without empty ones.
     pub fn list(&mut self, name: &str) -> Vec<String> {
         let row = self.row(name);
-        let Kind::List { default } = row.kind else { panic!("{name} is no list") };
-        let text = self.sources.find(row).map_or_else(|| default.to_string(), |found| found.value);
-        text.split(',').map(str::trim).filter(|word| !word.is_empty()).map(str::to_string).collect()
+        let Kind::List { default } = row.kind else {
+            panic!("{name} is no list")
+        };
+        let text = self
+            .sources
+            .find(row)
+            .map_or_else(|| default.to_string(), |found| found.value);
+        text.split(',')
+            .map(str::trim)
+            .filter(|word| !word.is_empty())
+            .map(str::to_string)
+            .collect()
     }
 
     /// An error or a warning about a value that its row does not allow.
@@ -242,7 +336,12 @@ impl Reader {
         self.bad_expecting(row, found, row.allowed())
     }
 
-    fn bad_expecting(&mut self, row: &'static OptionDef, found: &Found, allowed: String) -> Result<()> {
+    fn bad_expecting(
+        &mut self,
+        row: &'static OptionDef,
+        found: &Found,
+        allowed: String,
+    ) -> Result<()> {
         if row.outside == Outside::Refuse || row.place == Place::ZooCfg {
             return Err(wrong(row, found, allowed));
         }
@@ -271,18 +370,25 @@ impl Reader {
             }
         }
         for name in self.sources.properties.keys() {
-            let Some(found) = self.sources.property(name) else { continue };
+            let Some(found) = self.sources.property(name) else {
+                continue;
+            };
             match options::find_property(name) {
                 Some(row) if needs_java(row, &found.value) => classes.push(found.key),
                 Some(_) => {}
-                None if name.starts_with("zookeeper.") => warnings.push(unknown_property(name, &found)),
+                None if name.starts_with("zookeeper.") => {
+                    warnings.push(unknown_property(name, &found))
+                }
                 None => {}
             }
         }
         self.warnings.extend(warnings);
         if !classes.is_empty() {
             classes.sort();
-            self.warn_all(format!("ignored, because Java classes cannot be loaded: {}", classes.join(", ")));
+            self.warn_all(format!(
+                "ignored, because Java classes cannot be loaded: {}",
+                classes.join(", ")
+            ));
         }
     }
 }
@@ -295,7 +401,8 @@ fn number(row: &OptionDef, found: &Found) -> Option<i64> {
 }
 
 fn needs_java(row: &OptionDef, value: &str) -> bool {
-    row.name == "authProvider.*" && !BUILT_IN_PROVIDERS.contains(&value.rsplit('.').next().unwrap_or_default())
+    row.name == "authProvider.*"
+        && !BUILT_IN_PROVIDERS.contains(&value.rsplit('.').next().unwrap_or_default())
 }
 
 /// ZooKeeper's provider classes that have a built-in implementation.
@@ -309,7 +416,12 @@ const BUILT_IN_PROVIDERS: &[&str] = &[
 
 pub(crate) fn wrong(row: &OptionDef, found: &Found, allowed: String) -> ConfigError {
     let allowed = with_hint(allowed, found);
-    ConfigError::Value { at: found.at.clone(), key: found.key.clone(), value: shown(row, found), allowed }
+    ConfigError::Value {
+        at: found.at.clone(),
+        key: found.key.clone(),
+        value: shown(row, found),
+        allowed,
+    }
 }
 
 fn with_hint(text: String, found: &Found) -> String {
@@ -320,12 +432,21 @@ fn with_hint(text: String, found: &Found) -> String {
 }
 
 fn shown(row: &OptionDef, found: &Found) -> String {
-    if row.is_secret() { "***".to_string() } else { found.value.clone() }
+    if row.is_secret() {
+        "***".to_string()
+    } else {
+        found.value.clone()
+    }
 }
 
 fn unknown(found: &Found, bare: &str) -> Warning {
-    let hint = crate::nearest::nearest(bare).map(|name| format!("; did you mean {name}?")).unwrap_or_default();
-    Warning { at: Some(found.at.clone()), text: format!("unknown key {}{hint}", found.key) }
+    let hint = crate::nearest::nearest(bare)
+        .map(|name| format!("; did you mean {name}?"))
+        .unwrap_or_default();
+    Warning {
+        at: Some(found.at.clone()),
+        text: format!("unknown key {}{hint}", found.key),
+    }
 }
 
 /// ZooKeeper also ignores a zoo.cfg key that is given as a property.
@@ -333,12 +454,21 @@ fn unknown_property(name: &str, found: &Found) -> Warning {
     let bare = name.trim_start_matches("zookeeper.");
     let text = match options::find(bare) {
         Some(row) if row.place == Place::Property => {
-            format!("{} has no effect: the name of the property is {}", found.key, row.name)
+            format!(
+                "{} has no effect: the name of the property is {}",
+                found.key, row.name
+            )
         }
-        Some(_) => format!("{} has no effect: {bare} is read from the configuration file only", found.key),
+        Some(_) => format!(
+            "{} has no effect: {bare} is read from the configuration file only",
+            found.key
+        ),
         None => return unknown(found, bare),
     };
-    Warning { at: Some(found.at.clone()), text }
+    Warning {
+        at: Some(found.at.clone()),
+        text,
+    }
 }
 
 fn says(word: &str) -> bool {
@@ -351,8 +481,10 @@ pub(crate) fn decode(text: &str) -> Option<i64> {
         Some(digits) => (true, digits),
         None => (false, text.strip_prefix('+').unwrap_or(text)),
     };
-    let hexadecimal =
-        digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X")).or_else(|| digits.strip_prefix('#'));
+    let hexadecimal = digits
+        .strip_prefix("0x")
+        .or_else(|| digits.strip_prefix("0X"))
+        .or_else(|| digits.strip_prefix('#'));
     let (digits, radix) = match (hexadecimal, digits.strip_prefix('0')) {
         (Some(digits), _) => (digits, 16),
         (None, Some(octal)) if !octal.is_empty() => (octal, 8),
@@ -367,7 +499,9 @@ pub(crate) fn decode(text: &str) -> Option<i64> {
 
 /// `12`, `12h`, `30m`, `1d`, `500ms`.
 fn hours_ms(text: &str) -> Option<i64> {
-    let at = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
+    let at = text
+        .find(|c: char| c.is_ascii_alphabetic())
+        .unwrap_or(text.len());
     let (number, unit) = text.split_at(at);
     let unit_ms: i64 = match unit {
         "ms" => 1,
@@ -382,7 +516,9 @@ fn hours_ms(text: &str) -> Option<i64> {
 
 /// `1024`, `10KB`, `256MB`, `1 gb`; more than 0.
 fn size(text: &str) -> Option<u64> {
-    let at = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let at = text
+        .find(|c: char| !c.is_ascii_digit())
+        .unwrap_or(text.len());
     let (number, unit) = text.split_at(at);
     let unit_bytes: u64 = match unit.trim().to_ascii_lowercase().as_str() {
         "" => 1,
@@ -391,7 +527,11 @@ fn size(text: &str) -> Option<u64> {
         "gb" => 1 << 30,
         _ => return None,
     };
-    number.parse::<u64>().ok()?.checked_mul(unit_bytes).filter(|bytes| *bytes > 0)
+    number
+        .parse::<u64>()
+        .ok()?
+        .checked_mul(unit_bytes)
+        .filter(|bytes| *bytes > 0)
 }
 
 /// `2g`, `2Gi`, `1.5 GB`, `512MiB`. Every unit is a power of 1024, as for Java and Docker.

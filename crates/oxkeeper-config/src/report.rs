@@ -50,10 +50,19 @@ pub enum ConfigError {
     Escape { at: At },
     /// A value that its key does not allow. `key` is shown as it was written, `value` hidden if it is a secret.
     #[error("{at}: {key}={value}: expected {allowed}")]
-    Value { at: At, key: String, value: String, allowed: String },
+    Value {
+        at: At,
+        key: String,
+        value: String,
+        allowed: String,
+    },
     /// A required key is missing.
     #[error("{file}: {key} is not set; {advice}")]
-    Missing { file: String, key: &'static str, advice: &'static str },
+    Missing {
+        file: String,
+        key: &'static str,
+        advice: &'static str,
+    },
     /// Conflicting keys.
     #[error("{at}: {text}")]
     Conflict { at: At, text: String },
@@ -62,7 +71,11 @@ pub enum ConfigError {
     Ensemble { at: At, error: EnsembleError },
     /// A file that cannot be read.
     #[error("{path}: cannot be read ({reason}); {advice}")]
-    File { path: String, reason: String, advice: String },
+    File {
+        path: String,
+        reason: String,
+        advice: String,
+    },
     /// The number of arguments or an argument in the short form of the command line.
     #[error("command line: {text}")]
     Arguments { text: String },

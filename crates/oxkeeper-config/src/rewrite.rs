@@ -15,7 +15,10 @@ use crate::text::{self, Encoding};
 /// for the active file, which has it in its name.
 pub fn dynamic_file(members: &Ensemble, with_version: bool) -> String {
     let text = members.to_string();
-    let mut lines: Vec<&str> = text.lines().filter(|line| with_version || !line.starts_with("version=")).collect();
+    let mut lines: Vec<&str> = text
+        .lines()
+        .filter(|line| with_version || !line.starts_with("version="))
+        .collect();
     lines.sort_unstable();
     lines.join("\n")
 }
@@ -37,13 +40,19 @@ pub fn backup_file_name(config_file: &str) -> String {
 
 /// Whether a configuration file points to a dynamic file.
 pub fn has_dynamic_file(text: &str) -> Result<bool, MalformedEscape> {
-    Ok(properties::parse(text)?.iter().any(|entry| entry.key == "dynamicConfigFile"))
+    Ok(properties::parse(text)?
+        .iter()
+        .any(|entry| entry.key == "dynamicConfigFile"))
 }
 
 /// The configuration file's text without the membership, and with the pointer to the dynamic file at the end.
 /// `erase_client_port`: this server's line now has its client address. All other lines are kept, whereas ZooKeeper
 /// reorders the keys and loses comments.
-pub fn static_file(text: &str, dynamic_file: &str, erase_client_port: bool) -> Result<String, MalformedEscape> {
+pub fn static_file(
+    text: &str,
+    dynamic_file: &str,
+    erase_client_port: bool,
+) -> Result<String, MalformedEscape> {
     // Both lines of a duplicate key must go, but `parse` returns only the later one.
     let mut dropped = BTreeSet::new();
     let mut rest = text.to_string();
@@ -60,7 +69,10 @@ pub fn static_file(text: &str, dynamic_file: &str, erase_client_port: bool) -> R
         rest = blank(&rest, &lines);
         dropped.extend(lines);
     }
-    let kept = properties::natural_lines(text).into_iter().enumerate().filter(|(at, _)| !dropped.contains(&(at + 1)));
+    let kept = properties::natural_lines(text)
+        .into_iter()
+        .enumerate()
+        .filter(|(at, _)| !dropped.contains(&(at + 1)));
     let mut result: String = kept.map(|(_, line)| format!("{line}\n")).collect();
     while result.ends_with("\n\n") || result == "\n" {
         result.pop();
@@ -72,7 +84,11 @@ pub fn static_file(text: &str, dynamic_file: &str, erase_client_port: bool) -> R
     result.push_str("dynamicConfigFile=");
     result.push_str(&escaped(dynamic_file));
     result.push('\n');
-    Ok(if text.contains("\r\n") { result.replace('\n', "\r\n") } else { result })
+    Ok(if text.contains("\r\n") {
+        result.replace('\n', "\r\n")
+    } else {
+        result
+    })
 }
 
 /// A configuration file held as one `char` per byte, so that a rewrite keeps the bytes of the other lines in any encoding.
@@ -87,9 +103,20 @@ impl StaticFile {
         const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
         let (text, encoding) = text::decode(bytes)?;
         // ZooKeeper cannot read UTF-16, so there is nothing to preserve: it becomes UTF-8.
-        let bytes = if matches!(encoding, Encoding::Utf16Le | Encoding::Utf16Be) { text.as_bytes() } else { bytes };
-        let bom = if bytes.starts_with(UTF8_BOM) { UTF8_BOM } else { &[] };
-        Ok(StaticFile { bom, text: bytes[bom.len()..].iter().copied().map(char::from).collect() })
+        let bytes = if matches!(encoding, Encoding::Utf16Le | Encoding::Utf16Be) {
+            text.as_bytes()
+        } else {
+            bytes
+        };
+        let bom = if bytes.starts_with(UTF8_BOM) {
+            UTF8_BOM
+        } else {
+            &[]
+        };
+        Ok(StaticFile {
+            bom,
+            text: bytes[bom.len()..].iter().copied().map(char::from).collect(),
+        })
     }
 
     /// See [`has_dynamic_file`].
@@ -100,13 +127,18 @@ impl StaticFile {
     /// The new content, see [`static_file`].
     pub fn pointing_to(&self, dynamic_file: &str, erase_client_port: bool) -> io::Result<Vec<u8>> {
         let text = static_file(&self.text, dynamic_file, erase_client_port).map_err(malformed)?;
-        let bytes = text.chars().map(|c| u8::try_from(c).expect("only ASCII was added"));
+        let bytes = text
+            .chars()
+            .map(|c| u8::try_from(c).expect("only ASCII was added"));
         Ok(self.bom.iter().copied().chain(bytes).collect())
     }
 }
 
 fn malformed(error: MalformedEscape) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("line {}: \\u needs four hexadecimal digits", error.line))
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!("line {}: \\u needs four hexadecimal digits", error.line),
+    )
 }
 
 fn moves(key: &str, erase_client_port: bool) -> bool {
@@ -145,12 +177,19 @@ mod tests {
 
     #[test]
     fn the_dynamic_file_is_sorted_and_has_its_version_in_its_name() {
-        let text = "server.2=b:1:2\nserver.10=c:1:2:observer;2181\nserver.1=a:1:2\nversion=100000004";
+        let text =
+            "server.2=b:1:2\nserver.10=c:1:2:observer;2181\nserver.1=a:1:2\nversion=100000004";
         let members = Ensemble::from_text(text, MemberRules::default()).unwrap();
         let lines = "server.10=c:1:2:observer;0.0.0.0:2181\nserver.1=a:1:2:participant\nserver.2=b:1:2:participant";
         assert_eq!(dynamic_file(&members, false), lines);
-        assert_eq!(dynamic_file(&members, true), format!("{lines}\nversion=100000004"));
-        assert_eq!(dynamic_file_name("conf/zoo.cfg", &members), "conf/zoo.cfg.dynamic.100000004");
+        assert_eq!(
+            dynamic_file(&members, true),
+            format!("{lines}\nversion=100000004")
+        );
+        assert_eq!(
+            dynamic_file_name("conf/zoo.cfg", &members),
+            "conf/zoo.cfg.dynamic.100000004"
+        );
     }
 
     /// Kubernetes operators compare these lines byte for byte, and would otherwise reconfigure for ever.
@@ -171,8 +210,14 @@ mod tests {
             static_file(text, "/c/zoo.cfg.dynamic.1", true).unwrap(),
             "# ours\ntickTime=2000\n\nclientPortListenBacklog=9\ndynamicConfigFile=/c/zoo.cfg.dynamic.1\n"
         );
-        assert_eq!(static_file("clientPort=1", "C:\\x", false).unwrap(), "clientPort=1\ndynamicConfigFile=C:\\\\x\n");
-        assert_eq!(static_file("", "/x", false).unwrap(), "dynamicConfigFile=/x\n");
+        assert_eq!(
+            static_file("clientPort=1", "C:\\x", false).unwrap(),
+            "clientPort=1\ndynamicConfigFile=C:\\\\x\n"
+        );
+        assert_eq!(
+            static_file("", "/x", false).unwrap(),
+            "dynamicConfigFile=/x\n"
+        );
         // Kubernetes operators copy the last line into a new file, so the pointer must be last.
         let again = static_file("dynamicConfigFile=/old\ntickTime=1", "/new", false).unwrap();
         assert_eq!(again, "tickTime=1\ndynamicConfigFile=/new\n");
@@ -181,15 +226,33 @@ mod tests {
     #[test]
     fn a_rewrite_keeps_the_bytes_of_other_lines() {
         let cases: [(&[u8], &[u8]); 6] = [
-            (b"# J\xfcrgen\nserver.1=a:1:2\n", b"# J\xfcrgen\ndynamicConfigFile=/\\u00e9\n"),
-            (b"dataDir=/\xc3\xa0\n", b"dataDir=/\xc3\xa0\ndynamicConfigFile=/\\u00e9\n"),
-            (b"\xef\xbb\xbfserver.1=a:1:2\na=1", b"\xef\xbb\xbfa=1\ndynamicConfigFile=/\\u00e9\n"),
-            (b"\xff\xfea\0=\0\xe9\0", b"a=\xc3\xa9\ndynamicConfigFile=/\\u00e9\n"),
+            (
+                b"# J\xfcrgen\nserver.1=a:1:2\n",
+                b"# J\xfcrgen\ndynamicConfigFile=/\\u00e9\n",
+            ),
+            (
+                b"dataDir=/\xc3\xa0\n",
+                b"dataDir=/\xc3\xa0\ndynamicConfigFile=/\\u00e9\n",
+            ),
+            (
+                b"\xef\xbb\xbfserver.1=a:1:2\na=1",
+                b"\xef\xbb\xbfa=1\ndynamicConfigFile=/\\u00e9\n",
+            ),
+            (
+                b"\xff\xfea\0=\0\xe9\0",
+                b"a=\xc3\xa9\ndynamicConfigFile=/\\u00e9\n",
+            ),
             (b"a=1\r\n", b"a=1\r\ndynamicConfigFile=/\\u00e9\r\n"),
             (b"a=1\\\n", b"a=1\\\n\ndynamicConfigFile=/\\u00e9\n"),
         ];
         for (before, after) in cases {
-            assert_eq!(StaticFile::new(before).unwrap().pointing_to("/\u{e9}", false).unwrap(), after);
+            assert_eq!(
+                StaticFile::new(before)
+                    .unwrap()
+                    .pointing_to("/\u{e9}", false)
+                    .unwrap(),
+                after
+            );
             assert!(StaticFile::new(after).unwrap().has_dynamic_file().unwrap());
         }
     }

@@ -12,12 +12,18 @@ pub(crate) mod storage;
 
 /// `None` for 0 or less, which means "no limit" or "off".
 pub(crate) fn positive<T: TryFrom<i64>>(number: i64) -> Option<T> {
-    if number > 0 { Some(checked(number)) } else { None }
+    if number > 0 {
+        Some(checked(number))
+    } else {
+        None
+    }
 }
 
 /// Converts a number whose range in the table fits the type.
 pub(crate) fn checked<T: TryFrom<i64>>(number: i64) -> T {
-    T::try_from(number).unwrap_or_else(|_| panic!("{number} passed its range in the table but does not fit its field"))
+    T::try_from(number).unwrap_or_else(|_| {
+        panic!("{number} passed its range in the table but does not fit its field")
+    })
 }
 
 /// KiB to bytes.

@@ -63,18 +63,31 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
-    pub fn new(inputs: &Inputs, variable: &Variable, read_file: &mut ReadFile) -> Result<Sources, ConfigError> {
+    pub fn new(
+        inputs: &Inputs,
+        variable: &Variable,
+        read_file: &mut ReadFile,
+    ) -> Result<Sources, ConfigError> {
         let (main_name, entries) = match &inputs.main {
             MainSource::Defaults => (
                 "built-in defaults".to_string(),
-                vec![entry("clientPort", "2181"), entry("dataDir", "./oxkeeper-data")],
+                vec![
+                    entry("clientPort", "2181"),
+                    entry("dataDir", "./oxkeeper-data"),
+                ],
             ),
             MainSource::File { path, text } => {
-                let entries = properties::parse(text)
-                    .map_err(|e| ConfigError::Escape { at: At { source: path.clone(), line: Some(e.line) } })?;
+                let entries = properties::parse(text).map_err(|e| ConfigError::Escape {
+                    at: At {
+                        source: path.clone(),
+                        line: Some(e.line),
+                    },
+                })?;
                 (path.clone(), entries)
             }
-            MainSource::Arguments(arguments) => ("command line".to_string(), of_arguments(arguments)?),
+            MainSource::Arguments(arguments) => {
+                ("command line".to_string(), of_arguments(arguments)?)
+            }
         };
         let mut properties = BTreeMap::new();
         let variable = |name: &str| match name {
@@ -85,32 +98,61 @@ impl Sources {
         let jvm_options = jvm::options(jvm::SERVER, &inputs.properties, &variable, read_file)?;
         for option in &jvm_options {
             if let Some((key, value)) = option.property() {
-                properties.insert(key.into(), (value.into(), At { source: option.source.clone(), line: None }));
+                properties.insert(
+                    key.into(),
+                    (
+                        value.into(),
+                        At {
+                            source: option.source.clone(),
+                            line: None,
+                        },
+                    ),
+                );
             }
         }
-        Ok(Sources { main_name, entries, properties, jvm_options })
+        Ok(Sources {
+            main_name,
+            entries,
+            properties,
+            jvm_options,
+        })
     }
 
     pub fn entry(&self, key: &str) -> Option<Found> {
-        self.entries.iter().find(|e| e.key == key).map(|e| self.found(e))
+        self.entries
+            .iter()
+            .find(|e| e.key == key)
+            .map(|e| self.found(e))
     }
 
     pub fn found(&self, entry: &Entry) -> Found {
-        Found { at: self.at(entry), key: entry.key.clone(), value: entry.value.clone() }
+        Found {
+            at: self.at(entry),
+            key: entry.key.clone(),
+            value: entry.value.clone(),
+        }
     }
 
     pub fn at(&self, entry: &Entry) -> At {
-        At { source: self.main_name.clone(), line: Some(entry.line).filter(|line| *line > 0) }
+        At {
+            source: self.main_name.clone(),
+            line: Some(entry.line).filter(|line| *line > 0),
+        }
     }
 
     pub fn property(&self, name: &str) -> Option<Found> {
         let (value, at) = self.properties.get(name)?;
-        Some(Found { at: at.clone(), key: format!("-D{name}"), value: value.trim().to_string() })
+        Some(Found {
+            at: at.clone(),
+            key: format!("-D{name}"),
+            value: value.trim().to_string(),
+        })
     }
 
     /// The effective value of a row: the file's, or else the first property that is set.
     pub fn find(&self, row: &OptionDef) -> Option<Found> {
-        self.entry(row.name).or_else(|| row.properties().iter().find_map(|name| self.property(name)))
+        self.entry(row.name)
+            .or_else(|| row.properties().iter().find_map(|name| self.property(name)))
     }
 
     /// All members of a family, by the suffix that matches `*`. zoo.cfg takes precedence over properties.
@@ -120,7 +162,8 @@ impl Sources {
         if row.place == Place::Generic {
             let prefix = format!("zookeeper.{prefix}");
             for name in self.properties.keys() {
-                if let (Some(end), Some(found)) = (name.strip_prefix(&prefix), self.property(name)) {
+                if let (Some(end), Some(found)) = (name.strip_prefix(&prefix), self.property(name))
+                {
                     family.insert(end.to_string(), found);
                 }
             }
@@ -133,7 +176,12 @@ impl Sources {
 }
 
 pub(crate) fn entry(key: &str, value: &str) -> Entry {
-    Entry { key: key.to_string(), value: value.to_string(), line: 0, line_last: 0 }
+    Entry {
+        key: key.to_string(),
+        value: value.to_string(),
+        line: 0,
+        line_last: 0,
+    }
 }
 
 /// ZooKeeper's `ServerConfig.parse(String[])`.
@@ -146,7 +194,11 @@ fn of_arguments(arguments: &[String]) -> Result<Vec<Entry>, ConfigError> {
         return Err(ConfigError::Arguments { text });
     }
     let keys = ["clientPort", "dataDir", "tickTime", "maxClientCnxns"];
-    Ok(keys.into_iter().zip(arguments).map(|(key, value)| entry(key, value.trim())).collect())
+    Ok(keys
+        .into_iter()
+        .zip(arguments)
+        .map(|(key, value)| entry(key, value.trim()))
+        .collect())
 }
 
 #[cfg(test)]
@@ -162,7 +214,19 @@ mod tests {
             ..Inputs::default()
         };
         let sources = Sources::new(&inputs, &|_| None, &mut |_| Ok(None)).unwrap();
-        let all: Vec<_> = sources.properties.iter().map(|(k, (v, at))| format!("{k}={v} {at}")).collect();
-        assert_eq!(all, ["b=3 JVMFLAGS", "c= SERVER_JVMFLAGS", "d=4 command line", "zookeeper.a=1 SERVER_JVMFLAGS"]);
+        let all: Vec<_> = sources
+            .properties
+            .iter()
+            .map(|(k, (v, at))| format!("{k}={v} {at}"))
+            .collect();
+        assert_eq!(
+            all,
+            [
+                "b=3 JVMFLAGS",
+                "c= SERVER_JVMFLAGS",
+                "d=4 command line",
+                "zookeeper.a=1 SERVER_JVMFLAGS"
+            ]
+        );
     }
 }

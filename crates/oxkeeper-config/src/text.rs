@@ -40,7 +40,9 @@ pub fn decode(bytes: &[u8]) -> io::Result<(String, Encoding)> {
 /// Without a BOM, UTF-16 is recognised by the zero byte of its first character, which is ASCII in every format we read.
 fn detect(start: &[u8]) -> io::Result<Encoding> {
     match start {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => Err(invalid("UTF-32 or binary data")),
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => {
+            Err(invalid("UTF-32 or binary data"))
+        }
         [0xff, 0xfe, ..] | [_, 0, ..] => Ok(Encoding::Utf16Le),
         [0xfe, 0xff, ..] | [0, _, ..] => Ok(Encoding::Utf16Be),
         _ => Ok(Encoding::Utf8),
@@ -51,20 +53,38 @@ pub(crate) fn utf8_or_latin1(bytes: &[u8]) -> (String, Encoding) {
     let bytes = bytes.strip_prefix(UTF8_BOM).unwrap_or(bytes);
     match str::from_utf8(bytes) {
         Ok(text) => (text.to_owned(), Encoding::Utf8),
-        Err(_) => (bytes.iter().copied().map(char::from).collect(), Encoding::Latin1),
+        Err(_) => (
+            bytes.iter().copied().map(char::from).collect(),
+            Encoding::Latin1,
+        ),
     }
 }
 
 fn utf16(bytes: &[u8], encoding: Encoding) -> io::Result<String> {
     let malformed = || invalid(&format!("malformed {encoding}"));
-    let (pairs, []) = bytes.as_chunks::<2>() else { return Err(malformed()) };
-    let unit = if encoding == Encoding::Utf16Le { u16::from_le_bytes } else { u16::from_be_bytes };
-    let units = pairs.iter().copied().map(unit).skip_while(|unit| *unit == 0xfeff);
-    char::decode_utf16(units).collect::<Result<_, _>>().map_err(|_| malformed())
+    let (pairs, []) = bytes.as_chunks::<2>() else {
+        return Err(malformed());
+    };
+    let unit = if encoding == Encoding::Utf16Le {
+        u16::from_le_bytes
+    } else {
+        u16::from_be_bytes
+    };
+    let units = pairs
+        .iter()
+        .copied()
+        .map(unit)
+        .skip_while(|unit| *unit == 0xfeff);
+    char::decode_utf16(units)
+        .collect::<Result<_, _>>()
+        .map_err(|_| malformed())
 }
 
 fn invalid(found: &str) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, format!("the input is {found}; save it as UTF-8 text"))
+    io::Error::new(
+        ErrorKind::InvalidData,
+        format!("the input is {found}; save it as UTF-8 text"),
+    )
 }
 
 /// The decoded lines of a stream, without their LF or CRLF.
@@ -78,13 +98,22 @@ pub struct Lines<R> {
 
 impl<R: BufRead> Lines<R> {
     pub fn new(input: R) -> Lines<R> {
-        Lines { input, encoding: None }
+        Lines {
+            input,
+            encoding: None,
+        }
     }
 
     fn read_line(&mut self) -> io::Result<Option<String>> {
         let mut bytes = Vec::new();
         if self.encoding.is_none() {
-            self.encoding = self.input.fill_buf().ok().and_then(|start| start.get(..4)).map(detect).transpose()?;
+            self.encoding = self
+                .input
+                .fill_buf()
+                .ok()
+                .and_then(|start| start.get(..4))
+                .map(detect)
+                .transpose()?;
         }
         if self.input.read_until(b'\n', &mut bytes)? == 0 {
             return Ok(None);
@@ -95,7 +124,11 @@ impl<R: BufRead> Lines<R> {
             utf8_or_latin1(&bytes).0
         } else {
             // The byte 0x0a may be half of any code unit.
-            let line_feed = if encoding == Encoding::Utf16Le { b"\n\0" } else { b"\0\n" };
+            let line_feed = if encoding == Encoding::Utf16Le {
+                b"\n\0"
+            } else {
+                b"\0\n"
+            };
             let mut rest = io::Read::bytes(&mut self.input);
             while bytes.len() % 2 == 1 || !bytes.ends_with(line_feed) {
                 let Some(byte) = rest.next() else { break };
@@ -121,7 +154,9 @@ mod tests {
     use super::*;
 
     fn lines(bytes: &[u8], buffer: usize) -> Vec<String> {
-        Lines::new(io::BufReader::with_capacity(buffer, bytes)).collect::<Result<_, _>>().unwrap()
+        Lines::new(io::BufReader::with_capacity(buffer, bytes))
+            .collect::<Result<_, _>>()
+            .unwrap()
     }
 
     #[test]
@@ -130,12 +165,22 @@ mod tests {
         for saved in [text.to_owned(), format!("\u{feff}{text}")] {
             for (bytes, encoding) in [
                 (saved.as_bytes().to_vec(), Encoding::Utf8),
-                (saved.encode_utf16().flat_map(u16::to_le_bytes).collect(), Encoding::Utf16Le),
-                (saved.encode_utf16().flat_map(u16::to_be_bytes).collect(), Encoding::Utf16Be),
+                (
+                    saved.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+                    Encoding::Utf16Le,
+                ),
+                (
+                    saved.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+                    Encoding::Utf16Be,
+                ),
             ] {
                 assert_eq!(decode(&bytes).unwrap(), (text.to_owned(), encoding));
                 for buffer in [1, 3, 4096] {
-                    assert_eq!(lines(&bytes, buffer), text.lines().collect::<Vec<_>>(), "{encoding}, {buffer}");
+                    assert_eq!(
+                        lines(&bytes, buffer),
+                        text.lines().collect::<Vec<_>>(),
+                        "{encoding}, {buffer}"
+                    );
                 }
             }
         }
@@ -143,18 +188,30 @@ mod tests {
 
     #[test]
     fn invalid_utf8_is_latin1() {
-        assert_eq!(decode(b"caf\xe9").unwrap(), ("café".to_owned(), Encoding::Latin1));
+        assert_eq!(
+            decode(b"caf\xe9").unwrap(),
+            ("café".to_owned(), Encoding::Latin1)
+        );
         assert_eq!(lines(b"caf\xe9\ncaf\xc3\xa9\n", 64), ["café", "café"]);
         assert!(lines(b"", 64).is_empty());
     }
 
     #[test]
     fn errors_name_the_encoding() {
-        for (bytes, name) in
-            [(&b"\xff\xfea"[..], "UTF-16LE"), (b"\xfe\xff\xd8\0", "UTF-16BE"), (b"\xff\xfe\0\0a\0\0\0", "UTF-32")]
-        {
+        for (bytes, name) in [
+            (&b"\xff\xfea"[..], "UTF-16LE"),
+            (b"\xfe\xff\xd8\0", "UTF-16BE"),
+            (b"\xff\xfe\0\0a\0\0\0", "UTF-32"),
+        ] {
             assert!(decode(bytes).unwrap_err().to_string().contains(name));
-            assert!(Lines::new(bytes).next().unwrap().unwrap_err().to_string().contains(name));
+            assert!(
+                Lines::new(bytes)
+                    .next()
+                    .unwrap()
+                    .unwrap_err()
+                    .to_string()
+                    .contains(name)
+            );
         }
     }
 }

@@ -5,12 +5,23 @@ use oxkeeper_config::{Config, Inputs, MainSource, ServerConfig};
 use std::path::Path;
 use std::time::Duration;
 
-const BASE: &str = "dataDir=/d\nclientPort=1\ninitLimit=5\nsyncLimit=5\nserver.1=a:2:3\nserver.2=b:2:3\n";
+const BASE: &str =
+    "dataDir=/d\nclientPort=1\ninitLimit=5\nsyncLimit=5\nserver.1=a:2:3\nserver.2=b:2:3\n";
 
 fn inputs(lines: &str, properties: &[(&str, &str)]) -> Inputs {
-    let main = MainSource::File { path: "zoo.cfg".into(), text: format!("{BASE}{lines}") };
-    let properties = properties.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
-    Inputs { main, properties, ..Inputs::default() }
+    let main = MainSource::File {
+        path: "zoo.cfg".into(),
+        text: format!("{BASE}{lines}"),
+    };
+    let properties = properties
+        .iter()
+        .map(|(key, value)| (key.to_string(), value.to_string()))
+        .collect();
+    Inputs {
+        main,
+        properties,
+        ..Inputs::default()
+    }
 }
 
 fn myid(path: &Path) -> std::io::Result<Option<String>> {
@@ -26,24 +37,49 @@ fn config_carries_every_setting() {
     let config = Config::load(&inputs, &mut myid).unwrap();
     assert_eq!(config.oracle_path(), Some("/o".into()));
     assert_eq!(config.console().unwrap().hosts, ["x", "y"]);
-    assert_eq!((config.path_stats().unwrap().slots, config.tracked_messages()), (60, Some(10)));
-    assert_eq!((config.crl_file("ssl."), config.crl_file("ssl.quorum.")), (Some(Path::new("/crl")), None));
+    assert_eq!(
+        (
+            config.path_stats().unwrap().slots,
+            config.tracked_messages()
+        ),
+        (60, Some(10))
+    );
+    assert_eq!(
+        (config.crl_file("ssl."), config.crl_file("ssl.quorum.")),
+        (Some(Path::new("/crl")), None)
+    );
     assert_eq!(config.slow_request_threshold(), Duration::from_millis(16));
     assert!(config.canonicalizes_member_hosts() && config.requests_fips_mode());
 
     let mut upgraded = config.upgrade().unwrap();
     upgraded.base.properties.clear();
-    assert_eq!(format!("{upgraded:?}"), format!("{:?}", ServerConfig::load(&inputs, &|_| None, &mut myid).unwrap()));
+    assert_eq!(
+        format!("{upgraded:?}"),
+        format!(
+            "{:?}",
+            ServerConfig::load(&inputs, &|_| None, &mut myid).unwrap()
+        )
+    );
 }
 
 #[test]
 fn system_property_cannot_set_a_file_only_key() {
-    let config = Config::load(&inputs("", &[("zookeeper.oraclePath", "/o"), ("oraclePath", "/o")]), &mut myid).unwrap();
+    let config = Config::load(
+        &inputs("", &[("zookeeper.oraclePath", "/o"), ("oraclePath", "/o")]),
+        &mut myid,
+    )
+    .unwrap();
     assert_eq!(config.oracle_path(), None);
 }
 
 #[test]
 fn from_args_reads_the_short_form() {
     let config = Config::from_args("0", "/d", Some("2000"), None).unwrap();
-    assert_eq!((config.sessions.tick_time_ms, config.slow_request_threshold()), (2000, Duration::from_secs(1)));
+    assert_eq!(
+        (
+            config.sessions.tick_time_ms,
+            config.slow_request_threshold()
+        ),
+        (2000, Duration::from_secs(1))
+    );
 }

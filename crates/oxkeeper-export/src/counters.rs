@@ -48,7 +48,9 @@ impl Counters {
         if source.is_some_and(|counter| counter > 0) {
             self.0.entry(path.into()).or_default().source = source;
         }
-        let Some((parent, name)) = path.rsplit_once('/') else { return };
+        let Some((parent, name)) = path.rsplit_once('/') else {
+            return;
+        };
         let parent = self.0.entry(parent.into()).or_default();
         parent.children += 1;
         if let Some(number) = number(name) {
@@ -61,29 +63,46 @@ impl Counters {
 
     /// Notes that the target lacked a node that was added.
     pub fn note_created(&mut self, path: &str) {
-        if let Some(parent) = path.rsplit_once('/').and_then(|(parent, _)| self.0.get_mut(parent)) {
+        if let Some(parent) = path
+            .rsplit_once('/')
+            .and_then(|(parent, _)| self.0.get_mut(parent))
+        {
             parent.created += 1;
         }
     }
 
     /// The counters that an export must list, because its nodes imply others.
     pub fn listed(&self) -> BTreeMap<&str, u32> {
-        let listed = |counter: &Counter| counter.source.filter(|source| *source != counter.implied());
-        self.0.iter().filter_map(|(path, counter)| Some((path.as_str(), listed(counter)?))).collect()
+        let listed =
+            |counter: &Counter| counter.source.filter(|source| *source != counter.implied());
+        self.0
+            .iter()
+            .filter_map(|(path, counter)| Some((path.as_str(), listed(counter)?)))
+            .collect()
     }
 
     /// A restore keeps all counters. A copy pays only for those whose sequential children it takes along.
     pub fn wanted(&self, is_restore: bool) -> impl Iterator<Item = Wanted<'_>> {
-        self.0.iter().filter(move |(_, node)| is_restore || node.has_sequential_child).filter_map(|(path, node)| {
-            let counter = node.source.unwrap_or(node.implied());
-            (counter > node.children).then_some(Wanted { path, counter, created: node.created })
-        })
+        self.0
+            .iter()
+            .filter(move |(_, node)| is_restore || node.has_sequential_child)
+            .filter_map(|(path, node)| {
+                let counter = node.source.unwrap_or(node.implied());
+                (counter > node.children).then_some(Wanted {
+                    path,
+                    counter,
+                    created: node.created,
+                })
+            })
     }
 }
 
 fn number(name: &str) -> Option<u32> {
     let digits = name.get(name.len().checked_sub(DIGITS)?..)?;
-    digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok())?
+    digits
+        .bytes()
+        .all(|byte| byte.is_ascii_digit())
+        .then(|| digits.parse().ok())?
 }
 
 #[cfg(test)]
@@ -93,7 +112,9 @@ mod tests {
     fn queue(source: Option<u32>, names: &[&str]) -> Counters {
         let mut counters = Counters::default();
         counters.add("", source);
-        names.iter().for_each(|name| counters.add(&format!("/{name}"), Some(0)));
+        names
+            .iter()
+            .for_each(|name| counters.add(&format!("/{name}"), Some(0)));
         counters
     }
 
@@ -101,7 +122,14 @@ mod tests {
     fn the_counter_follows_from_the_stat() {
         for (created, children) in [(0, 0), (7, 2), (i32::MAX, 1), (i32::MAX, 0)] {
             let cversion = created.wrapping_mul(2).wrapping_sub(children);
-            assert_eq!(counter(&Stat { cversion, num_children: children, ..Stat::default() }), created as u32);
+            assert_eq!(
+                counter(&Stat {
+                    cversion,
+                    num_children: children,
+                    ..Stat::default()
+                }),
+                created as u32
+            );
         }
     }
 
@@ -109,17 +137,44 @@ mod tests {
     fn counters_come_from_the_source_or_else_from_plausible_names() {
         for (source, names, listed, restored, copied) in [
             (Some(2), &["a", "n0000000001"][..], None, None, None),
-            (Some(8), &["n0000000006", "n0000000007"], None, Some(8), Some(8)),
+            (
+                Some(8),
+                &["n0000000006", "n0000000007"],
+                None,
+                Some(8),
+                Some(8),
+            ),
             (Some(9), &["n0000000006"], Some(9), Some(9), Some(9)),
             (Some(9), &[], Some(9), Some(9), None),
             (Some(1), &["id-0000500000"], Some(1), None, None),
-            (Some(50_000_001), &["n0050000000"], Some(50_000_001), Some(50_000_001), Some(50_000_001)),
-            (None, &["0000000006", "é123456789", "+000000009"], None, Some(7), None),
+            (
+                Some(50_000_001),
+                &["n0050000000"],
+                Some(50_000_001),
+                Some(50_000_001),
+                Some(50_000_001),
+            ),
+            (
+                None,
+                &["0000000006", "é123456789", "+000000009"],
+                None,
+                Some(7),
+                None,
+            ),
             (None, &["at-1798182149", "9999999999"], None, None, None),
         ] {
             let counters = queue(source, names);
-            let wanted = |is_restore| counters.wanted(is_restore).next().map(|wanted| wanted.counter);
-            let found = (counters.listed().get("").copied(), wanted(true), wanted(false));
+            let wanted = |is_restore| {
+                counters
+                    .wanted(is_restore)
+                    .next()
+                    .map(|wanted| wanted.counter)
+            };
+            let found = (
+                counters.listed().get("").copied(),
+                wanted(true),
+                wanted(false),
+            );
             assert_eq!(found, (listed, restored, copied), "{names:?}");
         }
     }

@@ -28,16 +28,18 @@ impl Entry {
     /// The first digest id whose password hash the server has hidden.
     pub fn masked_id(&self) -> Option<&str> {
         let mut ids = self.acl.iter().map(|acl| &acl.id);
-        ids.find(|id| id.scheme == "digest" && id.id.ends_with(":x")).map(|id| id.id.as_str())
+        ids.find(|id| id.scheme == "digest" && id.id.ends_with(":x"))
+            .map(|id| id.id.as_str())
     }
 
     pub fn options(&self) -> NodeOptions {
         let options: NodeOptions = match self.kind {
             Kind::Persistent => CreateMode::Persistent.into(),
             Kind::Container => CreateMode::Container.into(),
-            Kind::Ttl { ttl_ms } => {
-                NodeOptions::with_ttl(CreateMode::PersistentWithTtl, Duration::from_millis(ttl_ms as u64))
-            }
+            Kind::Ttl { ttl_ms } => NodeOptions::with_ttl(
+                CreateMode::PersistentWithTtl,
+                Duration::from_millis(ttl_ms as u64),
+            ),
         };
         options.acl(self.acl.clone())
     }
@@ -45,7 +47,10 @@ impl Entry {
 
 /// `None` for an ephemeral node.
 pub fn kind(stat: &Stat) -> Option<Kind> {
-    let rules = OwnerRules { extended_types: true, emulate_353_ttl: false };
+    let rules = OwnerRules {
+        extended_types: true,
+        emulate_353_ttl: false,
+    };
     match Owner::from_raw(stat.ephemeral_owner, rules) {
         Ok(Owner::None) => Some(Kind::Persistent),
         Ok(Owner::Container) => Some(Kind::Container),
@@ -78,9 +83,13 @@ mod tests {
 
     #[test]
     fn places_are_found_again() {
-        for (root, path, rest) in
-            [("/", "/", ""), ("/", "/a", "/a"), ("/a", "/a", ""), ("/a", "/a/b", "/b"), ("/a/b", "/a/b/c d", "/c d")]
-        {
+        for (root, path, rest) in [
+            ("/", "/", ""),
+            ("/", "/a", "/a"),
+            ("/a", "/a", ""),
+            ("/a", "/a/b", "/b"),
+            ("/a/b", "/a/b/c d", "/c d"),
+        ] {
             assert_eq!(below(root, path), rest);
             assert_eq!(place(root, rest), path);
         }
@@ -88,10 +97,18 @@ mod tests {
 
     #[test]
     fn the_owner_tells_the_kind() {
-        let of = |owner: Owner| kind(&Stat { ephemeral_owner: owner.raw(), ..Stat::default() });
+        let of = |owner: Owner| {
+            kind(&Stat {
+                ephemeral_owner: owner.raw(),
+                ..Stat::default()
+            })
+        };
         assert_eq!(of(Owner::None), Some(Kind::Persistent));
         assert_eq!(of(Owner::Container), Some(Kind::Container));
         assert_eq!(of(Owner::Ttl { ttl_ms: 7 }), Some(Kind::Ttl { ttl_ms: 7 }));
-        assert_eq!(of(Owner::Session(oxkeeper_client::SessionId(1 << 56))), None);
+        assert_eq!(
+            of(Owner::Session(oxkeeper_client::SessionId(1 << 56))),
+            None
+        );
     }
 }

@@ -14,8 +14,13 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 const FORMAT: &str = "oxkeeper-subtree-1";
-const PERMS: [(char, Perms); 5] =
-    [('c', Perms::CREATE), ('d', Perms::DELETE), ('r', Perms::READ), ('w', Perms::WRITE), ('a', Perms::ADMIN)];
+const PERMS: [(char, Perms); 5] = [
+    ('c', Perms::CREATE),
+    ('d', Perms::DELETE),
+    ('r', Perms::READ),
+    ('w', Perms::WRITE),
+    ('a', Perms::ADMIN),
+];
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -63,13 +68,25 @@ pub struct Writer<W: Write> {
 impl<W: Write> Writer<W> {
     /// `path` is where the entries come from.
     pub fn begin(mut out: W, path: &str) -> io::Result<Writer<W>> {
-        write!(out, r#"{{"format":"{FORMAT}","path":{},"nodes":["#, serde_json::to_string(path)?)?;
-        Ok(Writer { out, is_first: true, has_text: true, counters: Counters::default() })
+        write!(
+            out,
+            r#"{{"format":"{FORMAT}","path":{},"nodes":["#,
+            serde_json::to_string(path)?
+        )?;
+        Ok(Writer {
+            out,
+            is_first: true,
+            has_text: true,
+            counters: Counters::default(),
+        })
     }
     /// Writes all data as base64, whose size is predictable. Escapes can make text six times as long.
     #[must_use]
     pub fn without_text(self) -> Writer<W> {
-        Writer { has_text: false, ..self }
+        Writer {
+            has_text: false,
+            ..self
+        }
     }
     /// Like [`Writer::write`], and keeps the node's sequence counter.
     pub fn write_with_stat(&mut self, entry: &Entry, stat: &Stat) -> io::Result<()> {
@@ -77,16 +94,24 @@ impl<W: Write> Writer<W> {
         self.write(entry)
     }
     pub fn write(&mut self, entry: &Entry) -> io::Result<()> {
-        let text = std::str::from_utf8(&entry.data).ok().filter(|_| self.has_text).map(str::to_owned);
+        let text = std::str::from_utf8(&entry.data)
+            .ok()
+            .filter(|_| self.has_text)
+            .map(str::to_owned);
         let record = Record {
             path: entry.path.clone(),
             base64: text.is_none().then(|| BASE64_STANDARD.encode(&entry.data)),
             text,
             acl: entry.acl.iter().map(acl_text).collect(),
             container: entry.kind == Kind::Container,
-            ttl_ms: if let Kind::Ttl { ttl_ms } = entry.kind { Some(ttl_ms) } else { None },
+            ttl_ms: if let Kind::Ttl { ttl_ms } = entry.kind {
+                Some(ttl_ms)
+            } else {
+                None
+            },
         };
-        self.out.write_all(if self.is_first { b"\n" } else { b",\n" })?;
+        self.out
+            .write_all(if self.is_first { b"\n" } else { b",\n" })?;
         self.is_first = false;
         serde_json::to_writer(&mut self.out, &record)?;
         Ok(())
@@ -105,8 +130,9 @@ impl<W: Write> Writer<W> {
 
 /// Whether a file is an export, even a reformatted or truncated one.
 pub fn is_export(input: &[u8]) -> bool {
-    text::decode(input)
-        .is_ok_and(|(text, _)| text.trim_start().starts_with('{') && text.contains(&format!("\"{FORMAT}\"")))
+    text::decode(input).is_ok_and(|(text, _)| {
+        text.trim_start().starts_with('{') && text.contains(&format!("\"{FORMAT}\""))
+    })
 }
 
 /// Reads a whole document before anything is done with it: half a file changes nothing.
@@ -114,10 +140,13 @@ pub fn is_export(input: &[u8]) -> bool {
 /// Errors: one line with the place in the file.
 pub fn read(input: &[u8]) -> Result<Export, String> {
     let (input, _) = text::decode(input).map_err(|error| error.to_string())?;
-    let document: Document =
-        serde_json::from_str(&input).map_err(|error| format!("not a valid subtree export: {error}"))?;
+    let document: Document = serde_json::from_str(&input)
+        .map_err(|error| format!("not a valid subtree export: {error}"))?;
     if document.format != FORMAT {
-        return Err(format!("unsupported format '{}', expected '{FORMAT}'", document.format));
+        return Err(format!(
+            "unsupported format '{}', expected '{FORMAT}'",
+            document.format
+        ));
     }
     let mut entries = Vec::with_capacity(document.nodes.len());
     for (at, record) in document.nodes.into_iter().enumerate() {
@@ -133,10 +162,20 @@ pub fn read(input: &[u8]) -> Result<Export, String> {
         }
         entries[at - 1].has_children = rest.is_some_and(|rest| rest.starts_with('/'));
     }
-    if let Some((path, counter)) = document.sequences.iter().find(|(_, counter)| i32::try_from(**counter).is_err()) {
-        return Err(format!("the sequence counter of '{path}' is {counter}, but must be at most {}", i32::MAX));
+    if let Some((path, counter)) = document
+        .sequences
+        .iter()
+        .find(|(_, counter)| i32::try_from(**counter).is_err())
+    {
+        return Err(format!(
+            "the sequence counter of '{path}' is {counter}, but must be at most {}",
+            i32::MAX
+        ));
     }
-    Ok(Export { entries, sequences: document.sequences })
+    Ok(Export {
+        entries,
+        sequences: document.sequences,
+    })
 }
 
 fn entry(record: Record) -> Result<Entry, String> {
@@ -145,7 +184,9 @@ fn entry(record: Record) -> Result<Entry, String> {
     }
     let data = match (record.text, record.base64) {
         (Some(text), None) => text.into_bytes(),
-        (None, Some(text)) => BASE64_STANDARD.decode(text).map_err(|error| format!("invalid base64: {error}"))?,
+        (None, Some(text)) => BASE64_STANDARD
+            .decode(text)
+            .map_err(|error| format!("invalid base64: {error}"))?,
         _ => return Err("expected either 'text' or 'base64'".into()),
     };
     let kind = match (record.container, record.ttl_ms) {
@@ -154,26 +195,49 @@ fn entry(record: Record) -> Result<Entry, String> {
         (false, Some(ttl_ms)) if ttl_ms > 0 => Kind::Ttl { ttl_ms },
         _ => return Err("expected either 'container' or a 'ttl_ms' above 0".into()),
     };
-    let acl = record.acl.iter().map(|text| acl(text)).collect::<Result<Vec<Acl>, String>>()?;
+    let acl = record
+        .acl
+        .iter()
+        .map(|text| acl(text))
+        .collect::<Result<Vec<Acl>, String>>()?;
     if acl.is_empty() {
         return Err("its 'acl' has no entry".into());
     }
-    Ok(Entry { path: record.path, data, acl, kind, has_children: false })
+    Ok(Entry {
+        path: record.path,
+        data,
+        acl,
+        kind,
+        has_children: false,
+    })
 }
 
 /// `scheme:id:cdrwa`, as `setAcl` takes it.
 pub fn acl_text(acl: &Acl) -> String {
-    let perms: String = PERMS.iter().filter(|(_, perm)| acl.perms.grants_any(*perm)).map(|(c, _)| *c).collect();
+    let perms: String = PERMS
+        .iter()
+        .filter(|(_, perm)| acl.perms.grants_any(*perm))
+        .map(|(c, _)| *c)
+        .collect();
     format!("{}:{}:{perms}", acl.id.scheme, acl.id.id)
 }
 
 fn acl(text: &str) -> Result<Acl, String> {
-    let wrong = || format!("invalid ACL entry '{text}': expected scheme:id:permissions, such as world:anyone:cdrwa");
+    let wrong = || {
+        format!(
+            "invalid ACL entry '{text}': expected scheme:id:permissions, such as world:anyone:cdrwa"
+        )
+    };
     let (scheme, rest) = text.split_once(':').ok_or_else(wrong)?;
     let (id, letters) = rest.rsplit_once(':').ok_or_else(wrong)?;
     let mut perms = 0;
     for letter in letters.chars() {
-        perms |= PERMS.iter().find(|(c, _)| *c == letter).ok_or_else(wrong)?.1.0;
+        perms |= PERMS
+            .iter()
+            .find(|(c, _)| *c == letter)
+            .ok_or_else(wrong)?
+            .1
+            .0;
     }
     Ok(Acl::new(Perms(perms), Id::new(scheme, id)))
 }
@@ -186,7 +250,9 @@ mod tests {
     fn written(entries: &[Entry]) -> String {
         let mut out = Vec::new();
         let mut writer = Writer::begin(&mut out, "/app \"1\"").unwrap();
-        entries.iter().for_each(|entry| writer.write(entry).unwrap());
+        entries
+            .iter()
+            .for_each(|entry| writer.write(entry).unwrap());
         writer.finish().unwrap();
         String::from_utf8(out).unwrap()
     }
@@ -203,13 +269,28 @@ mod tests {
         };
         let entries = [
             entry("", b"", open_acl(), Kind::Persistent, true),
-            entry("/a b", b"line\n\"\0\x7f\xc3\xbc", vec![digest], Kind::Container, true),
-            entry("/a b/c", &(0..=255).collect::<Vec<u8>>(), open_acl(), Kind::Ttl { ttl_ms: 9 }, false),
+            entry(
+                "/a b",
+                b"line\n\"\0\x7f\xc3\xbc",
+                vec![digest],
+                Kind::Container,
+                true,
+            ),
+            entry(
+                "/a b/c",
+                &(0..=255).collect::<Vec<u8>>(),
+                open_acl(),
+                Kind::Ttl { ttl_ms: 9 },
+                false,
+            ),
             entry("/a b-", b"x", open_acl(), Kind::Persistent, false),
         ];
         let text = written(&entries);
         assert_eq!(read(text.as_bytes()).unwrap().entries, entries);
-        assert!(text.contains("{\"path\":\"/a b-\",\"text\":\"x\",\"acl\":[\"world:anyone:cdrwa\"]}\n"), "{text}");
+        assert!(
+            text.contains("{\"path\":\"/a b-\",\"text\":\"x\",\"acl\":[\"world:anyone:cdrwa\"]}\n"),
+            "{text}"
+        );
     }
 
     #[test]
@@ -217,16 +298,34 @@ mod tests {
         let good = written(&[]);
         for (text, due) in [
             (&good[..good.len() - 3], "EOF"),
-            (&good.replace("]}", r#"],"sequences":{"":2147483648}}"#), "must be at most"),
-            (&good.replace("tree-1", "tree-9"), "format 'oxkeeper-subtree-9'"),
+            (
+                &good.replace("]}", r#"],"sequences":{"":2147483648}}"#),
+                "must be at most",
+            ),
+            (
+                &good.replace("tree-1", "tree-9"),
+                "format 'oxkeeper-subtree-9'",
+            ),
             (
                 &good.replace("[\n", r#"[{"path":"a","text":"","acl":["world:anyone:r"]}"#),
                 "node 1 ('a'): path does not",
             ),
-            (&good.replace("[\n", r#"[{"path":"/a","acl":["world:anyone:r"]}"#), "either 'text' or 'base64'"),
-            (&good.replace("[\n", r#"[{"path":"/a","text":"","acl":["world:x"]}"#), "scheme:id:permissions"),
-            (&good.replace("[\n", r#"[{"path":"/a","text":"","acl":[]}"#), "no entry"),
-            (&good.replace("[\n", r#"[{"path":"/a","txt":""}"#), "unknown field `txt`"),
+            (
+                &good.replace("[\n", r#"[{"path":"/a","acl":["world:anyone:r"]}"#),
+                "either 'text' or 'base64'",
+            ),
+            (
+                &good.replace("[\n", r#"[{"path":"/a","text":"","acl":["world:x"]}"#),
+                "scheme:id:permissions",
+            ),
+            (
+                &good.replace("[\n", r#"[{"path":"/a","text":"","acl":[]}"#),
+                "no entry",
+            ),
+            (
+                &good.replace("[\n", r#"[{"path":"/a","txt":""}"#),
+                "unknown field `txt`",
+            ),
         ] {
             let error = read(text.as_bytes()).unwrap_err();
             assert!(error.contains(due), "{error}");

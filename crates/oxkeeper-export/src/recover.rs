@@ -7,7 +7,10 @@ use oxkeeper_types::Zxid;
 /// The Oxkeeper shell and bash read the path as one word. So do other POSIX shells, except for the last form, in which they
 /// find no quote that could end the word early.
 pub fn recover_command(option: &str, path: &str, before: Zxid) -> String {
-    let word = if path.chars().all(|c| c.is_alphanumeric() || "/-_.:@+=,".contains(c)) {
+    let word = if path
+        .chars()
+        .all(|c| c.is_alphanumeric() || "/-_.:@+=,".contains(c))
+    {
         path.to_owned()
     } else if !path.contains('\'') {
         format!("'{path}'")

@@ -53,8 +53,15 @@ impl Since {
 
     /// Like [`Since::parse`], for a user whose time zone has this UTC offset, such as `+01:00`.
     pub fn parse_in(text: &str, zone: Option<&str>) -> Result<Since, String> {
-        let fixed = |zone| offset(zone).map(TimeZone::fixed).ok_or("zone: expected a UTC offset such as +01:00");
-        let zone = zone.map(fixed).transpose()?.unwrap_or_else(TimeZone::system);
+        let fixed = |zone| {
+            offset(zone)
+                .map(TimeZone::fixed)
+                .ok_or("zone: expected a UTC offset such as +01:00")
+        };
+        let zone = zone
+            .map(fixed)
+            .transpose()?
+            .unwrap_or_else(TimeZone::system);
         Since::parse_at(text, &Timestamp::now().to_zoned(zone))
     }
 
@@ -68,12 +75,27 @@ impl Since {
         let is_duration = span.ends_with(char::is_alphabetic) && parse_duration(span).is_ok();
         let time = match informal(text, now) {
             Some(time) => time,
-            None => parse(&if is_duration { format!("{span} ago") } else { text.to_owned() }, now).map_err(|why| {
-                if why == EXPECTED { format!("{why}, and so do 2h, today, 14:25 and '14:25 UTC'") } else { why }
+            None => parse(
+                &if is_duration {
+                    format!("{span} ago")
+                } else {
+                    text.to_owned()
+                },
+                now,
+            )
+            .map_err(|why| {
+                if why == EXPECTED {
+                    format!("{why}, and so do 2h, today, 14:25 and '14:25 UTC'")
+                } else {
+                    why
+                }
             })?,
         };
         if time > now.timestamp() {
-            return Err(format!("that is in the future; the time now is {:.0}", now.timestamp()));
+            return Err(format!(
+                "that is in the future; the time now is {:.0}",
+                now.timestamp()
+            ));
         }
         Ok(Since::Time(time.as_millisecond()))
     }
@@ -82,14 +104,21 @@ impl Since {
 /// The forms that are too vague for a restore: `14:25`, `yesterday 09:00 UTC`, or a date and time without a zone. A time of day
 /// means its latest occurrence, and a local time that occurred twice means the earlier.
 fn informal(text: &str, now: &Zoned) -> Option<Timestamp> {
-    let earliest = |time: DateTime, zone: &TimeZone| zone.to_ambiguous_timestamp(time).earlier().ok();
+    let earliest =
+        |time: DateTime, zone: &TimeZone| zone.to_ambiguous_timestamp(time).earlier().ok();
     if let Some(time) = civil(text) {
         return earliest(time, now.time_zone());
     }
     let words = Vec::from_iter(text.split_whitespace());
-    let days_ago =
-        ["today", "yesterday"].iter().position(|day| words.first().is_some_and(|word| word.eq_ignore_ascii_case(day)));
-    let mut words = words[usize::from(days_ago.is_some())..].iter().copied().peekable();
+    let days_ago = ["today", "yesterday"].iter().position(|day| {
+        words
+            .first()
+            .is_some_and(|word| word.eq_ignore_ascii_case(day))
+    });
+    let mut words = words[usize::from(days_ago.is_some())..]
+        .iter()
+        .copied()
+        .peekable();
     let (mut time, mut zone) = (None, None);
     if let Some(word) = words.next_if(|word| word.starts_with(|c: char| c.is_ascii_digit())) {
         let (digits, suffix) = word.split_at(word.find(['Z', '+', '-']).unwrap_or(word.len()));
@@ -99,31 +128,53 @@ fn informal(text: &str, now: &Zoned) -> Option<Timestamp> {
     }
     let zone = match (zone.or_else(|| words.next()), words.next()) {
         (_, Some(_)) => return None,
-        (Some(zone), _) if zone != now.time_zone().to_offset_info(now.timestamp()).abbreviation() => {
-            offset(zone).map(TimeZone::fixed).or_else(|| TimeZone::get(zone).ok().filter(|_| zone.contains('/')))?
+        (Some(zone), _)
+            if zone
+                != now
+                    .time_zone()
+                    .to_offset_info(now.timestamp())
+                    .abbreviation() =>
+        {
+            offset(zone)
+                .map(TimeZone::fixed)
+                .or_else(|| TimeZone::get(zone).ok().filter(|_| zone.contains('/')))?
         }
         _ => now.time_zone().clone(),
     };
     let now = now.with_time_zone(zone);
     let days_ago = days_ago.or(time.map(|time| usize::from(time > now.time())))?;
-    let day = if days_ago == 0 { now.date() } else { now.date().yesterday().ok()? };
+    let day = if days_ago == 0 {
+        now.date()
+    } else {
+        now.date().yesterday().ok()?
+    };
     earliest(day.to_datetime(time.unwrap_or_default()), now.time_zone())
 }
 
 /// Reads a zxid or a session ID that starts with `0x`.
 pub fn parse_hex(text: &str) -> Option<i64> {
-    let digits = text.strip_prefix("0x").filter(|digits| !digits.starts_with('+'))?;
+    let digits = text
+        .strip_prefix("0x")
+        .filter(|digits| !digits.starts_with('+'))?;
     u64::from_str_radix(digits, 16).ok().map(u64::cast_signed)
 }
 
 /// In UTC, as [`parse`] reads it.
 pub fn time_text(millis: i64) -> String {
-    Timestamp::from_millisecond(millis).map_or_else(|_| format!("{millis} ms after 1970"), |time| format!("{time:.3}"))
+    Timestamp::from_millisecond(millis).map_or_else(
+        |_| format!("{millis} ms after 1970"),
+        |time| format!("{time:.3}"),
+    )
 }
 
 pub fn parse_duration(text: &str) -> Result<Duration, &'static str> {
-    let span = text.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
-    let duration = span.and_then(Duration::try_from).ok().filter(|duration| !duration.is_zero());
+    let span = text
+        .parse::<Span>()
+        .and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
+    let duration = span
+        .and_then(Duration::try_from)
+        .ok()
+        .filter(|duration| !duration.is_zero());
     duration.ok_or("expected a positive duration such as 500ms, 30s, 15m, 12h or 7d")
 }
 
@@ -131,7 +182,10 @@ pub fn parse_duration(text: &str) -> Result<Duration, &'static str> {
 pub fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     let words = Vec::from_iter(text.split_whitespace());
     if let [span @ .., "ago"] = &words[..] {
-        return now.timestamp().checked_sub(parse_duration(&span.join(" "))?).map_err(|error| error.to_string());
+        return now
+            .timestamp()
+            .checked_sub(parse_duration(&span.join(" "))?)
+            .map_err(|error| error.to_string());
     }
     // Safari writes "at" between date and time.
     let text = words.join(" ").replace(" at ", ", ");
@@ -142,17 +196,33 @@ pub fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     // The server and audit logs print local time without a zone. The comma tells them from what a person types.
     if let Some(time) = civil(&text) {
         let is_from_log = DateTime::strptime("%Y-%m-%d %H:%M:%S,%3f", &text).is_ok();
-        return match (is_from_log, now.time_zone().to_ambiguous_timestamp(time).unambiguous()) {
+        return match (
+            is_from_log,
+            now.time_zone().to_ambiguous_timestamp(time).unambiguous(),
+        ) {
             (true, Ok(time)) => Ok(time),
-            (true, Err(_)) => Err("the clocks changed at this local time; write it with its UTC offset".into()),
-            (false, _) => Err(format!("the time has no zone; write it with its UTC offset, such as '{text} UTC'")),
+            (true, Err(_)) => {
+                Err("the clocks changed at this local time; write it with its UTC offset".into())
+            }
+            (false, _) => Err(format!(
+                "the time has no zone; write it with its UTC offset, such as '{text} UTC'"
+            )),
         };
     }
     let without = |at: usize| civil(&[&words[..at], &words[at + 1..]].concat().join(" "));
-    let (time, zone) = (0..words.len()).rev().find_map(|at| Some((without(at)?, words[at]))).ok_or(EXPECTED)?;
+    let (time, zone) = (0..words.len())
+        .rev()
+        .find_map(|at| Some((without(at)?, words[at])))
+        .ok_or(EXPECTED)?;
     let stated = || offset(zone)?.to_timestamp(time).ok();
-    let named =
-        || TimeZone::get(zone).ok().filter(|_| zone.contains('/'))?.to_ambiguous_timestamp(time).unambiguous().ok();
+    let named = || {
+        TimeZone::get(zone)
+            .ok()
+            .filter(|_| zone.contains('/'))?
+            .to_ambiguous_timestamp(time)
+            .unambiguous()
+            .ok()
+    };
     local(time, zone, now.time_zone()).or_else(stated).or_else(named).ok_or_else(|| {
         format!("the time zone {zone} is unknown or ambiguous; use a UTC offset such as +0100, or set TZ")
     })
@@ -160,28 +230,53 @@ pub fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
 
 fn civil(text: &str) -> Option<DateTime> {
     // The ISO parser would drop an offset.
-    let iso = text.parse().ok().filter(|_| text.parse::<Timestamp>().is_err());
-    iso.or_else(|| LAYOUTS.iter().find_map(|layout| DateTime::strptime(layout, text).ok()))
+    let iso = text
+        .parse()
+        .ok()
+        .filter(|_| text.parse::<Timestamp>().is_err());
+    iso.or_else(|| {
+        LAYOUTS
+            .iter()
+            .find_map(|layout| DateTime::strptime(layout, text).ok())
+    })
 }
 
 /// The moment at which this machine's zone showed `time` and `abbreviation`.
 fn local(time: DateTime, abbreviation: &str, zone: &TimeZone) -> Option<Timestamp> {
     let candidates = zone.to_ambiguous_timestamp(time);
-    let mut candidates = [candidates.earlier(), candidates.later()].into_iter().flatten();
-    candidates.find(|at| zone.to_datetime(*at) == time && zone.to_offset_info(*at).abbreviation() == abbreviation)
+    let mut candidates = [candidates.earlier(), candidates.later()]
+        .into_iter()
+        .flatten();
+    candidates.find(|at| {
+        zone.to_datetime(*at) == time && zone.to_offset_info(*at).abbreviation() == abbreviation
+    })
 }
 
 fn offset(zone: &str) -> Option<Offset> {
     let zone = zone.to_ascii_uppercase();
-    if let Some((_, hours)) = ZONES.iter().find(|(names, _)| names.contains(&zone.as_str())) {
+    if let Some((_, hours)) = ZONES
+        .iter()
+        .find(|(names, _)| names.contains(&zone.as_str()))
+    {
         return Some(jiff::tz::offset(*hours));
     }
     // Java prints GMT+02:00 for a zone without an abbreviation.
-    let numeric = zone.strip_prefix("GMT").or(zone.strip_prefix("UTC")).unwrap_or(&zone);
-    let (sign, digits) = numeric.split_at_checked(1).filter(|(sign, _)| ["+", "-"].contains(sign))?;
+    let numeric = zone
+        .strip_prefix("GMT")
+        .or(zone.strip_prefix("UTC"))
+        .unwrap_or(&zone);
+    let (sign, digits) = numeric
+        .split_at_checked(1)
+        .filter(|(sign, _)| ["+", "-"].contains(sign))?;
     // Browsers print GMT+1 and GMT+5:30.
-    let padding = if digits.find(':').unwrap_or(digits.len()) == 1 { "0" } else { "" };
-    let midnight: Timestamp = format!("1970-01-01T00:00:00{sign}{padding}{digits}").parse().ok()?;
+    let padding = if digits.find(':').unwrap_or(digits.len()) == 1 {
+        "0"
+    } else {
+        ""
+    };
+    let midnight: Timestamp = format!("1970-01-01T00:00:00{sign}{padding}{digits}")
+        .parse()
+        .ok()?;
     Offset::from_seconds(-midnight.as_second() as i32).ok()
 }
 
@@ -191,7 +286,11 @@ mod tests {
 
     fn in_chicago(text: &str) -> Result<String, String> {
         let now: Timestamp = "2026-03-01T21:35:07Z".parse().unwrap();
-        parse(text, &now.to_zoned(TimeZone::posix("CST6CDT,M3.2.0,M11.1.0").unwrap())).map(|time| time.to_string())
+        parse(
+            text,
+            &now.to_zoned(TimeZone::posix("CST6CDT,M3.2.0,M11.1.0").unwrap()),
+        )
+        .map(|time| time.to_string())
     }
 
     #[test]
@@ -224,14 +323,24 @@ mod tests {
             "5m ago",
             "4 minutes 60 seconds ago",
         ] {
-            assert_eq!(in_chicago(text).as_deref(), Ok("2026-03-01T21:30:07Z"), "{text}");
+            assert_eq!(
+                in_chicago(text).as_deref(),
+                Ok("2026-03-01T21:30:07Z"),
+                "{text}"
+            );
         }
     }
 
     #[test]
     fn an_abbreviation_selects_one_of_two_equal_local_times() {
-        assert_eq!(in_chicago("11/1/26, 1:30:00 AM CDT").unwrap(), "2026-11-01T06:30:00Z");
-        assert_eq!(in_chicago("11/1/26, 1:30:00 AM CST").unwrap(), "2026-11-01T07:30:00Z");
+        assert_eq!(
+            in_chicago("11/1/26, 1:30:00 AM CDT").unwrap(),
+            "2026-11-01T06:30:00Z"
+        );
+        assert_eq!(
+            in_chicago("11/1/26, 1:30:00 AM CST").unwrap(),
+            "2026-11-01T07:30:00Z"
+        );
     }
 
     #[test]
@@ -249,7 +358,10 @@ mod tests {
             ("", "expected a zxid"),
         ] {
             let result = in_chicago(text);
-            assert!(result.as_ref().is_err_and(|error| error.contains(reason)), "{text}: {result:?}");
+            assert!(
+                result.as_ref().is_err_and(|error| error.contains(reason)),
+                "{text}: {result:?}"
+            );
         }
     }
 
@@ -267,8 +379,17 @@ mod tests {
         assert_eq!(Since::parse(" 0x1f "), Ok(Since::Zxid(Zxid(31))));
         assert_eq!(Since::parse("1970-01-01T00:00:01Z"), Ok(Since::Time(1000)));
         assert!(matches!(Since::parse("2h"), Ok(Since::Time(_))));
-        for text in ["", "5", "25:00", "0x", "9000-01-01T00:00:00Z", "UTC", "03:00 IST", "today 03:00 UTC now", "--1h"]
-        {
+        for text in [
+            "",
+            "5",
+            "25:00",
+            "0x",
+            "9000-01-01T00:00:00Z",
+            "UTC",
+            "03:00 IST",
+            "today 03:00 UTC now",
+            "--1h",
+        ] {
             assert!(Since::parse(text).is_err(), "{text}");
         }
     }
@@ -294,7 +415,11 @@ mod tests {
             ("2026-03-01 14:25 GMT+1", "2026-03-01T13:25:00Z"),
         ] {
             let expected = expected.parse::<Timestamp>().unwrap().as_millisecond();
-            assert_eq!(Since::parse_at(text, &now), Ok(Since::Time(expected)), "{text}");
+            assert_eq!(
+                Since::parse_at(text, &now),
+                Ok(Since::Time(expected)),
+                "{text}"
+            );
         }
     }
 }

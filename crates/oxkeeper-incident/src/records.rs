@@ -36,12 +36,18 @@ pub struct Clients(BTreeMap<i64, Vec<ClientRecord>>);
 impl Clients {
     /// Each member's records must come in the order in which it wrote them.
     pub fn extend(&mut self, records: impl IntoIterator<Item = ClientRecord>) {
-        records.into_iter().for_each(|record| self.0.entry(record.session).or_default().push(record));
+        records
+            .into_iter()
+            .for_each(|record| self.0.entry(record.session).or_default().push(record));
     }
 
     /// The latest record before `zxid`. A later one may describe another connection, and does not count.
     pub fn at(&self, session: i64, zxid: Zxid) -> Option<&ClientRecord> {
-        self.0.get(&session)?.iter().filter(|record| record.after < zxid.0).max_by_key(|record| record.after)
+        self.0
+            .get(&session)?
+            .iter()
+            .filter(|record| record.after < zxid.0)
+            .max_by_key(|record| record.after)
     }
 }
 
@@ -54,11 +60,19 @@ pub struct RecordFile {
 
 impl RecordFile {
     pub fn events(disk: Arc<dyn Disk>, dirs: &Dirs) -> RecordFile {
-        RecordFile { disk, path: directory(dirs).join("events.jsonl"), bytes_max: 1 << 20 }
+        RecordFile {
+            disk,
+            path: directory(dirs).join("events.jsonl"),
+            bytes_max: 1 << 20,
+        }
     }
 
     pub fn clients(disk: Arc<dyn Disk>, dirs: &Dirs) -> RecordFile {
-        RecordFile { disk, path: directory(dirs).join("clients.jsonl"), bytes_max: 8 << 20 }
+        RecordFile {
+            disk,
+            path: directory(dirs).join("clients.jsonl"),
+            bytes_max: 8 << 20,
+        }
     }
 
     pub fn path(&self) -> &Path {
@@ -93,20 +107,29 @@ impl RecordFile {
         if self.disk.exists(&self.path) {
             return self.disk.open(&self.path);
         }
-        self.disk.create_dir_all(self.path.parent().expect("the file is in a directory"))?;
+        self.disk
+            .create_dir_all(self.path.parent().expect("the file is in a directory"))?;
         self.disk.create(&self.path)
     }
 
     /// The records that `keep` accepts, oldest first.
-    pub fn read<T: DeserializeOwned>(&self, mut keep: impl FnMut(&T) -> bool) -> io::Result<Vec<T>> {
+    pub fn read<T: DeserializeOwned>(
+        &self,
+        mut keep: impl FnMut(&T) -> bool,
+    ) -> io::Result<Vec<T>> {
         let content = |path: &Path| match read_all(&*self.disk, path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             read => read,
         };
         // In this order, a rotation in between repeats records instead of hiding them.
         let (newer, older) = (content(&self.path)?, content(&self.predecessor())?);
-        let lines = [&older, &newer].into_iter().flat_map(|text| text.split(|byte| *byte == b'\n'));
-        Ok(lines.filter_map(|line| serde_json::from_slice(line).ok()).filter(|record| keep(record)).collect())
+        let lines = [&older, &newer]
+            .into_iter()
+            .flat_map(|text| text.split(|byte| *byte == b'\n'));
+        Ok(lines
+            .filter_map(|line| serde_json::from_slice(line).ok())
+            .filter(|record| keep(record))
+            .collect())
     }
 
     pub fn read_clients(&self, sessions: &BTreeSet<i64>) -> io::Result<Vec<ClientRecord>> {
@@ -127,21 +150,53 @@ mod tests {
     #[test]
     fn the_files_are_bounded_and_survive_a_torn_line() {
         let dir = tempfile::tempdir().unwrap();
-        let file = RecordFile { bytes_max: 10, ..RecordFile::events(Arc::new(RealDisk), &Dirs::new(dir.path(), None)) };
+        let file = RecordFile {
+            bytes_max: 10,
+            ..RecordFile::events(Arc::new(RealDisk), &Dirs::new(dir.path(), None))
+        };
         assert_eq!(file.read::<u32>(|_| true).unwrap(), [0; 0]);
         (100..110).for_each(|number| file.append(&[number]).unwrap());
         assert_eq!(file.read::<u32>(|_| true).unwrap(), [106, 107, 108, 109]);
-        std::fs::File::options().append(true).open(file.path()).unwrap().write_all(b"[1").unwrap();
+        std::fs::File::options()
+            .append(true)
+            .open(file.path())
+            .unwrap()
+            .write_all(b"[1")
+            .unwrap();
         file.append(&[110]).unwrap();
-        assert_eq!(file.read::<u32>(|number| *number > 108).unwrap(), [109, 110]);
+        assert_eq!(
+            file.read::<u32>(|number| *number > 108).unwrap(),
+            [109, 110]
+        );
     }
 
     #[test]
     fn a_transaction_gets_the_record_that_preceded_it() {
-        let record = |after, address: &str| ClientRecord { session: 1, after, address: address.into(), identity: None };
+        let record = |after, address: &str| ClientRecord {
+            session: 1,
+            after,
+            address: address.into(),
+            identity: None,
+        };
         let mut clients = Clients::default();
-        clients.extend([record(9, "moved"), record(5, "anonymous"), record(5, "authenticated")]);
-        let at = |zxid| clients.at(1, Zxid(zxid)).map(|record| record.address.as_str());
-        assert_eq!([at(5), at(6), at(9), at(10)], [None, Some("authenticated"), Some("authenticated"), Some("moved")]);
+        clients.extend([
+            record(9, "moved"),
+            record(5, "anonymous"),
+            record(5, "authenticated"),
+        ]);
+        let at = |zxid| {
+            clients
+                .at(1, Zxid(zxid))
+                .map(|record| record.address.as_str())
+        };
+        assert_eq!(
+            [at(5), at(6), at(9), at(10)],
+            [
+                None,
+                Some("authenticated"),
+                Some("authenticated"),
+                Some("moved")
+            ]
+        );
     }
 }

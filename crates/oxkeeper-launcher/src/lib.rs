@@ -38,10 +38,15 @@ pub fn free_base(offsets: &[u16]) -> io::Result<u16> {
     let step = offsets.len().max(1) as u32;
     for _ in 0..count {
         let base = (PORTS.start + (first + NEXT.fetch_add(step, Ordering::Relaxed)) % count) as u16;
-        let reservations: io::Result<Vec<_>> = offsets.iter().map(|offset| reserve(base + offset)).collect();
+        let reservations: io::Result<Vec<_>> = offsets
+            .iter()
+            .map(|offset| reserve(base + offset))
+            .collect();
         if let Ok(reservations) = reservations {
             let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
-            reservations.into_iter().for_each(|reservation| reserved.push_front(reservation));
+            reservations
+                .into_iter()
+                .for_each(|reservation| reserved.push_front(reservation));
             reserved.truncate(RESERVED_PORTS_MAX);
             return Ok(base);
         }
@@ -90,7 +95,10 @@ fn poll<T>(what: &str, mut check: impl FnMut() -> io::Result<Option<T>>) -> io::
         }
         std::thread::sleep(Duration::from_millis(5));
     }
-    Err(io::Error::new(io::ErrorKind::TimedOut, format!("timed out waiting for {what}")))
+    Err(io::Error::new(
+        io::ErrorKind::TimedOut,
+        format!("timed out waiting for {what}"),
+    ))
 }
 
 /// Polls until `check` is true, and panics after [`TIMEOUT`].
@@ -101,7 +109,9 @@ pub fn eventually(what: &str, mut check: impl FnMut() -> bool) {
 
 /// Reports to `./test` that the calling test cannot run here. The harness would capture `eprintln!`.
 pub fn skip(reason: &str) {
-    io::stderr().write_all(format!("\nskip rust: {reason}\n").as_bytes()).unwrap();
+    io::stderr()
+        .write_all(format!("\nskip rust: {reason}\n").as_bytes())
+        .unwrap();
 }
 
 /// The response to a four-letter word on a loopback port; empty if the server is unreachable.
@@ -110,7 +120,9 @@ pub fn ask(port: u16, word: &str) -> String {
     if let Ok(mut socket) = TcpStream::connect((Ipv4Addr::LOCALHOST, port)) {
         socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         // The server may exit at any moment.
-        let _ = socket.write_all(word.as_bytes()).and_then(|()| socket.read_to_string(&mut text));
+        let _ = socket
+            .write_all(word.as_bytes())
+            .and_then(|()| socket.read_to_string(&mut text));
     }
     text
 }
@@ -124,7 +136,9 @@ pub fn signal(child: &Child, signal: Signal) -> io::Result<()> {
     poll("all threads to stop", || {
         let tasks = fs::read_dir(format!("/proc/{}/task", child.id()))?.flatten();
         let mut states = tasks.flat_map(|task| fs::read_to_string(task.path().join("status")));
-        Ok(states.all(|status| status.contains("State:\tT") || status.contains("State:\tZ")).then_some(()))
+        Ok(states
+            .all(|status| status.contains("State:\tT") || status.contains("State:\tZ"))
+            .then_some(()))
     })
 }
 
@@ -144,20 +158,35 @@ impl Process {
     /// Appends the standard output and error to `log`.
     pub fn spawn(command: &mut Command, log: &Path) -> io::Result<Process> {
         let file = File::options().create(true).append(true).open(log)?;
-        let child = command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).spawn()?;
-        Ok(Process { child, log: log.to_owned() })
+        let child = command
+            .stdin(Stdio::null())
+            .stdout(file.try_clone()?)
+            .stderr(file)
+            .spawn()?;
+        Ok(Process {
+            child,
+            log: log.to_owned(),
+        })
     }
 
     /// Polls until `check` returns a value. Fails if the process exits first.
-    pub fn wait_until<T>(&mut self, what: &str, mut check: impl FnMut(&Process) -> Option<T>) -> io::Result<T> {
+    pub fn wait_until<T>(
+        &mut self,
+        what: &str,
+        mut check: impl FnMut(&Process) -> Option<T>,
+    ) -> io::Result<T> {
         poll(what, || match (self.child.try_wait()?, check(self)) {
-            (Some(status), None) => Err(io::Error::other(format!("{status} while waiting for {what}"))),
+            (Some(status), None) => Err(io::Error::other(format!(
+                "{status} while waiting for {what}"
+            ))),
             (_, found) => Ok(found),
         })
     }
 
     pub fn wait_until_serving(&mut self, address: SocketAddr) -> io::Result<()> {
-        self.wait_until("the server to serve", |_| is_serving(address).unwrap_or(false).then_some(()))
+        self.wait_until("the server to serve", |_| {
+            is_serving(address).unwrap_or(false).then_some(())
+        })
     }
 
     /// Sends SIGTERM, also to a paused process, and waits for the exit.
@@ -212,7 +241,10 @@ pub struct Random(pub u64);
 
 impl Random {
     pub fn draw(&mut self) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.0 = self
+            .0
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         self.0 >> 24
     }
     pub fn bytes(&mut self, length: usize) -> Vec<u8> {

@@ -26,11 +26,15 @@ impl Proxy {
     }
     /// Simulates a server without addWatch and multiRead, which responds Unimplemented and closes the connection.
     pub fn to_older(server: u16) -> Proxy {
-        Proxy::with(server, |client, server| forward_except(&NEWER, client, server))
+        Proxy::with(server, |client, server| {
+            forward_except(&NEWER, client, server)
+        })
     }
     /// Like [`Proxy::to_older`], and also without removeWatches.
     pub fn to_oldest(server: u16) -> Proxy {
-        Proxy::with(server, |client, server| forward_except(&[NEWER[0], NEWER[1], REMOVE_WATCHES], client, server))
+        Proxy::with(server, |client, server| {
+            forward_except(&[NEWER[0], NEWER[1], REMOVE_WATCHES], client, server)
+        })
     }
     /// The number of connections accepted so far.
     pub fn connections(&self) -> usize {
@@ -39,20 +43,35 @@ impl Proxy {
     fn with(server: u16, up: fn(TcpStream, TcpStream)) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (cut, open) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
-        let (mute, count) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
-        let proxy = Proxy { port, cut: cut.clone(), mute: mute.clone(), count: count.clone(), open: open.clone() };
+        let (cut, open) = (
+            Arc::new(AtomicBool::new(false)),
+            Arc::new(Mutex::new(Vec::new())),
+        );
+        let (mute, count) = (
+            Arc::new(AtomicBool::new(false)),
+            Arc::new(AtomicUsize::new(0)),
+        );
+        let proxy = Proxy {
+            port,
+            cut: cut.clone(),
+            mute: mute.clone(),
+            count: count.clone(),
+            open: open.clone(),
+        };
         std::thread::spawn(move || {
             for client in listener.incoming() {
                 let client = client.unwrap();
                 count.fetch_add(1, Ordering::SeqCst);
-                let Ok(server) = TcpStream::connect(("127.0.0.1", server)) else { continue };
+                let Ok(server) = TcpStream::connect(("127.0.0.1", server)) else {
+                    continue;
+                };
                 // The lock makes `cut` see either the flag or the connection.
                 let mut open = open.lock().unwrap();
                 if cut.load(Ordering::SeqCst) {
                     continue;
                 }
-                let [a, b, c, d] = [&client, &server, &client, &server].map(|stream| stream.try_clone().unwrap());
+                let [a, b, c, d] =
+                    [&client, &server, &client, &server].map(|stream| stream.try_clone().unwrap());
                 open.extend([client, server]);
                 std::thread::spawn(move || up(a, b));
                 let mute = mute.clone();
@@ -112,7 +131,13 @@ fn forward_except(unknown: &[i32], mut from: TcpStream, mut to: TcpStream) {
         // The handshake has zeros at this offset: its protocol version and initial zxid.
         if unknown.iter().any(|op| frame[4..8] == op.to_be_bytes()) {
             let unimplemented = UNIMPLEMENTED.to_be_bytes();
-            let response = [&16i32.to_be_bytes()[..], &frame[..4], &[0; 8], &unimplemented].concat();
+            let response = [
+                &16i32.to_be_bytes()[..],
+                &frame[..4],
+                &[0; 8],
+                &unimplemented,
+            ]
+            .concat();
             from.write_all(&response).unwrap();
             break;
         }

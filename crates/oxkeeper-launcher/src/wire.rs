@@ -34,7 +34,10 @@ pub fn read_frame(socket: &mut impl Read) -> io::Result<Vec<u8>> {
 
     let length = u32::from_be_bytes(prefix) as usize;
     if length > FRAME_BYTES_MAX {
-        return Err(io::Error::new(ErrorKind::InvalidData, format!("a frame of {length} bytes")));
+        return Err(io::Error::new(
+            ErrorKind::InvalidData,
+            format!("a frame of {length} bytes"),
+        ));
     }
 
     let mut body = vec![0; length];
@@ -89,7 +92,14 @@ impl Handshake<'_> {
 }
 
 pub fn connect_request(timeout_ms: i32, session: i64, password: &[u8]) -> Vec<u8> {
-    Handshake { last_zxid: 0, timeout_ms, session, password, read_only: Some(false) }.encode()
+    Handshake {
+        last_zxid: 0,
+        timeout_ms,
+        session,
+        password,
+        read_only: Some(false),
+    }
+    .encode()
 }
 
 pub fn request(xid: i32, op: i32, body: &[u8]) -> Vec<u8> {
@@ -102,7 +112,11 @@ pub fn world_acl(perms: i32) -> Vec<u8> {
 }
 
 pub fn create(xid: i32, path: &str, data: &[u8], flags: i32) -> Vec<u8> {
-    request(xid, 1, &[text(path), frame(data), world_acl(31), int(flags)].concat())
+    request(
+        xid,
+        1,
+        &[text(path), frame(data), world_acl(31), int(flags)].concat(),
+    )
 }
 
 pub fn set(xid: i32, path: &str, data: &[u8]) -> Vec<u8> {
@@ -136,12 +150,19 @@ impl Client {
     }
 
     pub fn resume(mut socket: TcpStream, timeout: i32, session: i64, password: &[u8]) -> Client {
-        socket.write_all(&connect_request(timeout, session, password)).unwrap();
+        socket
+            .write_all(&connect_request(timeout, session, password))
+            .unwrap();
 
         let response = read_frame(&mut socket).unwrap();
         let timeout = i32::from_be_bytes(response[4..8].try_into().unwrap());
         let session = i64::from_be_bytes(response[8..16].try_into().unwrap());
-        Client { socket, session, password: response[20..36].to_vec(), timeout }
+        Client {
+            socket,
+            session,
+            password: response[20..36].to_vec(),
+            timeout,
+        }
     }
 
     #[track_caller]

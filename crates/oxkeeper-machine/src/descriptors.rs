@@ -9,7 +9,11 @@ const PORTABLE_LIMIT: u64 = 10_240;
 
 /// The soft limit, or `None` if there is none.
 pub fn limit() -> Option<u64> {
-    if simulation().is_some() { None } else { getrlimit(Resource::Nofile).current }
+    if simulation().is_some() {
+        None
+    } else {
+        getrlimit(Resource::Nofile).current
+    }
 }
 
 /// Raises the soft limit to the hard limit, as the JVM does. Never lowers it.
@@ -19,7 +23,15 @@ pub fn raise_limit() -> io::Result<()> {
     if hard == Some(soft) {
         return Ok(());
     }
-    let set = |current| setrlimit(Resource::Nofile, Rlimit { current, maximum: hard });
+    let set = |current| {
+        setrlimit(
+            Resource::Nofile,
+            Rlimit {
+                current,
+                maximum: hard,
+            },
+        )
+    };
     match set(hard) {
         Err(_) if soft < PORTABLE_LIMIT => Ok(set(Some(PORTABLE_LIMIT))?),
         result => Ok(result?),
@@ -31,6 +43,8 @@ pub fn count_open() -> Option<u64> {
     if simulation().is_some() {
         return None;
     }
-    let entries = std::fs::read_dir("/proc/self/fd").or_else(|_| std::fs::read_dir("/dev/fd")).ok()?;
+    let entries = std::fs::read_dir("/proc/self/fd")
+        .or_else(|_| std::fs::read_dir("/dev/fd"))
+        .ok()?;
     Some(entries.count() as u64)
 }

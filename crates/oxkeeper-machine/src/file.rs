@@ -11,7 +11,10 @@ pub fn first_byte(path: &Path) -> io::Result<Option<u8>> {
     }
     // Opening a FIFO would block.
     if !path.metadata()?.is_file() {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a regular file"));
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "not a regular file",
+        ));
     }
     let mut first = [0];
     let length = std::fs::File::open(path)?.read(&mut first)?;

@@ -8,7 +8,10 @@ pub const DEBUG: &str = "<7>";
 
 /// Child processes inherit the variable even if their output is redirected, so it is compared with the stream.
 pub fn is_stderr() -> bool {
-    let (Ok(journal), Ok(stderr)) = (std::env::var("JOURNAL_STREAM"), rustix::fs::fstat(std::io::stderr())) else {
+    let (Ok(journal), Ok(stderr)) = (
+        std::env::var("JOURNAL_STREAM"),
+        rustix::fs::fstat(std::io::stderr()),
+    ) else {
         return false;
     };
     journal == format!("{}:{}", stderr.st_dev, stderr.st_ino)

@@ -20,7 +20,10 @@ pub fn restart() -> ! {
     let Some(machine) = simulation() else {
         let mut arguments = std::env::args_os();
         // An upgrade may have replaced the binary, and then its old path no longer exists.
-        let program = std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or("/proc/self/exe".into());
+        let program = std::env::current_exe()
+            .ok()
+            .filter(|path| path.exists())
+            .unwrap_or("/proc/self/exe".into());
         let mut command = Command::new(program);
         if let Some(name) = arguments.next() {
             command.arg0(name);

@@ -61,7 +61,9 @@ impl Sub for Instant {
 /// The wall clock, since the Unix epoch.
 pub fn wall() -> Duration {
     match simulation() {
-        None => SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
+        None => SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default(),
         Some(machine) => machine.wall(),
     }
 }
@@ -70,7 +72,9 @@ pub fn wall() -> Duration {
 /// exercises the code for both kinds of load.
 pub fn thread_cpu_time() -> Duration {
     match simulation().map(|machine| machine.now()) {
-        None => rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime).try_into().unwrap_or_default(),
+        None => rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime)
+            .try_into()
+            .unwrap_or_default(),
         Some(now) if now.as_secs() % 2 == 1 => now - Duration::from_secs(now.as_secs().div_ceil(2)),
         Some(now) => Duration::from_secs(now.as_secs() / 2),
     }

@@ -30,7 +30,10 @@ impl Place {
     pub fn parse(text: &str) -> Option<Place> {
         let (host, port) = text.trim().rsplit_once(':')?;
         let place = HostPort::new(host, port.parse().ok()?).ok()?;
-        Some(Place { host: place.host().to_owned(), port: place.port() })
+        Some(Place {
+            host: place.host().to_owned(),
+            port: place.port(),
+        })
     }
 
     /// The socket address, if the host is an IP literal.
@@ -42,12 +45,18 @@ impl Place {
             Some((host, scope)) => (host, scope_number(scope)?),
             None => (self.host.as_str(), 0),
         };
-        Some(SocketAddr::V6(SocketAddrV6::new(host.parse::<Ipv6Addr>().ok()?, self.port, 0, scope)))
+        Some(SocketAddr::V6(SocketAddrV6::new(
+            host.parse::<Ipv6Addr>().ok()?,
+            self.port,
+            0,
+            scope,
+        )))
     }
 
     /// Whether the host is the wildcard address, which cannot be dialled.
     pub fn is_wildcard(&self) -> bool {
-        self.literal().is_some_and(|address| address.ip().is_unspecified())
+        self.literal()
+            .is_some_and(|address| address.ip().is_unspecified())
     }
 
     /// Resolves the host. May block on DNS.
@@ -56,7 +65,11 @@ impl Place {
             return Ok(vec![address]);
         }
         let found: Vec<SocketAddr> = (self.host.as_str(), self.port).to_socket_addrs()?.collect();
-        if found.is_empty() { Err(io::Error::new(io::ErrorKind::NotFound, "no address")) } else { Ok(found) }
+        if found.is_empty() {
+            Err(io::Error::new(io::ErrorKind::NotFound, "no address"))
+        } else {
+            Ok(found)
+        }
     }
 }
 
@@ -65,9 +78,13 @@ fn scope_number(scope: &str) -> Option<u32> {
     if let Ok(number) = scope.parse() {
         return Some(number);
     }
-    let is_name = scope.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | ':' | '@'));
+    let is_name = scope
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | ':' | '@'));
     let file = PathBuf::from("/sys/class/net").join(scope).join("ifindex");
-    let text = std::fs::read_to_string(file).ok().filter(|_| is_name && !scope.starts_with('.'))?;
+    let text = std::fs::read_to_string(file)
+        .ok()
+        .filter(|_| is_name && !scope.starts_with('.'))?;
     text.trim().parse().ok()
 }
 
@@ -75,12 +92,21 @@ fn scope_number(scope: &str) -> Option<u32> {
 pub fn listen_address(place: &Place, all: bool) -> io::Result<SocketAddr> {
     if all || place.is_wildcard() {
         let v6 = std::path::Path::new("/proc/net/if_inet6").exists();
-        let ip = if v6 { IpAddr::from([0u16; 8]) } else { IpAddr::from([0u8; 4]) };
+        let ip = if v6 {
+            IpAddr::from([0u16; 8])
+        } else {
+            IpAddr::from([0u8; 4])
+        };
         return Ok(SocketAddr::new(ip, place.port));
     }
-    let found = place.look_up().map_err(|e| io::Error::new(e.kind(), format!("{place}: cannot be resolved: {e}")))?;
+    let found = place
+        .look_up()
+        .map_err(|e| io::Error::new(e.kind(), format!("{place}: cannot be resolved: {e}")))?;
     // Prefer IPv4, as the JVM of a ZooKeeper peer does.
-    Ok(*found.iter().find(|address| address.is_ipv4()).unwrap_or(&found[0]))
+    Ok(*found
+        .iter()
+        .find(|address| address.is_ipv4())
+        .unwrap_or(&found[0]))
 }
 
 /// Puts an IPv6 address in brackets.
@@ -102,13 +128,21 @@ pub fn is_loop(local: io::Result<SocketAddr>, peer: SocketAddr) -> bool {
 
 /// Formats addresses for log messages.
 pub fn list(places: &[Place]) -> String {
-    places.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    places
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Resolves a listen address. As in Java, the wildcard is dual-stack if the machine has IPv6.
 pub fn resolve(key: &str, address: &HostPort) -> io::Result<SocketAddr> {
-    let place = Place { host: address.host().to_owned(), port: address.port() };
-    listen_address(&place, address.is_any()).map_err(|e| io::Error::new(e.kind(), format!("{key} {e}")))
+    let place = Place {
+        host: address.host().to_owned(),
+        port: address.port(),
+    };
+    listen_address(&place, address.is_any())
+        .map_err(|e| io::Error::new(e.kind(), format!("{key} {e}")))
 }
 
 #[cfg(test)]
@@ -117,13 +151,23 @@ mod tests {
 
     #[test]
     fn ipv6_scope_is_an_interface_index_or_name() {
-        let place = |host: &str| Place { host: host.into(), port: 7 };
+        let place = |host: &str| Place {
+            host: host.into(),
+            port: 7,
+        };
         let scope = |host: &str| match place(host).literal() {
             Some(SocketAddr::V6(address)) => Some(address.scope_id()),
             _ => None,
         };
-        let lo: u32 = std::fs::read_to_string("/sys/class/net/lo/ifindex").unwrap().trim().parse().unwrap();
-        assert_eq!((scope("0:0:0:0:0:0:0:1%lo"), scope("::1%3"), scope("::1")), (Some(lo), Some(3), Some(0)));
+        let lo: u32 = std::fs::read_to_string("/sys/class/net/lo/ifindex")
+            .unwrap()
+            .trim()
+            .parse()
+            .unwrap();
+        assert_eq!(
+            (scope("0:0:0:0:0:0:0:1%lo"), scope("::1%3"), scope("::1")),
+            (Some(lo), Some(3), Some(0))
+        );
         for unknown in ["::1%no-such-interface", "::1%", "::1%../lo", "::1%.."] {
             assert_eq!(place(unknown).literal(), None, "{unknown}");
         }
@@ -132,10 +176,22 @@ mod tests {
     #[test]
     fn greeting_addresses_parse_in_every_notation() {
         let place = |text| Place::parse(text).unwrap();
-        assert_eq!(place("127.0.0.1:3888").literal(), Some("127.0.0.1:3888".parse().unwrap()));
-        assert_eq!(place("[0:0:0:0:0:0:0:1]:3888").literal(), Some("[::1]:3888".parse().unwrap()));
+        assert_eq!(
+            place("127.0.0.1:3888").literal(),
+            Some("127.0.0.1:3888".parse().unwrap())
+        );
+        assert_eq!(
+            place("[0:0:0:0:0:0:0:1]:3888").literal(),
+            Some("[::1]:3888".parse().unwrap())
+        );
         assert_eq!(place("[::1]:5").to_string(), "[0:0:0:0:0:0:0:1]:5");
-        assert_eq!((place("zoo1.example:3888").literal(), place("zoo1:1").to_string()), (None, "zoo1:1".into()));
+        assert_eq!(
+            (
+                place("zoo1.example:3888").literal(),
+                place("zoo1:1").to_string()
+            ),
+            (None, "zoo1:1".into())
+        );
         assert!(place("0.0.0.0:1").is_wildcard() && place("[::]:1").is_wildcard());
         for text in ["", "host", "host:", "host:99999", "a b:1", ":1"] {
             assert_eq!(Place::parse(text), None, "{text}");
@@ -144,6 +200,13 @@ mod tests {
 
     #[test]
     fn a_name_that_does_not_resolve_is_an_error() {
-        assert!(Place { host: "no-such-host.invalid".into(), port: 1 }.look_up().is_err());
+        assert!(
+            Place {
+                host: "no-such-host.invalid".into(),
+                port: 1
+            }
+            .look_up()
+            .is_err()
+        );
     }
 }

@@ -30,24 +30,43 @@ struct Sasl {
 impl PeerAuth {
     /// Reads the JAAS file and checks the keytabs, without contacting the KDC.
     pub fn new(config: &ServerConfig) -> io::Result<PeerAuth> {
-        let Some(of) = config.ensemble.as_ref().map(|ensemble| &ensemble.sasl).filter(|sasl| sasl.enabled) else {
+        let Some(of) = config
+            .ensemble
+            .as_ref()
+            .map(|ensemble| &ensemble.sasl)
+            .filter(|sasl| sasl.enabled)
+        else {
             return Ok(PeerAuth(None));
         };
         let load = || -> io::Result<Sasl> {
-            let missing = || io::Error::other("no JAAS file is set; add -Djava.security.auth.login.config=FILE");
-            let jaas = Jaas::load(config.security.jaas_file.as_ref().ok_or_else(missing)?, &config.properties)?;
+            let missing = || {
+                io::Error::other("no JAAS file is set; add -Djava.security.auth.login.config=FILE")
+            };
+            let jaas = Jaas::load(
+                config.security.jaas_file.as_ref().ok_or_else(missing)?,
+                &config.properties,
+            )?;
             Ok(Sasl {
-                acceptor: Acceptor::from_section(jaas.require(&of.server_section)?, Service::Quorum)?,
-                initiator: Initiator::from_section(jaas.require(&of.learner_section)?, Service::Quorum)?,
+                acceptor: Acceptor::from_section(
+                    jaas.require(&of.server_section)?,
+                    Service::Quorum,
+                )?,
+                initiator: Initiator::from_section(
+                    jaas.require(&of.learner_section)?,
+                    Service::Quorum,
+                )?,
                 learner_requires: of.learner_requires,
                 server_requires: of.server_requires,
                 service_principal: of.service_principal.clone(),
                 canonicalizes: config.canonicalizes_member_hosts,
             })
         };
-        let sasl = load().map_err(|error| io::Error::other(format!("quorum.auth.enableSasl=true: {error}")))?;
+        let sasl = load()
+            .map_err(|error| io::Error::other(format!("quorum.auth.enableSasl=true: {error}")))?;
         if !sasl.server_requires {
-            tracing::warn!("unauthenticated servers can join until quorum.auth.serverRequireSasl=true is set");
+            tracing::warn!(
+                "unauthenticated servers can join until quorum.auth.serverRequireSasl=true is set"
+            );
         }
         // ZooKeeper fails this login. Doing so would split ensembles that earlier Oxkeeper releases run.
         if config.requests_fips_mode && sasl.initiator.mechanism() == Mechanism::DigestMd5 {
@@ -69,8 +88,11 @@ impl PeerAuth {
 
     /// Authenticates to the member on `host`, if `quorum.auth.learnerRequireSasl` is set. May block on DNS and the KDC.
     pub fn log_in(&self, stream: &mut (impl Read + Write), host: &str) -> io::Result<()> {
-        let Some(sasl) = self.0.as_ref().filter(|sasl| sasl.learner_requires) else { return Ok(()) };
-        let principal = quorum::service_principal(&sasl.service_principal, &sasl.kerberos_host(host));
+        let Some(sasl) = self.0.as_ref().filter(|sasl| sasl.learner_requires) else {
+            return Ok(());
+        };
+        let principal =
+            quorum::service_principal(&sasl.service_principal, &sasl.kerberos_host(host));
         quorum::initiate(stream, &sasl.initiator, &principal).map_err(failed)
     }
 
@@ -87,7 +109,10 @@ impl PeerAuth {
             return socket.write_all(greeting);
         }
         // As in ZooKeeper, the last address of a member names its principal.
-        let last = members.iter().find(|all| all.iter().any(|address| address.host == host)).and_then(|all| all.last());
+        let last = members
+            .iter()
+            .find(|all| all.iter().any(|address| address.host == host))
+            .and_then(|all| all.last());
         let mut handshake = Handshake::new(socket, deadline);
         // Sent together with the first token, so that a slow KDC does not make us look like a peer without SASL.
         handshake.output = greeting.to_vec();
@@ -104,8 +129,12 @@ impl PeerAuth {
         silence: Option<Duration>,
     ) -> io::Result<Option<String>> {
         let Some(sasl) = &self.0 else { return Ok(None) };
-        let (deadline, silence) = (handshake.deadline, silence.filter(|_| !sasl.server_requires));
-        handshake.deadline = silence.map_or(deadline, |silence| deadline.min(Instant::now() + silence));
+        let (deadline, silence) = (
+            handshake.deadline,
+            silence.filter(|_| !sasl.server_requires),
+        );
+        handshake.deadline =
+            silence.map_or(deadline, |silence| deadline.min(Instant::now() + silence));
         let first = match handshake.peek() {
             Err(_) if silence.is_some() => None,
             first => first.map_err(failed)?,
@@ -120,11 +149,18 @@ impl PeerAuth {
         }
         let authorize = |identity: &str| match sasl.acceptor.mechanism() {
             Mechanism::DigestMd5 => Ok(()),
-            _ => {
-                authorize(identity, members.iter().copied().flatten().map(|address| sasl.kerberos_host(&address.host)))
-            }
+            _ => authorize(
+                identity,
+                members
+                    .iter()
+                    .copied()
+                    .flatten()
+                    .map(|address| sasl.kerberos_host(&address.host)),
+            ),
         };
-        quorum::accept(handshake, &sasl.acceptor, authorize).map(Some).map_err(failed)
+        quorum::accept(handshake, &sasl.acceptor, authorize)
+            .map(Some)
+            .map_err(failed)
     }
 }
 
@@ -132,14 +168,29 @@ impl Sasl {
     /// A member's host as it appears in principals.
     fn kerberos_host(&self, host: &str) -> String {
         let canonical = || {
-            let addresses = Place { host: host.into(), port: 0 }.look_up().ok()?;
-            let ip = addresses.iter().min_by_key(|address| address.is_ipv6())?.ip();
-            let name = Place { host: dns_lookup::lookup_addr(&ip).ok()?, port: 0 };
+            let addresses = Place {
+                host: host.into(),
+                port: 0,
+            }
+            .look_up()
+            .ok()?;
+            let ip = addresses
+                .iter()
+                .min_by_key(|address| address.is_ipv6())?
+                .ip();
+            let name = Place {
+                host: dns_lookup::lookup_addr(&ip).ok()?,
+                port: 0,
+            };
             // Like Java, trust a reverse lookup only if the name resolves back to the address.
-            let is_confirmed = name.literal().is_none() && name.look_up().ok()?.iter().any(|found| found.ip() == ip);
+            let is_confirmed = name.literal().is_none()
+                && name.look_up().ok()?.iter().any(|found| found.ip() == ip);
             is_confirmed.then_some(name.host)
         };
-        self.canonicalizes.then(canonical).flatten().unwrap_or_else(|| host.to_owned())
+        self.canonicalizes
+            .then(canonical)
+            .flatten()
+            .unwrap_or_else(|| host.to_owned())
     }
 }
 
@@ -147,11 +198,18 @@ impl Sasl {
 /// A principal without a host must not skip this check (CVE-2023-44981), nor may escaped separators imitate one.
 fn authorize(principal: &str, mut members: impl Iterator<Item = String>) -> io::Result<()> {
     let is_well_formed = principal.matches(['/', '@', '\\']).eq(["/", "@"]);
-    let host = principal.split(['/', '@']).nth(1).filter(|_| is_well_formed);
-    if host.is_some_and(|host| members.any(|member| member == host || member.to_lowercase() == host)) {
+    let host = principal
+        .split(['/', '@'])
+        .nth(1)
+        .filter(|_| is_well_formed);
+    if host
+        .is_some_and(|host| members.any(|member| member == host || member.to_lowercase() == host))
+    {
         return Ok(());
     }
-    Err(io::Error::other(format!("{principal:?} is not NAME/HOST@REALM with the host of a server.N line")))
+    Err(io::Error::other(format!(
+        "{principal:?} is not NAME/HOST@REALM with the host of a server.N line"
+    )))
 }
 
 pub fn log_accepted(address: SocketAddr, identity: Option<String>) {
@@ -171,7 +229,8 @@ mod tests {
 
     #[test]
     fn only_principals_of_member_hosts_are_authorised() {
-        let is_member = |principal| authorize(principal, ["zk1", "Zk2"].map(String::from).into_iter()).is_ok();
+        let is_member =
+            |principal| authorize(principal, ["zk1", "Zk2"].map(String::from).into_iter()).is_ok();
         for principal in ["zk/zk1@R", "learner/Zk2@R", "zk/zk2@R"] {
             assert!(is_member(principal), "{principal}");
         }

@@ -11,10 +11,17 @@ use std::io;
 use std::net::SocketAddr;
 
 /// Resolves the host and connects to the first address that accepts, with TLS if `sslQuorum` is set.
-pub fn connect(tls: Option<&PeerTls>, place: &Place, end: Instant) -> io::Result<(TcpStream, SocketAddr)> {
+pub fn connect(
+    tls: Option<&PeerTls>,
+    place: &Place,
+    end: Instant,
+) -> io::Result<(TcpStream, SocketAddr)> {
     let handshake = |socket, address| {
         let socket = secure(tls, socket, &place.host, address)?;
-        socket.finish_handshake(end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1)))?;
+        socket.finish_handshake(
+            end.saturating_duration_since(Instant::now())
+                .max(Duration::from_millis(1)),
+        )?;
         Ok(socket)
     };
     let mut last = io::Error::new(io::ErrorKind::NotFound, "no address");
@@ -26,7 +33,9 @@ pub fn connect(tls: Option<&PeerTls>, place: &Place, end: Instant) -> io::Result
             return Err(io::ErrorKind::TimedOut.into());
         }
         match TcpStream::connect_timeout(&address, left) {
-            Ok(socket) if is_loop(socket.local_addr(), address) => last = io::ErrorKind::ConnectionRefused.into(),
+            Ok(socket) if is_loop(socket.local_addr(), address) => {
+                last = io::ErrorKind::ConnectionRefused.into()
+            }
             Ok(socket) => match handshake(socket, address) {
                 Ok(socket) => return Ok((socket, address)),
                 Err(error) => last = error,
@@ -38,8 +47,15 @@ pub fn connect(tls: Option<&PeerTls>, place: &Place, end: Instant) -> io::Result
 }
 
 /// Wraps an outgoing socket in TLS, if configured, without performing the handshake.
-pub fn secure(tls: Option<&PeerTls>, socket: TcpStream, host: &str, address: SocketAddr) -> io::Result<TcpStream> {
-    let Some(tls) = tls.filter(|tls| tls.dials) else { return Ok(socket) };
+pub fn secure(
+    tls: Option<&PeerTls>,
+    socket: TcpStream,
+    host: &str,
+    address: SocketAddr,
+) -> io::Result<TcpStream> {
+    let Some(tls) = tls.filter(|tls| tls.dials) else {
+        return Ok(socket);
+    };
     // Strip the scope of a link-local address.
     let host = host.split('%').next().unwrap_or(host);
     socket.securing(&tls.context, host, address.ip())
@@ -58,9 +74,16 @@ impl QuorumDialer {
         let Some(ensemble) = &config.ensemble else {
             return Err(io::Error::other("a standalone server has no quorum port"));
         };
-        let members = [&ensemble.members].into_iter().chain(&ensemble.last_seen).flat_map(|all| all.members().values());
+        let members = [&ensemble.members]
+            .into_iter()
+            .chain(&ensemble.last_seen)
+            .flat_map(|all| all.members().values());
         let members = members.map(|member| member.addresses.clone()).collect();
-        Ok(QuorumDialer { tls: tls::of_peers(config, ensemble)?, auth: PeerAuth::new(config)?, members })
+        Ok(QuorumDialer {
+            tls: tls::of_peers(config, ensemble)?,
+            auth: PeerAuth::new(config)?,
+            members,
+        })
     }
 
     /// Returns a connection that is ready for the first packet.
@@ -68,7 +91,8 @@ impl QuorumDialer {
         let deadline = Instant::now() + timeout;
         let (socket, _) = connect(self.tls.as_ref(), place, deadline)?;
         let members: Vec<_> = self.members.iter().map(Vec::as_slice).collect();
-        self.auth.initiate(&socket, &[], &place.host, &members, deadline)?;
+        self.auth
+            .initiate(&socket, &[], &place.host, &members, deadline)?;
         Ok(socket)
     }
 }

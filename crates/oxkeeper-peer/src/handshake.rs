@@ -15,7 +15,12 @@ pub struct Handshake<'a> {
 
 impl<'a> Handshake<'a> {
     pub fn new(socket: &'a TcpStream, deadline: Instant) -> Handshake<'a> {
-        Handshake { socket, deadline, input: Vec::new(), output: Vec::new() }
+        Handshake {
+            socket,
+            deadline,
+            input: Vec::new(),
+            output: Vec::new(),
+        }
     }
 
     /// The next byte, or `None` at the end of the stream.
@@ -38,12 +43,20 @@ impl<'a> Handshake<'a> {
     fn time_left(&self) -> io::Result<Duration> {
         let left = self.deadline.saturating_duration_since(Instant::now());
         // A timeout that rounds to zero would mean none.
-        if left < Duration::from_millis(1) { Err(ErrorKind::TimedOut.into()) } else { Ok(left) }
+        if left < Duration::from_millis(1) {
+            Err(ErrorKind::TimedOut.into())
+        } else {
+            Ok(left)
+        }
     }
 }
 
 fn name_timeout(error: io::Error) -> io::Error {
-    if error.kind() == ErrorKind::WouldBlock { ErrorKind::TimedOut.into() } else { error }
+    if error.kind() == ErrorKind::WouldBlock {
+        ErrorKind::TimedOut.into()
+    } else {
+        error
+    }
 }
 
 impl Read for Handshake<'_> {
@@ -65,6 +78,8 @@ impl Write for Handshake<'_> {
 
     fn flush(&mut self) -> io::Result<()> {
         self.socket.set_write_timeout(Some(self.time_left()?))?;
-        self.socket.write_all(&std::mem::take(&mut self.output)).map_err(name_timeout)
+        self.socket
+            .write_all(&std::mem::take(&mut self.output))
+            .map_err(name_timeout)
     }
 }

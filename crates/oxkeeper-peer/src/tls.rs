@@ -28,10 +28,16 @@ pub fn of_peers(config: &ServerConfig, of: &EnsembleConfig) -> io::Result<Option
         );
         return Ok(None);
     }
-    let setting = if of.tls { "sslQuorum=true" } else { "portUnification=true" };
+    let setting = if of.tls {
+        "sslQuorum=true"
+    } else {
+        "portUnification=true"
+    };
     check(setting, "ssl.quorum.", tls)?;
     let mut options = options("ssl.quorum.", tls);
-    options.trust_store = options.trust_store.or_else(|| jvm_trust_store(&|key| config.properties.get(key).cloned()));
+    options.trust_store = options
+        .trust_store
+        .or_else(|| jvm_trust_store(&|key| config.properties.get(key).cloned()));
     options.protocols = match (tls.enabled_protocols.is_empty(), tls.protocol.as_str()) {
         (false, _) => tls.enabled_protocols.clone(),
         // Java also enables TLS 1.2 in this case.
@@ -40,11 +46,19 @@ pub fn of_peers(config: &ServerConfig, of: &EnsembleConfig) -> io::Result<Option
     };
     options.server_names = tls.hostname_verification;
     options.client_names = tls.hostname_verification && tls.client_hostname_verification;
-    let reload = if of.reload_certificates { Reload::WhenChanged } else { Reload::Never };
-    let loaded =
-        Context::for_both(options, reload).map(|context| context.with_name_lookup(tls.allow_reverse_dns_lookup));
+    let reload = if of.reload_certificates {
+        Reload::WhenChanged
+    } else {
+        Reload::Never
+    };
+    let loaded = Context::for_both(options, reload)
+        .map(|context| context.with_name_lookup(tls.allow_reverse_dns_lookup));
     let context = finish(setting, with_revocation(config, tls, loaded))?;
-    Ok(Some(PeerTls { context, dials: of.tls, plain_too: of.port_unification }))
+    Ok(Some(PeerTls {
+        context,
+        dials: of.tls,
+        plain_too: of.port_unification,
+    }))
 }
 
 pub fn with_revocation(
@@ -53,7 +67,11 @@ pub fn with_revocation(
     loaded: Result<Context, TlsError>,
 ) -> Result<Context, TlsError> {
     let context = loaded?;
-    let file = if context.options.prefix == "ssl." { &config.client_crl_file } else { &config.quorum_crl_file };
+    let file = if context.options.prefix == "ssl." {
+        &config.client_crl_file
+    } else {
+        &config.quorum_crl_file
+    };
     match file.as_deref() {
         file if tls.ocsp => context.with_ocsp(file),
         None if !tls.crl => Ok(context),
@@ -77,7 +95,11 @@ pub fn options(prefix: &'static str, of: &Tls) -> Options {
 
 fn store(of: &Store) -> Option<StoreFile> {
     Some(StoreFile {
-        password: of.password.as_ref().map(|password| password.reveal().into()).unwrap_or_default(),
+        password: of
+            .password
+            .as_ref()
+            .map(|password| password.reveal().into())
+            .unwrap_or_default(),
         password_path: of.password_path.clone(),
         kind: of.kind.and_then(StoreKind::parse),
         ..StoreFile::new(of.location.clone()?)
@@ -85,11 +107,20 @@ fn store(of: &Store) -> Option<StoreFile> {
 }
 
 /// Logs the context's warnings. `setting` is the one that enabled TLS, for messages.
-pub fn finish(setting: &str, loaded: Result<Context, oxkeeper_tls::TlsError>) -> io::Result<Arc<Context>> {
+pub fn finish(
+    setting: &str,
+    loaded: Result<Context, oxkeeper_tls::TlsError>,
+) -> io::Result<Arc<Context>> {
     let context = loaded.map_err(|error| refused(format!("{setting}: {error}")))?;
-    context.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    context
+        .warnings
+        .iter()
+        .for_each(|warning| tracing::warn!("{warning}"));
     let context = Arc::new(context);
-    context.crl_problems().iter().for_each(|problem| tracing::error!("{problem}"));
+    context
+        .crl_problems()
+        .iter()
+        .for_each(|problem| tracing::error!("{problem}"));
     context.log_expiry_warnings()?;
     Ok(context)
 }

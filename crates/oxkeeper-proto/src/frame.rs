@@ -14,14 +14,19 @@ pub enum Frame<'a> {
 
 /// Parses the start of `buffer`. Lengths above `length_max` (`jute.maxbuffer`) or below 0 are rejected.
 pub fn next(buffer: &[u8], length_max: usize) -> Frame<'_> {
-    let Some(word) = buffer.first_chunk::<4>() else { return Frame::Partial { needed: 4 } };
+    let Some(word) = buffer.first_chunk::<4>() else {
+        return Frame::Partial { needed: 4 };
+    };
     let length = i32::from_be_bytes(*word);
     if length < 0 || length as usize > length_max {
         return Frame::BadLength(length);
     }
     let end = 4 + length as usize;
     match buffer.get(4..end) {
-        Some(body) => Frame::Whole { body, consumed: end },
+        Some(body) => Frame::Whole {
+            body,
+            consumed: end,
+        },
         None => Frame::Partial { needed: end },
     }
 }
@@ -70,17 +75,32 @@ mod tests {
         let mut out = Vec::new();
         append(&mut out, |b| b.extend_from_slice(b"abc"));
         out.extend_from_slice(b"rest");
-        assert_eq!(next(&out, 100), Frame::Whole { body: b"abc", consumed: 7 });
+        assert_eq!(
+            next(&out, 100),
+            Frame::Whole {
+                body: b"abc",
+                consumed: 7
+            }
+        );
         assert_eq!(next(&out[..5], 100), Frame::Partial { needed: 7 });
         assert_eq!(next(&out[..3], 100), Frame::Partial { needed: 4 });
         assert_eq!(next(&out, 2), Frame::BadLength(3));
         assert_eq!(next(&(-1i32).to_be_bytes(), 2), Frame::BadLength(-1));
-        assert_eq!(next(&[0; 4], 100), Frame::Whole { body: b"", consumed: 4 });
+        assert_eq!(
+            next(&[0; 4], 100),
+            Frame::Whole {
+                body: b"",
+                consumed: 4
+            }
+        );
     }
 
     #[test]
     fn four_letter_words_are_recognised_by_their_bytes() {
-        assert_eq!(FourLetterWord::from_bytes(b"srvr"), Some(FourLetterWord::Srvr));
+        assert_eq!(
+            FourLetterWord::from_bytes(b"srvr"),
+            Some(FourLetterWord::Srvr)
+        );
         assert_eq!(FourLetterWord::from_bytes(b"SRVR"), None);
     }
 }

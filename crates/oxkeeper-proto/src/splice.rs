@@ -35,12 +35,18 @@ impl Splices {
     /// Adds the buffers of other output, which is appended to this one at `offset`.
     #[inline]
     pub fn append(&mut self, offset: usize, other: Splices) {
-        other.into_iter().for_each(|(at, buffer)| self.push(offset + at, buffer));
+        other
+            .into_iter()
+            .for_each(|(at, buffer)| self.push(offset + at, buffer));
     }
 
     /// The buffers of the frames from `frame_start` on, last first. One at exactly that offset ends the previous frame.
     pub fn since(&self, frame_start: usize) -> impl Iterator<Item = &SharedBytes> {
-        self.buffers.iter().rev().take_while(move |(offset, _)| *offset > frame_start).map(|(_, buffer)| buffer)
+        self.buffers
+            .iter()
+            .rev()
+            .take_while(move |(offset, _)| *offset > frame_start)
+            .map(|(_, buffer)| buffer)
     }
 
     /// Drops the buffers of the frames from `frame_start` on.

@@ -6,7 +6,8 @@
 use crate::jute::{Reader, Writer};
 use crate::quorum::Packet;
 use oxkeeper_types::history::{
-    CHECKPOINTS_MAX, DIRECTORIES_MAX, HistoryId, Identity, MemberStatus, Position, TERMS_MAX, Term, TermKind,
+    CHECKPOINTS_MAX, DIRECTORIES_MAX, HistoryId, Identity, MemberStatus, Position, TERMS_MAX, Term,
+    TermKind,
 };
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 
@@ -40,7 +41,11 @@ pub fn of_notification(body: &[u8]) -> Option<MemberStatus> {
 pub fn write_frame(status: &MemberStatus, wants_response: bool, out: &mut Vec<u8>) {
     crate::frame::append(out, |body| {
         let mut w = Writer::new(body);
-        w.int(if wants_response { STATUS_REQUEST } else { STATUS_RESPONSE });
+        w.int(if wants_response {
+            STATUS_REQUEST
+        } else {
+            STATUS_RESPONSE
+        });
         write(status, &mut w);
     });
 }
@@ -48,7 +53,10 @@ pub fn write_frame(status: &MemberStatus, wants_response: bool, out: &mut Vec<u8
 /// Reads the body of such a frame: the status, and whether the sender wants a response.
 pub fn read_frame(body: &[u8]) -> Option<(MemberStatus, bool)> {
     let mut r = Reader::unbounded(body);
-    let kind = r.int().ok().filter(|kind| [STATUS_REQUEST, STATUS_RESPONSE].contains(kind))?;
+    let kind = r
+        .int()
+        .ok()
+        .filter(|kind| [STATUS_REQUEST, STATUS_RESPONSE].contains(kind))?;
     Some((read(&mut r)?, kind == STATUS_REQUEST))
 }
 
@@ -71,23 +79,51 @@ pub fn write_handshake(packet: &Packet, status: &MemberStatus, out: &mut Vec<u8>
     let mut plain = Vec::new();
     packet.write(&mut plain);
     out.extend_from_slice(&plain[..PACKET_HEADER_BYTES]);
-    add_to_frame(&plain[PACKET_HEADER_BYTES..plain.len() - PACKET_END.len()], status, out);
+    add_to_frame(
+        &plain[PACKET_HEADER_BYTES..plain.len() - PACKET_END.len()],
+        status,
+        out,
+    );
     out.extend_from_slice(&PACKET_END);
 }
 
 /// The status in `bytes`, from which `packet` was read.
 pub fn of_handshake(packet: &Packet, bytes: &[u8]) -> Option<MemberStatus> {
     let offset = offset_in(packet)?;
-    let data = Reader::unbounded(bytes.get(PACKET_HEADER_BYTES..)?).buffer().ok()??;
+    let data = Reader::unbounded(bytes.get(PACKET_HEADER_BYTES..)?)
+        .buffer()
+        .ok()??;
     read(&mut Reader::unbounded(data.get(offset..)?))
 }
 
 fn write(status: &MemberStatus, w: &mut Writer) {
-    let MemberStatus { is_empty, is_degraded, is_trusted, can_abstain, has_served, is_serving, .. } = *status;
-    let flags = [is_empty, is_degraded, is_trusted, can_abstain, has_served, is_serving, status.remembered.is_some()];
-    let flags = flags.iter().chain([&status.is_doubtful, &status.is_chosen, &true, &true]);
+    let MemberStatus {
+        is_empty,
+        is_degraded,
+        is_trusted,
+        can_abstain,
+        has_served,
+        is_serving,
+        ..
+    } = *status;
+    let flags = [
+        is_empty,
+        is_degraded,
+        is_trusted,
+        can_abstain,
+        has_served,
+        is_serving,
+        status.remembered.is_some(),
+    ];
+    let flags = flags
+        .iter()
+        .chain([&status.is_doubtful, &status.is_chosen, &true, &true]);
     w.int(MARKER);
-    w.int(flags.rev().fold(0, |bits, flag| bits << 1 | i32::from(*flag)));
+    w.int(
+        flags
+            .rev()
+            .fold(0, |bits, flag| bits << 1 | i32::from(*flag)),
+    );
     w.long(status.directory as i64);
     w.long(status.remembered.unwrap_or(0) as i64);
     write_identity(status.identity, w);
@@ -99,7 +135,10 @@ fn write(status: &MemberStatus, w: &mut Writer) {
     w.long(created.0);
     w.long(time);
     w.count(status.checkpoints.len());
-    status.checkpoints.iter().for_each(|position| write_position(*position, w));
+    status
+        .checkpoints
+        .iter()
+        .for_each(|position| write_position(*position, w));
     w.count(status.terms.len());
     for term in &status.terms {
         w.int(term.kind as i32);
@@ -124,24 +163,33 @@ fn read(r: &mut Reader) -> Option<MemberStatus> {
     let bits = r.int().ok()?;
     let flag = |n: u32| bits >> n & 1 == 1;
     let (directory, remembered) = (r.long().ok()? as u64, r.long().ok()? as u64);
-    let (identity, next, current_epoch) = (read_identity(r)?, read_identity(r)?, Epoch(r.long().ok()?));
+    let (identity, next, current_epoch) =
+        (read_identity(r)?, read_identity(r)?, Epoch(r.long().ok()?));
     let mut status = MemberStatus::new(directory, read_position(r)?);
     (status.identity, status.next, status.current_epoch) = (identity, next, current_epoch);
     (status.is_empty, status.is_degraded, status.is_trusted) = (flag(0), flag(1), flag(2));
     (status.can_abstain, status.has_served, status.is_serving) = (flag(3), flag(4), flag(5));
     status.remembered = flag(6).then_some(remembered);
     status.committed = Zxid(r.long().ok()?);
-    status.oldest_node = Some((Zxid(r.long().ok()?), r.long().ok()?)).filter(|(created, _)| *created > Zxid::ZERO);
+    status.oldest_node =
+        Some((Zxid(r.long().ok()?), r.long().ok()?)).filter(|(created, _)| *created > Zxid::ZERO);
     status.checkpoints = read_list(r, CHECKPOINTS_MAX, read_position)?;
     status.terms = read_list(r, TERMS_MAX, |r| {
         let kind = TermKind::from_number(r.int().ok()?.into())?;
-        Some(Term { kind, epoch: Epoch(r.long().ok()?), token: r.long().ok()? as u64, after: Zxid(r.long().ok()?) })
+        Some(Term {
+            kind,
+            epoch: Epoch(r.long().ok()?),
+            token: r.long().ok()? as u64,
+            after: Zxid(r.long().ok()?),
+        })
     })?;
     (status.is_doubtful, status.is_chosen) = (flag(7), flag(8));
     // Release 0.1.1 ends here.
     if flag(9) {
         (status.last_logged, status.last_change) = (Zxid(r.long().ok()?), Zxid(r.long().ok()?));
-        let directories = read_list(r, DIRECTORIES_MAX, |r| Some((ServerId(r.long().ok()?), r.long().ok()? as u64)))?;
+        let directories = read_list(r, DIRECTORIES_MAX, |r| {
+            Some((ServerId(r.long().ok()?), r.long().ok()? as u64))
+        })?;
         status.directories = directories.into_iter().collect();
     }
     if flag(10) {
@@ -151,8 +199,14 @@ fn read(r: &mut Reader) -> Option<MemberStatus> {
     Some(status)
 }
 
-fn read_list<T>(r: &mut Reader, max: usize, item: impl Fn(&mut Reader) -> Option<T>) -> Option<Vec<T>> {
-    let count = usize::try_from(r.int().ok()?).ok().filter(|count| *count <= max)?;
+fn read_list<T>(
+    r: &mut Reader,
+    max: usize,
+    item: impl Fn(&mut Reader) -> Option<T>,
+) -> Option<Vec<T>> {
+    let count = usize::try_from(r.int().ok()?)
+        .ok()
+        .filter(|count| *count <= max)?;
     (0..count).map(|_| item(r)).collect()
 }
 
@@ -162,12 +216,22 @@ fn write_position(position: Position, w: &mut Writer) {
 }
 
 fn read_position(r: &mut Reader) -> Option<Position> {
-    Some(Position { zxid: Zxid(r.long().ok()?), digest: r.long().ok()? as u64 })
+    Some(Position {
+        zxid: Zxid(r.long().ok()?),
+        digest: r.long().ok()? as u64,
+    })
 }
 
 /// 0 for none; otherwise 1, or 2 if it is confirmed, and then the fields.
 fn write_identity(identity: Option<Identity>, w: &mut Writer) {
-    let Some(Identity { id, origin, confirmed }) = identity else { return w.int(0) };
+    let Some(Identity {
+        id,
+        origin,
+        confirmed,
+    }) = identity
+    else {
+        return w.int(0);
+    };
     w.int(1 + i32::from(confirmed));
     w.long(id.cluster as i64);
     w.int(id.generation as i32);
@@ -180,9 +244,16 @@ fn read_identity(r: &mut Reader) -> Option<Option<Identity>> {
     if state == 0 {
         return Some(None);
     }
-    let id =
-        HistoryId { cluster: r.long().ok()? as u64, generation: r.int().ok()? as u32, branch: r.int().ok()? as u32 };
-    Some(Some(Identity { id, origin: read_position(r)?, confirmed: state == 2 }))
+    let id = HistoryId {
+        cluster: r.long().ok()? as u64,
+        generation: r.int().ok()? as u32,
+        branch: r.int().ok()? as u32,
+    };
+    Some(Some(Identity {
+        id,
+        origin: read_position(r)?,
+        confirmed: state == 2,
+    }))
 }
 
 #[cfg(test)]
@@ -192,34 +263,72 @@ mod tests {
     use crate::quorum::{self, LEARNER_PROTOCOL, LearnerInfo, PacketRead};
 
     fn largest() -> MemberStatus {
-        let position = Position { zxid: Zxid(9), digest: u64::MAX };
-        let identity = Identity { id: HistoryId::restored(None, position), origin: position, confirmed: true };
+        let position = Position {
+            zxid: Zxid(9),
+            digest: u64::MAX,
+        };
+        let identity = Identity {
+            id: HistoryId::restored(None, position),
+            origin: position,
+            confirmed: true,
+        };
         let mut status = MemberStatus::new(u64::MAX, position);
-        (status.identity, status.next) = (Some(identity), Some(Identity { confirmed: false, ..identity }));
+        (status.identity, status.next) = (
+            Some(identity),
+            Some(Identity {
+                confirmed: false,
+                ..identity
+            }),
+        );
         (status.remembered, status.has_served, status.committed) = (Some(0), true, Zxid(8));
         status.oldest_node = Some((Zxid(2), 6));
         status.last_write_time = Some(Millis(12));
         status.node_count = Some(13);
         (status.last_logged, status.last_change, status.is_chosen) = (Zxid(11), Zxid(7), true);
-        status.directories = (0..DIRECTORIES_MAX as i64).map(|id| (ServerId(id), 3)).collect();
+        status.directories = (0..DIRECTORIES_MAX as i64)
+            .map(|id| (ServerId(id), 3))
+            .collect();
         status.checkpoints = vec![position; CHECKPOINTS_MAX];
-        status.terms = vec![Term { epoch: Epoch(3), token: 4, after: Zxid(5), kind: TermKind::Standalone }; TERMS_MAX];
+        status.terms = vec![
+            Term {
+                epoch: Epoch(3),
+                token: 4,
+                after: Zxid(5),
+                kind: TermKind::Standalone
+            };
+            TERMS_MAX
+        ];
         status
     }
 
     #[test]
     fn a_handshake_reads_the_same_with_and_without_a_status() {
-        let info =
-            LearnerInfo { server: Some(ServerId(2)), protocol_version: LEARNER_PROTOCOL, config_version: Zxid(1) };
-        let hello = Packet::FollowerInfo { accepted_epoch: Epoch(4), info };
-        for packet in [hello, Packet::LeaderInfo { epoch: Epoch(5), protocol_version: LEARNER_PROTOCOL }] {
+        let info = LearnerInfo {
+            server: Some(ServerId(2)),
+            protocol_version: LEARNER_PROTOCOL,
+            config_version: Zxid(1),
+        };
+        let hello = Packet::FollowerInfo {
+            accepted_epoch: Epoch(4),
+            info,
+        };
+        for packet in [
+            hello,
+            Packet::LeaderInfo {
+                epoch: Epoch(5),
+                protocol_version: LEARNER_PROTOCOL,
+            },
+        ] {
             let (mut plain, mut extended) = (Vec::new(), Vec::new());
             packet.write(&mut plain);
             write_handshake(&packet, &largest(), &mut extended);
             assert_eq!(of_handshake(&packet, &plain), None);
             assert_eq!(of_handshake(&packet, &extended), Some(largest()));
             let consumed = extended.len();
-            assert_eq!(quorum::read(&extended.into(), 2048), Ok(PacketRead::Whole { packet, consumed }));
+            assert_eq!(
+                quorum::read(&extended.into(), 2048),
+                Ok(PacketRead::Whole { packet, consumed })
+            );
         }
     }
 
@@ -230,18 +339,42 @@ mod tests {
         status.directories.retain(|voter, _| voter.0 < 6);
         // Only release 0.1.1 sends this.
         status.next = None;
-        let info =
-            LearnerInfo { server: Some(ServerId(2)), protocol_version: LEARNER_PROTOCOL, config_version: Zxid(1) };
-        let (packet, mut bytes) = (Packet::FollowerInfo { accepted_epoch: Epoch(4), info }, Vec::new());
+        let info = LearnerInfo {
+            server: Some(ServerId(2)),
+            protocol_version: LEARNER_PROTOCOL,
+            config_version: Zxid(1),
+        };
+        let (packet, mut bytes) = (
+            Packet::FollowerInfo {
+                accepted_epoch: Epoch(4),
+                info,
+            },
+            Vec::new(),
+        );
         write_handshake(&packet, &status, &mut bytes);
         let consumed = bytes.len();
-        assert_eq!(quorum::read(&bytes.into(), 1024), Ok(PacketRead::Whole { packet, consumed }));
+        assert_eq!(
+            quorum::read(&bytes.into(), 1024),
+            Ok(PacketRead::Whole { packet, consumed })
+        );
     }
 
     #[test]
     fn a_notification_reads_the_same_with_and_without_a_status() {
-        let (state, leader, config) = (PeerState::Leading, ServerId(1), Some("version=0".to_owned()));
-        let vote = Notification { state, leader, zxid: Zxid(2), round: 3, peer_epoch: Epoch(4), version: 2, config };
+        let (state, leader, config) = (
+            PeerState::Leading,
+            ServerId(1),
+            Some("version=0".to_owned()),
+        );
+        let vote = Notification {
+            state,
+            leader,
+            zxid: Zxid(2),
+            round: 3,
+            peer_epoch: Epoch(4),
+            version: 2,
+            config,
+        };
         let (mut plain, mut extended) = (Vec::new(), Vec::new());
         vote.write_frame(&mut plain);
         add_to_frame(&plain, &largest(), &mut extended);

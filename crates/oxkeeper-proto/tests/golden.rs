@@ -14,7 +14,10 @@ const VERSIONS: [&str; 2] = ["3.8.0", "3.9.5"];
 
 fn unhex(text: &str) -> Vec<u8> {
     assert!(text.len().is_multiple_of(2), "{text}");
-    (0..text.len()).step_by(2).map(|i| u8::from_str_radix(&text[i..i + 2], 16).expect("hex digits")).collect()
+    (0..text.len())
+        .step_by(2)
+        .map(|i| u8::from_str_radix(&text[i..i + 2], 16).expect("hex digits"))
+        .collect()
 }
 
 fn files(dir: &Path) -> Vec<PathBuf> {
@@ -46,7 +49,9 @@ fn request(op: OpCode, r: &mut Reader, w: &mut Writer) -> Result<(), DecodeError
         Delete => again(r, w, DeleteRequest::read, |v, w| v.write(w)),
         SetData => again(r, w, SetDataRequest::read, |v, w| v.write(w)),
         SetAcl => again(r, w, SetAclRequest::read, |v, w| v.write(w)),
-        Exists | GetData | GetChildren | GetChildren2 => again(r, w, PathWatchRequest::read, |v, w| v.write(w)),
+        Exists | GetData | GetChildren | GetChildren2 => {
+            again(r, w, PathWatchRequest::read, |v, w| v.write(w))
+        }
         GetAcl | GetAllChildrenNumber => again(r, w, PathRequest::read, |v, w| v.write(w)),
         Sync => again(r, w, SyncRequest::read, |v, w| v.write(w)),
         GetEphemerals => again(r, w, GetEphemeralsRequest::read, |v, w| v.write(w)),
@@ -64,13 +69,22 @@ fn request(op: OpCode, r: &mut Reader, w: &mut Writer) -> Result<(), DecodeError
 
 fn reply(op: OpCode, r: &mut Reader, w: &mut Writer) -> Result<(), DecodeError> {
     use OpCode::*;
-    let text =
-        |r: &mut Reader, w: &mut Writer| again(r, w, |r| r.required_string().map(String::from), |v, w| w.string(&v));
+    let text = |r: &mut Reader, w: &mut Writer| {
+        again(
+            r,
+            w,
+            |r| r.required_string().map(String::from),
+            |v, w| w.string(&v),
+        )
+    };
     let texts = |r: &mut Reader, w: &mut Writer| {
         again(
             r,
             w,
-            |r| r.strings().map(|list| list.into_iter().map(String::from).collect::<Vec<_>>()),
+            |r| {
+                r.strings()
+                    .map(|list| list.into_iter().map(String::from).collect::<Vec<_>>())
+            },
             |v, w| w.strings(&v),
         )
     };
@@ -80,9 +94,10 @@ fn reply(op: OpCode, r: &mut Reader, w: &mut Writer) -> Result<(), DecodeError> 
         Create2 | CreateContainer | CreateTtl => text(r, w).and_then(|()| stat(r, w)),
         Exists | SetData | SetAcl => stat(r, w),
         GetData => again(r, w, |r| r.buffer(), |v, w| w.buffer(v)).and_then(|()| stat(r, w)),
-        GetAcl => {
-            again(r, w, read_acl_list, |v, w| w.acl_list(&v.expect("a node has an ACL"))).and_then(|()| stat(r, w))
-        }
+        GetAcl => again(r, w, read_acl_list, |v, w| {
+            w.acl_list(&v.expect("a node has an ACL"))
+        })
+        .and_then(|()| stat(r, w)),
         GetChildren | GetEphemerals => texts(r, w),
         GetChildren2 => texts(r, w).and_then(|()| stat(r, w)),
         Multi | MultiRead => again(r, w, read_multi_results, |v, w| write_multi_results(&v, w)),
@@ -100,7 +115,11 @@ fn round_trip(name: &str, bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let mut out = Vec::new();
     let (mut r, mut w) = (Reader::unbounded(bytes), Writer::new(&mut out));
     let op = |text: &str| {
-        OpCode::ALL.iter().copied().find(|op| op.name() == text).unwrap_or_else(|| panic!("no operation {text}"))
+        OpCode::ALL
+            .iter()
+            .copied()
+            .find(|op| op.name() == text)
+            .unwrap_or_else(|| panic!("no operation {text}"))
     };
     match name.split_once(' ').expect("a name has two words") {
         ("connect", "request") => ConnectRequest::read(&mut r)?.write(&mut w),
@@ -121,29 +140,49 @@ fn round_trip(name: &str, bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
             }
         }
     }
-    assert!(r.is_empty(), "{name}: {} bytes are left", r.remaining().len());
+    assert!(
+        r.is_empty(),
+        "{name}: {} bytes are left",
+        r.remaining().len()
+    );
     Ok(out)
 }
 
 #[test]
 fn every_captured_record_survives() {
     for version in VERSIONS {
-        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(version);
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("tests/golden")
+            .join(version);
         let mut seen = BTreeSet::new();
         for path in files(&dir) {
             let text = fs::read_to_string(&path).expect("a text file");
             let lines: Vec<&str> = text.lines().collect();
             for record in lines.chunks(2) {
                 let (name, bytes) = (record[0], unhex(record[1]));
-                let written = round_trip(name, &bytes).unwrap_or_else(|e| panic!("{}: {name}: {e}", path.display()));
+                let written = round_trip(name, &bytes)
+                    .unwrap_or_else(|e| panic!("{}: {name}: {e}", path.display()));
                 assert_eq!(written, bytes, "{}: {name}", path.display());
                 seen.insert(name.to_string());
             }
         }
-        for kind in ["connect request", "watch event", "multi reply", "setWatches2 request", "ping reply"] {
-            assert!(seen.contains(kind), "{version}: no {kind} among the captured records");
+        for kind in [
+            "connect request",
+            "watch event",
+            "multi reply",
+            "setWatches2 request",
+            "ping reply",
+        ] {
+            assert!(
+                seen.contains(kind),
+                "{version}: no {kind} among the captured records"
+            );
         }
-        assert!(seen.len() > 50, "{version}: only {} kinds of records", seen.len());
+        assert!(
+            seen.len() > 50,
+            "{version}: only {} kinds of records",
+            seen.len()
+        );
     }
 }
 
@@ -152,12 +191,17 @@ fn log_bodies(path: &Path) -> Vec<Bytes> {
     let bytes = Bytes::from(fs::read(path).unwrap_or_else(|e| panic!("{}: {e}", path.display())));
     let (mut at, mut bodies) = (16, Vec::new());
     while at + 12 <= bytes.len() {
-        let length = u32::from_be_bytes(bytes[at + 8..at + 12].try_into().expect("four bytes")) as usize;
+        let length =
+            u32::from_be_bytes(bytes[at + 8..at + 12].try_into().expect("four bytes")) as usize;
         if length == 0 {
             break;
         }
         bodies.push(bytes.slice(at + 12..at + 12 + length));
-        assert_eq!(bytes[at + 12 + length], b'B', "the end mark of the record at {at}");
+        assert_eq!(
+            bytes[at + 12 + length],
+            b'B',
+            "the end mark of the record at {at}"
+        );
         at += 12 + length + 1;
     }
     bodies
@@ -166,16 +210,26 @@ fn log_bodies(path: &Path) -> Vec<Bytes> {
 #[test]
 fn every_logged_transaction_survives() {
     for version in VERSIONS {
-        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../oxkeeper-storage/tests/golden").join(version);
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../oxkeeper-storage/tests/golden")
+            .join(version);
         let mut seen = BTreeSet::new();
         for path in files(&dir).into_iter().chain(files(&dir.join("reconfig"))) {
-            if !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("log.")) {
+            if !path
+                .file_name()
+                .is_some_and(|name| name.to_string_lossy().starts_with("log."))
+            {
                 continue;
             }
             for body in log_bodies(&path) {
-                let entry = TxnEntry::read(&body).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
+                let entry =
+                    TxnEntry::read(&body).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
                 // A refused write changes nothing, and ZooKeeper leaves its digest out.
-                assert_eq!(entry.digest.is_none(), entry.txn.op() == OpCode::Error, "{version}: {entry:?}");
+                assert_eq!(
+                    entry.digest.is_none(),
+                    entry.txn.op() == OpCode::Error,
+                    "{version}: {entry:?}"
+                );
                 let mut written = Vec::new();
                 entry.write(&mut written);
                 assert_eq!(written, body, "{}: {entry:?}", path.display());
@@ -183,6 +237,10 @@ fn every_logged_transaction_survives() {
             }
         }
         // All types except check, which occurs only inside a multi.
-        assert_eq!(Vec::from_iter(seen), [-11, -10, -1, 1, 2, 5, 7, 14, 15, 16, 19, 20, 21], "{version}");
+        assert_eq!(
+            Vec::from_iter(seen),
+            [-11, -10, -1, 1, 2, 5, 7, 14, 15, 16, 19, 20, 21],
+            "{version}"
+        );
     }
 }

@@ -25,7 +25,9 @@ async fn main() -> ExitCode {
 
 async fn story(stage: Stage) -> Result<(), ClientError> {
     let operator = Client::connect(&stage.servers).await?.at(&stage.dir)?;
-    let (_, first) = operator.create("/config", "workers=4", CreateMode::Persistent).await?;
+    let (_, first) = operator
+        .create("/config", "workers=4", CreateMode::Persistent)
+        .await?;
 
     // In practice each is a separate process with its own session.
     let mut applications = JoinSet::new();
@@ -54,7 +56,10 @@ async fn story(stage: Stage) -> Result<(), ClientError> {
         other => return other.map(drop),
     }
     let (text, newest) = retry(|| operator.get("/config")).await?;
-    println!("another operator: reads {} and sets workers=9", String::from_utf8_lossy(&text));
+    println!(
+        "another operator: reads {} and sets workers=9",
+        String::from_utf8_lossy(&text)
+    );
     operator.set("/config", "workers=9", newest.version).await?;
     all_have_said_so(&mut told).await?;
     stage.pause().await;
@@ -79,7 +84,11 @@ async fn application(name: &str, stage: Stage, tell: &Sender<Told>) -> Told {
             // The previous read already saw this change.
             Ok((_, stat)) if used == Some(stat.version) => {}
             Ok((text, stat)) => {
-                println!("{name}: uses {} (version {})", String::from_utf8_lossy(&text), stat.version);
+                println!(
+                    "{name}: uses {} (version {})",
+                    String::from_utf8_lossy(&text),
+                    stat.version
+                );
                 used = Some(stat.version);
                 // The receiver is gone if the example has ended early.
                 let _ = tell.send(Ok(())).await;
@@ -99,7 +108,9 @@ async fn application(name: &str, stage: Stage, tell: &Sender<Told>) -> Told {
 /// Waits for a report from each application.
 async fn all_have_said_so(told: &mut Receiver<Told>) -> Told {
     for _ in APPLICATIONS {
-        told.recv().await.expect("the story holds a sender itself")?;
+        told.recv()
+            .await
+            .expect("the story holds a sender itself")?;
     }
     Ok(())
 }

@@ -69,7 +69,9 @@ async fn story(stage: Stage) -> Result<(), Failure> {
 /// Registers a server without requests. It stays available as long as the returned session lives.
 async fn start_server(stage: &Stage, name: &str) -> Result<Client, ClientError> {
     let client = Client::connect(&stage.servers).await?.at(&stage.dir)?;
-    client.create(&format!("{SERVERS}/{name}"), "0", CreateMode::Ephemeral).await?;
+    client
+        .create(&format!("{SERVERS}/{name}"), "0", CreateMode::Ephemeral)
+        .await?;
     println!("{name} joins");
     Ok(client)
 }
@@ -79,7 +81,10 @@ async fn send(client: &Client, requests: impl Iterator<Item = u32>) -> Result<()
     client.sync("/").await?;
     for request in requests {
         let server = least_loaded(client).await?;
-        println!("request {request} goes to {server}: {}", shown(&loads(client).await?));
+        println!(
+            "request {request} goes to {server}: {}",
+            shown(&loads(client).await?)
+        );
     }
     Ok(())
 }
@@ -88,11 +93,20 @@ async fn send(client: &Client, requests: impl Iterator<Item = u32>) -> Result<()
 async fn least_loaded(client: &Client) -> Result<String, Failure> {
     loop {
         let servers = loads(client).await?;
-        let Some((count, name, stat)) = servers.iter().min_by_key(|(count, name, _)| (*count, name)) else {
+        let Some((count, name, stat)) =
+            servers.iter().min_by_key(|(count, name, _)| (*count, name))
+        else {
             return Err("no server is there".into());
         };
         // The version check keeps the choice correct when several clients choose at once.
-        match client.set(&format!("{SERVERS}/{name}"), (count + 1).to_string(), stat.version).await {
+        match client
+            .set(
+                &format!("{SERVERS}/{name}"),
+                (count + 1).to_string(),
+                stat.version,
+            )
+            .await
+        {
             Ok(_) => return Ok(name.clone()),
             // Another client was faster, or the server has gone.
             Err(error) if error.is(ErrorCode::BadVersion) || error.is(ErrorCode::NoNode) => {}
@@ -107,11 +121,21 @@ async fn least_loaded(client: &Client) -> Result<String, Failure> {
 async fn loads(client: &Client) -> Result<Vec<(u64, String, Stat)>, ClientError> {
     let (mut names, _) = retry(|| client.children(SERVERS)).await?;
     names.sort();
-    let read_all =
-        || names.iter().fold(client.multi_read(), |reads, name| reads.get(&format!("{SERVERS}/{name}"))).fetch();
+    let read_all = || {
+        names
+            .iter()
+            .fold(client.multi_read(), |reads, name| {
+                reads.get(&format!("{SERVERS}/{name}"))
+            })
+            .fetch()
+    };
     let answers = retry(read_all).await?;
     let load = |(name, answer): (&String, ReadAnswer)| match answer {
-        ReadAnswer::Data(count, stat) => Some((String::from_utf8_lossy(&count).parse().ok()?, name.clone(), stat)),
+        ReadAnswer::Data(count, stat) => Some((
+            String::from_utf8_lossy(&count).parse().ok()?,
+            name.clone(),
+            stat,
+        )),
         // It was deleted after the listing.
         _ => None,
     };
@@ -119,5 +143,9 @@ async fn loads(client: &Client) -> Result<Vec<(u64, String, Stat)>, ClientError>
 }
 
 fn shown(loads: &[(u64, String, Stat)]) -> String {
-    loads.iter().map(|(count, name, _)| format!("{name} {count}")).collect::<Vec<_>>().join(", ")
+    loads
+        .iter()
+        .map(|(count, name, _)| format!("{name} {count}"))
+        .collect::<Vec<_>>()
+        .join(", ")
 }

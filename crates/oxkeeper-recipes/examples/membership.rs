@@ -49,7 +49,10 @@ async fn story(stage: Stage) -> Result<(), Box<dyn Error>> {
     let killed = Instant::now();
     carol.kill().await?;
     cluster.next_change().await?;
-    println!("failure detected after {:.1} s", killed.elapsed().as_secs_f64());
+    println!(
+        "failure detected after {:.1} s",
+        killed.elapsed().as_secs_f64()
+    );
 
     drop(alice.stdin.take());
     cluster.next_change().await?;
@@ -60,14 +63,28 @@ async fn story(stage: Stage) -> Result<(), Box<dyn Error>> {
 /// One member's process, which leaves when its input ends.
 fn start(stage: &Stage, name: &str) -> std::io::Result<Child> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.args([&stage.servers, &stage.dir, name]).stdin(Stdio::piped()).kill_on_drop(true).spawn()
+    command
+        .args([&stage.servers, &stage.dir, name])
+        .stdin(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
 }
 
 /// A member registers, works and leaves.
 async fn member(servers: &str, dir: &str, name: &str) -> Result<(), Box<dyn Error>> {
-    let client = Client::builder().session_timeout(SESSION).connect(servers).await?.at(dir)?;
+    let client = Client::builder()
+        .session_timeout(SESSION)
+        .connect(servers)
+        .await?
+        .at(dir)?;
     // The node lives as long as the session, which expires if this process stops sending pings.
-    client.create(&format!("/{name}"), std::process::id().to_string(), CreateMode::Ephemeral).await?;
+    client
+        .create(
+            &format!("/{name}"),
+            std::process::id().to_string(),
+            CreateMode::Ephemeral,
+        )
+        .await?;
     let work = async { tokio::io::stdin().read_to_end(&mut Vec::new()).await };
     tokio::select! {
         asked_to_leave = work => drop(asked_to_leave?),
@@ -90,7 +107,11 @@ impl Cluster {
         // Makes earlier writes of other clients visible, whichever server this session is on.
         client.sync("/").await?;
         let changes = client.watch("/").children().await?;
-        Ok(Cluster { client, changes, members: BTreeSet::new() })
+        Ok(Cluster {
+            client,
+            changes,
+            members: BTreeSet::new(),
+        })
     }
 
     /// Waits until a member joins or leaves, and prints which.
@@ -99,9 +120,18 @@ impl Cluster {
             let (names, _) = retry(|| self.client.children("/")).await?;
             let now: BTreeSet<String> = names.into_iter().collect();
             let before = std::mem::replace(&mut self.members, now);
-            let all = self.members.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-            self.members.difference(&before).for_each(|name| println!("+ {name} joined: [{all}]"));
-            before.difference(&self.members).for_each(|name| println!("- {name} left: [{all}]"));
+            let all = self
+                .members
+                .iter()
+                .map(String::as_str)
+                .collect::<Vec<_>>()
+                .join(", ");
+            self.members
+                .difference(&before)
+                .for_each(|name| println!("+ {name} joined: [{all}]"));
+            before
+                .difference(&self.members)
+                .for_each(|name| println!("- {name} left: [{all}]"));
             if before != self.members {
                 return Ok(());
             }

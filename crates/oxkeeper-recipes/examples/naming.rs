@@ -37,8 +37,10 @@ async fn story(stage: Stage) -> Result<(), ClientError> {
 
     // A rename is atomic: exactly one of the two names exists at any time.
     let (address, stat) = retry(|| client.get("/names/mail")).await?;
-    let rename =
-        client.transaction().delete("/names/mail", stat.version).create("/names/post", address, CreateMode::Persistent);
+    let rename = client
+        .transaction()
+        .delete("/names/mail", stat.version)
+        .create("/names/post", address, CreateMode::Persistent);
     rename.commit().await?;
     let (mut names, _) = retry(|| client.children("/names")).await?;
     names.sort();
@@ -51,9 +53,14 @@ async fn story(stage: Stage) -> Result<(), ClientError> {
 
 /// Registers the name for this address, unless it is taken.
 async fn register(client: &Client, name: &str, address: &str) -> Result<(), ClientError> {
-    match client.create(&format!("/names/{name}"), address, CreateMode::Persistent).await {
+    match client
+        .create(&format!("/names/{name}"), address, CreateMode::Persistent)
+        .await
+    {
         Ok(_) => println!("{name} registered at {address}"),
-        Err(error) if error.is(ErrorCode::NodeExists) => println!("{name} is taken: {address} needs another name"),
+        Err(error) if error.is(ErrorCode::NodeExists) => {
+            println!("{name} is taken: {address} needs another name")
+        }
         Err(error) => return Err(error),
     }
     Ok(())

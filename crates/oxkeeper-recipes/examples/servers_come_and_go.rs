@@ -30,7 +30,8 @@ async fn main() -> ExitCode {
 
 async fn story(stage: Stage) -> Result<(), Failure> {
     let root = connect(&stage).await?;
-    root.create(ROOT, "server root znode", CreateMode::Persistent).await?;
+    root.create(ROOT, "server root znode", CreateMode::Persistent)
+        .await?;
 
     let mut servers = Vec::new();
     for host in SERVERS {
@@ -68,7 +69,10 @@ async fn story(stage: Stage) -> Result<(), Failure> {
 
 /// Returns a session that sees all earlier writes of other clients.
 async fn connect(stage: &Stage) -> Result<Client, ClientError> {
-    let client = Client::builder().session_timeout(Duration::from_secs(5)).connect(&stage.servers).await?;
+    let client = Client::builder()
+        .session_timeout(Duration::from_secs(5))
+        .connect(&stage.servers)
+        .await?;
     client.sync("/").await?;
     client.at(&stage.dir)
 }
@@ -76,7 +80,14 @@ async fn connect(stage: &Stage) -> Result<Client, ClientError> {
 /// Registers a server. Its node exists as long as the returned session lives.
 async fn start_server(stage: &Stage, host: &str) -> Result<Client, Failure> {
     let client = connect(stage).await?;
-    match client.create(&format!("{ROOT}/server"), host, CreateMode::EphemeralSequential).await {
+    match client
+        .create(
+            &format!("{ROOT}/server"),
+            host,
+            CreateMode::EphemeralSequential,
+        )
+        .await
+    {
         Ok((path, _)) => println!("【server {host}】register server success, znode path: {path}"),
         Err(error) => return Err(format!("【server {host}】register server error: {error}").into()),
     }
@@ -84,12 +95,21 @@ async fn start_server(stage: &Stage, host: &str) -> Result<Client, Failure> {
 }
 
 /// A client reads the server list, and rereads it after each change, until its session ends.
-async fn follow(client: Client, host: &str, tell: &Sender<Result<(), Failure>>) -> Result<(), Failure> {
+async fn follow(
+    client: Client,
+    host: &str,
+    tell: &Sender<Result<(), Failure>>,
+) -> Result<(), Failure> {
     let mut changes = client.watch(ROOT).children().await?;
     loop {
         match server_list(&client).await {
-            Ok(servers) => println!("【client {host}】get server list success: [{}]", servers.join(" ")),
-            Err(error) => return Err(format!("【client {host}】get server list error: {error}").into()),
+            Ok(servers) => println!(
+                "【client {host}】get server list success: [{}]",
+                servers.join(" ")
+            ),
+            Err(error) => {
+                return Err(format!("【client {host}】get server list error: {error}").into());
+            }
         }
         let _ = tell.send(Ok(())).await;
         // A gap means that there may have been a change while there was no connection.
@@ -104,19 +124,31 @@ async fn follow(client: Client, host: &str, tell: &Sender<Result<(), Failure>>) 
 async fn server_list(client: &Client) -> Result<Vec<String>, ClientError> {
     let (mut names, _) = retry(|| client.children(ROOT)).await?;
     names.sort();
-    let read_all =
-        || names.iter().fold(client.multi_read(), |reads, name| reads.get(&format!("{ROOT}/{name}"))).fetch();
+    let read_all = || {
+        names
+            .iter()
+            .fold(client.multi_read(), |reads, name| {
+                reads.get(&format!("{ROOT}/{name}"))
+            })
+            .fetch()
+    };
     let address = |answer| match answer {
         ReadAnswer::Data(host, _) => Some(String::from_utf8_lossy(&host).into_owned()),
         // It was deleted after the listing; the next event reports that.
         _ => None,
     };
-    Ok(retry(read_all).await?.into_iter().filter_map(address).collect())
+    Ok(retry(read_all)
+        .await?
+        .into_iter()
+        .filter_map(address)
+        .collect())
 }
 
 async fn all_have_the_list(told: &mut Receiver<Result<(), Failure>>) -> Result<(), Failure> {
     for _ in CLIENTS {
-        told.recv().await.expect("the story holds a sender itself")?;
+        told.recv()
+            .await
+            .expect("the story holds a sender itself")?;
     }
     Ok(())
 }

@@ -6,20 +6,29 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 /// Documentation addresses (RFC 5737, RFC 3849), which select the default route. Nothing is sent to them.
 const REMOTE_ADDRESSES: [SocketAddr; 2] = [
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9),
-    SocketAddr::new(std::net::IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)), 9),
+    SocketAddr::new(
+        std::net::IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
+        9,
+    ),
 ];
 
 /// The source address of the default route, or empty if the host has only loopback. It uses an unused socket instead of
 /// a name lookup, which could be slow.
 pub fn local() -> Vec<u8> {
     let towards = |afar: &SocketAddr| {
-        let any: SocketAddr =
-            if afar.is_ipv4() { (Ipv4Addr::UNSPECIFIED, 0).into() } else { (Ipv6Addr::UNSPECIFIED, 0).into() };
+        let any: SocketAddr = if afar.is_ipv4() {
+            (Ipv4Addr::UNSPECIFIED, 0).into()
+        } else {
+            (Ipv6Addr::UNSPECIFIED, 0).into()
+        };
         let socket = UdpSocket::bind(any).ok()?;
         socket.connect(afar).ok()?;
         socket.local_addr().ok()
     };
-    REMOTE_ADDRESSES.iter().find_map(towards).map_or(Vec::new(), |address| address.ip().to_string().into_bytes())
+    REMOTE_ADDRESSES
+        .iter()
+        .find_map(towards)
+        .map_or(Vec::new(), |address| address.ip().to_string().into_bytes())
 }
 
 #[cfg(test)]
@@ -30,6 +39,12 @@ mod tests {
     #[test]
     fn default_data_is_an_address_or_empty() {
         let text = String::from_utf8(local()).unwrap();
-        assert!(text.is_empty() || text.parse::<IpAddr>().is_ok_and(|address| !address.is_unspecified()), "{text}");
+        assert!(
+            text.is_empty()
+                || text
+                    .parse::<IpAddr>()
+                    .is_ok_and(|address| !address.is_unspecified()),
+            "{text}"
+        );
     }
 }

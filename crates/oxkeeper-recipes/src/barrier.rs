@@ -38,11 +38,21 @@ pub struct Barrier {
 impl Barrier {
     /// Returns a handle to the barrier at `path`, without setting it.
     pub fn new(client: &Client, path: &str) -> Barrier {
-        Barrier { client: client.clone(), path: path.to_string() }
+        Barrier {
+            client: client.clone(),
+            path: path.to_string(),
+        }
     }
     /// Sets the barrier. Idempotent. If cancelled, the barrier may or may not be set.
     pub async fn set(&self) -> Result<(), ClientError> {
-        create(&self.client, &self.path, &address::local(), CreateMode::Persistent).await.map(drop)
+        create(
+            &self.client,
+            &self.path,
+            &address::local(),
+            CreateMode::Persistent,
+        )
+        .await
+        .map(drop)
     }
     /// Removes the barrier. Idempotent. If cancelled, the barrier may or may not be removed.
     pub async fn remove(&self) -> Result<(), ClientError> {
@@ -94,28 +104,53 @@ impl DoubleBarrier {
     /// Uses `path`, which is created on demand, as the barrier's parent node. All clients must use the same `members`
     /// count.
     pub fn new(client: &Client, path: &str, members: usize) -> DoubleBarrier {
-        DoubleBarrier { client: client.clone(), dir: path.to_string(), members }
+        DoubleBarrier {
+            client: client.clone(),
+            dir: path.to_string(),
+            members,
+        }
     }
 
     /// Enters and waits for the other members. Fails if the session ends or the server rejects a request. Cancel safe:
     /// dropping the future withdraws this member.
     pub async fn enter(&self) -> Result<Member, ClientError> {
-        Ok(self.enter_until(Deadline::NEVER).await?.expect("there is no deadline"))
+        Ok(self
+            .enter_until(Deadline::NEVER)
+            .await?
+            .expect("there is no deadline"))
     }
 
     async fn enter_until(&self, deadline: Deadline) -> Result<Option<Member>, ClientError> {
         let name = Uuid::new_v4().to_string();
-        let mut member = Member { client: self.client.clone(), dir: self.dir.clone(), name, gone: false };
+        let mut member = Member {
+            client: self.client.clone(),
+            dir: self.dir.clone(),
+            name,
+            gone: false,
+        };
         let ready = member.path(READY);
         loop {
             // Set the watch before counting, so that a later arrival of the last member is not missed.
-            let (is_ready, changed) = until_answered(|| self.client.exists_and_watch(&ready)).await?;
-            create(&self.client, &member.node(), &address::local(), CreateMode::Ephemeral).await?;
+            let (is_ready, changed) =
+                until_answered(|| self.client.exists_and_watch(&ready)).await?;
+            create(
+                &self.client,
+                &member.node(),
+                &address::local(),
+                CreateMode::Ephemeral,
+            )
+            .await?;
             if is_ready.is_some() {
                 return Ok(Some(member));
             }
             if member.all().await?.len() >= self.members {
-                create(&self.client, &ready, &address::local(), CreateMode::Persistent).await?;
+                create(
+                    &self.client,
+                    &ready,
+                    &address::local(),
+                    CreateMode::Persistent,
+                )
+                .await?;
                 return Ok(Some(member));
             }
             if deadline.wait(changed).await.transpose()?.is_none() {
@@ -128,7 +163,9 @@ impl DoubleBarrier {
     /// [`Lock::try_acquire`](crate::Lock::try_acquire).
     pub async fn try_enter(&self, timeout: Duration) -> Result<Option<Member>, ClientError> {
         let deadline = Deadline::after(timeout);
-        deadline.bound(&self.client, self.enter_until(deadline)).await
+        deadline
+            .bound(&self.client, self.enter_until(deadline))
+            .await
     }
 }
 
@@ -165,12 +202,15 @@ impl Member {
     pub async fn leave(mut self) -> Result<(), ClientError> {
         loop {
             let names = self.all().await?;
-            let (Some(first), Some(last)) = (names.first(), names.last()) else { break };
+            let (Some(first), Some(last)) = (names.first(), names.last()) else {
+                break;
+            };
             let awaited = if *first == self.name { last } else { first };
             if *awaited == self.name {
                 break;
             }
-            let (there, gone) = until_answered(|| self.client.exists_and_watch(&self.path(awaited))).await?;
+            let (there, gone) =
+                until_answered(|| self.client.exists_and_watch(&self.path(awaited))).await?;
             if *first != self.name {
                 self.go().await?;
             }

@@ -88,7 +88,11 @@ impl Handle {
     fn start(client: &Client, path: &str, extent: Extent) -> Arc<Handle> {
         let shared = Arc::new(Shared::new(path));
         let task = tokio::spawn(Refresher::new(shared.clone(), client, path, extent).run());
-        Arc::new(Handle { shared, path: path.to_string(), task: task.abort_handle() })
+        Arc::new(Handle {
+            shared,
+            path: path.to_string(),
+            task: task.abort_handle(),
+        })
     }
     async fn ready(&self) -> Result<(), ClientError> {
         match poll_fn(|cx| self.shared.poll_filled(cx)).await {
@@ -100,7 +104,10 @@ impl Handle {
         self.shared.lock().state.clone()
     }
     fn events(self: &Arc<Handle>, waiting_max: usize) -> CacheEvents {
-        CacheEvents { id: self.shared.follow(waiting_max), handle: self.clone() }
+        CacheEvents {
+            id: self.shared.follow(waiting_max),
+            handle: self.clone(),
+        }
     }
 }
 
@@ -153,7 +160,9 @@ pub struct TreeCache {
 impl TreeCache {
     /// Starts loading the cache. The node need not exist yet. Must be called within a tokio runtime.
     pub fn start(client: &Client, path: &str) -> TreeCache {
-        TreeCache { handle: Handle::start(client, path, Extent::Tree) }
+        TreeCache {
+            handle: Handle::start(client, path, Extent::Tree),
+        }
     }
     /// Waits for the initial load. Fails if the session ends or the path is invalid. Cancel safe.
     pub async fn ready(&self) -> Result<(), ClientError> {
@@ -213,7 +222,9 @@ pub struct NodeCache {
 impl NodeCache {
     /// Starts loading the cache. The node need not exist yet. Must be called within a tokio runtime.
     pub fn start(client: &Client, path: &str) -> NodeCache {
-        NodeCache { handle: Handle::start(client, path, Extent::Node) }
+        NodeCache {
+            handle: Handle::start(client, path, Extent::Node),
+        }
     }
     /// Waits for the initial load. Fails if the session ends or the path is invalid. Cancel safe.
     pub async fn ready(&self) -> Result<(), ClientError> {
@@ -225,7 +236,12 @@ impl NodeCache {
     }
     /// Returns the cached node, or `None` if it does not exist.
     pub fn get(&self) -> Option<Arc<CachedNode>> {
-        self.handle.shared.lock().tree.get(&self.handle.path).cloned()
+        self.handle
+            .shared
+            .lock()
+            .tree
+            .get(&self.handle.path)
+            .cloned()
     }
     /// Returns a stream of a snapshot and all later changes. It buffers up to 16,384 events.
     pub fn events(&self) -> CacheEvents {

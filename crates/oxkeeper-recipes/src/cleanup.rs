@@ -14,7 +14,10 @@ where
 {
     let owned = client.clone();
     client.runtime().spawn(async move {
-        while remove(owned.clone()).await.is_err_and(|error| is_transient(&error)) {
+        while remove(owned.clone())
+            .await
+            .is_err_and(|error| is_transient(&error))
+        {
             sleep(RETRY_PAUSE).await;
         }
     });
@@ -23,6 +26,12 @@ where
 /// Whether the same request may succeed later in this session.
 pub fn is_transient(error: &ClientError) -> bool {
     error.is_of_the_connection()
-        || matches!(error, ClientError::Unreachable { .. } | ClientError::TooManyRequests { .. })
-        || matches!(error.code(), Some(ErrorCode::NotReadOnly | ErrorCode::SessionMoved | ErrorCode::ThrottledOp))
+        || matches!(
+            error,
+            ClientError::Unreachable { .. } | ClientError::TooManyRequests { .. }
+        )
+        || matches!(
+            error.code(),
+            Some(ErrorCode::NotReadOnly | ErrorCode::SessionMoved | ErrorCode::ThrottledOp)
+        )
 }

@@ -22,7 +22,10 @@ pub fn sequence(name: &str) -> Option<i32> {
     if digits >= DIGITS - 1 && (before.ends_with("--") || before.ends_with("_-")) {
         return name[before.len() - 1..].parse().ok();
     }
-    name[name.len() - digits.min(DIGITS)..].parse().ok().filter(|_| digits >= DIGITS)
+    name[name.len() - digits.min(DIGITS)..]
+        .parse()
+        .ok()
+        .filter(|_| digits >= DIGITS)
 }
 
 /// The contenders in order, ignoring children without a sequence number. Numbers that have wrapped sort last, provided
@@ -31,7 +34,9 @@ pub fn in_order(children: Vec<String>) -> Vec<Contender> {
     let contender = |name: String| sequence(&name).map(|sequence| Contender { name, sequence });
     let mut contenders: Vec<Contender> = children.into_iter().filter_map(contender).collect();
     let base = contenders.first().map_or(0, |any| any.sequence);
-    contenders.sort_by(|a, b| (a.sequence.wrapping_sub(base), &a.name).cmp(&(b.sequence.wrapping_sub(base), &b.name)));
+    contenders.sort_by(|a, b| {
+        (a.sequence.wrapping_sub(base), &a.name).cmp(&(b.sequence.wrapping_sub(base), &b.name))
+    });
     contenders
 }
 
@@ -85,19 +90,37 @@ mod tests {
             "leases",
             "config-17",
         ];
-        let order: Vec<i32> = in_order(names.map(String::from).to_vec()).iter().map(|c| c.sequence).collect();
+        let order: Vec<i32> = in_order(names.map(String::from).to_vec())
+            .iter()
+            .map(|c| c.sequence)
+            .collect();
         assert_eq!(order, [0, 1, 2, 3]);
     }
 
     #[test]
     fn readers_wait_for_the_previous_writer_and_writers_for_their_predecessor() {
         let kinds = [READ, WRITE, READ, WRITE, READ, READ];
-        let line = in_order((0..).zip(kinds).map(|(n, kind)| format!("x{kind}{n:010}")).collect());
+        let line = in_order(
+            (0..)
+                .zip(kinds)
+                .map(|(n, kind)| format!("x{kind}{n:010}"))
+                .collect(),
+        );
         let waits = [0, 2, 4, 5].map(|at| Rule::NoWriterBefore.who_goes_first(&line, at));
         assert_eq!(waits, [None, Some(1), Some(3), Some(3)]);
-        let kazoos =
-            in_order(["a__rlock__0000000000", "b__lock__0000000001", "c__READ__0000000002"].map(String::from).to_vec());
-        assert_eq!([1, 2].map(|at| Rule::NoWriterBefore.who_goes_first(&kazoos, at)), [None, Some(1)]);
+        let kazoos = in_order(
+            [
+                "a__rlock__0000000000",
+                "b__lock__0000000001",
+                "c__READ__0000000002",
+            ]
+            .map(String::from)
+            .to_vec(),
+        );
+        assert_eq!(
+            [1, 2].map(|at| Rule::NoWriterBefore.who_goes_first(&kazoos, at)),
+            [None, Some(1)]
+        );
         let waits = [0, 3].map(|at| Rule::First(1).who_goes_first(&line, at));
         assert_eq!(waits, [None, Some(2)]);
         assert_eq!(Rule::First(3).who_goes_first(&line, 3), Some(0));
@@ -105,7 +128,14 @@ mod tests {
 
     #[test]
     fn names_without_a_sequence_number_are_ignored() {
-        for name in ["", "lock-", "lock-123", "lock-999999999x", "9999999999", "x-123456789"] {
+        for name in [
+            "",
+            "lock-",
+            "lock-123",
+            "lock-999999999x",
+            "9999999999",
+            "x-123456789",
+        ] {
             assert_eq!(sequence(name), None, "{name}");
         }
         assert_eq!(sequence("n2147483647"), Some(i32::MAX));
@@ -122,7 +152,14 @@ mod tests {
         ] {
             assert_eq!(sequence(name), Some(number), "{name}");
         }
-        let names = ["l--2147483647", "l-2147483646", "l--2147483648", "l-2147483647"].map(String::from).to_vec();
+        let names = [
+            "l--2147483647",
+            "l-2147483646",
+            "l--2147483648",
+            "l-2147483647",
+        ]
+        .map(String::from)
+        .to_vec();
         let order: Vec<i32> = in_order(names).iter().map(|c| c.sequence).collect();
         assert_eq!(order, [i32::MAX - 1, i32::MAX, i32::MIN, i32::MIN + 1]);
     }

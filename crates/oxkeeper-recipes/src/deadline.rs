@@ -43,7 +43,14 @@ impl Deadline {
         let unavailable = async {
             self.reached().await;
             let mut states = client.state();
-            timeout(GRACE, async { while states.next().await.is_some_and(|state| state.is_connected()) {} }).await
+            timeout(GRACE, async {
+                while states
+                    .next()
+                    .await
+                    .is_some_and(|state| state.is_connected())
+                {}
+            })
+            .await
         };
         tokio::select! {
             biased;

@@ -25,7 +25,9 @@ pub enum DiscoveryError {
     #[error(transparent)]
     Client(#[from] ClientError),
     /// The instance could not be serialized, so nothing was written.
-    #[error("cannot serialize the service instance: {reason}; its payload must be representable as JSON")]
+    #[error(
+        "cannot serialize the service instance: {reason}; its payload must be representable as JSON"
+    )]
     Unwritable {
         /// The serializer's error message.
         reason: String,
@@ -34,7 +36,9 @@ pub enum DiscoveryError {
     #[error(transparent)]
     Unreadable(#[from] Unreadable),
     /// An update tried to change the name or id.
-    #[error("cannot update the registration of {expected} with {got}; register that instance separately")]
+    #[error(
+        "cannot update the registration of {expected} with {got}; register that instance separately"
+    )]
     OtherInstance {
         /// The registered name and id.
         expected: String,
@@ -99,7 +103,12 @@ pub struct ServiceDiscovery<T> {
 impl<T> Clone for ServiceDiscovery<T> {
     fn clone(&self) -> ServiceDiscovery<T> {
         let (client, base, codec) = (self.client.clone(), self.base.clone(), self.codec.clone());
-        ServiceDiscovery { client, base, codec, payload: PhantomData }
+        ServiceDiscovery {
+            client,
+            base,
+            codec,
+            payload: PhantomData,
+        }
     }
 }
 
@@ -113,7 +122,12 @@ impl<T> ServiceDiscovery<T> {
     /// Uses the registry under `base`, which must be the same for all participants.
     pub fn new(client: &Client, base: &str) -> ServiceDiscovery<T> {
         let (client, base) = (client.clone(), base.to_string());
-        ServiceDiscovery { client, base, codec: Codec::default(), payload: PhantomData }
+        ServiceDiscovery {
+            client,
+            base,
+            codec: Codec::default(),
+            payload: PhantomData,
+        }
     }
     /// Sets the payload's Java class name, which Curator writes and requires. Strings, booleans and numbers that fit an
     /// `int` or a `double` do not need one.
@@ -150,11 +164,19 @@ impl<T: DeserializeOwned> ServiceDiscovery<T> {
     /// Fails like [`ServiceDiscovery::names`]; unreadable nodes are listed in the result. Cancel safe.
     pub async fn instances(&self, name: &str) -> Result<Found<T>, ClientError> {
         let ids = self.children(&child(&self.base, name)).await?;
-        let mut found = Found { instances: Vec::new(), unreadable: Vec::new() };
-        let asked: Vec<_> = ids.iter().map(|id| self.client.get(&self.path(name, id))).collect();
+        let mut found = Found {
+            instances: Vec::new(),
+            unreadable: Vec::new(),
+        };
+        let asked: Vec<_> = ids
+            .iter()
+            .map(|id| self.client.get(&self.path(name, id)))
+            .collect();
         for (id, asked) in ids.iter().zip(asked) {
             let answer = match asked.await {
-                Err(ClientError::ConnectionLost { .. }) => retry(|| self.client.get(&self.path(name, id))).await,
+                Err(ClientError::ConnectionLost { .. }) => {
+                    retry(|| self.client.get(&self.path(name, id))).await
+                }
                 answer => answer,
             };
             match answer {
@@ -170,7 +192,11 @@ impl<T: DeserializeOwned> ServiceDiscovery<T> {
 
     /// Reads the instance whose node is named `id`, or returns `None`. Fails like [`ServiceDiscovery::names`], or with
     /// [`DiscoveryError::Unreadable`]. Cancel safe.
-    pub async fn instance(&self, name: &str, id: &str) -> Result<Option<ServiceInstance<T>>, DiscoveryError> {
+    pub async fn instance(
+        &self,
+        name: &str,
+        id: &str,
+    ) -> Result<Option<ServiceInstance<T>>, DiscoveryError> {
         let path = self.path(name, id);
         match retry(|| self.client.get(&path)).await {
             Err(error) if error.is(ErrorCode::NoNode) => Ok(None),
@@ -180,11 +206,19 @@ impl<T: DeserializeOwned> ServiceDiscovery<T> {
 
     /// Starts a cached provider for a service. Must be called within a tokio runtime.
     pub fn provider(&self, name: &str, strategy: Strategy) -> ServiceProvider<T> {
-        ServiceProvider::start(&self.client, child(&self.base, name), self.codec.clone(), strategy)
+        ServiceProvider::start(
+            &self.client,
+            child(&self.base, name),
+            self.codec.clone(),
+            strategy,
+        )
     }
 
     fn read(&self, path: String, bytes: &[u8]) -> Result<ServiceInstance<T>, Unreadable> {
-        self.codec.read(bytes).map_err(|error| Unreadable { path, reason: error.to_string() })
+        self.codec.read(bytes).map_err(|error| Unreadable {
+            path,
+            reason: error.to_string(),
+        })
     }
 }
 
@@ -192,8 +226,14 @@ impl<T: Serialize> ServiceDiscovery<T> {
     /// Registers an instance and waits until its node exists. An existing node with the same id is deleted first, so
     /// that watchers are notified. Fails like [`PersistentNode::created`], or if the payload cannot be serialized. If
     /// cancelled, a dynamic instance is unregistered.
-    pub async fn register(&self, instance: ServiceInstance<T>) -> Result<Registration<T>, DiscoveryError> {
-        let (data, path) = (self.write(&instance)?, self.path(&instance.name, &instance.id));
+    pub async fn register(
+        &self,
+        instance: ServiceInstance<T>,
+    ) -> Result<Registration<T>, DiscoveryError> {
+        let (data, path) = (
+            self.write(&instance)?,
+            self.path(&instance.name, &instance.id),
+        );
         let mode = match instance.service_type {
             ServiceType::Dynamic => CreateMode::Ephemeral,
             ServiceType::DynamicSequential => CreateMode::EphemeralSequential,
@@ -203,9 +243,19 @@ impl<T: Serialize> ServiceDiscovery<T> {
             self.delete(&path).await?;
         }
         let maintainer = Maintainer::new(&self.client, &path, mode.into()).with_unique_name();
-        let node =
-            PersistentNode::begin(if mode.is_ephemeral() { maintainer } else { maintainer.without_deletion() }, &data);
-        let registration = Registration { discovery: self.clone(), instance, node };
+        let node = PersistentNode::begin(
+            if mode.is_ephemeral() {
+                maintainer
+            } else {
+                maintainer.without_deletion()
+            },
+            &data,
+        );
+        let registration = Registration {
+            discovery: self.clone(),
+            instance,
+            node,
+        };
         registration.node.created().await?;
         Ok(registration)
     }
@@ -218,7 +268,11 @@ impl<T: Serialize> ServiceDiscovery<T> {
     }
 
     fn write(&self, instance: &ServiceInstance<T>) -> Result<Vec<u8>, DiscoveryError> {
-        self.codec.write(instance).map_err(|error| DiscoveryError::Unwritable { reason: error.to_string() })
+        self.codec
+            .write(instance)
+            .map_err(|error| DiscoveryError::Unwritable {
+                reason: error.to_string(),
+            })
     }
 }
 
@@ -261,7 +315,8 @@ impl<T: Serialize> Registration<T> {
     /// Updates the instance; its name and id must not change. If cancelled, the update is still written, but
     /// [`Registration::instance`] keeps the old value.
     pub async fn update(&mut self, instance: ServiceInstance<T>) -> Result<(), DiscoveryError> {
-        let [expected, got] = [&self.instance, &instance].map(|instance| format!("{}/{}", instance.name, instance.id));
+        let [expected, got] = [&self.instance, &instance]
+            .map(|instance| format!("{}/{}", instance.name, instance.id));
         if expected != got {
             return Err(DiscoveryError::OtherInstance { expected, got });
         }
@@ -275,7 +330,9 @@ impl<T: Serialize> Registration<T> {
         let path = self.node.path();
         self.node.close().await?;
         match path {
-            Some(path) if !self.instance.service_type.is_dynamic() => self.discovery.delete(&path).await,
+            Some(path) if !self.instance.service_type.is_dynamic() => {
+                self.discovery.delete(&path).await
+            }
             _ => Ok(()),
         }
     }

@@ -6,7 +6,9 @@ use oxkeeper_client::{Client, ClientError, OneShotWatch};
 
 /// Runs the machine to completion. Cancel safe: the caller keeps the machine, which knows what may be in flight.
 pub async fn drive<M: Machine>(client: &Client, machine: &mut M) -> Result<M::Output, ClientError> {
-    Ok(drive_until(client, machine, Deadline::NEVER).await?.expect("there is no deadline"))
+    Ok(drive_until(client, machine, Deadline::NEVER)
+        .await?
+        .expect("there is no deadline"))
 }
 
 /// Like [`drive`], but returns `None` if the machine is still waiting for an event at the deadline.
@@ -21,11 +23,18 @@ pub async fn drive_until<M: Machine>(
         input = match machine.step(input)? {
             Step::Ask(ask) => {
                 let result = execute(client, ask, machine.watches_children(), &mut watch).await;
-                Input::Answer { session: client.session(), result }
+                Input::Answer {
+                    session: client.session(),
+                    result,
+                }
             }
             Step::Wait => {
-                let watch = watch.take().expect("a machine that waits has asked for a watch just before");
-                let Some(event) = deadline.wait(watch).await else { return Ok(None) };
+                let watch = watch
+                    .take()
+                    .expect("a machine that waits has asked for a watch just before");
+                let Some(event) = deadline.wait(watch).await else {
+                    return Ok(None);
+                };
                 Input::Changed(event?.kind)
             }
             Step::Done(output) => return Ok(Some(output)),
@@ -40,14 +49,19 @@ async fn execute(
     watch: &mut Option<OneShotWatch>,
 ) -> Result<Answer, ClientError> {
     match ask {
-        Ask::Create { path, data, mode } => client.create(&path, data, mode).await.map(|_| Answer::Done),
+        Ask::Create { path, data, mode } => {
+            client.create(&path, data, mode).await.map(|_| Answer::Done)
+        }
         Ask::Delete { path } => client.delete(&path, -1).await.map(|()| Answer::Done),
         Ask::Children { path } if watches_children => {
             let ((names, _), changes) = client.children_and_watch(&path).await?;
             *watch = Some(changes);
             Ok(Answer::Names(names))
         }
-        Ask::Children { path } => client.children(&path).await.map(|(names, _)| Answer::Names(names)),
+        Ask::Children { path } => client
+            .children(&path)
+            .await
+            .map(|(names, _)| Answer::Names(names)),
         Ask::Exists { path, watch: true } if !watches_children => {
             let (stat, changes) = client.exists_and_watch(&path).await?;
             *watch = Some(changes);

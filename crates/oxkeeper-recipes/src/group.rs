@@ -39,9 +39,19 @@ impl GroupMember {
         GroupMember::start_with(client, path, id, address::local())
     }
     /// Like [`GroupMember::start`], with custom data.
-    pub fn start_with(client: &Client, path: &str, id: &str, data: impl AsRef<[u8]>) -> GroupMember {
+    pub fn start_with(
+        client: &Client,
+        path: &str,
+        id: &str,
+        data: impl AsRef<[u8]>,
+    ) -> GroupMember {
         let node = PersistentNode::start(client, &child(path, id), data, CreateMode::Ephemeral);
-        GroupMember { id: id.to_string(), path: path.to_string(), node, cache: TreeCache::start(client, path) }
+        GroupMember {
+            id: id.to_string(),
+            path: path.to_string(),
+            node,
+            cache: TreeCache::start(client, path),
+        }
     }
     /// Waits until this member's node exists and the member list is loaded. Fails if the session ends. Cancel safe.
     pub async fn ready(&self) -> Result<(), ClientError> {
@@ -52,9 +62,13 @@ impl GroupMember {
     /// can see it.
     pub fn members(&self) -> BTreeMap<String, Vec<u8>> {
         let others = self.cache.children(&self.path).unwrap_or_default();
-        let mut members: BTreeMap<_, _> =
-            others.iter().map(|node| (name(&node.path).to_string(), node.data.clone())).collect();
-        members.entry(self.id.clone()).or_insert_with(|| self.node.data());
+        let mut members: BTreeMap<_, _> = others
+            .iter()
+            .map(|node| (name(&node.path).to_string(), node.data.clone()))
+            .collect();
+        members
+            .entry(self.id.clone())
+            .or_insert_with(|| self.node.data());
         members
     }
     /// The current state of this member's node.

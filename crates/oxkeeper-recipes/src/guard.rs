@@ -43,7 +43,11 @@ pub struct Seat {
 
 impl Line {
     pub fn new(client: &Client, dir: &str) -> Line {
-        Line { client: client.clone(), dir: dir.to_string(), data: address::local() }
+        Line {
+            client: client.clone(),
+            dir: dir.to_string(),
+            data: address::local(),
+        }
     }
 
     /// Waits until `rule` admits this contender. `kind` follows the id in the node's name: `lock-`, `latch-`,
@@ -51,7 +55,10 @@ impl Line {
     ///
     /// Cancel safe: when the future is dropped, the node is removed in the background.
     pub async fn take(&self, kind: &'static str, rule: Rule) -> Result<Seat, ClientError> {
-        Ok(self.take_until(kind, rule, Deadline::NEVER).await?.expect("there is no deadline"))
+        Ok(self
+            .take_until(kind, rule, Deadline::NEVER)
+            .await?
+            .expect("there is no deadline"))
     }
 
     /// Like [`Line::take`], but removes the node and returns `None` if others are still ahead at the deadline.
@@ -63,12 +70,21 @@ impl Line {
     ) -> Result<Option<Seat>, ClientError> {
         let prefix = protection(&Uuid::new_v4().to_string());
         let turn = Turn::new(&self.dir, &prefix, kind, &self.data, rule);
-        let mut ours = OwnNode { client: self.client.clone(), turn, node: None, gone: false };
+        let mut ours = OwnNode {
+            client: self.client.clone(),
+            turn,
+            node: None,
+            gone: false,
+        };
         let Some(placed) = drive_until(&self.client, &mut ours.turn, deadline).await? else {
             return ours.leave().await.map(|()| None);
         };
         ours.node = Some(placed.node.clone());
-        Ok(Some(Seat { ours, placed, lost: AtomicBool::new(false) }))
+        Ok(Some(Seat {
+            ours,
+            placed,
+            lost: AtomicBool::new(false),
+        }))
     }
 }
 
@@ -100,7 +116,9 @@ impl Seat {
         let gone = drive(&self.ours.client, &mut vigil);
         tokio::pin!(gone);
         while self.is_held() {
-            let Some(until) = self.ours.client.lives_until() else { return };
+            let Some(until) = self.ours.client.lives_until() else {
+                return;
+            };
             tokio::select! {
                 _ = &mut gone => self.lost.store(true, Ordering::Release),
                 () = sleep_until(until.into()) => {}

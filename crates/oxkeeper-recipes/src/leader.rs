@@ -46,12 +46,21 @@ pub struct Participant {
 impl LeaderElection {
     /// An election that interoperates with Curator's `LeaderLatch` on the same path.
     pub fn latch(client: &Client, path: &str, id: &str) -> LeaderElection {
-        let line = Line { data: id.as_bytes().to_vec(), ..Line::new(client, path) };
-        LeaderElection { line, kind: "latch-" }
+        let line = Line {
+            data: id.as_bytes().to_vec(),
+            ..Line::new(client, path)
+        };
+        LeaderElection {
+            line,
+            kind: "latch-",
+        }
     }
     /// An election that interoperates with Curator's `LeaderSelector` and with a [`crate::Lock`] on the same path.
     pub fn selector(client: &Client, path: &str, id: &str) -> LeaderElection {
-        LeaderElection { kind: "lock-", ..LeaderElection::latch(client, path, id) }
+        LeaderElection {
+            kind: "lock-",
+            ..LeaderElection::latch(client, path, id)
+        }
     }
     /// Joins the election and waits to become leader. Fails if the session ends or the server rejects a request. Cancel
     /// safe: dropping the future withdraws from the election.
@@ -66,14 +75,20 @@ impl LeaderElection {
         };
         // Pipelined reads, because servers before 3.6 have no multiRead.
         let Line { client, dir, .. } = &self.line;
-        let reads: Vec<_> = in_order(names).iter().map(|contender| client.get(&child(dir, &contender.name))).collect();
+        let reads: Vec<_> = in_order(names)
+            .iter()
+            .map(|contender| client.get(&child(dir, &contender.name)))
+            .collect();
         let mut participants = Vec::new();
         for read in reads {
             let id = match read.await {
                 Err(error) if error.is(ErrorCode::NoNode) => continue,
                 result => String::from_utf8_lossy(&result?.0).into_owned(),
             };
-            participants.push(Participant { id, leads: participants.is_empty() });
+            participants.push(Participant {
+                id,
+                leads: participants.is_empty(),
+            });
         }
         Ok(participants)
     }

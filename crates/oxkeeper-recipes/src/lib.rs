@@ -67,8 +67,8 @@ mod value;
 pub use barrier::{Barrier, DoubleBarrier, Member};
 pub use cache::{CacheEvent, CacheEvents, CacheState, CachedNode, NodeCache, TreeCache};
 pub use discovery::{
-    DiscoveryError, Found, Registration, ServiceDiscovery, ServiceInstance, ServiceProvider, ServiceType, Strategy,
-    Unreadable, UriPart, UriSpec, UriSpecError,
+    DiscoveryError, Found, Registration, ServiceDiscovery, ServiceInstance, ServiceProvider,
+    ServiceType, Strategy, Unreadable, UriPart, UriSpec, UriSpecError,
 };
 pub use group::GroupMember;
 pub use guard::Seat;

@@ -43,7 +43,9 @@ pub struct Lock {
 impl Lock {
     /// Uses `path`, which is created on demand, as the lock's parent node. Store nothing else under it.
     pub fn new(client: &Client, path: &str) -> Lock {
-        Lock { line: Line::new(client, path) }
+        Lock {
+            line: Line::new(client, path),
+        }
     }
     /// Sets the data of this client's nodes (default: this host's IP address).
     pub fn data(mut self, data: impl AsRef<[u8]>) -> Lock {
@@ -61,7 +63,12 @@ impl Lock {
     /// connected server gets up to 5 s more to complete the attempt's requests.
     pub async fn try_acquire(&self, timeout: Duration) -> Result<Option<LockGuard>, ClientError> {
         let deadline = Deadline::after(timeout);
-        deadline.bound(&self.line.client, self.line.take_until(LOCK, Rule::First(1), deadline)).await
+        deadline
+            .bound(
+                &self.line.client,
+                self.line.take_until(LOCK, Rule::First(1), deadline),
+            )
+            .await
     }
 }
 
@@ -86,7 +93,9 @@ pub struct ReadWriteLock {
 impl ReadWriteLock {
     /// Uses `path`, which is created on demand, as the lock's parent node. Store nothing else under it.
     pub fn new(client: &Client, path: &str) -> ReadWriteLock {
-        ReadWriteLock { line: Line::new(client, path) }
+        ReadWriteLock {
+            line: Line::new(client, path),
+        }
     }
     /// Sets the data of this client's nodes (default: this host's IP address).
     pub fn data(mut self, data: impl AsRef<[u8]>) -> ReadWriteLock {
@@ -124,7 +133,11 @@ impl Semaphore {
     /// A semaphore with `count` leases. All clients of `path` must use the same count.
     pub fn new(client: &Client, path: &str, count: usize) -> Semaphore {
         let turn = Lock::new(client, &child(path, "locks"));
-        Semaphore { turn, leases: Line::new(client, &child(path, "leases")), count }
+        Semaphore {
+            turn,
+            leases: Line::new(client, &child(path, "leases")),
+            count,
+        }
     }
     /// Sets the data of this client's nodes (default: this host's IP address).
     pub fn data(mut self, data: impl AsRef<[u8]>) -> Semaphore {

@@ -2,7 +2,11 @@
 
 /// The path of a child.
 pub fn child(parent: &str, name: &str) -> String {
-    if parent == "/" { format!("/{name}") } else { format!("{parent}/{name}") }
+    if parent == "/" {
+        format!("/{name}")
+    } else {
+        format!("{parent}/{name}")
+    }
 }
 
 /// The path of the parent, and the name in it; `None` for `/`.
@@ -27,7 +31,10 @@ mod tests {
 
     #[test]
     fn splits_and_joins_paths() {
-        assert_eq!([split("/"), split("/a"), split("/a/b")], [None, Some(("/", "a")), Some(("/a", "b"))]);
+        assert_eq!(
+            [split("/"), split("/a"), split("/a/b")],
+            [None, Some(("/", "a")), Some(("/a", "b"))]
+        );
         assert_eq!([child("/", "a"), child("/a", "b")], ["/a", "/a/b"]);
         assert_eq!([name("/"), name("/a"), name("/a/b")], ["", "a", "b"]);
     }

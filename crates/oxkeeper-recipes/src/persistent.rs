@@ -96,14 +96,27 @@ impl PersistentNode {
         options: impl Into<NodeOptions>,
     ) -> PersistentNode {
         let (parent, name) = split_prefix(path);
-        let path = child(parent, &format!("{}{name}", protection(&Uuid::new_v4().to_string())));
-        PersistentNode::begin(Maintainer::new(client, &path, options.into()).with_unique_name(), data.as_ref())
+        let path = child(
+            parent,
+            &format!("{}{name}", protection(&Uuid::new_v4().to_string())),
+        );
+        PersistentNode::begin(
+            Maintainer::new(client, &path, options.into()).with_unique_name(),
+            data.as_ref(),
+        )
     }
 
     pub(crate) fn begin(maintainer: Maintainer, data: &[u8]) -> PersistentNode {
-        let (wish, wished) = watch::channel(Desired { data: data.to_vec(), version: 0 });
+        let (wish, wished) = watch::channel(Desired {
+            data: data.to_vec(),
+            version: 0,
+        });
         let (tell, told) = watch::channel(Status::default());
-        PersistentNode { wish, told, task: tokio::spawn(maintainer.run(wished, tell)) }
+        PersistentNode {
+            wish,
+            told,
+            task: tokio::spawn(maintainer.run(wished, tell)),
+        }
     }
 
     /// Waits until the node has been created or adopted, and returns its path. Fails if maintenance stops first. Cancel
@@ -121,7 +134,10 @@ impl PersistentNode {
     }
     /// Returns the node's state changes, starting with the current state.
     pub fn states(&self) -> NodeStates {
-        NodeStates { told: self.told.clone(), last: None }
+        NodeStates {
+            told: self.told.clone(),
+            last: None,
+        }
     }
     /// The most recently requested data.
     pub fn data(&self) -> Vec<u8> {
@@ -229,13 +245,29 @@ pub struct PersistentTtlNode {
 
 impl PersistentTtlNode {
     /// Starts maintaining the node. Must be called within a tokio runtime.
-    pub fn start(client: &Client, path: &str, data: impl AsRef<[u8]>, ttl: Duration) -> PersistentTtlNode {
+    pub fn start(
+        client: &Client,
+        path: &str,
+        data: impl AsRef<[u8]>,
+        ttl: Duration,
+    ) -> PersistentTtlNode {
         let options = NodeOptions::with_ttl(CreateMode::PersistentWithTtl, ttl);
-        let node =
-            PersistentNode::begin(Maintainer::new(client, path, options.clone()).without_deletion(), data.as_ref());
+        let node = PersistentNode::begin(
+            Maintainer::new(client, path, options.clone()).without_deletion(),
+            data.as_ref(),
+        );
         let (tell, touched) = watch::channel(Ok(()));
-        let task = tokio::spawn(keep_touching(client.clone(), child(path, TOUCHED), options, tell));
-        PersistentTtlNode { node, touching: task.abort_handle(), touched }
+        let task = tokio::spawn(keep_touching(
+            client.clone(),
+            child(path, TOUCHED),
+            options,
+            tell,
+        ));
+        PersistentTtlNode {
+            node,
+            touching: task.abort_handle(),
+            touched,
+        }
     }
     /// See [`PersistentNode::created`].
     pub async fn created(&self) -> Result<String, ClientError> {
@@ -276,7 +308,11 @@ async fn keep_touching(
     loop {
         sleep(pause).await;
         let mut touched = touch(&client, &path, &options).await;
-        if touched.as_ref().is_err_and(ClientError::is_of_the_connection) && client.connected().await.is_ok() {
+        if touched
+            .as_ref()
+            .is_err_and(ClientError::is_of_the_connection)
+            && client.connected().await.is_ok()
+        {
             touched = touch(&client, &path, &options).await;
         }
         tell.send_modify(|last| *last = touched);

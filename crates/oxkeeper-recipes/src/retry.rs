@@ -17,7 +17,12 @@ where
 
 /// Creates a node and its missing ancestors, unless it exists. Returns whether it was created; after a lost response,
 /// our own node counts as existing.
-pub async fn create(client: &Client, path: &str, data: &[u8], mode: CreateMode) -> Result<bool, ClientError> {
+pub async fn create(
+    client: &Client,
+    path: &str,
+    data: &[u8],
+    mode: CreateMode,
+) -> Result<bool, ClientError> {
     loop {
         match until_answered(|| client.create(path, data, mode)).await {
             Ok(_) => return Ok(true),

@@ -24,7 +24,11 @@ pub struct SharedValue {
 impl SharedValue {
     /// `seed` is the initial value, used if the node does not exist.
     pub fn new(client: &Client, path: &str, seed: &[u8]) -> SharedValue {
-        SharedValue { client: client.clone(), path: path.to_string(), seed: seed.to_vec() }
+        SharedValue {
+            client: client.clone(),
+            path: path.to_string(),
+            seed: seed.to_vec(),
+        }
     }
 
     /// Returns the value and its version, creating the node if necessary. Fails like an [`oxkeeper_client::Request`]
@@ -59,7 +63,9 @@ impl SharedValue {
     ) -> Result<(Vec<u8>, Vec<u8>), ClientError> {
         loop {
             let (before, version) = self.get().await?;
-            let Some(after) = change(&before) else { return Ok((before.clone(), before)) };
+            let Some(after) = change(&before) else {
+                return Ok((before.clone(), before));
+            };
             match self.set_if(&after, version).await {
                 Ok(Some(_)) => return Ok((before, after)),
                 Err(error) if !error.is(ErrorCode::NoNode) => return Err(error),
@@ -74,7 +80,11 @@ impl SharedValue {
         match data.first_chunk() {
             Some(bytes) => Ok(*bytes),
             None if data.is_empty() => Ok([0; N]),
-            None => Err(ClientError::CorruptCounter { path: self.path.clone(), bytes: data.len(), expected: N }),
+            None => Err(ClientError::CorruptCounter {
+                path: self.path.clone(),
+                bytes: data.len(),
+                expected: N,
+            }),
         }
     }
 }
@@ -99,7 +109,9 @@ pub struct AtomicLong {
 impl AtomicLong {
     /// The counter at `path`. A missing or empty node counts as 0.
     pub fn new(client: &Client, path: &str) -> AtomicLong {
-        AtomicLong { value: SharedValue::new(client, path, &0i64.to_be_bytes()) }
+        AtomicLong {
+            value: SharedValue::new(client, path, &0i64.to_be_bytes()),
+        }
     }
     /// Returns the value. For errors and cancellation, see [`SharedValue::get`].
     pub async fn get(&self) -> Result<i64, ClientError> {
@@ -108,13 +120,22 @@ impl AtomicLong {
     /// Adds `amount`, wrapping on overflow, and returns the new value. It never adds twice: if the outcome is unknown,
     /// [`ClientError::may_have_happened`] is true for the error. If cancelled, it may or may not have added.
     pub async fn add(&self, amount: i64) -> Result<i64, ClientError> {
-        let sum = |bytes: &[u8]| Some(self.number(bytes).ok()?.wrapping_add(amount).to_be_bytes().to_vec());
+        let sum = |bytes: &[u8]| {
+            Some(
+                self.number(bytes)
+                    .ok()?
+                    .wrapping_add(amount)
+                    .to_be_bytes()
+                    .to_vec(),
+            )
+        };
         self.number(&self.value.update(sum).await?.1)
     }
     /// Sets the value to `new` if it equals `expected`, and returns whether it did. For errors and cancellation, see
     /// [`AtomicLong::add`].
     pub async fn compare_and_set(&self, expected: i64, new: i64) -> Result<bool, ClientError> {
-        let set = |bytes: &[u8]| (self.number(bytes) == Ok(expected)).then(|| new.to_be_bytes().to_vec());
+        let set =
+            |bytes: &[u8]| (self.number(bytes) == Ok(expected)).then(|| new.to_be_bytes().to_vec());
         Ok(self.number(&self.value.update(set).await?.0)? == expected)
     }
 
@@ -141,7 +162,9 @@ pub struct SharedCount {
 impl SharedCount {
     /// `seed` is the initial value, used if the node does not exist.
     pub fn new(client: &Client, path: &str, seed: i32) -> SharedCount {
-        SharedCount { value: SharedValue::new(client, path, &seed.to_be_bytes()) }
+        SharedCount {
+            value: SharedValue::new(client, path, &seed.to_be_bytes()),
+        }
     }
     /// Returns the count and its version. An empty node counts as 0. Fails like [`SharedValue::get`], or with
     /// [`ClientError::CorruptCounter`] if the node holds 1 to 3 bytes.

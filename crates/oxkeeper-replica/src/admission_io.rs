@@ -48,11 +48,21 @@ pub struct AdmissionSetup {
 #[non_exhaustive]
 pub enum AdmissionEvent {
     /// The status that came with the notification that follows. A notification without one is ZooKeeper's.
-    VoteStatus { peer: ServerId, status: Box<MemberStatus> },
+    VoteStatus {
+        peer: ServerId,
+        status: Box<MemberStatus>,
+    },
     /// The same for a handshake packet.
-    HandshakeStatus { link: LinkId, status: Box<MemberStatus> },
+    HandshakeStatus {
+        link: LinkId,
+        status: Box<MemberStatus>,
+    },
     /// A status without a notification.
-    Status { peer: ServerId, status: Box<MemberStatus>, wants_response: bool },
+    Status {
+        peer: ServerId,
+        status: Box<MemberStatus>,
+        wants_response: bool,
+    },
     /// A record with this identity is durable.
     Stored(Option<Identity>),
     /// The snapshot that is about to be passed on for this link has never had a user's node.

@@ -8,7 +8,9 @@ use crate::input::Submitted;
 use crate::options::AuthOptions;
 use bytes::Bytes;
 use oxkeeper_proto::client::keeper::{Write, Writes, is_envelope};
-use oxkeeper_proto::client::{CreateRequest, CreateTtlRequest, DeleteRequest, MultiOp, SetAclRequest, SetDataRequest};
+use oxkeeper_proto::client::{
+    CreateRequest, CreateTtlRequest, DeleteRequest, MultiOp, SetAclRequest, SetDataRequest,
+};
 use oxkeeper_proto::jute::{DecodeError, Reader};
 use oxkeeper_tree::Applied;
 use oxkeeper_types::{Acl, CreateMode, ErrorCode, Id, OpCode, SessionId};
@@ -34,11 +36,19 @@ impl AuditRecord {
     }
     /// The client's address, from the `ip` identity that every connection has.
     pub fn address(&self) -> Option<&str> {
-        self.client.as_deref()?.iter().find(|id| id.scheme == "ip").map(|id| id.id.as_str())
+        self.client
+            .as_deref()?
+            .iter()
+            .find(|id| id.scheme == "ip")
+            .map(|id| id.id.as_str())
     }
     /// Approximate memory use in bytes.
     pub fn size(&self) -> usize {
-        let acl = self.acl.iter().flatten().map(|acl| size_of::<Acl>() + acl.id.scheme.len() + acl.id.id.len());
+        let acl = self
+            .acl
+            .iter()
+            .flatten()
+            .map(|acl| size_of::<Acl>() + acl.id.scheme.len() + acl.id.id.len());
         size_of::<AuditRecord>() + self.znode.as_ref().map_or(0, String::len) + acl.sum::<usize>()
     }
 }
@@ -55,12 +65,18 @@ impl Asked {
     /// Returns `None` if the operation is not audited.
     pub(crate) fn of(request: &Submitted) -> Option<Box<Asked>> {
         operation(request.op)?;
-        Some(Box::new(Asked { op: request.op, body: request.body.clone(), auth: request.auth.clone() }))
+        Some(Box::new(Asked {
+            op: request.op,
+            body: request.body.clone(),
+            auth: request.auth.clone(),
+        }))
     }
 
     /// The decoded request, if it uses Keeper's extensions.
     pub(crate) fn extended(&self) -> Option<Writes<'_>> {
-        is_envelope(self.op, &self.body).then(|| Writes::of_multi(&self.body).ok()).flatten()
+        is_envelope(self.op, &self.body)
+            .then(|| Writes::of_multi(&self.body).ok())
+            .flatten()
     }
 
     /// Appends the records for the completed request. `refused` is the error that prep returned, if any.
@@ -80,9 +96,14 @@ impl Asked {
         let mut details = self.details().unwrap_or_default();
         if let Some(lone) = self.extended().filter(|request| request.is_lone) {
             // The other lone extensions are checks, which are not audited.
-            let [Write::CreateIfNotExists(create)] = &lone.parts[..] else { return };
+            let [Write::CreateIfNotExists(create)] = &lone.parts[..] else {
+                return;
+            };
             operation = "create";
-            (details.path, details.mode) = (Some(create.path.to_string()), CreateMode::from_flag(create.flags));
+            (details.path, details.mode) = (
+                Some(create.path.to_string()),
+                CreateMode::from_flag(create.flags),
+            );
         }
         out.push(AuditRecord {
             session,
@@ -98,21 +119,33 @@ impl Asked {
     /// Decodes the audited fields of the request.
     fn details(&self) -> Result<Details, DecodeError> {
         let mut r = Reader::unbounded(&self.body);
-        let of = |path: &str| Details { path: Some(path.to_owned()), ..Details::default() };
+        let of = |path: &str| Details {
+            path: Some(path.to_owned()),
+            ..Details::default()
+        };
         Ok(match self.op {
             OpCode::Create | OpCode::Create2 | OpCode::CreateContainer => {
                 let request = CreateRequest::read(&mut r)?;
-                Details { mode: CreateMode::from_flag(request.flags), ..of(&request.path) }
+                Details {
+                    mode: CreateMode::from_flag(request.flags),
+                    ..of(&request.path)
+                }
             }
             OpCode::CreateTtl => {
                 let request = CreateTtlRequest::read(&mut r)?;
-                Details { mode: CreateMode::from_flag(request.flags), ..of(&request.path) }
+                Details {
+                    mode: CreateMode::from_flag(request.flags),
+                    ..of(&request.path)
+                }
             }
             OpCode::Delete => of(&DeleteRequest::read(&mut r)?.path),
             OpCode::SetData => of(&SetDataRequest::read(&mut r)?.path),
             OpCode::SetAcl => {
                 let request = SetAclRequest::read(&mut r)?;
-                Details { acl: request.acl, ..of(&request.path) }
+                Details {
+                    acl: request.acl,
+                    ..of(&request.path)
+                }
             }
             _ => Details::default(),
         })
@@ -123,9 +156,12 @@ impl Asked {
     fn parts(self, session: SessionId, applied: Applied, out: &mut Vec<AuditRecord>) {
         let ops = Writes::of_multi(&self.body).unwrap_or_default().parts;
         for (op, part) in ops.into_iter().zip(applied.multi) {
-            let Some(operation) = operation(part.op) else { continue };
+            let Some(operation) = operation(part.op) else {
+                continue;
+            };
             let znode_type = match op {
-                Write::Standard(MultiOp::Create { request, .. }) | Write::CreateIfNotExists(request)
+                Write::Standard(MultiOp::Create { request, .. })
+                | Write::CreateIfNotExists(request)
                     if part.path.as_deref() == Some(&*request.path) =>
                 {
                     CreateMode::from_flag(request.flags)
@@ -133,7 +169,15 @@ impl Asked {
                 _ => None,
             };
             let (client, znode) = (Some(self.auth.clone()), part.path);
-            out.push(AuditRecord { session, client, operation, znode, znode_type, acl: None, succeeded: true });
+            out.push(AuditRecord {
+                session,
+                client,
+                operation,
+                znode,
+                znode_type,
+                acl: None,
+                succeeded: true,
+            });
         }
     }
 }
@@ -192,13 +236,26 @@ mod tests {
 
     fn asked(op: OpCode, body: Vec<u8>) -> Option<Box<Asked>> {
         let auth = vec![Id::new("ip", "10.0.0.7"), Id::new("digest", "alice:hash")].into();
-        Asked::of(&Submitted { conn: ConnId(1), session: SessionId(5), xid: Xid(1), op, body: body.into(), auth })
+        Asked::of(&Submitted {
+            conn: ConnId(1),
+            session: SessionId(5),
+            xid: Xid(1),
+            op,
+            body: body.into(),
+            auth,
+        })
     }
 
     #[test]
     fn rejected_request_is_recorded_with_its_decodable_fields() {
         let mut body = Vec::new();
-        CreateRequest { path: "/a".into(), data: None, acl: None, flags: 99 }.write(&mut Writer::new(&mut body));
+        CreateRequest {
+            path: "/a".into(),
+            data: None,
+            acl: None,
+            flags: 99,
+        }
+        .write(&mut Writer::new(&mut body));
         let mut out = Vec::new();
         for body in [body, vec![1]] {
             let refusal = applied(OpCode::Error, ErrorCode::BadArguments, None);
@@ -209,11 +266,22 @@ mod tests {
                 &mut out,
             );
         }
-        let recorded: Vec<_> =
-            out.iter().map(|r| (r.operation, r.znode.as_deref(), r.znode_type, r.succeeded)).collect();
-        assert_eq!(recorded, [("create", Some("/a"), None, false), ("create", None, None, false)]);
+        let recorded: Vec<_> = out
+            .iter()
+            .map(|r| (r.operation, r.znode.as_deref(), r.znode_type, r.succeeded))
+            .collect();
+        assert_eq!(
+            recorded,
+            [
+                ("create", Some("/a"), None, false),
+                ("create", None, None, false)
+            ]
+        );
         assert_eq!(out[0].address(), Some("10.0.0.7"));
-        let options = AuthOptions { digest_enabled: true, ..AuthOptions::default() };
+        let options = AuthOptions {
+            digest_enabled: true,
+            ..AuthOptions::default()
+        };
         assert_eq!(out[0].users(&options).as_deref(), Some("10.0.0.7,alice"));
     }
 

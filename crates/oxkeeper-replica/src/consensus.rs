@@ -6,8 +6,8 @@ use crate::clients::Upstream;
 use bytes::Bytes;
 use oxkeeper_proto::client::keeper::{NOT_AN_ENVELOPE, open_envelope};
 use oxkeeper_proto::extension::capability::{
-    Capabilities, DISK_SPACE, FAILOVER, FLOW_CONTROL, KEEPER_WRITES, LEASES, SESSION_LEASES, TRANSFER,
-    TRUNCATES_ACROSS_EPOCHS,
+    Capabilities, DISK_SPACE, FAILOVER, FLOW_CONTROL, KEEPER_WRITES, LEASES, SESSION_LEASES,
+    TRANSFER, TRUNCATES_ACROSS_EPOCHS,
 };
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Millis, OpCode};
@@ -26,7 +26,12 @@ pub(crate) struct Consensus {
 
 impl Consensus {
     pub fn new(zab: Zab, now: Millis) -> Consensus {
-        Consensus { zab, role: RoleChange::Looking, role_since: now, versions: BTreeMap::new() }
+        Consensus {
+            zab,
+            role: RoleChange::Looking,
+            role_since: now,
+            versions: BTreeMap::new(),
+        }
     }
 
     pub fn zab(&self) -> &Zab {
@@ -54,7 +59,10 @@ impl Consensus {
     }
 
     pub fn is_learner(&self) -> bool {
-        matches!(self.role, RoleChange::Following { .. } | RoleChange::Observing { .. })
+        matches!(
+            self.role,
+            RoleChange::Following { .. } | RoleChange::Observing { .. }
+        )
     }
 
     /// Whether the server has finished synchronising, so that its tree holds only committed transactions.
@@ -62,13 +70,18 @@ impl Consensus {
         match self.role {
             RoleChange::Looking | RoleChange::Preparing { .. } => false,
             RoleChange::Leading { .. } => true,
-            RoleChange::Following { serving, .. } | RoleChange::Observing { serving, .. } => serving,
+            RoleChange::Following { serving, .. } | RoleChange::Observing { serving, .. } => {
+                serving
+            }
         }
     }
 
     #[inline]
     pub fn upstream(&self) -> Option<Upstream> {
-        self.zab.leader_link().map(|link| Upstream { link, is_shared: self.zab.is_observer_master() })
+        self.zab.leader_link().map(|link| Upstream {
+            link,
+            is_shared: self.zab.is_observer_master(),
+        })
     }
 
     /// Sets the capability flags in an outgoing handshake packet. An observer master relays neither leader transfers nor
@@ -79,8 +92,14 @@ impl Consensus {
             Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
                 info.protocol_version |= (flags | TRUNCATES_ACROSS_EPOCHS | FLOW_CONTROL).bits();
             }
-            Packet::LeaderInfo { protocol_version, .. } => {
-                if let Some(leaders_version) = self.zab.leader_link().and_then(|link| self.versions.get(&link)) {
+            Packet::LeaderInfo {
+                protocol_version, ..
+            } => {
+                if let Some(leaders_version) = self
+                    .zab
+                    .leader_link()
+                    .and_then(|link| self.versions.get(&link))
+                {
                     *protocol_version |= leaders_version & (LEASES | SESSION_LEASES).bits();
                 }
                 *protocol_version |= match leader_accepts_envelopes(self) {
@@ -94,13 +113,16 @@ impl Consensus {
     }
 
     pub fn on_handshake(&mut self, link: LinkId, protocol_version: i32) {
-        self.versions.retain(|link, _| self.zab.has_link(*link) || self.zab.has_observer_link(*link));
+        self.versions
+            .retain(|link, _| self.zab.has_link(*link) || self.zab.has_observer_link(*link));
         self.versions.insert(link, protocol_version);
     }
 
     /// Whether the peer on `link` has set any of these capability flags.
     pub fn supports(&self, link: LinkId, flags: Capabilities) -> bool {
-        self.versions.get(&link).is_some_and(|version| flags.any_in(*version))
+        self.versions
+            .get(&link)
+            .is_some_and(|version| flags.any_in(*version))
     }
 
     /// Whether the peer on `link` runs release 0.1.2, or relays a leader that does.

@@ -48,7 +48,11 @@ impl Distribution {
     fn widen(&mut self, bucket: usize) {
         let mut all = self.buckets();
         all.resize(all.len().max(bucket + 1), 0);
-        self.first = if self.counts.is_empty() { bucket } else { self.first.min(bucket) };
+        self.first = if self.counts.is_empty() {
+            bucket
+        } else {
+            self.first.min(bucket)
+        };
         self.counts = all[self.first..].into();
     }
 
@@ -57,12 +61,16 @@ impl Distribution {
         if let Some(last) = other.counts.len().checked_sub(1) {
             self.add_to(other.first + last, 0);
         }
-        (other.first..).zip(&other.counts).for_each(|(bucket, count)| self.add_to(bucket, *count));
+        (other.first..)
+            .zip(&other.counts)
+            .for_each(|(bucket, count)| self.add_to(bucket, *count));
     }
 
     /// The counts from bucket 0 to the highest one in use.
     pub fn buckets(&self) -> Vec<u64> {
-        std::iter::repeat_n(0, self.first).chain(self.counts.iter().copied()).collect()
+        std::iter::repeat_n(0, self.first)
+            .chain(self.counts.iter().copied())
+            .collect()
     }
 }
 
@@ -74,7 +82,10 @@ mod tests {
     fn the_range_grows_in_both_directions() {
         let (mut one, mut other) = (Distribution::default(), Distribution::default());
         [4, 2, 5, 4].into_iter().for_each(|value| one.add(value));
-        assert_eq!((one.buckets(), one.counts.len()), (vec![0, 0, 1, 0, 2, 1], 4));
+        assert_eq!(
+            (one.buckets(), one.counts.len()),
+            (vec![0, 0, 1, 0, 2, 1], 4)
+        );
         [7, 4, 0].into_iter().for_each(|value| other.add(value));
         one.merge(&other);
         one.merge(&Distribution::default());

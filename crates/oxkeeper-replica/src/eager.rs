@@ -22,7 +22,13 @@ struct Target<'a> {
 impl State {
     /// The error for a write that is unauthorised or carries an invalid ACL. Malformed requests, unknown nodes and
     /// operations that ZooKeeper does not check (createTTL, createContainer, multi) pass.
-    pub fn refuses_eagerly(&self, options: &Options, caller: &[Id], op: OpCode, body: &[u8]) -> Option<ErrorCode> {
+    pub fn refuses_eagerly(
+        &self,
+        options: &Options,
+        caller: &[Id],
+        op: OpCode,
+        body: &[u8],
+    ) -> Option<ErrorCode> {
         let target = target(op, body).ok().flatten()?;
         if let Some(acl) = target.acl
             && let Err(code) = auth::ValidAcl::new(options, caller, acl)
@@ -41,19 +47,35 @@ fn target<'a>(op: OpCode, body: &'a [u8]) -> Result<Option<Target<'a>>, DecodeEr
         OpCode::Create | OpCode::Create2 => {
             let request = CreateRequest::read(&mut r)?;
             let acl = Some(request.acl);
-            parent(request.path).map(|path| Target { path, perms: Perms::CREATE, acl })
+            parent(request.path).map(|path| Target {
+                path,
+                perms: Perms::CREATE,
+                acl,
+            })
         }
         OpCode::Delete => {
             let request = DeleteRequest::read(&mut r)?;
-            parent(request.path).map(|path| Target { path, perms: Perms::DELETE, acl: None })
+            parent(request.path).map(|path| Target {
+                path,
+                perms: Perms::DELETE,
+                acl: None,
+            })
         }
         OpCode::SetData => {
             let request = SetDataRequest::read(&mut r)?;
-            Some(Target { path: request.path, perms: Perms::WRITE, acl: None })
+            Some(Target {
+                path: request.path,
+                perms: Perms::WRITE,
+                acl: None,
+            })
         }
         OpCode::SetAcl => {
             let request = SetAclRequest::read(&mut r)?;
-            Some(Target { path: request.path, perms: Perms::ADMIN, acl: Some(request.acl) })
+            Some(Target {
+                path: request.path,
+                perms: Perms::ADMIN,
+                acl: Some(request.acl),
+            })
         }
         _ => None,
     })
@@ -84,13 +106,36 @@ mod tests {
     fn state() -> State {
         let mut tree = Tree::new(TreeOptions::default());
         for (at, path) in ["/mine", "/mine/child", "/open"].into_iter().enumerate() {
-            let id = if path == "/open" { Id::anyone() } else { Id::new("digest", "u:h") };
+            let id = if path == "/open" {
+                Id::anyone()
+            } else {
+                Id::new("digest", "u:h")
+            };
             let zxid = Zxid(at as i64 + 1);
-            let header = TxnHeader { session: SessionId(1), cxid: 0, zxid, time: 0 };
+            let header = TxnHeader {
+                session: SessionId(1),
+                cxid: 0,
+                zxid,
+                time: 0,
+            };
             let acl = vec![Acl::new(Perms::ALL, id)];
             let (path, data) = (path.to_owned(), None);
-            let txn = Txn::Create { op: OpCode::Create, path, data, acl, ephemeral: false, parent_cversion: 1 };
-            tree.apply(&TxnEntry { header, txn, digest: None }, &mut Vec::new());
+            let txn = Txn::Create {
+                op: OpCode::Create,
+                path,
+                data,
+                acl,
+                ephemeral: false,
+                parent_cversion: 1,
+            };
+            tree.apply(
+                &TxnEntry {
+                    header,
+                    txn,
+                    digest: None,
+                },
+                &mut Vec::new(),
+            );
         }
         State { tree }
     }
@@ -105,30 +150,77 @@ mod tests {
     fn eager_check_uses_the_same_acl_as_the_leader() {
         let (owner, stranger) = (Id::new("digest", "u:h"), Id::new("ip", "127.0.0.1"));
         let create = |path: &'static str, acl| {
-            move |w: &mut Writer| CreateRequest { path: path.into(), data: None, acl, flags: 0 }.write(w)
+            move |w: &mut Writer| {
+                CreateRequest {
+                    path: path.into(),
+                    data: None,
+                    acl,
+                    flags: 0,
+                }
+                .write(w)
+            }
         };
-        let delete =
-            |path: &'static str| move |w: &mut Writer| DeleteRequest { path: path.into(), version: -1 }.write(w);
+        let delete = |path: &'static str| {
+            move |w: &mut Writer| {
+                DeleteRequest {
+                    path: path.into(),
+                    version: -1,
+                }
+                .write(w)
+            }
+        };
         let set = |path: &'static str| {
-            move |w: &mut Writer| SetDataRequest { path: path.into(), data: None, version: -1 }.write(w)
+            move |w: &mut Writer| {
+                SetDataRequest {
+                    path: path.into(),
+                    data: None,
+                    version: -1,
+                }
+                .write(w)
+            }
         };
         let set_acl = |path: &'static str, acl| {
-            move |w: &mut Writer| SetAclRequest { path: path.into(), acl, version: -1 }.write(w)
+            move |w: &mut Writer| {
+                SetAclRequest {
+                    path: path.into(),
+                    acl,
+                    version: -1,
+                }
+                .write(w)
+            }
         };
         let open = || Some(open_acl());
         for (caller, refused) in [(&stranger, Some(ErrorCode::NoAuth)), (&owner, None)] {
-            assert_eq!(check(caller, OpCode::Create, create("/mine/x", open())), refused);
-            assert_eq!(check(caller, OpCode::Create2, create("/mine/x", open())), refused);
-            assert_eq!(check(caller, OpCode::Delete, delete("/mine/child")), refused);
+            assert_eq!(
+                check(caller, OpCode::Create, create("/mine/x", open())),
+                refused
+            );
+            assert_eq!(
+                check(caller, OpCode::Create2, create("/mine/x", open())),
+                refused
+            );
+            assert_eq!(
+                check(caller, OpCode::Delete, delete("/mine/child")),
+                refused
+            );
             assert_eq!(check(caller, OpCode::SetData, set("/mine")), refused);
-            assert_eq!(check(caller, OpCode::SetAcl, set_acl("/mine", open())), refused);
+            assert_eq!(
+                check(caller, OpCode::SetAcl, set_acl("/mine", open())),
+                refused
+            );
             // The parent decides, not the node.
             assert_eq!(check(caller, OpCode::Delete, delete("/mine")), None);
             assert_eq!(check(caller, OpCode::SetData, set("/open")), None);
             // Invalid ACLs are caught too.
             for none in [None, Some(Vec::new())] {
-                assert_eq!(check(caller, OpCode::Create, create("/x", none.clone())), Some(ErrorCode::InvalidAcl));
-                assert_eq!(check(caller, OpCode::SetAcl, set_acl("/nowhere", none)), Some(ErrorCode::InvalidAcl));
+                assert_eq!(
+                    check(caller, OpCode::Create, create("/x", none.clone())),
+                    Some(ErrorCode::InvalidAcl)
+                );
+                assert_eq!(
+                    check(caller, OpCode::SetAcl, set_acl("/nowhere", none)),
+                    Some(ErrorCode::InvalidAcl)
+                );
             }
         }
     }
@@ -138,16 +230,40 @@ mod tests {
         let stranger = Id::new("ip", "127.0.0.1");
         let create = |path: &'static str| {
             move |w: &mut Writer| {
-                CreateRequest { path: path.into(), data: None, acl: Some(open_acl()), flags: 0 }.write(w)
+                CreateRequest {
+                    path: path.into(),
+                    data: None,
+                    acl: Some(open_acl()),
+                    flags: 0,
+                }
+                .write(w)
             }
         };
         for path in ["", "x", "/nowhere/x", "/mine/\0", "/zookeeper"] {
-            assert_eq!(check(&stranger, OpCode::Create, create(path)), None, "{path:?}");
+            assert_eq!(
+                check(&stranger, OpCode::Create, create(path)),
+                None,
+                "{path:?}"
+            );
         }
-        for op in [OpCode::CreateContainer, OpCode::CreateTtl, OpCode::Multi, OpCode::CloseSession, OpCode::Sync] {
+        for op in [
+            OpCode::CreateContainer,
+            OpCode::CreateTtl,
+            OpCode::Multi,
+            OpCode::CloseSession,
+            OpCode::Sync,
+        ] {
             assert_eq!(check(&stranger, op, create("/mine/x")), None, "{op:?}");
         }
-        assert_eq!(check(&stranger, OpCode::SetData, |w| w.int(-1)), None, "malformed");
-        assert_eq!(check(&stranger, OpCode::SetData, |w| w.string("/mine")), None, "truncated");
+        assert_eq!(
+            check(&stranger, OpCode::SetData, |w| w.int(-1)),
+            None,
+            "malformed"
+        );
+        assert_eq!(
+            check(&stranger, OpCode::SetData, |w| w.string("/mine")),
+            None,
+            "truncated"
+        );
     }
 }

@@ -36,7 +36,9 @@ use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_tree::{ImageId, Tree};
 use oxkeeper_types::persist::TxnBytes;
 use oxkeeper_types::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
-use oxkeeper_zab::{Durable, Event, Features, Input, LinkEnd, LinkId, Output, RoleChange, Zab, ZabOptions};
+use oxkeeper_zab::{
+    Durable, Event, Features, Input, LinkEnd, LinkId, Output, RoleChange, Zab, ZabOptions,
+};
 use sessions::WaitingHandshake;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -78,7 +80,10 @@ impl Ensemble {
         keep_connections: bool,
         now: Millis,
     ) -> Ensemble {
-        let (transfer, failover) = (Transfer::new(&options), Failover::new(keep_connections, &options));
+        let (transfer, failover) = (
+            Transfer::new(&options),
+            Failover::new(keep_connections, &options),
+        );
         let long_lease = LongLease::new(&options);
         let zab = Zab::with_features(options, features, durable, now);
         Ensemble {
@@ -125,58 +130,98 @@ impl Ensemble {
     // Time
 
     pub fn next_deadline(&self, service: &Service) -> Millis {
-        let lease = self.next_lease_deadline().into_iter().chain(self.long_lease.next_deadline(&service.clients)).min();
-        let handshake = self.handshakes.front().map(|h| h.due);
-        let (transfer, admission) = (self.transfer.next_deadline(), self.admission.as_ref().and_then(|a| a.deadline()));
-        [self.read_only_at(service), transfer, self.failover.next_deadline(), lease, handshake, admission]
+        let lease = self
+            .next_lease_deadline()
             .into_iter()
-            .flatten()
-            .fold(self.zab().next_deadline(), Millis::min)
+            .chain(self.long_lease.next_deadline(&service.clients))
+            .min();
+        let handshake = self.handshakes.front().map(|h| h.due);
+        let (transfer, admission) = (
+            self.transfer.next_deadline(),
+            self.admission.as_ref().and_then(|a| a.deadline()),
+        );
+        [
+            self.read_only_at(service),
+            transfer,
+            self.failover.next_deadline(),
+            lease,
+            handshake,
+            admission,
+        ]
+        .into_iter()
+        .flatten()
+        .fold(self.zab().next_deadline(), Millis::min)
     }
 
     /// When read-only mode starts, unless a leader is found first. A degraded server has no consistent tree to offer,
     /// and neither has one whose tree is being replaced.
-    fn read_only_at(&self, Service { options, clients, .. }: &Service) -> Option<Millis> {
+    fn read_only_at(
+        &self,
+        Service {
+            options, clients, ..
+        }: &Service,
+    ) -> Option<Millis> {
         let is_idle = clients.mode() == Mode::Looking && !clients.is_suspended();
-        let is_possible =
-            options.read_only_enabled && is_idle && !self.zab().is_degraded() && !self.zab().is_replacing();
-        self.consensus.looking_since().filter(|_| is_possible).map(|since| since + READ_ONLY_GRACE.max(options.tick))
+        let is_possible = options.read_only_enabled
+            && is_idle
+            && !self.zab().is_degraded()
+            && !self.zab().is_replacing();
+        self.consensus
+            .looking_since()
+            .filter(|_| is_possible)
+            .map(|since| since + READ_ONLY_GRACE.max(options.tick))
     }
 
     pub fn on_tick(&mut self, cx: &mut Step, service: &mut Service) {
-        self.admission.iter_mut().for_each(|admission| admission.on_tick(cx.now.monotonic));
+        self.admission
+            .iter_mut()
+            .for_each(|admission| admission.on_tick(cx.now.monotonic));
         self.drive(cx, service, Input::Tick);
         self.on_lease_tick(cx, service);
-        if let Err(reason) = self.failover.check(cx.now.monotonic, &self.consensus, &service.clients) {
+        if let Err(reason) =
+            self.failover
+                .check(cx.now.monotonic, &self.consensus, &service.clients)
+        {
             self.disconnect(cx, service, reason);
         }
         self.respond_to_waiting_handshakes(cx, service);
-        if self.read_only_at(service).is_some_and(|at| cx.now.monotonic >= at) {
+        if self
+            .read_only_at(service)
+            .is_some_and(|at| cx.now.monotonic >= at)
+        {
             cx.signals.lease_end = Some(UNLIMITED);
             service.clients.set_lease(cx, ServerLease::UNLIMITED);
             service.clients.serve(Mode::ReadOnly, cx.out);
         }
-        if let Some(action) = self.transfer.on_tick(cx, &self.consensus, &mut service.clients, &service.flight) {
+        if let Some(action) =
+            self.transfer
+                .on_tick(cx, &self.consensus, &mut service.clients, &service.flight)
+        {
             self.perform(cx, service, action);
         }
-        self.transfer.end_tick(cx, &self.consensus, &mut service.clients);
+        self.transfer
+            .end_tick(cx, &self.consensus, &mut service.clients);
     }
 
     // Zab's outputs
 
     /// Passes an event to Zab and dispatches its outputs in order.
     pub fn drive(&mut self, cx: &mut Step, service: &mut Service, event: impl Into<Event>) {
-        self.consensus.zab_mut().handle(cx.now.monotonic, event, &mut self.outputs);
+        self.consensus
+            .zab_mut()
+            .handle(cx.now.monotonic, event, &mut self.outputs);
         cx.signals.query_oracle |= std::mem::take(&mut self.outputs.query_oracle);
         cx.signals.is_role_ending = self.zab().is_role_ending();
         let mut ordered = std::mem::take(&mut self.outputs.ordered);
-        ordered.drain(..).for_each(|output| self.dispatch(cx, service, output));
+        ordered
+            .drain(..)
+            .for_each(|output| self.dispatch(cx, service, output));
         self.outputs.ordered = ordered;
         if std::mem::take(&mut self.outputs.repair_started) {
             cx.signals.repair_started = true;
-            self.admission
-                .iter_mut()
-                .for_each(|admission| admission.on_repair_started(self.consensus.zab().is_degraded()));
+            self.admission.iter_mut().for_each(|admission| {
+                admission.on_repair_started(self.consensus.zab().is_degraded())
+            });
             self.disconnect(cx, service, DisconnectReason::Snapshot);
         }
         self.advance_admission(cx, service);
@@ -188,8 +233,12 @@ impl Ensemble {
         }
         let (out, flight) = (&mut *cx.out, &mut service.flight);
         match output {
-            Output::Notify { to, notification } => out.peers.push(PeerOutput::Notify { to, notification }),
-            Output::Ask { to, notification } => out.peers.push(PeerOutput::Ask { to, notification }),
+            Output::Notify { to, notification } => {
+                out.peers.push(PeerOutput::Notify { to, notification })
+            }
+            Output::Ask { to, notification } => {
+                out.peers.push(PeerOutput::Ask { to, notification })
+            }
             Output::DialLeader { leader } => out.peers.push(PeerOutput::DialLeader { leader }),
             Output::Send { link, mut packet } => {
                 self.consensus.advertise_capabilities(&mut packet);
@@ -206,18 +255,25 @@ impl Ensemble {
             Output::Persist(request) => out.persist.push(request),
             Output::Proposed { zxid, txn } => {
                 let prepared = Prepared::of_leader(self.take_proposal(zxid));
-                flight.push(Proposed { prepared, origin: Origin::Elsewhere });
+                flight.push(Proposed {
+                    prepared,
+                    origin: Origin::Elsewhere,
+                });
                 service.on_logged(txn.len(), cx.tree, out);
             }
             Output::Commit { through } => {
                 if self.consensus.is_leading() {
-                    flight.asked_by(through).for_each(|link| out.send_last_to(link));
+                    flight
+                        .asked_by(through)
+                        .for_each(|link| out.send_last_to(link));
                 }
                 flight.release(through);
                 send_syncs(through, flight, out);
             }
             Output::FreezeImage { link } => self.freezes.push(link),
-            Output::ReadHistory { link, after } => out.peers.push(PeerOutput::ReadHistory { link, after }),
+            Output::ReadHistory { link, after } => {
+                out.peers.push(PeerOutput::ReadHistory { link, after })
+            }
             Output::Members(members) => {
                 self.long_lease.on_members_changed(cx.now.monotonic);
                 out.members = Some(members);
@@ -234,24 +290,39 @@ impl Ensemble {
 
     /// Skips earlier proposals, which a snapshot already contained.
     fn take_proposal(&mut self, zxid: Zxid) -> TxnEntry {
-        let entry = std::iter::from_fn(|| self.proposals.pop_front()).find(|entry| entry.header.zxid == zxid);
+        let entry = std::iter::from_fn(|| self.proposals.pop_front())
+            .find(|entry| entry.header.zxid == zxid);
         entry.unwrap_or_else(|| panic!("{zxid} was logged without a proposal"))
     }
 
     fn enter(&mut self, cx: &mut Step, service: &mut Service, role: RoleChange) {
         self.consensus.set_role(role, cx.now.monotonic);
-        cx.out.peers.push(PeerOutput::Role { role, epoch_began: self.zab().epoch_began() });
+        cx.out.peers.push(PeerOutput::Role {
+            role,
+            epoch_began: self.zab().epoch_began(),
+        });
         let parts = (&service.options, &mut service.clients, &service.flight);
-        if let Err(reason) = self.failover.on_role(cx, &self.consensus, parts, role, self.long_lease.hold_limit()) {
+        if let Err(reason) = self.failover.on_role(
+            cx,
+            &self.consensus,
+            parts,
+            role,
+            self.long_lease.hold_limit(),
+        ) {
             self.disconnect(cx, service, reason);
         }
         // Otherwise a leader's short pause would disconnect clients that ZooKeeper keeps.
-        self.consensus.zab_mut().set_leaves_early(self.failover.would_hold());
-        self.transfer.on_role(cx, &self.consensus, &mut service.clients);
+        self.consensus
+            .zab_mut()
+            .set_leaves_early(self.failover.would_hold());
+        self.transfer
+            .on_role(cx, &self.consensus, &mut service.clients);
         service.clients.on_role(cx, role);
         self.enter_lease_role(cx, service);
         self.is_config_due |= self.is_synced();
-        if let Some(accepts) = leader_accepts_envelopes(&self.consensus).filter(|_| self.is_synced()) {
+        if let Some(accepts) =
+            leader_accepts_envelopes(&self.consensus).filter(|_| self.is_synced())
+        {
             cx.signals.keeper_writes = Some(accepts);
         }
         if role == RoleChange::Looking {
@@ -261,7 +332,11 @@ impl Ensemble {
             service.flight.give_up();
             service.writes.clear_pending();
         } else if self.consensus.is_leading() {
-            assert!(service.flight.is_empty(), "a new leader has {} transactions in flight", service.flight.len());
+            assert!(
+                service.flight.is_empty(),
+                "a new leader has {} transactions in flight",
+                service.flight.len()
+            );
             service.reaper.restart(&service.options, cx.now.monotonic);
         }
     }
@@ -277,7 +352,13 @@ impl Ensemble {
         zxid
     }
 
-    pub fn propose(&mut self, cx: &mut Step, service: &mut Service, origin: Origin, request: &PrepRequest<'_>) {
+    pub fn propose(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        origin: Origin,
+        request: &PrepRequest<'_>,
+    ) {
         let Some(zxid) = self.next_zxid(cx, service) else {
             // A hold replays requests, but finds a new session's handshake only by its transaction.
             if let Origin::Handshake { conn, .. } = origin {
@@ -291,16 +372,40 @@ impl Ensemble {
     }
 
     /// Proposes an error transaction in place of a learner's request.
-    fn propose_refusal(&mut self, cx: &mut Step, service: &mut Service, session: SessionId, xid: Xid, code: ErrorCode) {
+    fn propose_refusal(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        session: SessionId,
+        xid: Xid,
+        code: ErrorCode,
+    ) {
         self.propose_error(cx, service, Origin::Elsewhere, (session, xid), code);
     }
 
     /// Logs that the session has a new connection, so that every later leader's history shows which ones are stale.
     /// Returns false if the epoch has no zxid left.
-    pub fn record_move(&mut self, cx: &mut Step, service: &mut Service, session: SessionId, origin: Origin) -> bool {
-        let is_logged = self.propose_error(cx, service, origin, (session, MOVE_XID), ErrorCode::SessionMoved);
+    pub fn record_move(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        session: SessionId,
+        origin: Origin,
+    ) -> bool {
+        let is_logged = self.propose_error(
+            cx,
+            service,
+            origin,
+            (session, MOVE_XID),
+            ErrorCode::SessionMoved,
+        );
         if is_logged {
-            self.note_waiting_handshake(cx.now.monotonic, session, service.flight.last_prepared(), 0);
+            self.note_waiting_handshake(
+                cx.now.monotonic,
+                session,
+                service.flight.last_prepared(),
+                0,
+            );
         }
         is_logged
     }
@@ -313,8 +418,18 @@ impl Ensemble {
         (session, xid): (SessionId, Xid),
         code: ErrorCode,
     ) -> bool {
-        let Some(zxid) = self.next_zxid(cx, service) else { return false };
-        let prepared = Prepared::refusal(TxnHeader { session, cxid: xid.0, zxid, time: cx.now.wall.0 }, code);
+        let Some(zxid) = self.next_zxid(cx, service) else {
+            return false;
+        };
+        let prepared = Prepared::refusal(
+            TxnHeader {
+                session,
+                cxid: xid.0,
+                zxid,
+                time: cx.now.wall.0,
+            },
+            code,
+        );
         let txn = service.enqueue(Proposed { prepared, origin });
         self.broadcast(cx, service, zxid, txn);
         true
@@ -349,12 +464,19 @@ impl Ensemble {
         request: Forwarded,
         auth: &[Id],
     ) {
-        let Forwarded { session, xid, op, ref body } = request;
+        let Forwarded {
+            session,
+            xid,
+            op,
+            ref body,
+        } = request;
         let sessions = service.clients.sessions_mut();
         sessions.touch_global(session, cx.now.monotonic);
         let op = match OpCode::from_number(op) {
             Some(OpCode::Sync) => {
-                let Some(round) = self.confirm_leadership(cx, service) else { return };
+                let Some(round) = self.confirm_leadership(cx, service) else {
+                    return;
+                };
                 service.flight.push_learner_sync(link, round);
                 return send_syncs(service.flight.released(), &mut service.flight, cx.out);
             }
@@ -363,8 +485,17 @@ impl Ensemble {
             }
             Some(OpCode::CreateSession) => {
                 // The learner has clamped the timeout.
-                let timeout = Millis(body.first_chunk().map_or(0, |ms| i32::from_be_bytes(*ms)).into());
-                sessions.assign(session, timeout, Some(Speaker::Learner(link)), cx.now.monotonic);
+                let timeout = Millis(
+                    body.first_chunk()
+                        .map_or(0, |ms| i32::from_be_bytes(*ms))
+                        .into(),
+                );
+                sessions.assign(
+                    session,
+                    timeout,
+                    Some(Speaker::Learner(link)),
+                    cx.now.monotonic,
+                );
                 OpCode::CreateSession
             }
             // Only the leader deletes containers (BG035), and a check outside a multi has no transaction (ZOOKEEPER-2623).
@@ -372,7 +503,12 @@ impl Ensemble {
             _ => return self.propose_refusal(cx, service, session, xid, ErrorCode::Unimplemented),
         };
         let session_check = sessions.check_forwarded(session, link);
-        let request = PrepRequest { xid, auth, session_check, ..PrepRequest::own(session, op, body) };
+        let request = PrepRequest {
+            xid,
+            auth,
+            session_check,
+            ..PrepRequest::own(session, op, body)
+        };
         if session_check.is_ok()
             && service.is_short()
             && let Some(code) = service.refusal_of_forwarded(cx, &request)
@@ -388,7 +524,9 @@ impl Ensemble {
         if !self.is_admitted(cx, service, &mut input) {
             return;
         }
-        let Input::Packet { link, mut packet } = input else { return self.drive(cx, service, input) };
+        let Input::Packet { link, mut packet } = input else {
+            return self.drive(cx, service, input);
+        };
         disarm_imitation(&self.consensus, link, &mut packet);
         if self.on_extension(cx, service, link, &packet) {
             return;
@@ -408,11 +546,19 @@ impl Ensemble {
             Packet::Ping { zxid, ref touched } => {
                 if !from_leader {
                     let sessions = clients.sessions_mut();
-                    touched.iter().flatten().for_each(|touch| sessions.touch_global(touch.session, cx.now.monotonic));
+                    touched
+                        .iter()
+                        .flatten()
+                        .for_each(|touch| sessions.touch_global(touch.session, cx.now.monotonic));
                 } else if self.is_synced() {
                     // Before UPTODATE, a ZooKeeper leader expects only acknowledgements.
-                    cx.out
-                        .send_packet(link, Packet::Ping { zxid, touched: Some(clients.take_touched(cx.tree, cx.now)) });
+                    cx.out.send_packet(
+                        link,
+                        Packet::Ping {
+                            zxid,
+                            touched: Some(clients.take_touched(cx.tree, cx.now)),
+                        },
+                    );
                     self.long_lease.request_renewal(cx, clients, link);
                 }
                 self.drive(cx, service, Input::Packet { link, packet });
@@ -428,11 +574,17 @@ impl Ensemble {
             Packet::Request { request, auth } if self.consensus.serves_learner(link) => {
                 self.on_learner_request(cx, service, link, request, &auth);
             }
-            Packet::Revalidate(Revalidate::Ask { session, timeout_ms }) if self.consensus.serves_learner(link) => {
+            Packet::Revalidate(Revalidate::Ask {
+                session,
+                timeout_ms,
+            }) if self.consensus.serves_learner(link) => {
                 self.on_revalidate(cx, service, link, session, Millis(timeout_ms.into()));
             }
             Packet::Request { .. } | Packet::Revalidate(_) | Packet::Sync { .. } => {
-                let why = format!("{} from a peer that is in no position to send it", packet.name());
+                let why = format!(
+                    "{} from a peer that is in no position to send it",
+                    packet.name()
+                );
                 self.reject(cx, service, link, why);
             }
             packet => self.drive(cx, service, Input::Packet { link, packet }),
@@ -441,20 +593,36 @@ impl Ensemble {
 
     /// Handles Oxkeeper's protocol extensions. Returns true if it has consumed the packet.
     #[inline]
-    fn on_extension(&mut self, cx: &mut Step, service: &mut Service, link: LinkId, packet: &Packet) -> bool {
+    fn on_extension(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        link: LinkId,
+        packet: &Packet,
+    ) -> bool {
         let version = match packet {
-            Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => info.protocol_version,
-            Packet::LeaderInfo { protocol_version, .. } => *protocol_version,
+            Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
+                info.protocol_version
+            }
+            Packet::LeaderInfo {
+                protocol_version, ..
+            } => *protocol_version,
             // A snapshot fires no watches and does not show which requests it contains.
             Packet::Snap { .. } if self.zab().leader_link() == Some(link) => {
                 self.disconnect(cx, service, DisconnectReason::Snapshot);
                 return false;
             }
             Packet::Request { request, .. }
-                if is_transfer_packet(packet) && self.consensus.supports(link, TRANSFER | FAILOVER) =>
+                if is_transfer_packet(packet)
+                    && self.consensus.supports(link, TRANSFER | FAILOVER) =>
             {
-                if !Message::decode(request).is_some_and(|message| self.on_message(cx, service, link, message)) {
-                    let why = format!("malformed or unexpected leader transfer message of type {}", request.xid.0);
+                if !Message::decode(request)
+                    .is_some_and(|message| self.on_message(cx, service, link, message))
+                {
+                    let why = format!(
+                        "malformed or unexpected leader transfer message of type {}",
+                        request.xid.0
+                    );
                     self.reject(cx, service, link, why);
                 }
                 self.transfer.wake(cx.now, &service.clients);
@@ -470,7 +638,8 @@ impl Ensemble {
             _ => return false,
         };
         self.consensus.on_handshake(link, version);
-        self.long_lease.on_leader_info(cx.now.monotonic, &self.consensus, link);
+        self.long_lease
+            .on_leader_info(cx.now.monotonic, &self.consensus, link);
         if let Packet::LeaderInfo { epoch, .. } = packet {
             self.begin_reporting(cx, service, link, *epoch);
         }
@@ -479,7 +648,12 @@ impl Ensemble {
     }
 
     /// Decodes a proposed transaction before Zab logs it, so that an invalid one only costs the link.
-    fn decode_proposal(&mut self, cx: &mut Step, service: &mut Service, packet: &Packet) -> Result<(), String> {
+    fn decode_proposal(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        packet: &Packet,
+    ) -> Result<(), String> {
         let (Packet::Proposal { zxid, txn }
         | Packet::Inform { zxid, txn }
         | Packet::InformAndActivate { zxid, txn, .. }) = packet
@@ -501,7 +675,11 @@ impl Ensemble {
         if let Txn::CreateSession { .. } = entry.txn {
             service.clients.note_session_id(entry.header.session);
         }
-        let misinformed = self.zab().is_observer_master().then(|| service.clients.relay_proposal(&entry)).flatten();
+        let misinformed = self
+            .zab()
+            .is_observer_master()
+            .then(|| service.clients.relay_proposal(&entry))
+            .flatten();
         self.proposals.push_back(entry);
         if let Some(observer) = misinformed {
             let why = "it sent a write of a session that has moved, which this leader cannot report; it will reconnect";
@@ -516,20 +694,27 @@ impl Ensemble {
         match zab.leader_link() {
             // The commits that precede a SYNC have already been relayed, so it keeps its place among them.
             Some(leader) if leader == link => {
-                let Some(observer) = service.clients.relay_response(packet, cx.out) else { return false };
+                let Some(observer) = service.clients.relay_response(packet, cx.out) else {
+                    return false;
+                };
                 if zab.serves_observer(observer) {
                     cx.out.send_packet(observer, packet.clone());
                 }
                 true
             }
-            Some(leader) if zab.serves_observer(link) => service.clients.relay_request(link, leader, packet, cx.out),
+            Some(leader) if zab.serves_observer(link) => {
+                service.clients.relay_request(link, leader, packet, cx.out)
+            }
             _ => false,
         }
     }
 
     /// Closes the link of a peer that has violated the protocol.
     fn reject(&mut self, cx: &mut Step, service: &mut Service, link: LinkId, why: String) {
-        cx.out.peers.push(PeerOutput::CloseLink { link, why: LinkEnd::Misbehaved(why) });
+        cx.out.peers.push(PeerOutput::CloseLink {
+            link,
+            why: LinkEnd::Misbehaved(why),
+        });
         self.drive(cx, service, Input::LinkClosed { link });
     }
 
@@ -545,22 +730,36 @@ impl Ensemble {
 
     /// Until the replacement, this server does not serve, vote, log or take snapshots, so nothing needs the nodes.
     pub fn on_drop_tree(&mut self) {
-        assert!(self.zab().is_replacing() && !self.is_synced(), "a tree that is in use was dropped");
+        assert!(
+            self.zab().is_replacing() && !self.is_synced(),
+            "a tree that is in use was dropped"
+        );
         self.is_drop_due = true;
     }
 
     pub fn on_state_replaced(&mut self, service: &Service, tree: Box<Tree>) {
-        assert!(service.clients.mode() != Mode::Leader, "a leader's tree was replaced");
+        assert!(
+            service.clients.mode() != Mode::Leader,
+            "a leader's tree was replaced"
+        );
         self.replacement = Some(tree);
     }
 
     /// Installs a replacement tree and writes `/zookeeper/config`.
-    pub fn before_apply(&mut self, tree: &mut Tree, now: Now, service: &mut Service, effects: &mut Effects) {
+    pub fn before_apply(
+        &mut self,
+        tree: &mut Tree,
+        now: Now,
+        service: &mut Service,
+        effects: &mut Effects,
+    ) {
         self.transfer.wake(now, &service.clients);
         if let Some(mut replacement) = self.replacement.take() {
             replacement.succeed(tree);
             *tree = *replacement;
-            tree.sessions().iter().for_each(|(session, _)| service.clients.note_session_id(session));
+            tree.sessions()
+                .iter()
+                .for_each(|(session, _)| service.clients.note_session_id(session));
             let last = tree.last_processed();
             service.flight = Flight::new(last);
             self.is_config_due = true;
@@ -578,7 +777,13 @@ impl Ensemble {
 
     /// Drops the tree or freezes images for learners, but only once all commits are applied. The transactions after an image are
     /// sent from memory, which holds only the last `commitLogCount`.
-    pub fn after_apply(&mut self, tree: &mut Tree, now: Now, service: &mut Service, effects: &mut Effects) {
+    pub fn after_apply(
+        &mut self,
+        tree: &mut Tree,
+        now: Now,
+        service: &mut Service,
+        effects: &mut Effects,
+    ) {
         if service.flight.has_due() {
             return;
         }
@@ -591,7 +796,11 @@ impl Ensemble {
             effects.io.send_packet(link, Packet::Snap { zxid });
             effects.io.peers.push(PeerOutput::SendImage { link, image });
             self.images.insert(image, link);
-            self.drive(&mut Step::new(tree, now, effects), service, Input::ImageFrozen { link, zxid });
+            self.drive(
+                &mut Step::new(tree, now, effects),
+                service,
+                Input::ImageFrozen { link, zxid },
+            );
         }
     }
 
@@ -612,8 +821,10 @@ fn send_syncs(reached: Zxid, flight: &mut Flight, out: &mut Outputs) {
 /// Sends the SYNCs that must precede this packet.
 fn send_syncs_before(packet: &Packet, flight: &mut Flight, out: &mut Outputs) {
     use Packet::{Commit, CommitAndActivate, Inform, InformAndActivate};
-    if let Commit { zxid } | CommitAndActivate { zxid, .. } | Inform { zxid, .. } | InformAndActivate { zxid, .. } =
-        packet
+    if let Commit { zxid }
+    | CommitAndActivate { zxid, .. }
+    | Inform { zxid, .. }
+    | InformAndActivate { zxid, .. } = packet
     {
         send_syncs(*zxid, flight, out);
     }

@@ -16,7 +16,12 @@ impl SendMessage for Message {
 }
 
 /// Lists the global sessions that are connected to this server.
-pub(crate) fn send_sessions(message: fn(SessionList) -> Message, clients: &Clients, link: LinkId, out: &mut Outputs) {
+pub(crate) fn send_sessions(
+    message: fn(SessionList) -> Message,
+    clients: &Clients,
+    link: LinkId,
+    out: &mut Outputs,
+) {
     for chunk in clients.sessions().connected().chunks(SESSIONS_PER_MESSAGE) {
         message(chunk.iter().map(|c| (c.session, c.timeout)).collect()).send(link, out);
     }

@@ -52,10 +52,14 @@ struct Hold {
 impl Hold {
     /// Whether this server can neither replace its leader nor reach it, so that its clients are better off elsewhere.
     fn is_futile(&self, zab: &Zab) -> bool {
-        let (Some(former), report) = (self.left.leader, zab.report()) else { return false };
+        let (Some(former), report) = (self.left.leader, zab.report()) else {
+            return false;
+        };
         match report.leader {
             None => self.rejoins > 0 || zab.cannot_replace(former),
-            Some(leader) if leader != former || leader == report.me || report.epoch.is_some() => false,
+            Some(leader) if leader != former || leader == report.me || report.epoch.is_some() => {
+                false
+            }
             Some(_) => self.rejoins > 1 || zab.leader_link().is_none(),
         }
     }
@@ -94,7 +98,8 @@ pub(crate) struct Failover {
 
 impl Failover {
     pub fn new(is_enabled: bool, options: &ZabOptions) -> Failover {
-        let (position, logged_after, last_known, is_drained, awaits_barrier, heard_at, hold) = Default::default();
+        let (position, logged_after, last_known, is_drained, awaits_barrier, heard_at, hold) =
+            Default::default();
         let silence_max = Millis(options.tick.0 * i64::from(options.sync_limit));
         Failover {
             is_enabled,
@@ -139,14 +144,22 @@ impl Failover {
     ) -> Result<(), DisconnectReason> {
         let report = consensus.zab().report();
         match (role, report.epoch) {
-            (RoleChange::Looking, _) => self.on_leader_lost(cx, consensus, options, clients, flight, hold_limit),
+            (RoleChange::Looking, _) => {
+                self.on_leader_lost(cx, consensus, options, clients, flight, hold_limit)
+            }
             (RoleChange::Preparing { epoch: None }, _) => {
                 // An established epoch is the currentEpoch of a quorum, so none is newer than a leader's own.
-                let known = self.last_known.filter(|(_, through)| *through >= report.current_epoch);
-                self.logged_after = self.is_enabled.then(|| known.map_or(report.current_epoch, |(after, _)| after));
+                let known = self
+                    .last_known
+                    .filter(|(_, through)| *through >= report.current_epoch);
+                self.logged_after = self
+                    .is_enabled
+                    .then(|| known.map_or(report.current_epoch, |(after, _)| after));
             }
             (RoleChange::Preparing { epoch: Some(epoch) }, _) => {
-                self.logged_after.into_iter().for_each(|after| self.on_announcement(epoch, after));
+                self.logged_after
+                    .into_iter()
+                    .for_each(|after| self.on_announcement(epoch, after));
             }
             (_, Some(epoch)) if consensus.is_synced() => {
                 let position = Position {
@@ -158,7 +171,9 @@ impl Failover {
                 return self.on_synced(consensus, position, options, clients, flight);
             }
             (RoleChange::Following { leader, .. } | RoleChange::Observing { leader, .. }, _) => {
-                self.hold.iter_mut().for_each(|hold| hold.rejoins += u32::from(hold.left.leader == Some(leader)));
+                self.hold
+                    .iter_mut()
+                    .for_each(|hold| hold.rejoins += u32::from(hold.left.leader == Some(leader)));
             }
             _ => {}
         }
@@ -174,7 +189,10 @@ impl Failover {
         flight: &Flight,
         hold_limit: Millis,
     ) {
-        let (are_moves_logged, is_drained) = (self.logged_after.take().is_some(), std::mem::take(&mut self.is_drained));
+        let (are_moves_logged, is_drained) = (
+            self.logged_after.take().is_some(),
+            std::mem::take(&mut self.is_drained),
+        );
         self.awaits_barrier = false;
         let (left, heard_at, now) = (self.position.take(), self.heard_at.take(), cx.now.monotonic);
         if let Some(hold) = &mut self.hold {
@@ -194,18 +212,31 @@ impl Failover {
                 // The voters follow the old leader until a transfer reaches them.
                 let check_at = (!is_drained).then_some(now + NOTICE_TIME);
                 let members = consensus.zab().ensemble().version();
-                self.hold =
-                    Some(Hold { since: now, deadline, left, stage: Stage::Electing, members, check_at, rejoins: 0 });
+                self.hold = Some(Hold {
+                    since: now,
+                    deadline,
+                    left,
+                    stage: Stage::Electing,
+                    members,
+                    check_at,
+                    rejoins: 0,
+                });
                 clients.suspend(cx, flight.transactions());
                 return cx.signals.failover_events.push(FailoverEvent::Began);
             }
         };
-        cx.signals.failover_events.push(FailoverEvent::Closed { held: Millis(0), reason });
+        cx.signals.failover_events.push(FailoverEvent::Closed {
+            held: Millis(0),
+            reason,
+        });
     }
 
     /// Precedes NEWLEADER, from a leader or an observer master.
     pub fn announce(&self, consensus: &Consensus, link: LinkId, out: &mut Outputs) {
-        if let Some(after) = self.logged_after.filter(|_| consensus.supports(link, FAILOVER)) {
+        if let Some(after) = self
+            .logged_after
+            .filter(|_| consensus.supports(link, FAILOVER))
+        {
             Message::LogsMoves { after }.send(link, out);
         }
     }
@@ -223,7 +254,9 @@ impl Failover {
         clients: &Clients,
         flight: &Flight,
     ) -> Result<(), DisconnectReason> {
-        let Some(hold) = &mut self.hold else { return Ok(()) };
+        let Some(hold) = &mut self.hold else {
+            return Ok(());
+        };
         let leader = consensus.zab().leader_link();
         if leader.is_none() && !options.leader_serves {
             return Err(DisconnectReason::NotServing);
@@ -242,11 +275,17 @@ impl Failover {
         }
         // A leader can complete a change from its `.next` file. That fires no watch, and the request would be replayed.
         let members = consensus.zab().ensemble().version();
-        let is_in_flight = flight.transactions().any(|proposed| proposed.prepared.entry.header.zxid == members);
+        let is_in_flight = flight
+            .transactions()
+            .any(|proposed| proposed.prepared.entry.header.zxid == members);
         if members != hold.members && !is_in_flight && !clients.has_deferred(members) {
             return Err(DisconnectReason::Uncertain);
         }
-        hold.stage = if leader.is_none() { Stage::Settled } else { Stage::Synced };
+        hold.stage = if leader.is_none() {
+            Stage::Settled
+        } else {
+            Stage::Synced
+        };
         Ok(())
     }
 
@@ -261,23 +300,43 @@ impl Failover {
 
     /// Whether [`Failover::advance`] has work to do.
     pub fn is_due(&self) -> bool {
-        self.hold.as_ref().is_some_and(|hold| matches!(hold.stage, Stage::Synced | Stage::Settled))
+        self.hold
+            .as_ref()
+            .is_some_and(|hold| matches!(hold.stage, Stage::Synced | Stage::Settled))
     }
 
     /// Runs when all commits are applied, so stale connections are closed by then. Returns true if the hold is over.
     pub fn advance(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) -> bool {
         if let Some(hold) = self.hold.take_if(|hold| hold.stage == Stage::Settled) {
             let (held, timed_out) = (cx.now.monotonic - hold.since, clients.timed_out());
-            cx.signals.failover_events.push(FailoverEvent::Kept { held, timed_out });
+            cx.signals
+                .failover_events
+                .push(FailoverEvent::Kept { held, timed_out });
             return true;
         }
-        if let Some(hold) = self.hold.as_mut().filter(|hold| hold.stage == Stage::Synced) {
-            let upstream = consensus.upstream().expect("a synchronised learner has a leader");
-            let list = if self.logged_after.is_some() { Message::Claim } else { Message::Connected };
+        if let Some(hold) = self
+            .hold
+            .as_mut()
+            .filter(|hold| hold.stage == Stage::Synced)
+        {
+            let upstream = consensus
+                .upstream()
+                .expect("a synchronised learner has a leader");
+            let list = if self.logged_after.is_some() {
+                Message::Claim
+            } else {
+                Message::Connected
+            };
             // The last reports of activity may have been lost with the link. A new leader renews every session anyway.
-            let is_same_epoch = self.position.is_some_and(|now| now.epoch == hold.left.epoch);
+            let is_same_epoch = self
+                .position
+                .is_some_and(|now| now.epoch == hold.left.epoch);
             if is_same_epoch && consensus.has_only_long_leases(upstream.link) {
-                for chunk in clients.sessions().remaining(cx.now.monotonic).chunks(SESSIONS_PER_MESSAGE) {
+                for chunk in clients
+                    .sessions()
+                    .remaining(cx.now.monotonic)
+                    .chunks(SESSIONS_PER_MESSAGE)
+                {
                     Message::Remaining(chunk.to_vec()).send(upstream.link, cx.out);
                 }
             }
@@ -289,13 +348,24 @@ impl Failover {
     }
 
     pub fn next_deadline(&self) -> Option<Millis> {
-        self.hold.as_ref().map(|hold| hold.check_at.map_or(hold.deadline, |at| at.min(hold.deadline)))
+        self.hold.as_ref().map(|hold| {
+            hold.check_at
+                .map_or(hold.deadline, |at| at.min(hold.deadline))
+        })
     }
 
     /// Checks the limits of the hold.
-    pub fn check(&mut self, now: Millis, consensus: &Consensus, clients: &Clients) -> Result<(), DisconnectReason> {
-        let Some(hold) = &mut self.hold else { return Ok(()) };
-        let is_futile = hold.check_at.take_if(|at| now >= *at).is_some() && hold.is_futile(consensus.zab());
+    pub fn check(
+        &mut self,
+        now: Millis,
+        consensus: &Consensus,
+        clients: &Clients,
+    ) -> Result<(), DisconnectReason> {
+        let Some(hold) = &mut self.hold else {
+            return Ok(());
+        };
+        let is_futile =
+            hold.check_at.take_if(|at| now >= *at).is_some() && hold.is_futile(consensus.zab());
         match () {
             () if now >= hold.deadline || is_futile => Err(DisconnectReason::Timeout),
             () if clients.suspended_bytes() > HOLD_BYTES_MAX => Err(DisconnectReason::Overflow),
@@ -306,11 +376,16 @@ impl Failover {
     /// Ends the hold, if there is one, and closes its connections.
     pub fn disconnect(&mut self, cx: &mut Step, clients: &mut Clients, reason: DisconnectReason) {
         let Some(hold) = self.hold.take() else { return };
-        cx.signals.failover_events.push(FailoverEvent::Closed { held: cx.now.monotonic - hold.since, reason });
+        cx.signals.failover_events.push(FailoverEvent::Closed {
+            held: cx.now.monotonic - hold.since,
+            reason,
+        });
         clients.disconnect_all(cx.out);
         // The hold can time out between becoming the leader and the next apply. A leader must know every session.
         if clients.is_primary() {
-            clients.sessions_mut().restart(cx.tree.sessions().iter(), cx.now.monotonic);
+            clients
+                .sessions_mut()
+                .restart(cx.tree.sessions().iter(), cx.now.monotonic);
         }
         clients.serve_role(cx.out);
     }

@@ -77,7 +77,10 @@ pub enum Input {
     /// Due at [`crate::Replica::next_deadline`] at the latest.
     Tick,
     /// A connect request. It results in `Control::Established` or `Control::Close`.
-    Connect { conn: ConnId, request: ConnectRequest },
+    Connect {
+        conn: ConnId,
+        request: ConnectRequest,
+    },
     /// A request that becomes a transaction, or that must keep its place among those (sync).
     Submit(Submitted),
     /// The sessions that were active since the last such input, at most `TOUCH_DELAY_MS_MAX` ago.

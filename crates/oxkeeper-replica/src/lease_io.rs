@@ -14,7 +14,10 @@ pub enum LeaseEvent {
     /// A request has met [`Permit::AfterReport`].
     Wanted(SessionId),
     /// Messages from an accepted lease connection. [`LeaseEffects::responses`] repeats `connection`.
-    Request { connection: u64, messages: Vec<LeaseMessage> },
+    Request {
+        connection: u64,
+        messages: Vec<LeaseMessage>,
+    },
     /// A response to [`LeaseEffects::requests`].
     Response(LeaseMessage),
     /// The server is stopping. Its connections are closed, and their activity has been passed on.
@@ -59,7 +62,13 @@ impl ServerLease {
     /// Decides on a request of a connection whose own lease ends at `connection_end`. A leader
     /// expires sessions itself, so it need not report their activity.
     #[inline]
-    pub fn permit(self, now: Millis, is_leader: bool, timeout: Millis, connection_end: Millis) -> Permit {
+    pub fn permit(
+        self,
+        now: Millis,
+        is_leader: bool,
+        timeout: Millis,
+        connection_end: Millis,
+    ) -> Permit {
         if self.base == UNLIMITED || connection_end == UNLIMITED {
             Permit::Now
         } else if !self.covers(now, timeout) {

@@ -33,7 +33,10 @@ fn pop_first<T>(queue: &mut Vec<T>) -> Option<T> {
 impl Replica {
     /// Keeps the signals in the replica, for the polling methods.
     fn adapt(&mut self, out: &mut Outputs, run: impl FnOnce(&mut Replica, &mut Effects)) {
-        let mut effects = Effects { io: take(out), signals: take(&mut self.unpolled) };
+        let mut effects = Effects {
+            io: take(out),
+            signals: take(&mut self.unpolled),
+        };
         run(self, &mut effects);
         effects.signals.failover_events.clear();
         (*out, self.unpolled) = (effects.io, effects.signals);
@@ -41,8 +44,22 @@ impl Replica {
 
     #[doc(hidden)]
     #[deprecated(note = "use `Replica::with_setup`")]
-    pub fn new(options: Options, state: &State, replayed: u64, snapshot_wanted: bool, now: Now) -> Replica {
-        Replica::with_setup(Setup { replayed, snapshot_wanted, ..Setup::new(options) }, state, now)
+    pub fn new(
+        options: Options,
+        state: &State,
+        replayed: u64,
+        snapshot_wanted: bool,
+        now: Now,
+    ) -> Replica {
+        Replica::with_setup(
+            Setup {
+                replayed,
+                snapshot_wanted,
+                ..Setup::new(options)
+            },
+            state,
+            now,
+        )
     }
 
     #[doc(hidden)]
@@ -56,7 +73,12 @@ impl Replica {
         snapshot_wanted: bool,
         now: Now,
     ) -> Replica {
-        let setup = Setup { ensemble: Some((zab, durable)), replayed, snapshot_wanted, ..Setup::new(options) };
+        let setup = Setup {
+            ensemble: Some((zab, durable)),
+            replayed,
+            snapshot_wanted,
+            ..Setup::new(options)
+        };
         Replica::with_setup(setup, state, now)
     }
 
@@ -85,33 +107,62 @@ impl Replica {
     #[doc(hidden)]
     #[deprecated(note = "use `Event::Start`")]
     pub fn start(&mut self, state: &State, now: Now, out: &mut Outputs) {
-        self.adapt(out, |replica, effects| replica.handle(state, now, Event::Start, effects));
+        self.adapt(out, |replica, effects| {
+            replica.handle(state, now, Event::Start, effects)
+        });
     }
 
     #[doc(hidden)]
     #[deprecated(note = "use `Replica::handle`")]
     pub fn step(&mut self, state: &State, now: Now, input: Input, out: &mut Outputs) {
-        self.adapt(out, |replica, effects| replica.handle(state, now, input, effects));
+        self.adapt(out, |replica, effects| {
+            replica.handle(state, now, input, effects)
+        });
     }
 
     #[doc(hidden)]
     #[deprecated(note = "use `Replica::apply`")]
-    pub fn apply_committed(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, out: &mut Outputs) {
-        self.adapt(out, |replica, effects| replica.apply(state, watches, now, effects));
+    pub fn apply_committed(
+        &mut self,
+        state: &mut State,
+        watches: &mut WatchTable,
+        now: Now,
+        out: &mut Outputs,
+    ) {
+        self.adapt(out, |replica, effects| {
+            replica.apply(state, watches, now, effects)
+        });
     }
 
     #[doc(hidden)]
     #[deprecated(note = "use `Signals::query_oracle` and `Event::Oracle`")]
-    pub fn consult_oracle(&mut self, state: &State, now: Now, ask: &mut dyn FnMut() -> bool, out: &mut Outputs) {
-        if self.ensemble.as_ref().is_some_and(|ensemble| ensemble.zab().needs_oracle()) {
+    pub fn consult_oracle(
+        &mut self,
+        state: &State,
+        now: Now,
+        ask: &mut dyn FnMut() -> bool,
+        out: &mut Outputs,
+    ) {
+        if self
+            .ensemble
+            .as_ref()
+            .is_some_and(|ensemble| ensemble.zab().needs_oracle())
+        {
             let event = Event::Oracle { is_granted: ask() };
-            self.adapt(out, |replica, effects| replica.handle(state, now, event, effects));
+            self.adapt(out, |replica, effects| {
+                replica.handle(state, now, event, effects)
+            });
         }
     }
 
     #[doc(hidden)]
     #[deprecated(note = "use `Event::TransferLeadership`")]
-    pub fn transfer_leadership(&mut self, now: Now, goal: TransferGoal, out: &mut Outputs) -> Option<TransferResult> {
+    pub fn transfer_leadership(
+        &mut self,
+        now: Now,
+        goal: TransferGoal,
+        out: &mut Outputs,
+    ) -> Option<TransferResult> {
         self.request_transfer(now, goal, None, out)
     }
 

@@ -24,10 +24,20 @@ pub struct NamespaceFigures {
 }
 
 impl NamespaceFigures {
-    const NONE: NamespaceFigures = NamespaceFigures { count: 0, sum: 0, min: u64::MAX, max: 0 };
+    const NONE: NamespaceFigures = NamespaceFigures {
+        count: 0,
+        sum: 0,
+        min: u64::MAX,
+        max: 0,
+    };
 
     fn add(&mut self, value: u64) {
-        self.merge(&NamespaceFigures { count: 1, sum: value, min: value, max: value });
+        self.merge(&NamespaceFigures {
+            count: 1,
+            sum: value,
+            min: value,
+            max: value,
+        });
     }
     pub fn merge(&mut self, other: &NamespaceFigures) {
         self.count += other.count;
@@ -55,19 +65,32 @@ impl Namespaces {
             Txn::Create { path, data, .. }
             | Txn::CreateContainer { path, data, .. }
             | Txn::CreateTtl { path, data, .. }
-            | Txn::SetData { path, data, .. } => self.add(path, data.as_ref().map_or(0, |d| d.len())),
+            | Txn::SetData { path, data, .. } => {
+                self.add(path, data.as_ref().map_or(0, |d| d.len()))
+            }
             Txn::Delete { path, .. } => self.add(path, 0),
             // A failed multi has no effect.
             Txn::Multi(parts) if parts.iter().any(|part| matches!(part, Txn::Error { .. })) => {}
-            Txn::Multi(parts) => parts.iter().zip(&applied.multi).for_each(|(part, done)| self.wrote(part, done)),
-            Txn::CloseSession { .. } => applied.deleted_ephemerals.iter().for_each(|path| self.add(path, 0)),
-            Txn::SetAcl { .. } | Txn::Check { .. } | Txn::CreateSession { .. } | Txn::Error { .. } => {}
+            Txn::Multi(parts) => parts
+                .iter()
+                .zip(&applied.multi)
+                .for_each(|(part, done)| self.wrote(part, done)),
+            Txn::CloseSession { .. } => applied
+                .deleted_ephemerals
+                .iter()
+                .for_each(|path| self.add(path, 0)),
+            Txn::SetAcl { .. }
+            | Txn::Check { .. }
+            | Txn::CreateSession { .. }
+            | Txn::Error { .. } => {}
         }
     }
 
     /// The size includes the path. The root belongs to no namespace.
     fn add(&mut self, path: &str, bytes: usize) {
-        let Some(namespace) = path::top_namespace(path) else { return };
+        let Some(namespace) = path::top_namespace(path) else {
+            return;
+        };
         let value = (path::utf16_length(path) + bytes) as u64;
         if let Some((stats, sizes)) = self.stats.get_mut(namespace) {
             sizes.add(value);
@@ -104,7 +127,15 @@ mod tests {
         all.read(&format!("/{}", "n".repeat(NAME_BYTES_MAX + 1)), 5);
         assert_eq!(
             all.iter().collect::<Vec<_>>(),
-            [("a", &NamespaceFigures { count: 2, sum: 82 + 70, min: 70, max: 82 })]
+            [(
+                "a",
+                &NamespaceFigures {
+                    count: 2,
+                    sum: 82 + 70,
+                    min: 70,
+                    max: 82
+                }
+            )]
         );
     }
 
@@ -114,6 +145,9 @@ mod tests {
         (0..NAMESPACES_MAX + 5).for_each(|n| all.read(&format!("/{n}"), 0));
         assert_eq!(all.iter().count(), NAMESPACES_MAX);
         all.read("/0", 0);
-        assert_eq!(all.iter().map(|(_, stats)| stats.count).sum::<u64>(), NAMESPACES_MAX as u64 + 1);
+        assert_eq!(
+            all.iter().map(|(_, stats)| stats.count).sum::<u64>(),
+            NAMESPACES_MAX as u64 + 1
+        );
     }
 }

@@ -39,7 +39,10 @@ pub struct Setup {
 impl Setup {
     /// A standalone server without optional features.
     pub fn new(options: Options) -> Setup {
-        Setup { options, ..Setup::default() }
+        Setup {
+            options,
+            ..Setup::default()
+        }
     }
 }
 
@@ -154,7 +157,10 @@ impl Default for Options {
             leader_serves: true,
             record_bytes_max: RECORD_BYTES_MAX,
             apply_batch_max: 512,
-            auth: AuthOptions { digest_enabled: true, ..AuthOptions::default() },
+            auth: AuthOptions {
+                digest_enabled: true,
+                ..AuthOptions::default()
+            },
             audit: false,
             seed: 0,
         }

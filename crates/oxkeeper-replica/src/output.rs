@@ -172,7 +172,11 @@ pub struct Delivery {
 #[derive(Clone, Debug)]
 pub enum Control {
     /// The handshake succeeded, and its response is already in the frames.
-    Established { conn: ConnId, session: SessionId, timeout: Millis },
+    Established {
+        conn: ConnId,
+        session: SessionId,
+        timeout: Millis,
+    },
     /// Send what is in the outbox, then close.
     Close { conn: ConnId, reason: CloseReason },
     /// The serving mode has changed. Connections that must end get their own `Close`. A leader reports its role even
@@ -222,14 +226,19 @@ impl Outputs {
         }
         let start = self.frames.len();
         frame::append(&mut self.frames, write);
-        self.deliveries.push(Delivery { conn, range: start..self.frames.len(), is_reply });
+        self.deliveries.push(Delivery {
+            conn,
+            range: start..self.frames.len(),
+            is_reply,
+        });
     }
     #[inline]
     pub(crate) fn withholds(&self, conn: ConnId) -> bool {
         self.controls.iter().any(|control| match control {
-            Control::Close { conn: closed, reason: CloseReason::SessionMoved | CloseReason::NotServing } => {
-                *closed == conn
-            }
+            Control::Close {
+                conn: closed,
+                reason: CloseReason::SessionMoved | CloseReason::NotServing,
+            } => *closed == conn,
             _ => false,
         })
     }
@@ -279,11 +288,21 @@ mod tests {
         let (moved, other) = (ConnId(1), ConnId(2));
         let mut out = Outputs::default();
         out.send(moved, true, |b| b.push(1));
-        out.controls.push(Control::Close { conn: moved, reason: CloseReason::SessionMoved });
-        out.controls.push(Control::Close { conn: other, reason: CloseReason::SessionClosed });
+        out.controls.push(Control::Close {
+            conn: moved,
+            reason: CloseReason::SessionMoved,
+        });
+        out.controls.push(Control::Close {
+            conn: other,
+            reason: CloseReason::SessionClosed,
+        });
         out.send(moved, true, |b| b.push(2));
         out.send(other, true, |b| b.push(3));
-        let conns: Vec<ConnId> = out.deliveries.iter().map(|delivery| delivery.conn).collect();
+        let conns: Vec<ConnId> = out
+            .deliveries
+            .iter()
+            .map(|delivery| delivery.conn)
+            .collect();
         assert_eq!(conns, [moved, other]);
     }
 }

@@ -20,11 +20,19 @@ pub struct Reaper {
 impl Reaper {
     pub fn new(options: &Options, now: Millis) -> Reaper {
         let next_check = now + options.container_check_interval;
-        Reaper { next_check, candidates: VecDeque::new(), next_delete: now, reaped: 0 }
+        Reaper {
+            next_check,
+            candidates: VecDeque::new(),
+            next_delete: now,
+            reaped: 0,
+        }
     }
 
     pub fn restart(&mut self, options: &Options, now: Millis) {
-        *self = Reaper { reaped: self.reaped, ..Reaper::new(options, now) };
+        *self = Reaper {
+            reaped: self.reaped,
+            ..Reaper::new(options, now)
+        };
     }
 
     pub fn reaped(&self) -> u64 {
@@ -32,15 +40,26 @@ impl Reaper {
     }
 
     pub fn next_deadline(&self) -> Millis {
-        if self.candidates.is_empty() { self.next_check.max(self.next_delete) } else { self.next_delete }
+        if self.candidates.is_empty() {
+            self.next_check.max(self.next_delete)
+        } else {
+            self.next_delete
+        }
     }
 
     /// The paths to delete now. `wall` is compared with ctime and mtime.
-    pub fn due(&mut self, tree: &Tree, options: &Options, now: Millis, wall: Millis) -> Vec<String> {
+    pub fn due(
+        &mut self,
+        tree: &Tree,
+        options: &Options,
+        now: Millis,
+        wall: Millis,
+    ) -> Vec<String> {
         // A scan starts only after the previous one's deletes, as with ZooKeeper's single timer thread.
         if now >= self.next_check && self.candidates.is_empty() {
             let never_used_max = options.container_never_used_max.unwrap_or_default();
-            self.candidates.extend(tree.reaper_candidates(wall, never_used_max));
+            self.candidates
+                .extend(tree.reaper_candidates(wall, never_used_max));
             self.next_check = now + options.container_check_interval;
             self.next_delete = now;
         }
@@ -64,7 +83,10 @@ mod tests {
 
     #[test]
     fn a_backlog_that_outlasts_the_interval_takes_one_wake_up_per_delete() {
-        let options = Options { container_check_interval: Millis(20), ..Options::default() };
+        let options = Options {
+            container_check_interval: Millis(20),
+            ..Options::default()
+        };
         let tree = Tree::new(TreeOptions::default());
         let mut reaper = Reaper::new(&options, Millis(0));
         reaper.candidates.extend((0..100).map(|n| format!("/{n}")));

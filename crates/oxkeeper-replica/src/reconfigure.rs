@@ -30,7 +30,12 @@ pub(crate) fn new_members(
     zxid: Zxid,
     request: &PrepRequest<'_>,
 ) -> Result<String, ErrorCode> {
-    let PrepRequest { body, auth, session_check, .. } = *request;
+    let PrepRequest {
+        body,
+        auth,
+        session_check,
+        ..
+    } = *request;
     if !options.reconfig_enabled {
         return Err(ErrorCode::ReconfigDisabled);
     }
@@ -40,8 +45,10 @@ pub(crate) fn new_members(
     if zab.proposed_ensemble().is_some() {
         return Err(ErrorCode::ReconfigInProgress);
     }
-    let request = ReconfigRequest::read(&mut Reader::unbounded(body)).map_err(|_| ErrorCode::MarshallingError)?;
-    let is_expected = request.config_version == -1 || Zxid(request.config_version) == active.version();
+    let request = ReconfigRequest::read(&mut Reader::unbounded(body))
+        .map_err(|_| ErrorCode::MarshallingError)?;
+    let is_expected =
+        request.config_version == -1 || Zxid(request.config_version) == active.version();
     // Versions only grow: a membership that is not newer than the active one would never take effect.
     if !is_expected || zxid <= active.version() {
         return Err(ErrorCode::BadVersion);
@@ -53,10 +60,17 @@ pub(crate) fn new_members(
     if body.len() > MEMBERSHIP_BYTES_MAX {
         return Err(ErrorCode::BadArguments);
     }
-    let rules = MemberRules { multi_address: options.multi_address };
+    let rules = MemberRules {
+        multi_address: options.multi_address,
+    };
     let mut members = match &request.new_members {
         Some(list) => parse_membership(list, options, rules)?,
-        None => apply_change(active, request.joining.as_deref(), request.leaving.as_deref(), rules)?,
+        None => apply_change(
+            active,
+            request.joining.as_deref(),
+            request.leaving.as_deref(),
+            rules,
+        )?,
     };
     if !is_authorised {
         return Err(ErrorCode::NoAuth);
@@ -82,15 +96,41 @@ pub(crate) fn new_members(
 /// A membership without a version in the files is an operator's override, and wins. Memberships older than the tree's are then rejected
 /// too: a member that was down could bring one back, and its quorum need not intersect that of its successor.
 pub(crate) fn reconcile_with_tree(zab: ZabOptions, tree: &Tree) -> ZabOptions {
-    let text = tree.node(path::CONFIG).and_then(|node| node.data().map(String::from_utf8_lossy));
-    let in_tree = text.and_then(|text| Ensemble::from_text(&text, MemberRules { multi_address: true }).ok());
-    let Some(list) = in_tree.filter(|_| zab.reconfig_enabled) else { return zab };
+    let text = tree
+        .node(path::CONFIG)
+        .and_then(|node| node.data().map(String::from_utf8_lossy));
+    let in_tree = text.and_then(|text| {
+        Ensemble::from_text(
+            &text,
+            MemberRules {
+                multi_address: true,
+            },
+        )
+        .ok()
+    });
+    let Some(list) = in_tree.filter(|_| zab.reconfig_enabled) else {
+        return zab;
+    };
     let active = zab.ensemble.version();
     if active == Zxid::ZERO {
-        return ZabOptions { outdated_before: list.version(), ..zab };
+        return ZabOptions {
+            outdated_before: list.version(),
+            ..zab
+        };
     }
-    let newest = zab.last_seen.as_ref().map_or(active, Ensemble::version).max(active);
-    if list.version() > newest { ZabOptions { last_seen: Some(list), ..zab } } else { zab }
+    let newest = zab
+        .last_seen
+        .as_ref()
+        .map_or(active, Ensemble::version)
+        .max(active);
+    if list.version() > newest {
+        ZabOptions {
+            last_seen: Some(list),
+            ..zab
+        }
+    } else {
+        zab
+    }
 }
 
 /// Unless `standaloneEnabled=false`, a single voter would restart without peer ports, and no server could join it again.
@@ -100,8 +140,13 @@ fn voters_min(options: &Options) -> usize {
 
 /// Parses a complete membership, separated by newlines or commas. In ZooKeeper, observers without enough voters cause an
 /// unchecked exception, which clients see as a marshalling error.
-fn parse_membership(list: &str, options: &Options, rules: MemberRules) -> Result<Ensemble, ErrorCode> {
-    let members = Ensemble::from_text(&list.replace(',', "\n"), rules).map_err(|_| ErrorCode::BadArguments)?;
+fn parse_membership(
+    list: &str,
+    options: &Options,
+    rules: MemberRules,
+) -> Result<Ensemble, ErrorCode> {
+    let members = Ensemble::from_text(&list.replace(',', "\n"), rules)
+        .map_err(|_| ErrorCode::BadArguments)?;
     let (voters, observers) = (members.voters().count(), members.observers().count());
     let is_empty = voters == 0 && !options.standalone_enabled;
     if is_empty || (observers > 0 && voters < voters_min(options)) {
@@ -121,7 +166,11 @@ fn apply_change(
     if active.hierarchy().is_some() {
         return Err(ErrorCode::BadArguments);
     }
-    let id = |text: &str| text.parse().map(ServerId).map_err(|_| ErrorCode::MarshallingError);
+    let id = |text: &str| {
+        text.parse()
+            .map(ServerId)
+            .map_err(|_| ErrorCode::MarshallingError)
+    };
     let mut members = active.members().clone();
     for leaving in parts(leaving, ',') {
         members.remove(&id(leaving)?);
@@ -141,7 +190,10 @@ fn apply_change(
 }
 
 fn parts(text: Option<&str>, separator: char) -> impl Iterator<Item = &str> {
-    text.unwrap_or_default().split(separator).map(str::trim).filter(|part| !part.is_empty())
+    text.unwrap_or_default()
+        .split(separator)
+        .map(str::trim)
+        .filter(|part| !part.is_empty())
 }
 
 #[cfg(test)]
@@ -159,9 +211,15 @@ mod tests {
         let mut tree = Tree::new(TreeOptions::default());
         tree.write_config(&list("version=20").to_string(), Zxid(0x20), Millis(0));
         let known = |version: &str, reconfig_enabled: bool| {
-            let zab = ZabOptions { reconfig_enabled, ..ZabOptions::new(ServerId(1), list(version)) };
+            let zab = ZabOptions {
+                reconfig_enabled,
+                ..ZabOptions::new(ServerId(1), list(version))
+            };
             let zab = reconcile_with_tree(zab, &tree);
-            (zab.last_seen.map(|list| list.version()), zab.outdated_before)
+            (
+                zab.last_seen.map(|list| list.version()),
+                zab.outdated_before,
+            )
         };
         assert_eq!(known("version=1f", true), (Some(Zxid(0x20)), Zxid::ZERO));
         assert_eq!(known("version=20", true), (None, Zxid::ZERO));
@@ -174,10 +232,18 @@ mod tests {
         let rules = MemberRules::default();
         let majority = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2";
         let leave = |text: &str| {
-            let members = apply_change(&Ensemble::from_text(text, rules).unwrap(), None, Some("3"), rules)?;
+            let members = apply_change(
+                &Ensemble::from_text(text, rules).unwrap(),
+                None,
+                Some("3"),
+                rules,
+            )?;
             Ok(members.voters().count())
         };
         assert_eq!(leave(majority), Ok(2));
-        assert_eq!(leave(&format!("{majority}\ngroup.1=1:2:3\nweight.1=2")), Err(ErrorCode::BadArguments));
+        assert_eq!(
+            leave(&format!("{majority}\ngroup.1=1:2:3\nweight.1=2")),
+            Err(ErrorCode::BadArguments)
+        );
     }
 }

@@ -44,13 +44,32 @@ impl Replica {
     /// A replica on a recovered state, in which the whole log is applied.
     pub fn with_setup(setup: Setup, state: &State, now: Now) -> Replica {
         let (options, tree) = (setup.options, &state.tree);
-        assert!(options.apply_batch_max > 0, "apply_batch_max must be positive");
+        assert!(
+            options.apply_batch_max > 0,
+            "apply_batch_max must be positive"
+        );
         let ensemble = setup.ensemble.map(|(zab, durable)| {
-            assert_eq!(options.server, zab.me, "the replica and Zab must have the same server ID");
+            assert_eq!(
+                options.server, zab.me,
+                "the replica and Zab must have the same server ID"
+            );
             let zab = reconfigure::reconcile_with_tree(zab, tree);
-            Ensemble::new(zab, setup.zab_features, durable, setup.admission, setup.keep_connections, now.monotonic)
+            Ensemble::new(
+                zab,
+                setup.zab_features,
+                durable,
+                setup.admission,
+                setup.keep_connections,
+                now.monotonic,
+            )
         });
-        let mut clients = Clients::new(&options, setup.session_passwords, ensemble.is_none(), tree, now);
+        let mut clients = Clients::new(
+            &options,
+            setup.session_passwords,
+            ensemble.is_none(),
+            tree,
+            now,
+        );
         if setup.local_sessions {
             clients.enable_local_sessions(setup.local_session_upgrading);
         }
@@ -61,18 +80,33 @@ impl Replica {
             clients,
             writes: Writes::new(options.seed, setup.session_ephemerals_max),
             flight: Flight::new(tree.last_processed()),
-            snapshots: Snapshots::new(&options, setup.proportional_snapshots, setup.replayed, setup.snapshot_wanted),
+            snapshots: Snapshots::new(
+                &options,
+                setup.proportional_snapshots,
+                setup.replayed,
+                setup.snapshot_wanted,
+            ),
             space: Space::new(),
             is_standalone: ensemble.is_none(),
             reaper: Reaper::new(&options, now.monotonic),
             options,
         };
-        Replica { service, ensemble, unpolled: Signals::default() }
+        Replica {
+            service,
+            ensemble,
+            unpolled: Signals::default(),
+        }
     }
 
     /// Handles one event. It needs only the read lock, because it changes nothing that readers see. A standalone server
     /// ignores the events of an ensemble.
-    pub fn handle(&mut self, state: &State, now: Now, event: impl Into<Event>, effects: &mut Effects) {
+    pub fn handle(
+        &mut self,
+        state: &State,
+        now: Now,
+        event: impl Into<Event>,
+        effects: &mut Effects,
+    ) {
         self.on_event(&mut Step::new(&state.tree, now, effects), event.into());
     }
 
@@ -82,12 +116,21 @@ impl Replica {
             || self.service.clients.has_due_reads()
             || self.service.snapshots.has_released()
             || self.can_start_snapshot()
-            || self.ensemble.as_ref().is_some_and(Ensemble::needs_write_lock)
+            || self
+                .ensemble
+                .as_ref()
+                .is_some_and(Ensemble::needs_write_lock)
     }
 
     /// Applies up to [`Options::apply_batch_max`] committed transactions. The I/O layer must put the deliveries into the
     /// outboxes before it releases the write lock. In an ensemble there may be effects for the disk and the peers too.
-    pub fn apply(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, effects: &mut Effects) {
+    pub fn apply(
+        &mut self,
+        state: &mut State,
+        watches: &mut WatchTable,
+        now: Now,
+        effects: &mut Effects,
+    ) {
         if let Some(ensemble) = &mut self.ensemble {
             ensemble.before_apply(&mut state.tree, now, &mut self.service, effects);
         }
@@ -104,7 +147,11 @@ impl Replica {
             }
             ensemble.advance_failover(cx, &mut self.service, state, watches);
         }
-        for request in self.service.clients.resume_local_requests(cx, first_delivery) {
+        for request in self
+            .service
+            .clients
+            .resume_local_requests(cx, first_delivery)
+        {
             self.on_request(cx, request);
         }
         let tree = &mut state.tree;
@@ -119,15 +166,23 @@ impl Replica {
 
     /// The monotonic time at which the next [`Input::Tick`] is due.
     pub fn next_deadline(&self) -> Millis {
-        let Service { clients, reaper, snapshots, .. } = &self.service;
+        let Service {
+            clients,
+            reaper,
+            snapshots,
+            ..
+        } = &self.service;
         let deadline = match &self.ensemble {
             None => reaper.next_deadline(),
-            Some(ensemble) if clients.expires_global() => {
-                ensemble.next_deadline(&self.service).min(reaper.next_deadline())
-            }
+            Some(ensemble) if clients.expires_global() => ensemble
+                .next_deadline(&self.service)
+                .min(reaper.next_deadline()),
             Some(ensemble) => ensemble.next_deadline(&self.service),
         };
-        [clients.next_deadline(), snapshots.next_deadline()].into_iter().flatten().fold(deadline, Millis::min)
+        [clients.next_deadline(), snapshots.next_deadline()]
+            .into_iter()
+            .flatten()
+            .fold(deadline, Millis::min)
     }
 
     pub fn options(&self) -> &Options {
@@ -135,7 +190,14 @@ impl Replica {
     }
 
     pub fn report(&self) -> Report {
-        let Service { clients, writes, flight, snapshots, reaper, .. } = &self.service;
+        let Service {
+            clients,
+            writes,
+            flight,
+            snapshots,
+            reaper,
+            ..
+        } = &self.service;
         let sessions = clients.sessions().global();
         let mut counters = snapshots.count(writes.count(clients.counters()));
         counters.containers_reaped = reaper.reaped();
@@ -158,7 +220,9 @@ impl Replica {
 
     /// `None` on a standalone server.
     pub fn zab_report(&self) -> Option<ZabReport> {
-        self.ensemble.as_ref().map(|ensemble| ensemble.zab().report())
+        self.ensemble
+            .as_ref()
+            .map(|ensemble| ensemble.zab().report())
     }
 
     /// This server's local sessions, or `None` if they are disabled.
@@ -214,11 +278,15 @@ impl Replica {
             }
             (Event::DiskRoom(room), ensemble) => {
                 service.space.set_disk_room(room, ensemble.is_none());
-                ensemble.iter_mut().for_each(|ensemble| ensemble.review_space(cx, service));
+                ensemble
+                    .iter_mut()
+                    .for_each(|ensemble| ensemble.review_space(cx, service));
             }
             (Event::MemoryBudget(budget), ensemble) => {
                 service.space.set_memory_budget(budget, cx.tree);
-                ensemble.iter_mut().for_each(|ensemble| ensemble.review_space(cx, service));
+                ensemble
+                    .iter_mut()
+                    .for_each(|ensemble| ensemble.review_space(cx, service));
             }
             (Event::ImageWritten(mark), _) => service.snapshots.on_written(mark),
             (Event::DiskReserve(bytes), _) => service.space.set_disk_reserve(bytes),
@@ -226,10 +294,20 @@ impl Replica {
             (_, None) => {}
             (Event::DropTree, Some(ensemble)) => ensemble.on_drop_tree(),
             (Event::Start, Some(ensemble)) => ensemble.drive(cx, service, ZabEvent::Start),
-            (Event::HistoryLimit { bytes, observer_master_bytes }, Some(ensemble)) => {
-                ensemble.zab_mut().limit_history(bytes, observer_master_bytes);
+            (
+                Event::HistoryLimit {
+                    bytes,
+                    observer_master_bytes,
+                },
+                Some(ensemble),
+            ) => {
+                ensemble
+                    .zab_mut()
+                    .limit_history(bytes, observer_master_bytes);
             }
-            (Event::Admission(event), Some(ensemble)) => ensemble.on_admission_event(cx, service, event),
+            (Event::Admission(event), Some(ensemble)) => {
+                ensemble.on_admission_event(cx, service, event)
+            }
             (Event::Lease(event), Some(ensemble)) => ensemble.on_lease_event(cx, service, event),
             (Event::Oracle { is_granted }, Some(ensemble)) => {
                 ensemble.drive(cx, service, ZabEvent::Oracle { is_granted })
@@ -250,9 +328,13 @@ impl Replica {
         match (input, &mut self.ensemble) {
             (Input::Tick, _) => self.on_tick(cx),
             (Input::Connect { conn, request }, _) => self.on_connect(cx, conn, &request),
-            (Input::Submit(request), _) if request.op == OpCode::Sync => self.on_sync_request(cx, request),
+            (Input::Submit(request), _) if request.op == OpCode::Sync => {
+                self.on_sync_request(cx, request)
+            }
             (Input::Submit(request), _) => self.on_request(cx, request),
-            (Input::Touched(sessions), _) => sessions.into_iter().for_each(|id| service.clients.touch(id, cx.now)),
+            (Input::Touched(sessions), _) => sessions
+                .into_iter()
+                .for_each(|id| service.clients.touch(id, cx.now)),
             (Input::Disconnected { conn }, _) => {
                 // Programs written for earlier releases never drain these.
                 cx.signals.leases.connections.remove(&conn);
@@ -267,7 +349,9 @@ impl Replica {
                 ensemble.drive(cx, service, oxkeeper_zab::Input::Persisted(done))
             }
             (Input::Peer(input), Some(ensemble)) => ensemble.on_peer(cx, service, input),
-            (Input::StateReplaced { tree }, Some(ensemble)) => ensemble.on_state_replaced(service, tree),
+            (Input::StateReplaced { tree }, Some(ensemble)) => {
+                ensemble.on_state_replaced(service, tree)
+            }
             (Input::ImageSent { image }, Some(ensemble)) => {
                 service.snapshots.release(image);
                 ensemble.on_image_sent(cx, service, image);
@@ -281,32 +365,63 @@ impl Replica {
             ensemble.on_tick(cx, &mut self.service);
         }
         for input in self.service.clients.take_released() {
-            if !self.ensemble.as_ref().is_some_and(|ensemble| ensemble.is_from_non_learner(&input)) {
+            if !self
+                .ensemble
+                .as_ref()
+                .is_some_and(|ensemble| ensemble.is_from_non_learner(&input))
+            {
                 self.on_input(cx, input);
             }
         }
         let reaps = self.service.clients.expires_global();
         for session in self.service.clients.expire(cx) {
-            self.propose_own(cx, OwnWrite::new(session, OpCode::CloseSession, Bytes::new()));
+            self.propose_own(
+                cx,
+                OwnWrite::new(session, OpCode::CloseSession, Bytes::new()),
+            );
         }
         if let Some(ensemble) = self.ensemble.as_mut().filter(|_| reaps) {
             ensemble.request_reports(cx, &mut self.service);
         }
         if reaps {
-            for path in self.service.reaper.due(cx.tree, &self.service.options, cx.now.monotonic, cx.now.wall) {
+            for path in self.service.reaper.due(
+                cx.tree,
+                &self.service.options,
+                cx.now.monotonic,
+                cx.now.wall,
+            ) {
                 let mut body = Vec::new();
                 Writer::new(&mut body).string(&path);
-                self.propose_own(cx, OwnWrite::new(SessionId::NONE, OpCode::DeleteContainer, body.into()));
+                self.propose_own(
+                    cx,
+                    OwnWrite::new(SessionId::NONE, OpCode::DeleteContainer, body.into()),
+                );
             }
         }
     }
 
     fn on_connect(&mut self, cx: &mut Step, conn: ConnId, request: &ConnectRequest) {
         // A leader has everything from before its epoch, whatever zxids a server without a quorum may have shown.
-        let epoch_began = self.ensemble.as_ref().and_then(|ensemble| ensemble.zab().epoch_began());
-        let (last, upstream) = (cx.tree.last_processed().max(epoch_began.unwrap_or(Zxid::ZERO)), self.upstream());
-        let Service { clients, options, flight, .. } = &mut self.service;
-        match (clients.on_connect(cx, options, (conn, request), (last, flight), upstream), &mut self.ensemble) {
+        let epoch_began = self
+            .ensemble
+            .as_ref()
+            .and_then(|ensemble| ensemble.zab().epoch_began());
+        let (last, upstream) = (
+            cx.tree
+                .last_processed()
+                .max(epoch_began.unwrap_or(Zxid::ZERO)),
+            self.upstream(),
+        );
+        let Service {
+            clients,
+            options,
+            flight,
+            ..
+        } = &mut self.service;
+        match (
+            clients.on_connect(cx, options, (conn, request), (last, flight), upstream),
+            &mut self.ensemble,
+        ) {
             (Some(Admission::CreateSession(write)), _) => self.propose_own(cx, write),
             (Some(Admission::MoveRecord { session, origin }), Some(ensemble)) => {
                 ensemble.record_move(cx, &mut self.service, session, origin);
@@ -321,8 +436,18 @@ impl Replica {
     /// A sync may carry the `move-leader` command.
     fn on_sync_request(&mut self, cx: &mut Step, mut request: Submitted) {
         if let Some(MoveLeader(target)) = MoveLeader::parse(&request.body) {
-            let result = match command::authorise(cx.tree, &self.service.options, &self.service.clients, &request) {
-                Ok(()) => self.request_transfer(cx.now, TransferGoal::Server(target), Some(&request), cx.out),
+            let result = match command::authorise(
+                cx.tree,
+                &self.service.options,
+                &self.service.clients,
+                &request,
+            ) {
+                Ok(()) => self.request_transfer(
+                    cx.now,
+                    TransferGoal::Server(target),
+                    Some(&request),
+                    cx.out,
+                ),
                 Err(error) => Some(Err(error)),
             };
             let Some(result) = result else { return };
@@ -347,32 +472,64 @@ impl Replica {
     fn on_request(&mut self, cx: &mut Step, mut request: Submitted) {
         // Another leader would take it for a malformed multi. Later writes of the connection must not overtake it.
         if is_envelope(request.op, &request.body)
-            && self.ensemble.as_ref().is_some_and(Ensemble::leader_rejects_envelopes)
+            && self
+                .ensemble
+                .as_ref()
+                .is_some_and(Ensemble::leader_rejects_envelopes)
         {
             self.service.clients.on_disconnected(request.conn);
             return cx.out.close(request.conn, CloseReason::NotServing);
         }
         if self.service.clients.is_local(request.session) {
             let upstream = self.upstream();
-            let Some((next, upgrade)) = self.service.clients.on_local_request(cx, request, upstream) else { return };
+            let Some((next, upgrade)) =
+                self.service.clients.on_local_request(cx, request, upstream)
+            else {
+                return;
+            };
             if let Some(upgrade) = upgrade {
                 self.propose_own(cx, upgrade);
             }
             request = next;
         }
 
-        let lacks_space =
-            if self.service.is_short() { self.service.lacks_space_for(cx, &request) } else { Some(false) };
-        let Some(lacks_space) = lacks_space else { return };
+        let lacks_space = if self.service.is_short() {
+            self.service.lacks_space_for(cx, &request)
+        } else {
+            Some(false)
+        };
+        let Some(lacks_space) = lacks_space else {
+            return;
+        };
 
         let upstream = self.upstream();
-        match self.service.clients.on_request(cx, request, lacks_space, upstream) {
-            Some(Accepted::Write { request, origin, session_check }) => {
-                let Submitted { session, xid, op, ref body, ref auth, .. } = request;
+        match self
+            .service
+            .clients
+            .on_request(cx, request, lacks_space, upstream)
+        {
+            Some(Accepted::Write {
+                request,
+                origin,
+                session_check,
+            }) => {
+                let Submitted {
+                    session,
+                    xid,
+                    op,
+                    ref body,
+                    ref auth,
+                    ..
+                } = request;
                 self.propose(
                     cx,
                     origin,
-                    &PrepRequest { xid, auth, session_check, ..PrepRequest::own(session, op, body) },
+                    &PrepRequest {
+                        xid,
+                        auth,
+                        session_check,
+                        ..PrepRequest::own(session, op, body)
+                    },
                 );
             }
             Some(Accepted::Sync(sync)) => self.order_sync(cx, sync),
@@ -391,7 +548,16 @@ impl Replica {
         }
     }
 
-    fn propose_own(&mut self, cx: &mut Step, OwnWrite { origin, session, op, body }: OwnWrite) {
+    fn propose_own(
+        &mut self,
+        cx: &mut Step,
+        OwnWrite {
+            origin,
+            session,
+            op,
+            body,
+        }: OwnWrite,
+    ) {
         self.propose(cx, origin, &PrepRequest::own(session, op, &body));
     }
 

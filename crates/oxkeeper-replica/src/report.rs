@@ -49,7 +49,10 @@ pub struct Report {
 
 impl Report {
     pub(crate) fn sorted(namespaces: &Namespaces) -> Vec<(Box<str>, NamespaceFigures)> {
-        let mut all: Vec<_> = namespaces.iter().map(|(name, figures)| (name.into(), *figures)).collect();
+        let mut all: Vec<_> = namespaces
+            .iter()
+            .map(|(name, figures)| (name.into(), *figures))
+            .collect();
         all.sort_unstable_by(|(a, _): &(Box<str>, _), (b, _)| a.cmp(b));
         all
     }
@@ -94,7 +97,10 @@ impl fmt::Display for QuotaExceeded {
         };
         let hardness = if self.is_hard { "hard" } else { "soft" };
         let (prefix, used, max) = (&self.prefix, self.used, self.limit);
-        write!(f, "Quota exceeded: {prefix} [current {what}={used}, {hardness}{limit}Limit={max}]")
+        write!(
+            f,
+            "Quota exceeded: {prefix} [current {what}={used}, {hardness}{limit}Limit={max}]"
+        )
     }
 }
 

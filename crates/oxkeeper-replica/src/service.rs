@@ -50,12 +50,27 @@ impl Service {
         origin: Origin,
         request: &PrepRequest<'_>,
     ) -> TxnBytes {
-        let members = (request.op == OpCode::Reconfig)
-            .then(|| reconfigure::new_members(&self.options, self.writes.prep(), zab, cx.tree, zxid, request));
-        let members = members.as_ref().map_or(request.members, |members| members.as_deref().map_err(|code| *code));
-        let request = &PrepRequest { members, ..*request };
+        let members = (request.op == OpCode::Reconfig).then(|| {
+            reconfigure::new_members(
+                &self.options,
+                self.writes.prep(),
+                zab,
+                cx.tree,
+                zxid,
+                request,
+            )
+        });
+        let members = members.as_ref().map_or(request.members, |members| {
+            members.as_deref().map_err(|code| *code)
+        });
+        let request = &PrepRequest {
+            members,
+            ..*request
+        };
         let is_local_session = self.clients.sessions().is_presumed_local(request.session);
-        let prepared = self.writes.prepare(cx, &self.options, request, zxid, is_local_session);
+        let prepared = self
+            .writes
+            .prepare(cx, &self.options, request, zxid, is_local_session);
         if request.op == OpCode::Multi && prepared.refused == Some(ErrorCode::MarshallingError) {
             cx.signals.unloggable_multi = Some((request.session, request.body.len()));
         }
@@ -80,14 +95,25 @@ impl Service {
     }
 
     /// Applies up to [`Options::apply_batch_max`] committed transactions, and responds to the syncs and reads between them.
-    pub fn apply_batch(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, effects: &mut Effects) {
+    pub fn apply_batch(
+        &mut self,
+        state: &mut State,
+        watches: &mut WatchTable,
+        now: Now,
+        effects: &mut Effects,
+    ) {
         let out = &mut effects.io;
         let mut budget = APPLY_WORK_MAX;
 
         for _ in 0..self.options.apply_batch_max {
             if !self.clients.reads.is_empty() {
-                let step =
-                    &mut ReadStep { state, options: &self.options, watches, out, effects: &mut effects.signals.reads };
+                let step = &mut ReadStep {
+                    state,
+                    options: &self.options,
+                    watches,
+                    out,
+                    effects: &mut effects.signals.reads,
+                };
                 self.clients.serve_reads(step, &self.flight, &mut budget);
                 if budget == 0 {
                     break;
@@ -101,7 +127,12 @@ impl Service {
                 Some(Due::Txn(proposed)) => {
                     let entry = &proposed.prepared.entry;
                     if shortage::is_denial(&entry.txn) {
-                        let cx = &mut Step { tree: &state.tree, now, out, signals: &mut effects.signals };
+                        let cx = &mut Step {
+                            tree: &state.tree,
+                            now,
+                            out,
+                            signals: &mut effects.signals,
+                        };
                         self.on_denied_by_leader(cx, entry);
                     }
 
@@ -110,12 +141,18 @@ impl Service {
                     work += CHANGE_WORK * self.writes.change_count;
                 }
                 Some(Due::Sync(sync)) => {
-                    let cx = &mut Step { tree: &state.tree, now, out, signals: &mut effects.signals };
+                    let cx = &mut Step {
+                        tree: &state.tree,
+                        now,
+                        out,
+                        signals: &mut effects.signals,
+                    };
                     self.respond_to_sync(cx, &sync);
                 }
             }
 
-            budget = budget.saturating_sub(work + DELIVERY_WORK * (out.deliveries.len() - first_delivery));
+            budget = budget
+                .saturating_sub(work + DELIVERY_WORK * (out.deliveries.len() - first_delivery));
             if budget == 0 {
                 break;
             }
@@ -136,26 +173,42 @@ impl Service {
         // Without a leader this is the uncommitted tail of the log, which no client may see.
         let is_visible = !matches!(self.clients.mode(), Mode::Looking | Mode::ReadOnly);
         let is_watched = |path: &str| !is_visible || watches.may_fire(path);
-        let mut applied = self.writes.apply(tree, &self.options, &proposed.prepared, is_watched, out);
+        let mut applied =
+            self.writes
+                .apply(tree, &self.options, &proposed.prepared, is_watched, out);
         if self.clients.is_primary() {
-            assert!(!applied.is_refused(), "{entry:?} was prepared and cannot be applied: {applied:?}");
+            assert!(
+                !applied.is_refused(),
+                "{entry:?} was prepared and cannot be applied: {applied:?}"
+            );
         }
         self.clients.on_applied(entry, &mut applied, now, out);
         if is_visible {
             self.writes.trigger(watches, &self.options, out);
             self.clients.respond(now, &mut proposed, &applied, out);
         } else if self.clients.is_suspended() {
-            self.clients.defer(Deferred { proposed, applied, changes: self.writes.take_changes(), previous });
+            self.clients.defer(Deferred {
+                proposed,
+                applied,
+                changes: self.writes.take_changes(),
+                previous,
+            });
         }
     }
 
     /// Ends a hold: sends the deferred watch events and responses in their usual order, and serves again.
     pub fn resume(&mut self, cx: &mut Step, state: &State, watches: &mut WatchTable) {
         for deferred in self.clients.take_deferred() {
-            let step =
-                &mut ReadStep { state, options: &self.options, watches, out: cx.out, effects: &mut cx.signals.reads };
+            let step = &mut ReadStep {
+                state,
+                options: &self.options,
+                watches,
+                out: cx.out,
+                effects: &mut cx.signals.reads,
+            };
             self.clients.respond_before(step, &deferred);
-            self.writes.trigger_deferred(&deferred.changes, watches, &self.options, cx.out);
+            self.writes
+                .trigger_deferred(&deferred.changes, watches, &self.options, cx.out);
             self.clients.respond_deferred(cx.now, deferred, cx.out);
         }
         self.clients.resume(cx);
@@ -164,7 +217,8 @@ impl Service {
     /// For which shortage this server's clients are refused.
     #[inline]
     pub fn shortage(&self) -> Shortage {
-        self.space.refusal(self.is_standalone, self.clients.is_primary())
+        self.space
+            .refusal(self.is_standalone, self.clients.is_primary())
     }
 
     #[inline]

@@ -40,8 +40,17 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshots {
-    pub fn new(options: &Options, is_proportional: bool, replayed: u64, mut is_due: bool) -> Snapshots {
-        let mut policy = SnapshotPolicy::new(options.snap_count, options.snap_size_limit_bytes, options.seed);
+    pub fn new(
+        options: &Options,
+        is_proportional: bool,
+        replayed: u64,
+        mut is_due: bool,
+    ) -> Snapshots {
+        let mut policy = SnapshotPolicy::new(
+            options.snap_count,
+            options.snap_size_limit_bytes,
+            options.seed,
+        );
         for _ in 0..replayed {
             is_due |= policy.logged(0);
         }
@@ -69,7 +78,11 @@ impl Snapshots {
     }
 
     pub fn count(&self, counters: Counters) -> Counters {
-        Counters { snapshots_started: self.started, snapshots_skipped: self.skipped, ..counters }
+        Counters {
+            snapshots_started: self.started,
+            snapshots_skipped: self.skipped,
+            ..counters
+        }
     }
 
     pub fn on_logged(&mut self, bytes: usize, tree: &Tree, out: &mut Outputs) {
@@ -138,7 +151,9 @@ impl Snapshots {
         if !self.has_released() {
             return;
         }
-        self.written.drain(..).for_each(|mark| tree.free_written(mark));
+        self.written
+            .drain(..)
+            .for_each(|mark| tree.free_written(mark));
         for image in self.released.drain(..) {
             // A replaced tree takes its images with it, and an image may have been abandoned.
             if tree.has_image(image) {
@@ -163,10 +178,30 @@ mod tests {
             data: Some(vec![0; tree_bytes / 2].into()),
             version: 1,
         };
-        let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(1), time: 0 };
+        let header = TxnHeader {
+            session: SessionId(1),
+            cxid: 0,
+            zxid: Zxid(1),
+            time: 0,
+        };
         // The root's data counts twice.
-        tree.replay(&TxnEntry { header, txn, digest: None });
-        (Snapshots::new(&Options { snap_count: 100, ..Options::default() }, is_proportional, 0, false), tree)
+        tree.replay(&TxnEntry {
+            header,
+            txn,
+            digest: None,
+        });
+        (
+            Snapshots::new(
+                &Options {
+                    snap_count: 100,
+                    ..Options::default()
+                },
+                is_proportional,
+                0,
+                false,
+            ),
+            tree,
+        )
     }
 
     #[test]
@@ -193,7 +228,10 @@ mod tests {
     #[test]
     fn a_large_tree_waits_for_a_log_of_half_its_size_and_keeps_rolling() {
         let (log_bytes, rolls) = log_until_due(&mut schedule(20_000_000, true));
-        assert!((10_000_000..12_000_000).contains(&log_bytes) && rolls >= 100, "{log_bytes} bytes in {rolls} files");
+        assert!(
+            (10_000_000..12_000_000).contains(&log_bytes) && rolls >= 100,
+            "{log_bytes} bytes in {rolls} files"
+        );
     }
 
     #[test]
@@ -211,7 +249,10 @@ mod tests {
     fn a_small_tree_or_an_explicit_limit_follows_snap_count() {
         for (tree_bytes, is_proportional) in [(15_000_000, true), (20_000_000, false)] {
             let (log_bytes, rolls) = log_until_due(&mut schedule(tree_bytes, is_proportional));
-            assert!(log_bytes <= 101_000 && rolls == 1, "{log_bytes} bytes in {rolls} files");
+            assert!(
+                log_bytes <= 101_000 && rolls == 1,
+                "{log_bytes} bytes in {rolls} files"
+            );
         }
     }
 }

@@ -104,7 +104,11 @@ impl Space {
     pub fn set_disk_room(&mut self, room: Option<u64>, is_standalone: bool) {
         self.disk_room = room.unwrap_or(u64::MAX);
 
-        let rations_disk = if is_standalone { self.disk_room == 0 } else { self.decided == Shortage::Disk };
+        let rations_disk = if is_standalone {
+            self.disk_room == 0
+        } else {
+            self.decided == Shortage::Disk
+        };
         if !rations_disk {
             self.logged = 0;
         }
@@ -122,14 +126,20 @@ impl Space {
     }
 
     pub fn set_memory_budget(&mut self, budget: Option<u64>, tree: &Tree) {
-        (self.memory_budget, self.is_memory_full, self.is_above_ceiling) = (budget, false, false);
+        (
+            self.memory_budget,
+            self.is_memory_full,
+            self.is_above_ceiling,
+        ) = (budget, false, false);
         self.measure(tree);
     }
 
     /// Call this when the tree has changed. Returns whether its memory has become full, or has room again.
     #[inline]
     pub fn measure(&mut self, tree: &Tree) -> bool {
-        let Some(budget) = self.memory_budget else { return false };
+        let Some(budget) = self.memory_budget else {
+            return false;
+        };
         let needed = tree.memory().needed();
         self.is_above_ceiling = needed >= memory_ceiling(budget);
         std::mem::replace(&mut self.is_memory_full, needed >= budget) != self.is_memory_full
@@ -166,9 +176,14 @@ impl Space {
 
     pub fn on_report(&mut self, link: LinkId, request: &Forwarded) -> Result<(), String> {
         let Some(shortage) = Shortage::decode(request) else {
-            return Err(format!("disk space report {}: expected 0 or 1", request.xid.0));
+            return Err(format!(
+                "disk space report {}: expected 0 or 1",
+                request.xid.0
+            ));
         };
-        self.peers.entry(link).and_modify(|peer| peer.received = shortage);
+        self.peers
+            .entry(link)
+            .and_modify(|peer| peer.received = shortage);
         Ok(())
     }
 
@@ -190,18 +205,29 @@ impl Space {
             self.report(link, own, cx.out);
             return None;
         };
-        let ZabReport { me, mut learners, .. } = zab.report();
+        let ZabReport {
+            me, mut learners, ..
+        } = zab.report();
         learners.retain(|learner| learner.synced);
         let followers = learners.iter().filter(|learner| !learner.observer);
-        let mut voters = BTreeMap::from_iter(followers.map(|learner| (learner.server, self.reported_by(learner.link))));
+        let mut voters = BTreeMap::from_iter(
+            followers.map(|learner| (learner.server, self.reported_by(learner.link))),
+        );
         voters.insert(me, own);
         let is_new = now < leading_since + JOIN_GRACE;
         let has_quorum = |level: &Shortage| {
-            zab.quorum_rules().contains_where(|voter| voters.get(&voter).map_or(is_new, |reported| reported <= level))
+            zab.quorum_rules().contains_where(|voter| {
+                voters
+                    .get(&voter)
+                    .map_or(is_new, |reported| reported <= level)
+            })
         };
         // A quorum that is merely catching up is no reason to refuse.
         let worst = voters.values().copied().max().unwrap_or(own);
-        self.decided = [Shortage::None, Shortage::Memory].into_iter().find(has_quorum).unwrap_or(worst);
+        self.decided = [Shortage::None, Shortage::Memory]
+            .into_iter()
+            .find(has_quorum)
+            .unwrap_or(worst);
         if self.is_taking_turns(leading_since, now) {
             self.decided = self.decided.max(own);
         }
@@ -209,20 +235,39 @@ impl Space {
             self.report(learner.link, self.refusal(false, true), cx.out);
         }
 
-        learners.retain(|learner| !learner.observer && self.reported_by(learner.link) <= self.decided);
+        learners
+            .retain(|learner| !learner.observer && self.reported_by(learner.link) <= self.decided);
         let form_quorum = |is_ready: &dyn Fn(&LearnerReport) -> bool| {
-            zab.quorum_rules().contains_where(|voter| learners.iter().any(|l| l.server == voter && is_ready(l)))
+            zab.quorum_rules()
+                .contains_where(|voter| learners.iter().any(|l| l.server == voter && is_ready(l)))
         };
         let is_barely_full = own == Shortage::Memory
-            && self.memory_budget.is_some_and(|budget| cx.tree.memory().needed() < handover_threshold(budget));
+            && self
+                .memory_budget
+                .is_some_and(|budget| cx.tree.memory().needed() < handover_threshold(budget));
         if own <= self.decided || is_barely_full || !form_quorum(&|_| true) {
             return None;
         }
-        let handover = handover.unwrap_or(Handover { due: now + TRANSFER_DELAY, short_at: Some(zab.last_logged()) });
-        let later = handover.short_at.and_then(Zxid::next).filter(|zxid| *zxid <= zab.last_logged());
+        let handover = handover.unwrap_or(Handover {
+            due: now + TRANSFER_DELAY,
+            short_at: Some(zab.last_logged()),
+        });
+        let later = handover
+            .short_at
+            .and_then(Zxid::next)
+            .filter(|zxid| *zxid <= zab.last_logged());
         let is_due = now >= handover.due
-            || later.is_some_and(|zxid| form_quorum(&|learner| zab.has_acknowledged(learner.link, zxid)));
-        self.handover = Some(if is_due { Handover { due: now + TRANSFER_RETRY, short_at: None } } else { handover });
+            || later.is_some_and(|zxid| {
+                form_quorum(&|learner| zab.has_acknowledged(learner.link, zxid))
+            });
+        self.handover = Some(if is_due {
+            Handover {
+                due: now + TRANSFER_RETRY,
+                short_at: None,
+            }
+        } else {
+            handover
+        });
         if is_due {
             self.handed_over_at = Some(now);
         }
@@ -233,7 +278,9 @@ impl Space {
 
     /// Whether the leadership has come back because the members fill up in turn, so that handing over again would gain nothing.
     fn is_taking_turns(&self, leading_since: Millis, now: Millis) -> bool {
-        let has_come_back = self.handed_over_at.is_some_and(|at| at < leading_since && now < at + TRANSFER_COOLDOWN);
+        let has_come_back = self
+            .handed_over_at
+            .is_some_and(|at| at < leading_since && now < at + TRANSFER_COOLDOWN);
         has_come_back && self.short_since.is_some_and(|since| since >= leading_since)
     }
 
@@ -247,11 +294,17 @@ impl Space {
     }
 
     fn reported_by(&self, link: LinkId) -> Shortage {
-        self.peers.get(&link).map_or(Shortage::None, |peer| peer.received)
+        self.peers
+            .get(&link)
+            .map_or(Shortage::None, |peer| peer.received)
     }
 
     fn report(&mut self, link: LinkId, shortage: Shortage, out: &mut Outputs) {
-        if let Some(peer) = self.peers.get_mut(&link).filter(|peer| peer.sent != shortage) {
+        if let Some(peer) = self
+            .peers
+            .get_mut(&link)
+            .filter(|peer| peer.sent != shortage)
+        {
             peer.sent = shortage;
             out.send_packet(link, shortage.encode());
         }

@@ -24,7 +24,11 @@ pub trait WatchAccess {
 
     /// Sets a watch, unless a limit forbids it.
     fn register(&self, conn: ConnId, path: &str, kind: WatchKind) -> Result<(), ErrorCode> {
-        self.with(|table| table.admit(conn, path).map(|()| _ = table.add(conn, path, kind)))
+        self.with(|table| {
+            table
+                .admit(conn, path)
+                .map(|()| _ = table.add(conn, path, kind))
+        })
     }
 }
 

@@ -13,6 +13,11 @@ pub(crate) struct Step<'a> {
 
 impl<'a> Step<'a> {
     pub fn new(tree: &'a Tree, now: Now, effects: &'a mut Effects) -> Step<'a> {
-        Step { tree, now, out: &mut effects.io, signals: &mut effects.signals }
+        Step {
+            tree,
+            now,
+            out: &mut effects.io,
+            signals: &mut effects.signals,
+        }
     }
 }

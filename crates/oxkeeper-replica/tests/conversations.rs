@@ -16,9 +16,13 @@ fn no_conversation_crashes_the_server() {
     if let Ok(seed) = std::env::var("CONVERSATION_SEED") {
         return conversation::play(&script(seed.parse().expect("a number")));
     }
-    let seeds: u64 = std::env::var("CONVERSATION_SEEDS").map_or(3000, |n| n.parse().expect("a number"));
+    let seeds: u64 =
+        std::env::var("CONVERSATION_SEEDS").map_or(3000, |n| n.parse().expect("a number"));
     for seed in 0..seeds {
         let played = std::panic::catch_unwind(|| conversation::play(&script(seed)));
-        assert!(played.is_ok(), "conversation {seed} ends the server; CONVERSATION_SEED={seed} plays it alone");
+        assert!(
+            played.is_ok(),
+            "conversation {seed} ends the server; CONVERSATION_SEED={seed} plays it alone"
+        );
     }
 }

@@ -25,22 +25,43 @@ const GET_EPHEMERALS: i32 = 103;
 const CLOSE: i32 = -11;
 
 fn server() -> Server {
-    Server::new(Options { tick: Millis(1000), session_timeout_min: Millis(2000), ..Options::default() })
+    Server::new(Options {
+        tick: Millis(1000),
+        session_timeout_min: Millis(2000),
+        ..Options::default()
+    })
 }
 
 fn create(s: &mut Server, conn: ConnId, path: &str, flags: i32) -> i32 {
-    let request = CreateRequest { path: path.into(), data: Some(b"x"), acl: Some(open_acl()), flags };
+    let request = CreateRequest {
+        path: path.into(),
+        data: Some(b"x"),
+        acl: Some(open_acl()),
+        flags,
+    };
     s.call(conn, CREATE, |w| request.write(w)).0
 }
 
 /// Sends the request without waiting for the response.
 fn send_create(s: &mut Server, conn: ConnId, xid: i32, path: &str) {
-    let request = CreateRequest { path: path.into(), data: None, acl: Some(open_acl()), flags: 0 };
+    let request = CreateRequest {
+        path: path.into(),
+        data: None,
+        acl: Some(open_acl()),
+        flags: 0,
+    };
     s.send(conn, xid, CREATE, |w| request.write(w));
 }
 
 fn exists(s: &mut Server, conn: ConnId, path: &str, watch: bool) -> i32 {
-    s.call(conn, EXISTS, |w| PathWatchRequest { path: path.into(), watch }.write(w)).0
+    s.call(conn, EXISTS, |w| {
+        PathWatchRequest {
+            path: path.into(),
+            watch,
+        }
+        .write(w)
+    })
+    .0
 }
 
 #[test]
@@ -52,7 +73,14 @@ fn write_response_waits_for_disk_sync() {
     assert_eq!(s.got(conn), []);
     assert!(s.state.tree.node("/a").is_none(), "nor can anybody see it");
     s.sync_disk();
-    assert!(matches!(s.got(conn)[..], [Got::Reply { xid: 1, error: 0, .. }]));
+    assert!(matches!(
+        s.got(conn)[..],
+        [Got::Reply {
+            xid: 1,
+            error: 0,
+            ..
+        }]
+    ));
     let late = s.client();
     assert_eq!(s.got(late), [], "a session is a transaction, too");
     s.sync_disk();
@@ -73,7 +101,9 @@ fn replies_come_in_the_order_of_the_requests_and_a_refused_write_takes_a_zxid() 
         .got(conn)
         .into_iter()
         .map(|g| match g {
-            Got::Reply { xid, zxid, error, .. } => (xid, zxid, error),
+            Got::Reply {
+                xid, zxid, error, ..
+            } => (xid, zxid, error),
             other => panic!("{other:?}"),
         })
         .collect();
@@ -86,9 +116,28 @@ fn watch_event_precedes_the_write_response() {
     let conn = s.client();
     create(&mut s, conn, "/a", 0);
     exists(&mut s, conn, "/a", true);
-    s.send(conn, 5, SET, |w| SetDataRequest { path: "/a".into(), data: Some(b"y"), version: -1 }.write(w));
+    s.send(conn, 5, SET, |w| {
+        SetDataRequest {
+            path: "/a".into(),
+            data: Some(b"y"),
+            version: -1,
+        }
+        .write(w)
+    });
     match &s.got(conn)[..] {
-        [Got::Event { zxid, kind: EventType::NodeDataChanged, path }, Got::Reply { xid: 5, zxid: z, error: 0, .. }] => {
+        [
+            Got::Event {
+                zxid,
+                kind: EventType::NodeDataChanged,
+                path,
+            },
+            Got::Reply {
+                xid: 5,
+                zxid: z,
+                error: 0,
+                ..
+            },
+        ] => {
             assert_eq!((zxid, path.as_str()), (z, "/a"));
         }
         other => panic!("{other:?}"),
@@ -102,8 +151,20 @@ fn session_close_deletes_ephemerals_and_disconnects() {
     create(&mut s, owner, "/e", 1);
     exists(&mut s, other, "/e", true);
     s.send(owner, 9, CLOSE, |_| {});
-    assert!(matches!(s.got(owner)[..], [Got::Reply { xid: 9, error: 0, .. }, Got::Closed]));
-    assert!(matches!(&s.got(other)[..], [Got::Event { kind: EventType::NodeDeleted, path, .. }] if path == "/e"));
+    assert!(matches!(
+        s.got(owner)[..],
+        [
+            Got::Reply {
+                xid: 9,
+                error: 0,
+                ..
+            },
+            Got::Closed
+        ]
+    ));
+    assert!(
+        matches!(&s.got(other)[..], [Got::Event { kind: EventType::NodeDeleted, path, .. }] if path == "/e")
+    );
     assert_eq!(s.state.tree.sessions().len(), 1);
 }
 
@@ -117,7 +178,10 @@ fn killing_a_session_twice_logs_one_close() {
     (0..2).for_each(|_| s.input(oxkeeper_replica::Event::KillSession(session)));
     s.auto_sync = true;
     s.input(oxkeeper_replica::Event::KillSession(SessionId(42)));
-    assert_eq!((s.got(owner).last(), &s.got(other)[..]), (Some(&Got::Closed), &[][..]));
+    assert_eq!(
+        (s.got(owner).last(), &s.got(other)[..]),
+        (Some(&Got::Closed), &[][..])
+    );
     assert!(s.state.tree.node("/e").is_none() && !s.state.tree.sessions().contains(session));
     assert_eq!(s.state.tree.last_processed().0, before.0 + 1);
 }
@@ -135,7 +199,15 @@ fn only_idle_sessions_expire() {
     assert_eq!(s.got(silent).last(), Some(&Got::Closed));
     assert_eq!(s.got(heard), []);
     assert!(s.state.tree.node("/e").is_none());
-    assert_eq!(s.state.tree.sessions().iter().map(|(id, _)| id).collect::<Vec<_>>(), [s.session(heard)]);
+    assert_eq!(
+        s.state
+            .tree
+            .sessions()
+            .iter()
+            .map(|(id, _)| id)
+            .collect::<Vec<_>>(),
+        [s.session(heard)]
+    );
 }
 
 #[test]
@@ -155,23 +227,57 @@ fn wall_clock_steps_do_not_affect_expiry() {
 fn a_session_moves_to_a_new_connection_with_its_password() {
     let mut s = server();
     let first = s.open(SessionId::NONE, [0; 16], 10_000);
-    let [Got::Connected { session, password, timeout_ms: 10_000 }] = s.got(first)[..] else { panic!("not connected") };
+    let [
+        Got::Connected {
+            session,
+            password,
+            timeout_ms: 10_000,
+        },
+    ] = s.got(first)[..]
+    else {
+        panic!("not connected")
+    };
     create(&mut s, first, "/e", 1);
     let second = s.open(session, password, 4000);
-    assert_eq!(s.got(second), [Got::Connected { session, password, timeout_ms: 4000 }]);
+    assert_eq!(
+        s.got(second),
+        [Got::Connected {
+            session,
+            password,
+            timeout_ms: 4000
+        }]
+    );
     assert_eq!(s.got(first), [Got::Closed]);
-    assert_eq!(exists(&mut s, second, "/e", false), 0, "the session lived on");
+    assert_eq!(
+        exists(&mut s, second, "/e", false),
+        0,
+        "the session lived on"
+    );
 }
 
 #[test]
 fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
     let mut s = server();
     let first = s.open(SessionId::NONE, [0; 16], 10_000);
-    let [Got::Connected { session, password, .. }] = s.got(first)[..] else { panic!("not connected") };
+    let [
+        Got::Connected {
+            session, password, ..
+        },
+    ] = s.got(first)[..]
+    else {
+        panic!("not connected")
+    };
     s.auto_sync = false;
     send_create(&mut s, first, 1, "/mine");
     let second = s.open(session, password, 10_000);
-    assert_eq!(s.got(second), [Got::Connected { session, password, timeout_ms: 10_000 }]);
+    assert_eq!(
+        s.got(second),
+        [Got::Connected {
+            session,
+            password,
+            timeout_ms: 10_000
+        }]
+    );
     s.advance(30_000);
     assert_eq!(s.session(second), SessionId::NONE, "its requests wait");
     s.sync_disk();
@@ -185,7 +291,11 @@ fn a_wrong_password_leaves_the_live_connection_alone() {
     let owner = s.client();
     let session = s.session(owner);
     let thief = s.open(session, [7; 16], 10_000);
-    let refused = Got::Connected { session: SessionId::NONE, timeout_ms: 0, password: [0; 16] };
+    let refused = Got::Connected {
+        session: SessionId::NONE,
+        timeout_ms: 0,
+        password: [0; 16],
+    };
     assert_eq!(s.got(thief), [refused, Got::Closed]);
     assert_eq!(s.got(owner), []);
     assert_eq!(create(&mut s, owner, "/still-mine", 1), 0);
@@ -215,7 +325,12 @@ fn a_sync_that_is_refused_overtakes_no_write() {
     s.send(conn, 3, SYNC, |w| w.string("/"));
     assert_eq!(s.got(conn), [], "nothing is on disk yet");
     s.sync_disk();
-    let expired = Got::Reply { xid: 3, zxid: 4, error: -112, body: vec![] };
+    let expired = Got::Reply {
+        xid: 3,
+        zxid: 4,
+        error: -112,
+        body: vec![],
+    };
     assert!(
         matches!(&s.got(conn)[..], [_, Got::Reply { xid: 2, error: -112, .. }, last, Got::Closed] if *last == expired)
     );
@@ -225,10 +340,21 @@ fn a_sync_that_is_refused_overtakes_no_write() {
 fn closing_or_unknown_session_cannot_be_resumed() {
     let mut s = server();
     let conn = s.open(SessionId::NONE, [0; 16], 10_000);
-    let [Got::Connected { session, password, .. }] = s.got(conn)[..] else { panic!("not connected") };
+    let [
+        Got::Connected {
+            session, password, ..
+        },
+    ] = s.got(conn)[..]
+    else {
+        panic!("not connected")
+    };
     s.auto_sync = false;
     s.send(conn, 1, CLOSE, |_| {});
-    let refused = Got::Connected { session: SessionId::NONE, timeout_ms: 0, password: [0; 16] };
+    let refused = Got::Connected {
+        session: SessionId::NONE,
+        timeout_ms: 0,
+        password: [0; 16],
+    };
     let closing = s.open(session, password, 10_000);
     assert_eq!(s.got(closing), [refused.clone(), Got::Closed]);
     s.sync_disk();
@@ -239,7 +365,10 @@ fn closing_or_unknown_session_cannot_be_resumed() {
 /// A server with TTL nodes, and a client whose session outlives the test.
 fn with_reaper(options: Options) -> (Server, ConnId) {
     let mut s = Server::new(Options {
-        owner_rules: OwnerRules { extended_types: true, emulate_353_ttl: false },
+        owner_rules: OwnerRules {
+            extended_types: true,
+            emulate_353_ttl: false,
+        },
         session_timeout_max: Millis(10_000_000),
         ..options
     });
@@ -248,12 +377,23 @@ fn with_reaper(options: Options) -> (Server, ConnId) {
 }
 
 fn create_container(s: &mut Server, conn: ConnId, path: &str) {
-    let request = CreateRequest { path: path.into(), data: None, acl: Some(open_acl()), flags: 4 };
+    let request = CreateRequest {
+        path: path.into(),
+        data: None,
+        acl: Some(open_acl()),
+        flags: 4,
+    };
     assert_eq!(s.call(conn, CREATE_CONTAINER, |w| request.write(w)).0, 0);
 }
 
 fn create_ttl(s: &mut Server, conn: ConnId, path: &str, ttl_ms: i64) {
-    let request = CreateTtlRequest { path: path.into(), data: None, acl: Some(open_acl()), flags: 5, ttl_ms };
+    let request = CreateTtlRequest {
+        path: path.into(),
+        data: None,
+        acl: Some(open_acl()),
+        flags: 5,
+        ttl_ms,
+    };
     assert_eq!(s.call(conn, CREATE_TTL, |w| request.write(w)).0, 0);
 }
 
@@ -261,7 +401,15 @@ fn create_ttl(s: &mut Server, conn: ConnId, path: &str, ttl_ms: i64) {
 fn use_container(s: &mut Server, conn: ConnId, path: &str) {
     let child = format!("{path}/child");
     assert_eq!(create(s, conn, &child, 0), 0);
-    assert_eq!(s.call(conn, DELETE, |w| DeleteRequest { path: child.into(), version: -1 }.write(w)).0, 0);
+    assert_eq!(
+        s.call(conn, DELETE, |w| DeleteRequest {
+            path: child.into(),
+            version: -1
+        }
+        .write(w))
+            .0,
+        0
+    );
 }
 
 #[test]
@@ -280,12 +428,20 @@ fn empty_containers_and_old_ttl_nodes_are_reaped() {
 
 #[test]
 fn the_reaper_keeps_a_pause_between_its_deletes() {
-    let (mut s, conn) = with_reaper(Options { containers_per_minute_max: 60, ..Options::default() });
+    let (mut s, conn) = with_reaper(Options {
+        containers_per_minute_max: 60,
+        ..Options::default()
+    });
     for path in ["/a", "/b", "/c"] {
         create_container(&mut s, conn, path);
         use_container(&mut s, conn, path);
     }
-    let left = |s: &Server| ["/a", "/b", "/c"].iter().filter(|p| s.state.tree.node(p).is_some()).count();
+    let left = |s: &Server| {
+        ["/a", "/b", "/c"]
+            .iter()
+            .filter(|p| s.state.tree.node(p).is_some())
+            .count()
+    };
     s.advance(60_000);
     assert_eq!(left(&s), 2);
     s.advance(999);
@@ -299,10 +455,16 @@ fn the_reaper_keeps_a_pause_between_its_deletes() {
 #[test]
 fn unused_containers_are_reaped_only_if_configured() {
     for (max, is_left) in [(None, true), (Some(Millis(90_000)), false)] {
-        let (mut s, conn) = with_reaper(Options { container_never_used_max: max, ..Options::default() });
+        let (mut s, conn) = with_reaper(Options {
+            container_never_used_max: max,
+            ..Options::default()
+        });
         create_container(&mut s, conn, "/unused");
         s.advance(60_000);
-        assert!(s.state.tree.node("/unused").is_some(), "its time is not over");
+        assert!(
+            s.state.tree.node("/unused").is_some(),
+            "its time is not over"
+        );
         s.advance(60_000);
         assert_eq!(s.state.tree.node("/unused").is_some(), is_left, "{max:?}");
     }
@@ -314,7 +476,14 @@ fn ttl_restarts_on_set_data_but_not_on_child_changes() {
     create_ttl(&mut s, conn, "/written", 90_000);
     create_ttl(&mut s, conn, "/parent", 90_000);
     s.advance(60_000);
-    s.call(conn, SET, |w| SetDataRequest { path: "/written".into(), data: None, version: -1 }.write(w));
+    s.call(conn, SET, |w| {
+        SetDataRequest {
+            path: "/written".into(),
+            data: None,
+            version: -1,
+        }
+        .write(w)
+    });
     use_container(&mut s, conn, "/parent");
     s.advance(60_000);
     let left = |s: &Server| ["/written", "/parent"].map(|p| s.state.tree.node(p).is_some());
@@ -330,7 +499,11 @@ fn ttl_uses_the_wall_clock() {
         create_ttl(&mut s, conn, "/ttl", 90_000);
         s.now.wall = Millis(s.now.wall.0 + step);
         s.advance(60_000);
-        assert_eq!(s.state.tree.node("/ttl").is_some(), is_left, "{step} ms more by the clock on the wall");
+        assert_eq!(
+            s.state.tree.node("/ttl").is_some(),
+            is_left,
+            "{step} ms more by the clock on the wall"
+        );
     }
 }
 
@@ -339,11 +512,27 @@ fn malformed_read_fails_without_disconnecting() {
     let mut s = server();
     let conn = s.client();
     assert_eq!(s.call(conn, GET, |w| w.int(1000)).0, -5);
-    assert_eq!(s.call(conn, CHILDREN, |w| PathWatchRequest { path: "/".into(), watch: false }.write(w)).0, 0);
+    assert_eq!(
+        s.call(conn, CHILDREN, |w| PathWatchRequest {
+            path: "/".into(),
+            watch: false
+        }
+        .write(w))
+            .0,
+        0
+    );
     assert_eq!(exists(&mut s, conn, "/a\0", false), -8);
     for path in ["a", "/a/", "//"] {
         assert_eq!(exists(&mut s, conn, path, false), -101, "{path}");
-        assert_eq!(s.call(conn, GET, |w| PathWatchRequest { path: path.into(), watch: false }.write(w)).0, -101);
+        assert_eq!(
+            s.call(conn, GET, |w| PathWatchRequest {
+                path: path.into(),
+                watch: false
+            }
+            .write(w))
+                .0,
+            -101
+        );
     }
 }
 
@@ -351,8 +540,18 @@ fn malformed_read_fails_without_disconnecting() {
 fn get_acl_masks_hashes_without_admin() {
     let mut s = server();
     let conn = s.client();
-    let list = |id: &str| vec![Acl::new(Perms::ADMIN, Id::new("digest", id)), Acl::new(Perms::READ, Id::anyone())];
-    let request = CreateRequest { path: "/a".into(), data: None, acl: Some(list("ann:hash")), flags: 0 };
+    let list = |id: &str| {
+        vec![
+            Acl::new(Perms::ADMIN, Id::new("digest", id)),
+            Acl::new(Perms::READ, Id::anyone()),
+        ]
+    };
+    let request = CreateRequest {
+        path: "/a".into(),
+        data: None,
+        acl: Some(list("ann:hash")),
+        flags: 0,
+    };
     assert_eq!(s.call(conn, CREATE, |w| request.write(w)).0, 0);
     let got = |s: &mut Server| {
         let (error, _, body) = s.call(conn, GET_ACL, |w| w.string("/a"));
@@ -369,9 +568,20 @@ fn exists_needs_read_permission() {
     let mut s = server();
     let conn = s.client();
     let acl = Some(vec![Acl::new(Perms::READ, Id::new("digest", "ann:hash"))]);
-    let request = CreateRequest { path: "/a".into(), data: None, acl, flags: 0 };
+    let request = CreateRequest {
+        path: "/a".into(),
+        data: None,
+        acl,
+        flags: 0,
+    };
     assert_eq!(s.call(conn, CREATE, |w| request.write(w)).0, 0);
-    assert_eq!((exists(&mut s, conn, "/a", false), exists(&mut s, conn, "/b", false)), (-102, -101));
+    assert_eq!(
+        (
+            exists(&mut s, conn, "/a", false),
+            exists(&mut s, conn, "/b", false)
+        ),
+        (-102, -101)
+    );
     s.set_auth(conn, vec![Id::new("digest", "ann:hash")]);
     assert_eq!(exists(&mut s, conn, "/a", false), 0);
 }
@@ -383,13 +593,21 @@ fn get_ephemerals_filters_by_string_prefix() {
     for (conn, path) in [(conn, "/ab"), (conn, "/b"), (other, "/ac")] {
         assert_eq!(create(&mut s, conn, path, 1), 0);
     }
-    for (prefix, expected) in
-        [("", &["/ab", "/b"][..]), (" ", &["/ab", "/b"]), ("/", &["/ab", "/b"]), ("/a", &["/ab"]), ("/ab/", &[])]
-    {
+    for (prefix, expected) in [
+        ("", &["/ab", "/b"][..]),
+        (" ", &["/ab", "/b"]),
+        ("/", &["/ab", "/b"]),
+        ("/a", &["/ab"]),
+        ("/ab/", &[]),
+    ] {
         let (error, _, body) = s.call(conn, GET_EPHEMERALS, |w| w.string(prefix));
         let mut paths = Reader::unbounded(&body).strings().unwrap();
         paths.sort();
-        assert_eq!((error, paths), (0, expected.iter().map(|path| (*path).into()).collect()), "{prefix:?}");
+        assert_eq!(
+            (error, paths),
+            (0, expected.iter().map(|path| (*path).into()).collect()),
+            "{prefix:?}"
+        );
     }
 }
 
@@ -406,7 +624,17 @@ fn set_watches_events_precede_its_response() {
         w.int(0);
         w.int(0);
     });
-    let [Got::Event { zxid: -1, kind, path }, Got::Reply { xid: -8, error: 0, .. }] = &s.got(conn)[..] else {
+    let [
+        Got::Event {
+            zxid: -1,
+            kind,
+            path,
+        },
+        Got::Reply {
+            xid: -8, error: 0, ..
+        },
+    ] = &s.got(conn)[..]
+    else {
         panic!("an event, then the reply")
     };
     assert_eq!((*kind, path.as_str()), (EventType::NodeDataChanged, "/a"));
@@ -414,13 +642,19 @@ fn set_watches_events_precede_its_response() {
 
 #[test]
 fn snapshots_start_by_count_and_one_at_a_time() {
-    let mut s = Server::new(Options { snap_count: 10, ..Options::default() });
+    let mut s = Server::new(Options {
+        snap_count: 10,
+        ..Options::default()
+    });
     let conn = s.client();
     for n in 0..100 {
         create(&mut s, conn, &format!("/n{n}"), 0);
     }
     let started = s.replica.report().counters.snapshots_started;
-    assert!((9..=18).contains(&started), "{started} snapshots for 100 transactions");
+    assert!(
+        (9..=18).contains(&started),
+        "{started} snapshots for 100 transactions"
+    );
 }
 
 #[test]
@@ -431,10 +665,16 @@ fn restart_reuses_no_session_id_after_clock_steps_back() {
     // By the clock alone, this run's first ID would equal the previous run's second.
     s.now.wall = Millis(s.now.wall.0 - 3_600_000);
     let earlier = s.restart();
-    assert!(before.iter().all(|old| earlier.0 > old.0), "{earlier:?} after {before:?}");
+    assert!(
+        before.iter().all(|old| earlier.0 > old.0),
+        "{earlier:?} after {before:?}"
+    );
     s.now.wall = Millis(s.now.wall.0 + 7_200_000);
     let later = s.restart();
-    assert!(later.0 > earlier.0 + 1, "with a clock that goes on, ids follow the clock: {later:?} after {earlier:?}");
+    assert!(
+        later.0 > earlier.0 + 1,
+        "with a clock that goes on, ids follow the clock: {later:?} after {earlier:?}"
+    );
 }
 
 #[test]
@@ -449,7 +689,11 @@ fn null_path_sets_no_watch_and_ends_multi_read() {
             }
         };
         assert_eq!(s.call(conn, op, asked(3)).0, -121, "{op}");
-        assert_eq!(s.call(conn, op, asked(9)).0, -5, "{op}: there is no such type");
+        assert_eq!(
+            s.call(conn, op, asked(9)).0,
+            -5,
+            "{op}: there is no such type"
+        );
     }
     let (error, _, body) = s.call(conn, 22, |w| {
         w.int(GET);
@@ -461,13 +705,19 @@ fn null_path_sets_no_watch_and_ends_multi_read() {
         w.boolean(true);
         w.int(-1);
     });
-    assert_eq!((error, body), (-5, vec![0xff, 0xff, 0xff, 0xff, 1, 0xff, 0xff, 0xff, 0xff]));
+    assert_eq!(
+        (error, body),
+        (-5, vec![0xff, 0xff, 0xff, 0xff, 1, 0xff, 0xff, 0xff, 0xff])
+    );
     assert_eq!(s.call(conn, GET, |w| w.int(-1)), (-5, 1, vec![]));
 }
 
 #[test]
 fn only_transactions_count_towards_a_snapshot() {
-    let mut s = Server::new(Options { snap_count: 10, ..Options::default() });
+    let mut s = Server::new(Options {
+        snap_count: 10,
+        ..Options::default()
+    });
     let conn = s.client();
     create(&mut s, conn, "/a", 0);
     for _ in 0..100 {
@@ -479,7 +729,10 @@ fn only_transactions_count_towards_a_snapshot() {
 
 #[test]
 fn the_reaper_continues_after_a_container_that_was_refilled() {
-    let (mut s, conn) = with_reaper(Options { containers_per_minute_max: 60, ..Options::default() });
+    let (mut s, conn) = with_reaper(Options {
+        containers_per_minute_max: 60,
+        ..Options::default()
+    });
     for path in ["/a", "/b", "/c"] {
         create_container(&mut s, conn, path);
         use_container(&mut s, conn, path);
@@ -487,5 +740,8 @@ fn the_reaper_continues_after_a_container_that_was_refilled() {
     s.advance(60_000);
     assert_eq!(create(&mut s, conn, "/b/child", 0), 0);
     s.advance(2000);
-    assert_eq!(["/a", "/b", "/c"].map(|path| s.state.tree.node(path).is_some()), [false, true, false]);
+    assert_eq!(
+        ["/a", "/b", "/c"].map(|path| s.state.tree.node(path).is_some()),
+        [false, true, false]
+    );
 }

@@ -25,18 +25,26 @@ impl Acceptor {
     pub fn from_section(section: &Section, service: Service) -> Result<Acceptor, Error> {
         let credentials = section.interpret(|| match section.mechanism() {
             Mechanism::DigestMd5 => {
-                let users = section.users().map(|(user, password)| (user.into(), Secret(password.into())));
+                let users = section
+                    .users()
+                    .map(|(user, password)| (user.into(), Secret(password.into())));
                 Ok(Credentials::Digest(Arc::new(users.collect())))
             }
-            Mechanism::Gssapi if !section.flag("useKeyTab") => {
-                Err(Error::new("a server needs a keytab; add useKeyTab=true and keyTab=\"...\""))
-            }
+            Mechanism::Gssapi if !section.flag("useKeyTab") => Err(Error::new(
+                "a server needs a keytab; add useKeyTab=true and keyTab=\"...\"",
+            )),
             Mechanism::Gssapi => {
-                let key = ServiceKey::open(section.required_option("principal")?, section.keytab().as_deref())?;
+                let key = ServiceKey::open(
+                    section.required_option("principal")?,
+                    section.keytab().as_deref(),
+                )?;
                 Ok(Credentials::Kerberos(Arc::new(key)))
             }
         })?;
-        Ok(Acceptor { service, credentials })
+        Ok(Acceptor {
+            service,
+            credentials,
+        })
     }
 
     /// Adds or replaces a DIGEST-MD5 user. Has no effect with Kerberos.
@@ -57,8 +65,12 @@ impl Acceptor {
 
     /// Checks a DIGEST-MD5 user's password, in a time that does not depend on how much of it matches.
     pub fn verify_password(&self, user: &str, password: &str) -> bool {
-        let Credentials::Digest(users) = &self.credentials else { return false };
-        users.get(user).is_some_and(|known| known.0.as_bytes().ct_eq(password.as_bytes()).into())
+        let Credentials::Digest(users) = &self.credentials else {
+            return false;
+        };
+        users
+            .get(user)
+            .is_some_and(|known| known.0.as_bytes().ct_eq(password.as_bytes()).into())
     }
 
     /// Starts the exchange of one connection. Never blocks.
@@ -67,7 +79,10 @@ impl Acceptor {
             Credentials::Digest(users) => State::DigestStart(users),
             Credentials::Kerberos(key) => State::AwaitingTicket(key),
         };
-        ServerExchange { service: self.service, state }
+        ServerExchange {
+            service: self.service,
+            state,
+        }
     }
 }
 
@@ -95,7 +110,10 @@ pub enum ServerStep {
     /// Send this and wait for the next token.
     Challenge(Vec<u8>),
     /// The client has proved `identity`, a user name or full principal. Send `token` with the success status.
-    Done { token: Option<Vec<u8>>, identity: String },
+    Done {
+        token: Option<Vec<u8>>,
+        identity: String,
+    },
 }
 
 impl ServerExchange {
@@ -110,19 +128,30 @@ impl ServerExchange {
             State::DigestStart(users) => {
                 check_length(token, digest::TOKEN_BYTES_MAX)?;
                 let nonce = digest::nonce()?;
-                (digest::challenge(self.service, &nonce), State::AwaitingDigest(users, nonce))
+                (
+                    digest::challenge(self.service, &nonce),
+                    State::AwaitingDigest(users, nonce),
+                )
             }
             State::AwaitingDigest(users, nonce) => {
                 let (proof, rspauth) = digest::verify(&users, self.service, &nonce, token)?;
                 return self.finish(proof, Some(rspauth));
             }
             State::AwaitingTicket(key) => match key.accept(token)? {
-                (mut accepted, reply) if reply.is_empty() => (accepted.offer()?, State::AwaitingLayerChoice(accepted)),
+                (mut accepted, reply) if reply.is_empty() => {
+                    (accepted.offer()?, State::AwaitingLayerChoice(accepted))
+                }
                 (accepted, reply) => (reply, State::AwaitingAck(accepted)),
             },
-            State::AwaitingAck(_) if !token.is_empty() => return Err(Error::new("expected an empty GSSAPI token")),
-            State::AwaitingAck(mut accepted) => (accepted.offer()?, State::AwaitingLayerChoice(accepted)),
-            State::AwaitingLayerChoice(accepted) => return self.finish(accepted.finish(token)?, None),
+            State::AwaitingAck(_) if !token.is_empty() => {
+                return Err(Error::new("expected an empty GSSAPI token"));
+            }
+            State::AwaitingAck(mut accepted) => {
+                (accepted.offer()?, State::AwaitingLayerChoice(accepted))
+            }
+            State::AwaitingLayerChoice(accepted) => {
+                return self.finish(accepted.finish(token)?, None);
+            }
             State::Ended => return Err(Error::new("the SASL exchange has already ended")),
         };
         self.state = next;
@@ -131,9 +160,16 @@ impl ServerExchange {
 
     /// The authorisation ID never grants anything. ZooKeeper ignores it from clients and compares it for peers.
     fn finish(&self, proof: Proof, token: Option<Vec<u8>>) -> Result<ServerStep, Error> {
-        let Proof { identity, authorization_id } = proof;
-        if self.service == Service::Quorum && authorization_id.is_some_and(|id| id != identity.as_bytes()) {
-            return Err(Error::new(format!("{identity} may not act as another identity")));
+        let Proof {
+            identity,
+            authorization_id,
+        } = proof;
+        if self.service == Service::Quorum
+            && authorization_id.is_some_and(|id| id != identity.as_bytes())
+        {
+            return Err(Error::new(format!(
+                "{identity} may not act as another identity"
+            )));
         }
         Ok(ServerStep::Done { token, identity })
     }

@@ -16,9 +16,16 @@ impl Error {
     pub(crate) fn new(message: impl AsRef<str>) -> Error {
         let mut text = String::new();
         for c in message.as_ref().chars().take(CHARS_MAX) {
-            if c.is_control() { text.extend(c.escape_default()) } else { text.push(c) }
+            if c.is_control() {
+                text.extend(c.escape_default())
+            } else {
+                text.push(c)
+            }
         }
-        Error { text, transient: false }
+        Error {
+            text,
+            transient: false,
+        }
     }
 
     pub(crate) fn transient_if(self, transient: bool) -> Error {

@@ -30,13 +30,24 @@ impl Initiator {
         section.interpret(|| {
             if section.mechanism() == Mechanism::DigestMd5 {
                 let user = section.required_option("username")?;
-                return Ok(Initiator::digest(user, section.required_option("password")?, service));
+                return Ok(Initiator::digest(
+                    user,
+                    section.required_option("password")?,
+                    service,
+                ));
             }
-            let keytab = || Tickets::from_keytab(section.required_option("principal")?, section.keytab().as_deref());
-            let cache = || Tickets::from_cache(section.option("principal"), section.option("ticketCache"));
+            let keytab = || {
+                Tickets::from_keytab(
+                    section.required_option("principal")?,
+                    section.keytab().as_deref(),
+                )
+            };
+            let cache =
+                || Tickets::from_cache(section.option("principal"), section.option("ticketCache"));
             match (section.flag("useKeyTab"), section.flag("useTicketCache")) {
                 (true, false) => keytab(),
-                (true, true) => keytab().or_else(|error| cache().map(|tickets| tickets.in_place_of_keytab(error))),
+                (true, true) => keytab()
+                    .or_else(|error| cache().map(|tickets| tickets.in_place_of_keytab(error))),
                 (false, true) => cache(),
                 (false, false) => Err(Error::new("add useKeyTab=true or useTicketCache=true")),
             }
@@ -46,7 +57,11 @@ impl Initiator {
 
     /// Logs in with DIGEST-MD5.
     pub fn digest(user: &str, password: &str, service: Service) -> Initiator {
-        let account = Account { user: user.into(), password: Secret(password.into()), service };
+        let account = Account {
+            user: user.into(),
+            password: Secret(password.into()),
+            service,
+        };
         Initiator(Credentials::Digest(Arc::new(account)))
     }
 
@@ -108,7 +123,9 @@ impl ClientExchange {
     /// Returns the first token, which is empty for DIGEST-MD5. This is the only step that may wait for the KDC.
     pub fn initial(&mut self) -> Result<Vec<u8>, Error> {
         let (next, token) = match std::mem::replace(&mut self.0, State::Failed) {
-            State::Start(Credentials::Digest(account), _) => (State::AwaitingChallenge(account), Vec::new()),
+            State::Start(Credentials::Digest(account), _) => {
+                (State::AwaitingChallenge(account), Vec::new())
+            }
             State::Start(Credentials::Kerberos(tickets), server) => {
                 let (initiated, token) = tickets.initiate(&server)?;
                 (State::AwaitingReply(initiated), token)
@@ -125,12 +142,21 @@ impl ClientExchange {
         check_length(challenge, TOKEN_BYTES_MAX)?;
         let (token, next) = match state {
             State::Complete if challenge.is_empty() => (None, State::Complete),
-            State::Start(..) | State::Complete | State::Failed => return Err(Error::new("unexpected SASL token")),
+            State::Start(..) | State::Complete | State::Failed => {
+                return Err(Error::new("unexpected SASL token"));
+            }
             _ if challenge.is_empty() => {
-                return Err(Error::new("the server sent no SASL token: it rejected the login or does not use SASL"));
+                return Err(Error::new(
+                    "the server sent no SASL token: it rejected the login or does not use SASL",
+                ));
             }
             State::AwaitingChallenge(account) => {
-                let (token, proof) = digest::respond(&account.user, &account.password.0, account.service, challenge)?;
+                let (token, proof) = digest::respond(
+                    &account.user,
+                    &account.password.0,
+                    account.service,
+                    challenge,
+                )?;
                 (Some(token), State::AwaitingDigest(Secret(proof)))
             }
             State::AwaitingDigest(proof) => {
@@ -141,7 +167,9 @@ impl ClientExchange {
                 initiated.verify_server(challenge)?;
                 (Some(Vec::new()), State::AwaitingLayerOffer(initiated))
             }
-            State::AwaitingLayerOffer(initiated) => (Some(initiated.finish(challenge)?), State::Complete),
+            State::AwaitingLayerOffer(initiated) => {
+                (Some(initiated.finish(challenge)?), State::Complete)
+            }
         };
         self.0 = next;
         Ok(token)

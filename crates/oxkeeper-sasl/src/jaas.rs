@@ -36,14 +36,20 @@ impl Jaas {
     pub fn load(path: &Path, properties: &Properties) -> Result<Jaas, Error> {
         let path = match path.to_str() {
             Some(text) => {
-                let expanded = jaas_syntax::expand(text.strip_prefix('=').unwrap_or(text), properties, true);
-                local_path(&expanded.map_err(|why| Error::new(why).context(format!("the JAAS file {text}")))?)
+                let expanded =
+                    jaas_syntax::expand(text.strip_prefix('=').unwrap_or(text), properties, true);
+                local_path(
+                    &expanded
+                        .map_err(|why| Error::new(why).context(format!("the JAAS file {text}")))?,
+                )
             }
             None => path.into(),
         };
         let (source, bytes) = (path.display().to_string(), read_file(&path, "JAAS file")?);
         if bytes.contains(&0) {
-            return Err(Error::new(format!("{source}: the JAAS file is binary or UTF-16; save it as UTF-8")));
+            return Err(Error::new(format!(
+                "{source}: the JAAS file is binary or UTF-16; save it as UTF-8"
+            )));
         }
         Jaas::parse(&source, &String::from_utf8_lossy(&bytes), properties)
     }
@@ -54,17 +60,35 @@ impl Jaas {
         let mut parsed = jaas_syntax::parse(source, text, properties)?;
         // As in Java, this property overrides the file.
         if let Some(principal) = properties.get("sun.security.krb5.principal") {
-            for module in parsed.values_mut().flatten().filter(|module| module.class == KERBEROS_MODULE) {
-                module.options.insert("principal".into(), Secret(principal.clone()));
+            for module in parsed
+                .values_mut()
+                .flatten()
+                .filter(|module| module.class == KERBEROS_MODULE)
+            {
+                module
+                    .options
+                    .insert("principal".into(), Secret(principal.clone()));
             }
         }
         let source: Arc<str> = source.into();
         let sections = parsed
             .into_iter()
             .filter(|(_, modules)| !modules.is_empty())
-            .map(|(name, modules)| (name.clone(), Section { source: source.clone(), name, modules }))
+            .map(|(name, modules)| {
+                (
+                    name.clone(),
+                    Section {
+                        source: source.clone(),
+                        name,
+                        modules,
+                    },
+                )
+            })
             .collect();
-        Ok(Jaas { source, sections: Arc::new(sections) })
+        Ok(Jaas {
+            source,
+            sections: Arc::new(sections),
+        })
     }
 
     /// The file's path after expansion, or the name given to [`Jaas::parse`].
@@ -81,8 +105,15 @@ impl Jaas {
     pub fn require(&self, name: &str) -> Result<&Section, Error> {
         self.section(name).ok_or_else(|| {
             let names: Vec<&str> = self.sections.keys().map(String::as_str).collect();
-            let found = if names.is_empty() { "none".into() } else { names.join(", ") };
-            Error::new(format!("the JAAS file {} has no section {name} (it has: {found})", self.source))
+            let found = if names.is_empty() {
+                "none".into()
+            } else {
+                names.join(", ")
+            };
+            Error::new(format!(
+                "the JAAS file {} has no section {name} (it has: {found})",
+                self.source
+            ))
         })
     }
 }
@@ -90,21 +121,32 @@ impl Jaas {
 impl Section {
     /// GSSAPI if the section has a Kerberos module.
     pub fn mechanism(&self) -> Mechanism {
-        let has_kerberos = self.modules.iter().any(|module| module.class == KERBEROS_MODULE);
-        if has_kerberos { Mechanism::Gssapi } else { Mechanism::DigestMd5 }
+        let has_kerberos = self
+            .modules
+            .iter()
+            .any(|module| module.class == KERBEROS_MODULE);
+        if has_kerberos {
+            Mechanism::Gssapi
+        } else {
+            Mechanism::DigestMd5
+        }
     }
 
     /// The value in the first module that has this option. It may be a password.
     pub fn option(&self, key: &str) -> Option<&str> {
-        self.modules.iter().find_map(|module| Some(module.options.get(key)?.0.as_str()))
+        self.modules
+            .iter()
+            .find_map(|module| Some(module.options.get(key)?.0.as_str()))
     }
 
     pub(crate) fn required_option(&self, key: &str) -> Result<&str, Error> {
-        self.option(key).ok_or_else(|| Error::new(format!("add the option {key}=\"...\"")))
+        self.option(key)
+            .ok_or_else(|| Error::new(format!("add the option {key}=\"...\"")))
     }
 
     pub(crate) fn flag(&self, key: &str) -> bool {
-        self.option(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        self.option(key)
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
     /// The `keyTab` option without a `file:` prefix.
@@ -115,20 +157,41 @@ impl Section {
     /// The names and passwords of all `user_NAME` options.
     pub(crate) fn users(&self) -> impl Iterator<Item = (&str, &str)> {
         let options = self.modules.iter().flat_map(|module| &module.options);
-        options.filter_map(|(key, password)| Some((key.strip_prefix("user_")?, password.0.as_str())))
+        options
+            .filter_map(|(key, password)| Some((key.strip_prefix("user_")?, password.0.as_str())))
     }
 
     /// Checks that the modules are supported, runs `build`, and adds the section's location to any error.
-    pub(crate) fn interpret<T>(&self, build: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
-        if let Some(error) = self.modules.iter().find_map(|module| module.unexpanded.clone()) {
+    pub(crate) fn interpret<T>(
+        &self,
+        build: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        if let Some(error) = self
+            .modules
+            .iter()
+            .find_map(|module| module.unexpanded.clone())
+        {
             return Err(error);
         }
-        let place = |module: &Module| format!("{} line {}, section {}", self.source, module.line, self.name);
-        let known = |module: &Module| module.class == KERBEROS_MODULE || PASSWORD_MODULES.contains(&&*module.class);
+        let place = |module: &Module| {
+            format!(
+                "{} line {}, section {}",
+                self.source, module.line, self.name
+            )
+        };
+        let known = |module: &Module| {
+            module.class == KERBEROS_MODULE || PASSWORD_MODULES.contains(&&*module.class)
+        };
         let none_known = !self.modules.iter().any(known);
-        if let Some(module) = self.modules.iter().find(|module| !known(module) && (module.required || none_known)) {
+        if let Some(module) = self
+            .modules
+            .iter()
+            .find(|module| !known(module) && (module.required || none_known))
+        {
             let (class, digest) = (&module.class, PASSWORD_MODULES[0]);
-            let text = format!("the login module {class} is not supported; use {digest} or {KERBEROS_MODULE}");
+            let text = format!(
+                "the login module {class} is not supported; use {digest} or {KERBEROS_MODULE}"
+            );
             return Err(Error::new(text).context(place(module)));
         }
         build().map_err(|error| error.context(place(&self.modules[0])))
@@ -139,8 +202,14 @@ impl Section {
 fn local_path(text: &str) -> PathBuf {
     match text.strip_prefix("file:") {
         Some(url) => {
-            let path = url.strip_prefix("//localhost").or(url.strip_prefix("//")).unwrap_or(url);
-            percent_encoding::percent_decode_str(path).decode_utf8_lossy().into_owned().into()
+            let path = url
+                .strip_prefix("//localhost")
+                .or(url.strip_prefix("//"))
+                .unwrap_or(url);
+            percent_encoding::percent_decode_str(path)
+                .decode_utf8_lossy()
+                .into_owned()
+                .into()
         }
         None => text.strip_prefix("FILE:").unwrap_or(text).into(),
     }
@@ -154,7 +223,9 @@ pub(crate) fn property(properties: &Properties, name: &str) -> Option<String> {
         "java.io.tmpdir" => Some("/tmp".into()),
         "user.home" => Some(std::env::home_dir()?.to_str()?.into()),
         "user.dir" => Some(std::env::current_dir().ok()?.to_str()?.into()),
-        "user.name" => std::env::var("USER").or_else(|_| std::env::var("LOGNAME")).ok(),
+        "user.name" => std::env::var("USER")
+            .or_else(|_| std::env::var("LOGNAME"))
+            .ok(),
         _ => None,
     })
 }

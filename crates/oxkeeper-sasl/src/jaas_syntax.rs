@@ -39,12 +39,26 @@ struct Parser<'a> {
 }
 
 /// Returns the modules of each section.
-pub(crate) fn parse(source: &str, text: &str, properties: &Properties) -> Result<BTreeMap<String, Vec<Module>>, Error> {
+pub(crate) fn parse(
+    source: &str,
+    text: &str,
+    properties: &Properties,
+) -> Result<BTreeMap<String, Vec<Module>>, Error> {
     // Java would make a byte order mark part of the first section's name, and then run without authentication.
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+    let text = text
+        .trim_start_matches('\u{feff}')
+        .replace("\r\n", "\n")
+        .replace('\r', "\n");
     let chars = text.chars().peekable();
-    let mut parser =
-        Parser { source, properties, chars, line: 1, token: Token::End, token_line: 1, unclosed_quote: None };
+    let mut parser = Parser {
+        source,
+        properties,
+        chars,
+        line: 1,
+        token: Token::End,
+        token_line: 1,
+        unclosed_quote: None,
+    };
     parser.advance()?;
     let mut sections = BTreeMap::new();
     while parser.token != Token::End {
@@ -58,18 +72,27 @@ pub(crate) fn parse(source: &str, text: &str, properties: &Properties) -> Result
         parser.advance()?;
         parser.symbol(';', "; after the section's closing }")?;
         if sections.insert(name.clone(), modules).is_some() {
-            return Err(parser.error(line, &format!("section {name} is defined twice; merge the two")));
+            return Err(parser.error(
+                line,
+                &format!("section {name} is defined twice; merge the two"),
+            ));
         }
     }
     Ok(sections)
 }
 
 /// Replaces each `${property}`. Unless `is_public`, an error does not quote the value, which may be a password.
-pub(crate) fn expand(value: &str, properties: &Properties, is_public: bool) -> Result<String, String> {
+pub(crate) fn expand(
+    value: &str,
+    properties: &Properties,
+    is_public: bool,
+) -> Result<String, String> {
     let (mut expanded, mut rest) = (String::new(), value);
     while let Some((before, after)) = rest.split_once("${") {
         let literal = after.starts_with('{');
-        let Some((name, tail)) = after.split_once(if literal { "}}" } else { "}" }) else { break };
+        let Some((name, tail)) = after.split_once(if literal { "}}" } else { "}" }) else {
+            break;
+        };
         if literal {
             expanded.push_str(&rest[..rest.len() - tail.len()]);
         } else {
@@ -96,7 +119,11 @@ impl Parser<'_> {
     fn module(&mut self) -> Result<Module, Error> {
         let line = self.token_line;
         let class = self.text("a login module class or }")?;
-        let flag = if let Token::Text(flag) = &self.token { flag.to_ascii_lowercase() } else { String::new() };
+        let flag = if let Token::Text(flag) = &self.token {
+            flag.to_ascii_lowercase()
+        } else {
+            String::new()
+        };
         let required = match flag.as_str() {
             "required" | "requisite" => true,
             "sufficient" | "optional" => false,
@@ -124,18 +151,30 @@ impl Parser<'_> {
             }
         }
         self.advance()?;
-        Ok(Module { line, class, required, options, unexpanded })
+        Ok(Module {
+            line,
+            class,
+            required,
+            options,
+            unexpanded,
+        })
     }
 
     fn text(&mut self, expected: &str) -> Result<String, Error> {
-        let Token::Text(text) = &mut self.token else { return Err(self.unexpected(expected)) };
+        let Token::Text(text) = &mut self.token else {
+            return Err(self.unexpected(expected));
+        };
         let text = std::mem::take(text);
         self.advance()?;
         Ok(text)
     }
 
     fn symbol(&mut self, symbol: char, expected: &str) -> Result<(), Error> {
-        if self.token == Token::Symbol(symbol) { self.advance() } else { Err(self.unexpected(expected)) }
+        if self.token == Token::Symbol(symbol) {
+            self.advance()
+        } else {
+            Err(self.unexpected(expected))
+        }
     }
 
     fn unexpected(&self, expected: &str) -> Error {
@@ -170,7 +209,9 @@ impl Parser<'_> {
                 Some(..=' ') => {}
                 Some('/') if self.chars.next_if_eq(&'*').is_some() => self.skip_block_comment()?,
                 // One slash also starts a comment, but after = it is an unquoted path.
-                Some('/') if self.token != Token::Symbol('=') || self.chars.peek() == Some(&'/') => {
+                Some('/')
+                    if self.token != Token::Symbol('=') || self.chars.peek() == Some(&'/') =>
+                {
                     while self.chars.next_if(|c| *c != '\n').is_some() {}
                 }
                 Some(c) => break c,
@@ -181,7 +222,11 @@ impl Parser<'_> {
             '"' => Token::Text(self.quoted()),
             c if starts_word(c) => {
                 let continues = |c: &char| starts_word(*c) || matches!(c, '0'..='9' | '.' | '-');
-                Token::Text([c].into_iter().chain(std::iter::from_fn(|| self.chars.next_if(continues))).collect())
+                Token::Text(
+                    [c].into_iter()
+                        .chain(std::iter::from_fn(|| self.chars.next_if(continues)))
+                        .collect(),
+                )
             }
             c => Token::Symbol(c),
         };
@@ -226,7 +271,9 @@ impl Parser<'_> {
             first @ '0'..='7' => {
                 let more = std::iter::from_fn(|| self.chars.next_if(|c| c.is_digit(8)));
                 let digits = more.take(if first <= '3' { 2 } else { 1 });
-                char::from(digits.fold(first as u8 - b'0', |code, digit| code * 8 + (digit as u8 - b'0')))
+                char::from(digits.fold(first as u8 - b'0', |code, digit| {
+                    code * 8 + (digit as u8 - b'0')
+                }))
             }
             other => other,
         })

@@ -102,7 +102,10 @@ struct Proof {
 
 fn check_length(token: &[u8], max: usize) -> Result<(), Error> {
     if token.len() > max {
-        return Err(Error::new(format!("a SASL token of {} bytes exceeds the limit of {max}", token.len())));
+        return Err(Error::new(format!(
+            "a SASL token of {} bytes exceeds the limit of {max}",
+            token.len()
+        )));
     }
     Ok(())
 }
@@ -110,11 +113,18 @@ fn check_length(token: &[u8], max: usize) -> Result<(), Error> {
 /// `kind` names the file in errors.
 fn read_file(path: &Path, kind: &str) -> Result<Vec<u8>, Error> {
     let (name, mut bytes) = (path.display(), Vec::new());
-    std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)).map_err(
-        |error| Error::new(format!("cannot read the {kind} {name}: {error}; check its path and permissions")),
-    )?;
+    std::fs::File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+        .map_err(|error| {
+            Error::new(format!(
+                "cannot read the {kind} {name}: {error}; check its path and permissions"
+            ))
+        })?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(Error::new(format!("{name}: a {kind} is limited to {} MiB", FILE_BYTES_MAX >> 20)));
+        return Err(Error::new(format!(
+            "{name}: a {kind} is limited to {} MiB",
+            FILE_BYTES_MAX >> 20
+        )));
     }
     Ok(bytes)
 }

@@ -25,18 +25,33 @@ pub fn service_principal(pattern: &str, host: &str) -> String {
 }
 
 /// The connecting side. Succeeds only if the server has proved its identity too. May block on the KDC.
-pub fn initiate(stream: &mut (impl Read + Write), initiator: &Initiator, server_principal: &str) -> io::Result<()> {
+pub fn initiate(
+    stream: &mut (impl Read + Write),
+    initiator: &Initiator,
+    server_principal: &str,
+) -> io::Result<()> {
     let mut exchange = initiator.start(server_principal);
     let mut response = Some(exchange.initial()?);
     for _ in 0..ROUNDS_MAX {
         send(stream, IN_PROGRESS, response.as_deref())?;
         match receive(stream)? {
-            (IN_PROGRESS, challenge) if !exchange.is_complete() => response = exchange.step(&challenge)?,
-            (SUCCESS, proof) => {
-                let is_proved = exchange.is_complete() || (exchange.step(&proof)?.is_none() && exchange.is_complete());
-                return if is_proved { Ok(()) } else { Err(denied("the server did not prove its identity")) };
+            (IN_PROGRESS, challenge) if !exchange.is_complete() => {
+                response = exchange.step(&challenge)?
             }
-            _ => return Err(denied("the server rejected our credentials; its log has the reason")),
+            (SUCCESS, proof) => {
+                let is_proved = exchange.is_complete()
+                    || (exchange.step(&proof)?.is_none() && exchange.is_complete());
+                return if is_proved {
+                    Ok(())
+                } else {
+                    Err(denied("the server did not prove its identity"))
+                };
+            }
+            _ => {
+                return Err(denied(
+                    "the server rejected our credentials; its log has the reason",
+                ));
+            }
         }
     }
     Err(denied("too many rounds"))
@@ -67,28 +82,43 @@ pub fn accept(
 
 fn send(stream: &mut impl Write, status: i32, token: Option<&[u8]>) -> io::Result<()> {
     let length = token.map_or(-1, |token| token.len() as i32);
-    stream
-        .write_all(&[&MAGIC[..], &status.to_be_bytes(), &length.to_be_bytes(), token.unwrap_or_default()].concat())?;
+    stream.write_all(
+        &[
+            &MAGIC[..],
+            &status.to_be_bytes(),
+            &length.to_be_bytes(),
+            token.unwrap_or_default(),
+        ]
+        .concat(),
+    )?;
     stream.flush()
 }
 
 /// A null token is returned as an empty one.
 fn receive(stream: &mut impl Read) -> io::Result<(i32, Vec<u8>)> {
     let mut fill = |bytes: &mut [u8]| {
-        stream.read_exact(bytes).map_err(|error| match error.kind() {
-            ErrorKind::UnexpectedEof => io::Error::new(error.kind(), "the peer closed the connection"),
-            _ => error,
-        })
+        stream
+            .read_exact(bytes)
+            .map_err(|error| match error.kind() {
+                ErrorKind::UnexpectedEof => {
+                    io::Error::new(error.kind(), "the peer closed the connection")
+                }
+                _ => error,
+            })
     };
     let (mut magic, mut header) = ([0; 8], [[0; 4]; 2]);
     fill(&mut magic)?;
     if magic != MAGIC {
-        return Err(denied("the peer sent no SASL packet; set quorum.auth.enableSasl=true on every server first"));
+        return Err(denied(
+            "the peer sent no SASL packet; set quorum.auth.enableSasl=true on every server first",
+        ));
     }
     fill(header.as_flattened_mut())?;
     let [status, length] = header.map(i32::from_be_bytes);
     if !(-1..=TOKEN_BYTES_MAX as i32).contains(&length) {
-        return Err(denied(&format!("invalid token length {length}; the limit is {TOKEN_BYTES_MAX} bytes")));
+        return Err(denied(&format!(
+            "invalid token length {length}; the limit is {TOKEN_BYTES_MAX} bytes"
+        )));
     }
     let mut token = vec![0; length.max(0) as usize];
     fill(&mut token).map(|()| (status, token))
@@ -124,24 +154,37 @@ mod tests {
 
     fn script(packets: &[(i32, Vec<u8>)]) -> Script {
         let mut input = Vec::new();
-        packets.iter().for_each(|(status, token)| send(&mut input, *status, Some(token)).unwrap());
+        packets
+            .iter()
+            .for_each(|(status, token)| send(&mut input, *status, Some(token)).unwrap());
         Script(io::Cursor::new(input), Vec::new())
     }
 
     fn acceptor() -> Acceptor {
-        let text = "S { org.apache.zookeeper.server.auth.DigestLoginModule required user_a=\"b\"; };";
+        let text =
+            "S { org.apache.zookeeper.server.auth.DigestLoginModule required user_a=\"b\"; };";
         let jaas = Jaas::parse("test", text, &Properties::new()).unwrap();
         Acceptor::from_section(jaas.require("S").unwrap(), Service::Quorum).unwrap()
     }
 
     fn log_in(packets: &[(i32, Vec<u8>)]) -> io::Result<()> {
-        initiate(&mut script(packets), &Initiator::digest("a", "b", Service::Quorum), "")
+        initiate(
+            &mut script(packets),
+            &Initiator::digest("a", "b", Service::Quorum),
+            "",
+        )
     }
 
     #[test]
     fn a_server_cannot_claim_success_without_the_password() {
-        let Ok(ServerStep::Challenge(challenge)) = acceptor().start().step(b"") else { panic!("no challenge") };
-        for proof in [Vec::new(), challenge.clone(), format!("rspauth={:032}", 0).into_bytes()] {
+        let Ok(ServerStep::Challenge(challenge)) = acceptor().start().step(b"") else {
+            panic!("no challenge")
+        };
+        for proof in [
+            Vec::new(),
+            challenge.clone(),
+            format!("rspauth={:032}", 0).into_bytes(),
+        ] {
             assert!(log_in(&[(SUCCESS, proof.clone())]).is_err());
             assert!(log_in(&[(IN_PROGRESS, challenge.clone()), (SUCCESS, proof)]).is_err());
         }
@@ -149,7 +192,8 @@ mod tests {
 
     #[test]
     fn only_a_whole_host_placeholder_is_replaced() {
-        let principals = ["zk/_HOST", "zk/_HOST@R", "zk/_HOSTS", "zk/other"].map(|text| service_principal(text, "Zk1"));
+        let principals = ["zk/_HOST", "zk/_HOST@R", "zk/_HOSTS", "zk/other"]
+            .map(|text| service_principal(text, "Zk1"));
         assert_eq!(principals, ["zk/zk1", "zk/zk1@R", "zk/_HOSTS", "zk/other"]);
     }
 

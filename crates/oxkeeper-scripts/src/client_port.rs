@@ -21,11 +21,14 @@ pub struct Search {
     pub found: Option<ClientPort>,
 }
 
-const NO_MYID: &str = "myid could not be determined, will not able to locate clientPort in the server configs.";
-const TO_DYNAMIC: &str = "Client port not found in static config file. Looking in dynamic config file.";
+const NO_MYID: &str =
+    "myid could not be determined, will not able to locate clientPort in the server configs.";
+const TO_DYNAMIC: &str =
+    "Client port not found in static config file. Looking in dynamic config file.";
 const NOT_IN_SERVERS: &str = "Client port not found in the server configs";
 const TO_SECURE: &str = "Client port not found. Looking for secureClientPort in the static config.";
-const NO_CLIENT_PORT: &str = "Unable to find either secure or unsecure client port in any configs. Terminating.";
+const NO_CLIENT_PORT: &str =
+    "Unable to find either secure or unsecure client port in any configs. Terminating.";
 
 /// Searches this configuration file. As in ZooKeeper, an unreadable one has no port.
 pub fn find(config: &Path) -> Search {
@@ -37,7 +40,13 @@ pub(crate) fn require(config: &Path) -> Result<ClientPort, String> {
     let mut unreadable = None;
     let Search { notes, found } = search(config, &mut unreadable);
 
-    let not_configured = || format!("{}: there is no client port; {}", config.display(), notes.join(" "));
+    let not_configured = || {
+        format!(
+            "{}: there is no client port; {}",
+            config.display(),
+            notes.join(" ")
+        )
+    };
     found.ok_or_else(|| unreadable.unwrap_or_else(not_configured))
 }
 
@@ -47,15 +56,28 @@ pub(crate) fn search(config: &Path, unreadable: &mut Option<String>) -> Search {
     let mut search = Search::default();
     let host = file.value("clientPortAddress").unwrap_or("localhost");
     if let Some(port) = file.value("clientPort").and_then(|port| port.parse().ok()) {
-        search.found = Some(ClientPort { host: host.to_owned(), port, is_secure: false });
+        search.found = Some(ClientPort {
+            host: host.to_owned(),
+            port,
+            is_secure: false,
+        });
         return search;
     }
     search.found = of_server_line(&file, host, &mut search.notes, unreadable);
     if search.found.is_none() {
         search.notes.push(TO_SECURE);
-        let host = file.value("secureClientPortAddress").unwrap_or("localhost").to_owned();
-        let port = file.value("secureClientPort").and_then(|port| port.parse().ok());
-        search.found = port.map(|port| ClientPort { host, port, is_secure: true });
+        let host = file
+            .value("secureClientPortAddress")
+            .unwrap_or("localhost")
+            .to_owned();
+        let port = file
+            .value("secureClientPort")
+            .and_then(|port| port.parse().ok());
+        search.found = port.map(|port| ClientPort {
+            host,
+            port,
+            is_secure: true,
+        });
         if search.found.is_none() {
             search.notes.push(NO_CLIENT_PORT);
         }
@@ -79,11 +101,20 @@ fn of_server_line(
 ) -> Option<ClientPort> {
     let data = file.value("dataDir").unwrap_or_default();
     let myid = Path::new(data).join("myid");
-    let text = read_text(&myid).map(Option::unwrap_or_default).unwrap_or_else(|error| {
-        *unreadable = Some(format!("{}: cannot read the server's ID: {error}", myid.display()));
-        String::new()
-    });
-    let Some(id) = text.lines().next().and_then(|line| line.trim().parse::<i64>().ok()) else {
+    let text = read_text(&myid)
+        .map(Option::unwrap_or_default)
+        .unwrap_or_else(|error| {
+            *unreadable = Some(format!(
+                "{}: cannot read the server's ID: {error}",
+                myid.display()
+            ));
+            String::new()
+        });
+    let Some(id) = text
+        .lines()
+        .next()
+        .and_then(|line| line.trim().parse::<i64>().ok())
+    else {
         notes.push(NO_MYID);
         return None;
     };
@@ -91,12 +122,22 @@ fn of_server_line(
     let listen = |file: &ZooCfg| Some(file.value(&key)?.rsplit_once(';')?.1.trim().to_owned());
     let listen = listen(file).or_else(|| {
         notes.push(TO_DYNAMIC);
-        listen(&read_or_empty(Path::new(file.value("dynamicConfigFile")?), unreadable))
+        listen(&read_or_empty(
+            Path::new(file.value("dynamicConfigFile")?),
+            unreadable,
+        ))
     });
     let found = listen.and_then(|listen| {
         let (host, port) = listen.rsplit_once(':').unwrap_or((host, &listen));
-        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        Some(ClientPort { host, port: port.parse().ok()?, is_secure: false })
+        let host = host
+            .trim_start_matches('[')
+            .trim_end_matches(']')
+            .to_owned();
+        Some(ClientPort {
+            host,
+            port: port.parse().ok()?,
+            is_secure: false,
+        })
     });
     if found.is_none() {
         notes.push(NOT_IN_SERVERS);
@@ -115,30 +156,68 @@ mod tests {
         let scratch = tempfile::tempdir().unwrap();
         let dir = scratch.path();
         std::fs::create_dir_all(dir.join("data")).unwrap();
-        let (config, dynamic, data) = (dir.join("zoo.cfg"), dir.join("zoo.cfg.dynamic"), dir.join("data"));
+        let (config, dynamic, data) = (
+            dir.join("zoo.cfg"),
+            dir.join("zoo.cfg.dynamic"),
+            dir.join("data"),
+        );
         let search = |text: &str| {
             std::fs::write(&config, format!("dataDir={}\n{text}", data.display())).unwrap();
             let Search { notes, found } = find(&config);
-            (found.map(|ClientPort { host, port, is_secure }| (host, port, is_secure)), notes)
+            (
+                found.map(
+                    |ClientPort {
+                         host,
+                         port,
+                         is_secure,
+                     }| (host, port, is_secure),
+                ),
+                notes,
+            )
         };
         let at = |host: &str, port, is_secure| Some((host.to_owned(), port, is_secure));
 
-        assert_eq!(search(" clientPort = 2181\n"), (at("localhost", 2181, false), vec![]));
-        assert_eq!(search("clientPortAddress=::1\nclientPort=2182"), (at("::1", 2182, false), vec![]));
-        assert_eq!(search("secureClientPort=2281"), (at("localhost", 2281, true), vec![NO_MYID, TO_SECURE]));
+        assert_eq!(
+            search(" clientPort = 2181\n"),
+            (at("localhost", 2181, false), vec![])
+        );
+        assert_eq!(
+            search("clientPortAddress=::1\nclientPort=2182"),
+            (at("::1", 2182, false), vec![])
+        );
+        assert_eq!(
+            search("secureClientPort=2281"),
+            (at("localhost", 2281, true), vec![NO_MYID, TO_SECURE])
+        );
         assert_eq!(search(""), (None, vec![NO_MYID, TO_SECURE, NO_CLIENT_PORT]));
 
         std::fs::write(data.join("myid"), "2\n").unwrap();
-        let server = |listen: &str| format!("server.1=a:1:2;9\nserver.2=b:2888:3888:participant;{listen}\n");
-        assert_eq!(search(&server("2183")), (at("localhost", 2183, false), vec![]));
-        assert_eq!(search(&server("10.0.0.1:2183")), (at("10.0.0.1", 2183, false), vec![]));
-        assert_eq!(search(&server("[127::1]:2183")), (at("127::1", 2183, false), vec![]));
+        let server =
+            |listen: &str| format!("server.1=a:1:2;9\nserver.2=b:2888:3888:participant;{listen}\n");
+        assert_eq!(
+            search(&server("2183")),
+            (at("localhost", 2183, false), vec![])
+        );
+        assert_eq!(
+            search(&server("10.0.0.1:2183")),
+            (at("10.0.0.1", 2183, false), vec![])
+        );
+        assert_eq!(
+            search(&server("[127::1]:2183")),
+            (at("127::1", 2183, false), vec![])
+        );
         std::fs::write(&dynamic, server("0.0.0.0:2184")).unwrap();
         let static_part = format!("dynamicConfigFile={}\n", dynamic.display());
-        assert_eq!(search(&static_part), (at("0.0.0.0", 2184, false), vec![TO_DYNAMIC]));
+        assert_eq!(
+            search(&static_part),
+            (at("0.0.0.0", 2184, false), vec![TO_DYNAMIC])
+        );
         assert_eq!(
             search("secureClientPort=2281\nsecureClientPortAddress=h\nserver.2=b:1:2"),
-            (at("h", 2281, true), vec![TO_DYNAMIC, NOT_IN_SERVERS, TO_SECURE])
+            (
+                at("h", 2281, true),
+                vec![TO_DYNAMIC, NOT_IN_SERVERS, TO_SECURE]
+            )
         );
     }
 }

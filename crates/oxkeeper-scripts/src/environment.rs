@@ -27,7 +27,10 @@ pub struct Environment {
 impl Environment {
     /// Only this process's arguments and environment.
     pub(crate) fn new(words: Vec<String>) -> Environment {
-        Environment { words, ..Environment::empty(&std::env::args().next().unwrap_or_default()) }
+        Environment {
+            words,
+            ..Environment::empty(&std::env::args().next().unwrap_or_default())
+        }
     }
 
     /// Sources the two files in the configuration directory, if they exist. An error means that one ended the script,
@@ -36,40 +39,65 @@ impl Environment {
         let mut environment = Environment::new(words);
         // Resolved once: a sourced file may change the working directory, and `restart` comes here again.
         static BIN_DIR: OnceLock<PathBuf> = OnceLock::new();
-        let bin = BIN_DIR.get_or_init(|| bin_dir(&environment.called)).display().to_string();
+        let bin = BIN_DIR
+            .get_or_init(|| bin_dir(&environment.called))
+            .display()
+            .to_string();
         environment.set("ZOOKEEPER_PREFIX", format!("{bin}/.."));
         if environment.words.len() > 1 && environment.words[0] == "--config" {
             let dir = environment.words.drain(..2).nth(1).unwrap_or_default();
             environment.set("ZOOCFGDIR", dir);
         } else if let Some(dir) = environment.value("ZOOCFGDIR") {
             // A read-only container keeps it elsewhere.
-            environment.set("ZOOCFGDIR", conf_dir_in_use(Path::new(&dir)).display().to_string());
+            environment.set(
+                "ZOOCFGDIR",
+                conf_dir_in_use(Path::new(&dir)).display().to_string(),
+            );
         }
         if environment.value("ZOOCFGDIR").is_none() {
-            let dirs = [format!("{bin}/../conf"), format!("{bin}/../etc/zookeeper"), PACKAGE_CONF_DIR.to_owned()];
-            let found = dirs.iter().find(|dir| Path::new(dir).exists()).unwrap_or(&dirs[1]);
+            let dirs = [
+                format!("{bin}/../conf"),
+                format!("{bin}/../etc/zookeeper"),
+                PACKAGE_CONF_DIR.to_owned(),
+            ];
+            let found = dirs
+                .iter()
+                .find(|dir| Path::new(dir).exists())
+                .unwrap_or(&dirs[1]);
             environment.set("ZOOCFGDIR", found.clone());
         }
         // The default next to the scripts would be /usr/logs.
         let is_packaged = Path::new(&environment.text("ZOOCFGDIR")) == Path::new(PACKAGE_CONF_DIR)
             || matches!(bin.as_str(), "/usr/bin" | "/bin");
-        if is_packaged && environment.value("ZOO_LOG_DIR").is_none() && Path::new(PACKAGE_LOG_DIR).is_dir() {
+        if is_packaged
+            && environment.value("ZOO_LOG_DIR").is_none()
+            && Path::new(PACKAGE_LOG_DIR).is_dir()
+        {
             environment.set("ZOO_LOG_DIR", PACKAGE_LOG_DIR.to_owned());
         }
         environment.set("ZOOBINDIR", bin);
         environment.source("zookeeper-env.sh")?;
-        let name = environment.value("ZOOCFG").unwrap_or_else(|| "zoo.cfg".into());
+        let name = environment
+            .value("ZOOCFG")
+            .unwrap_or_else(|| "zoo.cfg".into());
         environment.set("ZOOCFG", environment.in_config_dir(&name));
         environment.source("java.env")?;
         if environment.value("ZOO_LOG_DIR").is_none() {
-            environment.set("ZOO_LOG_DIR", format!("{}/../logs", environment.text("ZOOBINDIR")));
+            environment.set(
+                "ZOO_LOG_DIR",
+                format!("{}/../logs", environment.text("ZOOBINDIR")),
+            );
         }
         Ok(environment)
     }
 
     /// Only this process's environment.
     pub(crate) fn empty(called: &str) -> Environment {
-        Environment { called: called.to_owned(), words: Vec::new(), changes: Changes::new() }
+        Environment {
+            called: called.to_owned(),
+            words: Vec::new(),
+            changes: Changes::new(),
+        }
     }
 
     /// `None` if it is unset or empty.
@@ -96,12 +124,21 @@ impl Environment {
     }
 
     fn in_config_dir(&self, name: &str) -> String {
-        if name.starts_with('/') { name.to_owned() } else { format!("{}/{name}", self.text("ZOOCFGDIR")) }
+        if name.starts_with('/') {
+            name.to_owned()
+        } else {
+            format!("{}/{name}", self.text("ZOOCFGDIR"))
+        }
     }
 
     /// The host name, for the names of log files.
     pub fn host_name(&self) -> String {
-        let of_system = || rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let of_system = || {
+            rustix::system::uname()
+                .nodename()
+                .to_string_lossy()
+                .into_owned()
+        };
         self.value("HOSTNAME").unwrap_or_else(of_system)
     }
 
@@ -133,7 +170,11 @@ impl Environment {
     }
 
     pub(crate) fn change(&mut self, changes: &Changes) {
-        self.changes.extend(changes.iter().map(|(name, value)| (name.clone(), value.clone())));
+        self.changes.extend(
+            changes
+                .iter()
+                .map(|(name, value)| (name.clone(), value.clone())),
+        );
     }
 
     pub(crate) fn set(&mut self, name: &str, value: String) {
@@ -145,10 +186,9 @@ impl Environment {
         let path = self.in_config_dir(name);
         if Path::new(&path).is_file() {
             // Users who may not read the server's secrets can still run `status` or the shell, as with ZooKeeper.
-            let starts_server = self
-                .words
-                .first()
-                .is_some_and(|word| matches!(word.as_str(), "start" | "start-foreground" | "restart"));
+            let starts_server = self.words.first().is_some_and(|word| {
+                matches!(word.as_str(), "start" | "start-foreground" | "restart")
+            });
             if !starts_server && let Err(error) = std::fs::File::open(&path) {
                 crate::note(&format!("{path}: {error}; continuing without its settings"));
                 return Ok(());
@@ -163,16 +203,27 @@ impl Environment {
 /// The file that was executed for a bare command name.
 fn found_in_path(name: &str) -> PathBuf {
     #[cfg(target_os = "linux")]
-    if let Some(path) = rustix::param::linux_execfn().to_str().ok().filter(|path| !path.is_empty()) {
+    if let Some(path) = rustix::param::linux_execfn()
+        .to_str()
+        .ok()
+        .filter(|path| !path.is_empty())
+    {
         return path.into();
     }
     let dirs = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&dirs).map(|dir| dir.join(name)).find(|path| path.is_file()).unwrap_or_else(|| name.into())
+    std::env::split_paths(&dirs)
+        .map(|dir| dir.join(name))
+        .find(|path| path.is_file())
+        .unwrap_or_else(|| name.into())
 }
 
 /// The directory of the link that was called, not of its target, because the configuration is next to the link.
 fn bin_dir(called: &str) -> PathBuf {
-    let called = if called.contains('/') { PathBuf::from(called) } else { found_in_path(called) };
+    let called = if called.contains('/') {
+        PathBuf::from(called)
+    } else {
+        found_in_path(called)
+    };
     let dir = called.parent().unwrap_or(Path::new(""));
     let whole = std::env::current_dir().unwrap_or_default().join(dir);
     let mut plain = PathBuf::new();

@@ -32,7 +32,9 @@ pub fn print(host: &str, port: u16, tls: &Tls, word: &str) -> ExitCode {
             "{host}:{port}: connection closed without a response; check the word, and whether the port requires TLS"
         )),
         Ok(response) => match writeln!(io::stdout(), "{response}") {
-            Err(error) if error.kind() != ErrorKind::BrokenPipe => fail(&format!("cannot write the response: {error}")),
+            Err(error) if error.kind() != ErrorKind::BrokenPipe => {
+                fail(&format!("cannot write the response: {error}"))
+            }
             _ => ExitCode::SUCCESS,
         },
         Err(error) => fail(&format!("{error}; {}", advice(&error))),
@@ -76,8 +78,14 @@ mod tests {
 
     #[test]
     fn returns_the_whole_response() {
-        assert_eq!(ask("localhost", serving(b"imok"), &None, "ruok", PATIENCE).unwrap(), "imok");
-        assert_eq!(ask("127.0.0.1", serving(b"im\xffok"), &None, "ruok", PATIENCE).unwrap(), "im\u{fffd}ok");
+        assert_eq!(
+            ask("localhost", serving(b"imok"), &None, "ruok", PATIENCE).unwrap(),
+            "imok"
+        );
+        assert_eq!(
+            ask("127.0.0.1", serving(b"im\xffok"), &None, "ruok", PATIENCE).unwrap(),
+            "im\u{fffd}ok"
+        );
     }
 
     #[test]
@@ -85,11 +93,19 @@ mod tests {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = silent.local_addr().unwrap().port();
         let error = ask("127.0.0.1", port, &None, "ruok", Duration::from_millis(50)).unwrap_err();
-        assert_eq!(error.to_string(), format!("127.0.0.1:{port}: no response within 50ms"));
+        assert_eq!(
+            error.to_string(),
+            format!("127.0.0.1:{port}: no response within 50ms")
+        );
         // Nothing can listen on this port, whereas a dropped listener may live on in a forked child.
         let held = std::net::TcpStream::connect(silent.local_addr().unwrap()).unwrap();
         let port = held.local_addr().unwrap().port();
         let error = ask("127.0.0.1", port, &None, "ruok", PATIENCE).unwrap_err();
-        assert!(error.to_string().starts_with(&format!("127.0.0.1:{port}: Connection refused")), "{error}");
+        assert!(
+            error
+                .to_string()
+                .starts_with(&format!("127.0.0.1:{port}: Connection refused")),
+            "{error}"
+        );
     }
 }

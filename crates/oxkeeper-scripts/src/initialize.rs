@@ -34,14 +34,25 @@ pub fn run(words: Vec<String>) -> ExitCode {
 }
 
 fn task(environment: &Environment) -> Result<Task, String> {
-    let mut task = Task { config: environment.text("ZOOCFG"), my_id: None, force: false };
+    let mut task = Task {
+        config: environment.text("ZOOCFG"),
+        my_id: None,
+        force: false,
+    };
     let mut words = environment.words.iter();
     while let Some(word) = words.next().filter(|word| !word.is_empty()) {
-        let (option, joined) =
-            word.split_once('=').map_or((word.as_str(), None), |(option, value)| (option, Some(value)));
+        let (option, joined) = word
+            .split_once('=')
+            .map_or((word.as_str(), None), |(option, value)| {
+                (option, Some(value))
+            });
         let mut value = || {
-            let value = joined.or_else(|| words.next().map(String::as_str)).filter(|value| !value.is_empty());
-            value.map(str::to_owned).ok_or_else(|| format!("{option}: expected a value\n{}", usage(environment)))
+            let value = joined
+                .or_else(|| words.next().map(String::as_str))
+                .filter(|value| !value.is_empty());
+            value
+                .map(str::to_owned)
+                .ok_or_else(|| format!("{option}: expected a value\n{}", usage(environment)))
         };
         match option {
             "--configfile" => task.config = value()?,
@@ -52,9 +63,9 @@ fn task(environment: &Environment) -> Result<Task, String> {
         }
     }
     match &task.my_id {
-        Some(id) if id.parse::<i64>().is_err() => {
-            Err(format!("--myid={id}: expected the number of this server's server.N line"))
-        }
+        Some(id) if id.parse::<i64>().is_err() => Err(format!(
+            "--myid={id}: expected the number of this server's server.N line"
+        )),
         _ => Ok(task),
     }
 }
@@ -62,12 +73,20 @@ fn task(environment: &Environment) -> Result<Task, String> {
 fn usage(environment: &Environment) -> String {
     let option = |option: &str, what: &str| format!("     {option:<53} {what}\n");
     [
-        format!("usage: {} <parameters>\n  Optional parameters:\n", environment.called),
+        format!(
+            "usage: {} <parameters>\n  Optional parameters:\n",
+            environment.called
+        ),
         option("-h", "Display this message"),
         option("--help", "Display this message"),
-        option(&format!("--configfile={:<40}", environment.text("ZOOCFG")), "ZooKeeper config file"),
+        option(
+            &format!("--configfile={:<40}", environment.text("ZOOCFG")),
+            "ZooKeeper config file",
+        ),
         option("--myid=#", "Set the myid to be used, if any (1-255)"),
-        option("--force", "Force creation of the data/txnlog dirs").trim_end().to_owned(),
+        option("--force", "Force creation of the data/txnlog dirs")
+            .trim_end()
+            .to_owned(),
     ]
     .concat()
 }
@@ -95,7 +114,8 @@ fn initialize(task: &Task) -> Result<(), String> {
             return Err(text);
         }
     }
-    std::fs::create_dir_all(data_dir).map_err(|error| cannot("create the directory", Path::new(data_dir), &error))?;
+    std::fs::create_dir_all(data_dir)
+        .map_err(|error| cannot("create the directory", Path::new(data_dir), &error))?;
     let dirs = Dirs::new(Path::new(data_dir), log_dir.map(Path::new));
     let _lock = DirLock::for_dirs(&dirs, false).map_err(|error| error.to_string())?;
     for dir in [Some(data_dir), log_dir].into_iter().flatten() {
@@ -106,7 +126,9 @@ fn initialize(task: &Task) -> Result<(), String> {
             say(&format!("Using myid of {id}\n"));
             write(&Path::new(data_dir).join("myid"), &format!("{id}\n"))?;
         }
-        None => say(&format!("No myid provided, be sure to specify it in {data_dir}/myid if using non-standalone\n")),
+        None => say(&format!(
+            "No myid provided, be sure to specify it in {data_dir}/myid if using non-standalone\n"
+        )),
     }
     write(&Path::new(data_dir).join(INITIALIZE), "")
 }
@@ -121,8 +143,10 @@ fn empty(dir: &Path) -> Result<(), String> {
         })
     };
     gone(std::fs::remove_file(&my_id)).map_err(|error| cannot("remove", &my_id, &error))?;
-    gone(std::fs::remove_dir_all(&versions)).map_err(|error| cannot("remove", &versions, &error))?;
-    std::fs::create_dir_all(&versions).map_err(|error| cannot("create the directory", &versions, &error))
+    gone(std::fs::remove_dir_all(&versions))
+        .map_err(|error| cannot("remove", &versions, &error))?;
+    std::fs::create_dir_all(&versions)
+        .map_err(|error| cannot("create the directory", &versions, &error))
 }
 
 fn write(path: &Path, text: &str) -> Result<(), String> {
@@ -130,5 +154,8 @@ fn write(path: &Path, text: &str) -> Result<(), String> {
 }
 
 fn cannot(what: &str, path: &Path, error: &io::Error) -> String {
-    format!("cannot {what} {}: {error}; run this as the server's user, or correct the configuration", path.display())
+    format!(
+        "cannot {what} {}: {error}; run this as the server's user, or correct the configuration",
+        path.display()
+    )
 }

@@ -12,10 +12,14 @@ pub fn install(dir: &Path, names: &[&str], replace: bool) -> ExitCode {
     let done = target(dir).and_then(|target| {
         names.iter().try_for_each(|name| {
             let link = dir.join(name);
-            let error = |error: io::Error| format!("{}: cannot create the link: {error}", link.display());
+            let error =
+                |error: io::Error| format!("{}: cannot create the link: {error}", link.display());
             match std::fs::symlink_metadata(&link) {
                 Ok(found) if !found.is_symlink() && !replace => {
-                    return Err(format!("{}: exists and is not a link; use --force to replace it", link.display()));
+                    return Err(format!(
+                        "{}: exists and is not a link; use --force to replace it",
+                        link.display()
+                    ));
                 }
                 Ok(_) => std::fs::remove_file(&link).map_err(error)?,
                 Err(missing) if missing.kind() == ErrorKind::NotFound => {}
@@ -35,7 +39,10 @@ pub fn install(dir: &Path, names: &[&str], replace: bool) -> ExitCode {
 fn target(dir: &Path) -> Result<PathBuf, String> {
     check_access(dir)?;
     if !dir.is_dir() {
-        return Err(format!("{}: expected a directory, such as /usr/local/bin; create it first", dir.display()));
+        return Err(format!(
+            "{}: expected a directory, such as /usr/local/bin; create it first",
+            dir.display()
+        ));
     }
     if dir.join("oxkeeper").exists() {
         return Ok("oxkeeper".into());

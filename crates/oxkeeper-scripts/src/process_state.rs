@@ -18,15 +18,20 @@ const LIMITS: [(char, Resource); 9] = [
 
 /// Shell commands that print one line each: the umask, every soft and hard limit, and the working directory.
 pub fn report_script() -> String {
-    let limits = LIMITS.map(|(letter, _)| format!("ulimit -S{letter} || echo; ulimit -H{letter} || echo; "));
-    format!("{{ umask; {}pwd -P || echo; }} 2>/dev/null", limits.concat())
+    let limits =
+        LIMITS.map(|(letter, _)| format!("ulimit -S{letter} || echo; ulimit -H{letter} || echo; "));
+    format!(
+        "{{ umask; {}pwd -P || echo; }} 2>/dev/null",
+        limits.concat()
+    )
 }
 
 /// Applies what [`report_script`] printed.
 pub fn adopt(report: &str, is_bash: bool) -> Result<(), String> {
     let mut lines = report.splitn(2 * LIMITS.len() + 2, '\n');
     let mut line = || lines.next().unwrap_or_default();
-    let mask = RawMode::from_str_radix(line(), 8).map_err(|_| "the shell did not report its umask")?;
+    let mask =
+        RawMode::from_str_radix(line(), 8).map_err(|_| "the shell did not report its umask")?;
     umask(Mode::from_raw_mode(mask));
     for (letter, resource) in LIMITS {
         let unit = match letter {
@@ -35,9 +40,13 @@ pub fn adopt(report: &str, is_bash: bool) -> Result<(), String> {
             _ => 1024,
         };
         let old = getrlimit(resource);
-        let new = Rlimit { current: limit(line(), unit, old.current), maximum: limit(line(), unit, old.maximum) };
+        let new = Rlimit {
+            current: limit(line(), unit, old.current),
+            maximum: limit(line(), unit, old.maximum),
+        };
         if new != old {
-            setrlimit(resource, new).map_err(|error| format!("cannot apply ulimit -{letter}: {error}"))?;
+            setrlimit(resource, new)
+                .map_err(|error| format!("cannot apply ulimit -{letter}: {error}"))?;
         }
     }
     let dir = line().trim_end_matches('\n');
@@ -45,7 +54,8 @@ pub fn adopt(report: &str, is_bash: bool) -> Result<(), String> {
     if dir.is_empty() || std::env::current_dir().is_ok_and(|old| old.to_string_lossy() == dir) {
         return Ok(());
     }
-    std::env::set_current_dir(dir).map_err(|error| format!("cannot change to directory {dir}: {error}"))
+    std::env::set_current_dir(dir)
+        .map_err(|error| format!("cannot change to directory {dir}: {error}"))
 }
 
 /// `None` is unlimited. `old` is kept if the shell only rounded it, or does not know this limit.

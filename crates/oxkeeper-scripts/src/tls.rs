@@ -13,8 +13,17 @@ use std::sync::Arc;
 /// From `CLIENT_JVMFLAGS` and the given files. `is_secure` requires TLS even if they do not.
 pub fn of_user(files: &PemFiles, is_secure: bool) -> Result<Tls, String> {
     let flags = flags(&Environment::new(Vec::new()), jvm::CLIENT)?;
-    let find = |key: &str| if is_secure && key == SECURE { Some("true".into()) } else { flags.get(key).cloned() };
-    client::context(&find, files, Reload::Never).transpose().map(finish).transpose()
+    let find = |key: &str| {
+        if is_secure && key == SECURE {
+            Some("true".into())
+        } else {
+            flags.get(key).cloned()
+        }
+    };
+    client::context(&find, files, Reload::Never)
+        .transpose()
+        .map(finish)
+        .transpose()
 }
 
 /// For `status`: from the client flags or, if they have no TLS settings, as [`of_server`].
@@ -23,8 +32,17 @@ pub fn of_script(environment: &Environment, config: &ZooCfg) -> Result<Tls, Stri
     if !flags.keys().any(|key| key.starts_with(PREFIX)) {
         return of_server(environment, config);
     }
-    let find = |key: &str| if key == SECURE { Some("true".into()) } else { flags.get(key).cloned() };
-    client::context(&find, &PemFiles::default(), Reload::Never).transpose().map(finish).transpose()
+    let find = |key: &str| {
+        if key == SECURE {
+            Some("true".into())
+        } else {
+            flags.get(key).cloned()
+        }
+    };
+    client::context(&find, &PemFiles::default(), Reload::Never)
+        .transpose()
+        .map(finish)
+        .transpose()
 }
 
 /// For a local probe without a certificate of its own. It presents the server's, whose CA the server most likely
@@ -33,20 +51,30 @@ pub fn of_script(environment: &Environment, config: &ZooCfg) -> Result<Tls, Stri
 pub fn of_server(environment: &Environment, config: &ZooCfg) -> Result<Tls, String> {
     let flags = flags(environment, jvm::SERVER)?;
     let find = |key: &str| {
-        let own = key.strip_prefix("zookeeper.").and_then(|key| config.value(key));
+        let own = key
+            .strip_prefix("zookeeper.")
+            .and_then(|key| config.value(key));
         own.map(str::to_owned).or_else(|| flags.get(key).cloned())
     };
-    let options = client::options(&client::without_crls(&find)).map_err(|error| error.to_string())?;
+    let options =
+        client::options(&client::without_crls(&find)).map_err(|error| error.to_string())?;
     let probe = Context::for_probe(options.clone()).or_else(|error| {
         // The server may still use the store that it loaded earlier, and a refusal also shows that it is alive.
         note(&format!("{error}; probing without a client certificate"));
-        Context::for_probe(Options { key_store: None, ..options })
+        Context::for_probe(Options {
+            key_store: None,
+            ..options
+        })
     });
     finish(probe).map(Some)
 }
 
-pub(crate) fn flags(environment: &Environment, variables: [&str; 2]) -> Result<BTreeMap<String, String>, String> {
-    jvm::properties(variables, &[], &|name| environment.value(name)).map_err(|error| error.to_string())
+pub(crate) fn flags(
+    environment: &Environment,
+    variables: [&str; 2],
+) -> Result<BTreeMap<String, String>, String> {
+    jvm::properties(variables, &[], &|name| environment.value(name))
+        .map_err(|error| error.to_string())
 }
 
 fn finish(loaded: Result<Context, TlsError>) -> Result<Arc<Context>, String> {

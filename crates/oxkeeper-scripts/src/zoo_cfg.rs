@@ -12,15 +12,21 @@ impl ZooCfg {
     /// An error includes the next step.
     pub fn read(path: &Path) -> Result<ZooCfg, String> {
         let shown = path.display();
-        let text = read_text(path).and_then(|text| text.ok_or_else(|| io::ErrorKind::NotFound.into()));
+        let text =
+            read_text(path).and_then(|text| text.ok_or_else(|| io::ErrorKind::NotFound.into()));
         let text = text.map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => format!("{shown}: configuration file not found; create it, or use --config"),
+            io::ErrorKind::NotFound => {
+                format!("{shown}: configuration file not found; create it, or use --config")
+            }
             _ => format!("{shown}: cannot read the configuration file: {error}"),
         })?;
         let mut entries = properties::parse(&text).map_err(|error| {
             format!("{shown}:{}: expected four hexadecimal digits after \\u; write \\\\ for a backslash", error.line)
         })?;
-        for entry in entries.iter_mut().filter(|entry| ["dataDir", "dataLogDir"].contains(&entry.key.as_str())) {
+        for entry in entries
+            .iter_mut()
+            .filter(|entry| ["dataDir", "dataLogDir"].contains(&entry.key.as_str()))
+        {
             // The server reports a conflict when it starts. `stop` and `status` must keep working.
             if let Ok(dir) = oxkeeper_config::resolve_data_dir(&entry.value) {
                 entry.value = dir;
@@ -31,11 +37,18 @@ impl ZooCfg {
 
     /// `None` if it is unset or empty.
     pub fn value(&self, key: &str) -> Option<&str> {
-        self.0.iter().find(|entry| entry.key == key).map(|entry| entry.value.as_str()).filter(|value| !value.is_empty())
+        self.0
+            .iter()
+            .find(|entry| entry.key == key)
+            .map(|entry| entry.value.as_str())
+            .filter(|value| !value.is_empty())
     }
 
     pub(crate) fn misspelling_of(&self, key: &str) -> Option<&str> {
-        self.0.iter().map(|entry| entry.key.as_str()).find(|written| is_misspelling(written, key))
+        self.0
+            .iter()
+            .map(|entry| entry.key.as_str())
+            .find(|written| is_misspelling(written, key))
     }
 
     /// The directory of the snapshots and `myid`.

@@ -9,7 +9,12 @@ const ROUNDS: usize = 21;
 
 fn main() -> Result<(), Error> {
     measure("server", 50, || Server::builder().start(), Server::connect)?;
-    measure("ensemble of 3", 500, || TestEnsemble::start(3), TestEnsemble::connect)
+    measure(
+        "ensemble of 3",
+        500,
+        || TestEnsemble::start(3),
+        TestEnsemble::connect,
+    )
 }
 
 fn measure<T>(
@@ -27,6 +32,10 @@ fn measure<T>(
         times.push(began.elapsed());
     }
     times.sort();
-    println!("{name}: median {:.1?}, maximum {:.1?} (goal: {goal_ms} ms)", times[ROUNDS / 2], times[ROUNDS - 1]);
+    println!(
+        "{name}: median {:.1?}, maximum {:.1?} (goal: {goal_ms} ms)",
+        times[ROUNDS / 2],
+        times[ROUNDS - 1]
+    );
     Ok(())
 }

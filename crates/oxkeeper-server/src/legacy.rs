@@ -34,8 +34,16 @@ macro_rules! moved_module {
     };
 }
 
-moved_module!(driven, "use core::replica", super::core_loop_adapters::StateMachine as Driven);
-moved_module!(rounds, "use shared::read_barrier", crate::shared::read_barrier::ReadBarrier as Rounds);
+moved_module!(
+    driven,
+    "use core::replica",
+    super::core_loop_adapters::StateMachine as Driven
+);
+moved_module!(
+    rounds,
+    "use shared::read_barrier",
+    crate::shared::read_barrier::ReadBarrier as Rounds
+);
 moved_module!(duty, "use shared::combiner", crate::shared::combiner::{Combiner as Duty, *});
 moved_module!(handover, "use shared::state", crate::shared::state::{SharedState as Handover, *});
 moved_module!(history, "use shared::history", crate::shared::history::{StorageContext as ServerSide, *});

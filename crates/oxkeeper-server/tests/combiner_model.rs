@@ -15,7 +15,10 @@ mod primitives {
         pub fn new() -> Condvar {
             Condvar(loom::sync::Condvar::new())
         }
-        pub fn wait<'a, T>(&self, guard: MutexGuard<'a, T>) -> std::sync::LockResult<MutexGuard<'a, T>> {
+        pub fn wait<'a, T>(
+            &self,
+            guard: MutexGuard<'a, T>,
+        ) -> std::sync::LockResult<MutexGuard<'a, T>> {
             self.0.wait(guard)
         }
         pub fn wait_timeout<'a, T>(
@@ -61,7 +64,10 @@ impl Core {
         for round in 1.. {
             self.duty.take(&mut events, || {});
             let is_last = events.contains(&STOP);
-            let at_work = self.at_work.try_lock().expect("only one combiner runs at a time");
+            let at_work = self
+                .at_work
+                .try_lock()
+                .expect("only one combiner runs at a time");
             self.done.lock().unwrap().append(&mut events);
             self.more.notify_one();
             drop(at_work);
@@ -83,8 +89,17 @@ impl Core {
 /// Two threads submit one event each, followed by the stop; `bring` is how the first submits.
 fn check(bring: fn(&Core)) {
     loom::model(move || {
-        let (done, more, at_work) = (Mutex::new(Vec::new()), loom::sync::Condvar::new(), Mutex::new(()));
-        let core = Arc::new(Core { duty: Combiner::default(), done, more, at_work });
+        let (done, more, at_work) = (
+            Mutex::new(Vec::new()),
+            loom::sync::Condvar::new(),
+            Mutex::new(()),
+        );
+        let core = Arc::new(Core {
+            duty: Combiner::default(),
+            done,
+            more,
+            at_work,
+        });
         core.duty.share();
         let own = {
             let core = core.clone();

@@ -21,7 +21,10 @@ fn pipelined_requests_complete_in_order_and_read_their_own_writes() {
         assert_eq!(client.receive().xid, 2 * i);
         let got = client.receive();
         let value = i.to_string();
-        assert_eq!((got.xid, &got.body[4..4 + value.len()]), (2 * i + 1, value.as_bytes()));
+        assert_eq!(
+            (got.xid, &got.body[4..4 + value.len()]),
+            (2 * i + 1, value.as_bytes())
+        );
     }
 }
 
@@ -50,7 +53,10 @@ fn many_large_responses_to_one_small_packet_all_arrive() {
     client.send(&all);
     for xid in 2..66 {
         let reply = client.receive();
-        assert_eq!((reply.xid, reply.error, reply.body.len() > data.len()), (xid, 0, true));
+        assert_eq!(
+            (reply.xid, reply.error, reply.body.len() > data.len()),
+            (xid, 0, true)
+        );
     }
 }
 
@@ -62,7 +68,11 @@ fn a_client_that_does_not_read_is_served_again_when_it_does() {
     let gets: Vec<u8> = (2..102).flat_map(|xid| get(xid, "/big", false)).collect();
     slow.send(&gets);
     for xid in 1..20 {
-        assert_eq!(other.call(&get(xid, "/big", false)).error, 0, "other clients are not blocked");
+        assert_eq!(
+            other.call(&get(xid, "/big", false)).error,
+            0,
+            "other clients are not blocked"
+        );
     }
     for xid in 2..102 {
         assert_eq!(slow.receive().xid, xid);
@@ -83,7 +93,9 @@ fn a_client_that_never_reads_its_events_is_closed() {
     for xid in 2..302 {
         assert_eq!(other.call(&set(xid, &path, b"")).error, 0);
     }
-    eventually("the slow one is gone", || server.metric("num_alive_connections") == "2");
+    eventually("the slow one is gone", || {
+        server.metric("num_alive_connections") == "2"
+    });
 }
 
 #[test]
@@ -128,7 +140,10 @@ fn an_event_arrives_before_the_new_data_is_read() {
                 }
                 // The stat follows the data: czxid, mzxid, ctime, mtime, version.
                 let seen = i32::from_be_bytes(reply.body[12 + 32..12 + 36].try_into().unwrap());
-                assert!(seen == version || !event_due, "version {seen} after {version} came before its event");
+                assert!(
+                    seen == version || !event_due,
+                    "version {seen} after {version} came before its event"
+                );
                 version = seen;
                 event_due = true;
                 break;
@@ -148,12 +163,18 @@ fn bad_lengths_close_only_their_own_connection() {
         assert!(is_closed(&mut fresh), "{length} on a fresh connection");
         let mut established = server.client();
         established.send(&length.to_be_bytes());
-        assert!(is_closed(&mut established.socket), "{length} after the handshake");
+        assert!(
+            is_closed(&mut established.socket),
+            "{length} after the handshake"
+        );
     }
     for length in 0..8usize {
         let mut established = server.client();
         established.send(&frame(&vec![0; length]));
-        assert!(is_closed(&mut established.socket), "a request of {length} bytes");
+        assert!(
+            is_closed(&mut established.socket),
+            "a request of {length} bytes"
+        );
     }
     assert_eq!(good.call(&request(1, PING, b"")).error, 0);
 }
@@ -168,7 +189,10 @@ fn invalid_handshake_closes_the_connection() {
     }
     let mut socket = server.socket();
     socket.write_all(b"GET / HTTP/1.1\r\n\r\n").unwrap();
-    assert!(is_closed(&mut socket), "text is read as a length that is too large");
+    assert!(
+        is_closed(&mut socket),
+        "text is read as a length that is too large"
+    );
     let mut socket = server.socket();
     socket.write_all(&[0xff, 0xf4, 0xff, 0xfd, 6]).unwrap();
     assert!(is_closed(&mut socket), "telnet");
@@ -189,7 +213,11 @@ fn unknown_operations_are_refused_and_close() {
     for op in [999, 10, 13, 20, -10, 0, -1] {
         let mut client = server.client();
         let reply = client.call(&request(7, op, b""));
-        assert_eq!((reply.xid, reply.zxid, reply.error, reply.body.len()), (7, -1, -6, 0), "{op}");
+        assert_eq!(
+            (reply.xid, reply.zxid, reply.error, reply.body.len()),
+            (7, -1, -6, 0),
+            "{op}"
+        );
         assert!(is_closed(&mut client.socket), "{op}");
     }
 }
@@ -210,7 +238,8 @@ fn a_connection_without_a_handshake_is_closed_in_time() {
     let server = TestServer::start("nio.sessionlessCnxnTimeout=300");
     let mut silent = server.socket();
     let mut half = server.socket();
-    half.write_all(&connect_request(10_000, 0, &[0; 16])[..20]).unwrap();
+    half.write_all(&connect_request(10_000, 0, &[0; 16])[..20])
+        .unwrap();
     let mut good = server.client();
     assert!(is_closed(&mut silent));
     assert!(is_closed(&mut half));
@@ -226,7 +255,9 @@ fn a_client_that_shuts_down_its_side_is_closed() {
         client.send(&request(1, PING, b""));
         client.socket.shutdown(Shutdown::Write).unwrap();
     }
-    eventually("all are gone", || server.metric("num_alive_connections") == "1");
+    eventually("all are gone", || {
+        server.metric("num_alive_connections") == "1"
+    });
 }
 
 #[test]
@@ -236,7 +267,11 @@ fn close_session_responds_before_disconnecting() {
     client.call(&create(1, "/e", b"", 1));
     let reply = client.call(&request(2, CLOSE, b""));
     assert_eq!((reply.xid, reply.error), (2, 0));
-    assert_eq!(other.call(&get(1, "/e", false)).error, -101, "its ephemerals are gone by then");
+    assert_eq!(
+        other.call(&get(1, "/e", false)).error,
+        -101,
+        "its ephemerals are gone by then"
+    );
     assert!(is_closed(&mut client.socket));
 }
 
@@ -245,7 +280,12 @@ fn a_session_moves_to_its_newest_connection() {
     let server = TestServer::start("");
     let mut first = server.client();
     first.call(&create(1, "/e", b"", 1));
-    let mut second = Client::resume(server.socket(), 10_000, first.session, &first.password.clone());
+    let mut second = Client::resume(
+        server.socket(),
+        10_000,
+        first.session,
+        &first.password.clone(),
+    );
     assert_eq!(second.session, first.session);
     assert!(is_closed(&mut first.socket));
     assert_eq!(second.call(&get(1, "/e", false)).error, 0);
@@ -256,7 +296,14 @@ fn wrong_password_gets_an_empty_session_and_closes() {
     let server = TestServer::start("");
     let first = server.client();
     let mut refused = Client::resume(server.socket(), 10_000, first.session, &[9; 16]);
-    assert_eq!((refused.session, refused.timeout, refused.password.as_slice()), (0, 0, &[0; 16][..]));
+    assert_eq!(
+        (
+            refused.session,
+            refused.timeout,
+            refused.password.as_slice()
+        ),
+        (0, 0, &[0; 16][..])
+    );
     assert!(is_closed(&mut refused.socket));
 }
 
@@ -284,14 +331,22 @@ fn failed_authentication_responds_without_a_zxid_and_closes() {
 #[test]
 fn session_id_starts_with_the_server_id() {
     let server = TestServer::start("");
-    assert_eq!(server.client().session >> 56, 1, "a standalone server is number 1");
+    assert_eq!(
+        server.client().session >> 56,
+        1,
+        "a standalone server is number 1"
+    );
 }
 
 #[test]
 fn trailing_bytes_in_a_request_are_ignored() {
     let server = TestServer::start("");
     let mut client = server.client();
-    for request in [create(1, "/a", b"x", 0), get(1, "/a", false), set(1, "/a", b"y")] {
+    for request in [
+        create(1, "/a", b"x", 0),
+        get(1, "/a", false),
+        set(1, "/a", b"y"),
+    ] {
         let longer = [&request[4..], b"what a later release may add"].concat();
         assert_eq!(client.call(&frame(&longer)).error, 0);
     }
@@ -302,27 +357,60 @@ fn a_first_frame_is_read_as_a_handshake_whatever_it_is() {
     let server = TestServer::start("");
     let mut socket = server.socket();
     // The server reads xid -8 and op 0 as the protocol version and the start of lastZxidSeen.
-    let body = [&[0; 4][..], &10_000i32.to_be_bytes(), &[0; 8], &frame(&[0; 16]), b"surplus"].concat();
+    let body = [
+        &[0; 4][..],
+        &10_000i32.to_be_bytes(),
+        &[0; 8],
+        &frame(&[0; 16]),
+        b"surplus",
+    ]
+    .concat();
     socket.write_all(&request(-8, 0, &body)).unwrap();
     let response = read_frame(&mut socket).unwrap();
-    assert_eq!(i32::from_be_bytes(response[4..8].try_into().unwrap()), 10_000);
-    assert_ne!(i64::from_be_bytes(response[8..16].try_into().unwrap()), 0, "a session");
+    assert_eq!(
+        i32::from_be_bytes(response[4..8].try_into().unwrap()),
+        10_000
+    );
+    assert_ne!(
+        i64::from_be_bytes(response[8..16].try_into().unwrap()),
+        0,
+        "a session"
+    );
 }
 
 #[test]
 fn request_uses_the_identities_held_on_arrival() {
     let server = TestServer::start("");
     let mut client = server.client();
-    let auth = [&0i32.to_be_bytes()[..], &text("digest"), &frame(b"ann:secret")].concat();
+    let auth = [
+        &0i32.to_be_bytes()[..],
+        &text("digest"),
+        &frame(b"ann:secret"),
+    ]
+    .concat();
     let mut other = server.client();
     assert_eq!(other.call(&request(-4, 100, &auth)).error, 0);
-    let acl = [&1i32.to_be_bytes()[..], &31i32.to_be_bytes(), &text("auth"), &text("")].concat();
+    let acl = [
+        &1i32.to_be_bytes()[..],
+        &31i32.to_be_bytes(),
+        &text("auth"),
+        &text(""),
+    ]
+    .concat();
     let body = [&text("/a")[..], &frame(b""), &acl, &0i32.to_be_bytes()].concat();
     assert_eq!(other.call(&request(1, 1, &body)).error, 0);
     // Pipelined, so the first write is in flight when the identity arrives.
-    let all = [set(1, "/a", b"x"), request(-4, 100, &auth), set(2, "/a", b"y")].concat();
+    let all = [
+        set(1, "/a", b"x"),
+        request(-4, 100, &auth),
+        set(2, "/a", b"y"),
+    ]
+    .concat();
     client.send(&all);
-    let mut errors: Vec<(i32, i32)> = (0..3).map(|_| client.receive()).map(|r| (r.xid, r.error)).collect();
+    let mut errors: Vec<(i32, i32)> = (0..3)
+        .map(|_| client.receive())
+        .map(|r| (r.xid, r.error))
+        .collect();
     errors.sort();
     assert_eq!(errors, [(-4, 0), (1, -102), (2, 0)]);
 }
@@ -366,10 +454,13 @@ fn large_requests_share_a_budget() {
 
 #[test]
 fn too_many_handshakes_at_once_are_refused() {
-    let server = TestServer::start("connection_throttle_tokens=2\nconnection_throttle_fill_time=1000000");
+    let server =
+        TestServer::start("connection_throttle_tokens=2\nconnection_throttle_fill_time=1000000");
     let (_first, _second) = (server.client(), server.client());
     let mut third = server.socket();
-    third.write_all(&connect_request(10_000, 0, &[0; 16])).unwrap();
+    third
+        .write_all(&connect_request(10_000, 0, &[0; 16]))
+        .unwrap();
     assert!(is_closed(&mut third));
     assert_eq!(server.metric("connection_rejected"), "1");
 }
@@ -408,13 +499,24 @@ fn snapshots_are_written_while_requests_go_on() {
     let server = TestServer::start("snapCount=100");
     let mut client = server.client();
     for xid in 1..500 {
-        assert_eq!(client.call(&create(xid, &format!("/n{xid}"), b"x", 0)).error, 0);
+        assert_eq!(
+            client
+                .call(&create(xid, &format!("/n{xid}"), b"x", 0))
+                .error,
+            0
+        );
     }
-    eventually("a snapshot is written", || server.metric("cnt_snapshottime") != "0");
+    eventually("a snapshot is written", || {
+        server.metric("cnt_snapshottime") != "0"
+    });
     let disk = server.stop();
     let files = disk.list(Path::new("/data/version-2")).unwrap();
     assert!(
-        files.iter().filter(|file| file.name.starts_with("log.")).count() > 1,
+        files
+            .iter()
+            .filter(|file| file.name.starts_with("log."))
+            .count()
+            > 1,
         "the log rolls with each: {files:?}"
     );
     let server = TestServer::start_on(disk, "");
@@ -426,7 +528,10 @@ fn ipv4_clients_keep_their_ipv4_address() {
     let server = TestServer::start("clientPortAddress=0.0.0.0");
     let mut client = server.client();
     let cons = server.query("cons");
-    assert!(cons.lines().next().unwrap().starts_with(" /127.0.0.1:"), "{cons}");
+    assert!(
+        cons.lines().next().unwrap().starts_with(" /127.0.0.1:"),
+        "{cons}"
+    );
     // An ACL for this address only lets this address in.
     let mut b = text("/mine");
     b.extend(frame(b""));
@@ -444,7 +549,10 @@ const THREE_AT_A_TIME: &str = "flushDelay=600000\nmaxWriteQueuePollTime=600000\n
     minSessionTimeout=1000\nmaxSessionTimeout=600000\n";
 
 fn is_silent(client: &mut Client) -> bool {
-    client.socket.set_read_timeout(Some(std::time::Duration::from_millis(50))).unwrap();
+    client
+        .socket
+        .set_read_timeout(Some(std::time::Duration::from_millis(50)))
+        .unwrap();
     let silent = client.socket.peek(&mut [0]).is_err();
     client.socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     silent
@@ -454,8 +562,14 @@ fn is_silent(client: &mut Client) -> bool {
 fn join(server: &TestServer, timeouts: &[i32]) -> Vec<Client> {
     std::thread::scope(|scope| {
         let open = |timeout: i32| move || Client::resume(server.socket(), timeout, 0, &[0; 16]);
-        let threads: Vec<_> = timeouts.iter().map(|timeout| scope.spawn(open(*timeout))).collect();
-        threads.into_iter().map(|thread| thread.join().unwrap()).collect()
+        let threads: Vec<_> = timeouts
+            .iter()
+            .map(|timeout| scope.spawn(open(*timeout)))
+            .collect();
+        threads
+            .into_iter()
+            .map(|thread| thread.join().unwrap())
+            .collect()
     })
 }
 const FOR_EVER: i32 = 600_000;
@@ -466,7 +580,10 @@ fn a_batch_waits_for_its_size_or_its_delay() {
     let mut clients = join(&server, &[FOR_EVER; 3]);
     clients[0].send(&create(1, "/a", b"", 0));
     clients[1].send(&create(1, "/b", b"", 0));
-    assert!(is_silent(&mut clients[0]) && is_silent(&mut clients[1]), "two do not make a batch");
+    assert!(
+        is_silent(&mut clients[0]) && is_silent(&mut clients[1]),
+        "two do not make a batch"
+    );
     clients[2].send(&create(1, "/c", b"", 0));
     for client in &mut clients {
         assert_eq!(client.receive().error, 0);
@@ -479,15 +596,24 @@ fn with_a_waiting_request(lines: &str, timeout: i32) -> (TestServer, Vec<Client>
 }
 
 fn with_waiting(lines: &str, timeout: i32, waiting: &[u8]) -> (TestServer, Vec<Client>) {
-    let lines = format!("{THREE_AT_A_TIME}request_throttle_max_requests=1\nrequest_throttle_stall_time=5\n{lines}");
+    let lines = format!(
+        "{THREE_AT_A_TIME}request_throttle_max_requests=1\nrequest_throttle_stall_time=5\n{lines}"
+    );
     let server = TestServer::start(&lines);
     let mut clients = join(&server, &[FOR_EVER, timeout, FOR_EVER]);
     // They come back in the order of their threads.
-    assert_eq!((clients[0].timeout, clients[1].timeout), (FOR_EVER, timeout));
+    assert_eq!(
+        (clients[0].timeout, clients[1].timeout),
+        (FOR_EVER, timeout)
+    );
     clients[0].send(&create(1, "/a", b"", 0));
-    eventually("the first request is in flight", || server.metric("outstanding_requests") == "1");
+    eventually("the first request is in flight", || {
+        server.metric("outstanding_requests") == "1"
+    });
     clients[1].send(waiting);
-    eventually("the second request waits", || server.metric("request_throttle_wait_count") != "0");
+    eventually("the second request waits", || {
+        server.metric("request_throttle_wait_count") != "0"
+    });
     (server, clients)
 }
 
@@ -498,7 +624,9 @@ fn a_waiting_request_is_served_when_the_load_falls() {
     // Two handshakes fill the batch.
     let _more = join(&server, &[FOR_EVER; 2]);
     assert_eq!(clients[0].receive().error, 0);
-    eventually("the second request is in flight", || server.metric("outstanding_requests") == "1");
+    eventually("the second request is in flight", || {
+        server.metric("outstanding_requests") == "1"
+    });
     let _more = join(&server, &[FOR_EVER; 2]);
     assert_eq!(clients[1].receive().error, 0);
 }
@@ -518,7 +646,9 @@ fn throttled_request_is_never_proposed() {
 fn a_waiting_request_of_a_client_that_has_gone_is_dropped() {
     let (server, mut clients) = with_a_waiting_request("", FOR_EVER);
     clients[1].socket.shutdown(Shutdown::Both).unwrap();
-    eventually("it is dropped", || server.metric("stale_requests_dropped") == "1");
+    eventually("it is dropped", || {
+        server.metric("stale_requests_dropped") == "1"
+    });
     let _more = join(&server, &[FOR_EVER; 2]);
     assert_eq!(clients[0].receive().error, 0);
     assert_eq!(clients[0].call(&get(2, "/b", false)).error, -101);
@@ -526,31 +656,58 @@ fn a_waiting_request_of_a_client_that_has_gone_is_dropped() {
 
 #[test]
 fn close_session_is_never_stale_or_throttled() {
-    let (server, mut clients) = with_waiting("throttled_op_wait_time=50", FOR_EVER, &request(1, CLOSE, b""));
+    let (server, mut clients) = with_waiting(
+        "throttled_op_wait_time=50",
+        FOR_EVER,
+        &request(1, CLOSE, b""),
+    );
     clients[1].socket.shutdown(Shutdown::Both).unwrap();
     let _more = join(&server, &[FOR_EVER; 2]);
     assert_eq!(clients[0].receive().error, 0);
     // Five handshakes, a create and the closeSession.
-    eventually("the request is in flight", || server.metric("sync_processor_request_queued") == "7");
+    eventually("the request is in flight", || {
+        server.metric("sync_processor_request_queued") == "7"
+    });
     let _more = join(&server, &[FOR_EVER; 2]);
     eventually("it is done", || server.metric("global_sessions") == "6");
-    assert_eq!((server.metric("stale_requests_dropped"), server.metric("throttled_ops")), ("0".into(), "0".into()));
+    assert_eq!(
+        (
+            server.metric("stale_requests_dropped"),
+            server.metric("throttled_ops")
+        ),
+        ("0".into(), "0".into())
+    );
 }
 
 #[test]
 fn stale_request_runs_when_dropping_is_disabled() {
-    for (lines, stale) in [("request_throttle_drop_stale=false", "1"), ("request_stale_connection_check=false", "0")] {
+    for (lines, stale) in [
+        ("request_throttle_drop_stale=false", "1"),
+        ("request_stale_connection_check=false", "0"),
+    ] {
         let (server, mut clients) = with_a_waiting_request(lines, FOR_EVER);
         clients[1].socket.shutdown(Shutdown::Both).unwrap();
         let _more = join(&server, &[FOR_EVER; 2]);
         assert_eq!(clients[0].receive().error, 0);
-        let counts = || (server.metric("stale_requests"), server.metric("sync_processor_request_queued"));
+        let counts = || {
+            (
+                server.metric("stale_requests"),
+                server.metric("sync_processor_request_queued"),
+            )
+        };
         // Five handshakes and both creates.
-        eventually("the request is in flight", || counts() == (stale.to_string(), "7".to_string()));
+        eventually("the request is in flight", || {
+            counts() == (stale.to_string(), "7".to_string())
+        });
         let _more = join(&server, &[FOR_EVER; 2]);
-        eventually("it is done", || clients[0].call(&get(2, "/b", false)).error == 0);
+        eventually("it is done", || {
+            clients[0].call(&get(2, "/b", false)).error == 0
+        });
         assert_eq!(
-            (server.metric("stale_requests_dropped"), server.metric("stale_replies")),
+            (
+                server.metric("stale_requests_dropped"),
+                server.metric("stale_replies")
+            ),
             ("0".into(), stale.into())
         );
     }
@@ -586,14 +743,27 @@ fn enforced_authentication_rejects_anonymous_clients() {
 
 #[test]
 fn only_a_null_or_malformed_sasl_token_closes_the_connection() {
-    for demanded in ["", "sessionRequireClientSASLAuth=true\nauthProvider.1=SASLAuthenticationProvider"] {
+    for demanded in [
+        "",
+        "sessionRequireClientSASLAuth=true\nauthProvider.1=SASLAuthenticationProvider",
+    ] {
         let server = TestServer::start(demanded);
         let mut client = server.client();
         for token in [&b""[..], b"token"] {
             let reply = client.call(&request(1, SASL, &frame(token)));
-            assert_eq!((reply.error, reply.zxid, reply.body), (0, 0, vec![0xff; 4]), "a null token comes back");
+            assert_eq!(
+                (reply.error, reply.zxid, reply.body),
+                (0, 0, vec![0xff; 4]),
+                "a null token comes back"
+            );
         }
-        for body in [&[0xff; 4][..], b"", &[0, 0], &[0xff, 0xff, 0xff, 0xfe], &[0, 0, 0, 9, 1]] {
+        for body in [
+            &[0xff; 4][..],
+            b"",
+            &[0, 0],
+            &[0xff, 0xff, 0xff, 0xfe],
+            &[0, 0, 0, 9, 1],
+        ] {
             let mut client = server.client();
             client.send(&request(1, SASL, body));
             assert!(is_closed(&mut client.socket), "{body:?}");

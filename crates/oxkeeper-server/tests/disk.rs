@@ -42,11 +42,20 @@ fn a_failed_write_or_sync_ends_the_server_before_it_acknowledges() {
     }
     for nth in 1..=6 {
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", "disk::a_failed_write_or_sync_ends_the_server_before_it_acknowledges", "--nocapture"]);
+        command.args([
+            "--exact",
+            "disk::a_failed_write_or_sync_ends_the_server_before_it_acknowledges",
+            "--nocapture",
+        ]);
         let output = command.env(NTH_CALL, nth.to_string()).output().unwrap();
         let said = String::from_utf8_lossy(&output.stdout);
         // A test that fails leaves with 101.
-        assert_eq!(output.status.code(), Some(1), "call {nth}: {said}{}", String::from_utf8_lossy(&output.stderr));
+        assert_eq!(
+            output.status.code(),
+            Some(1),
+            "call {nth}: {said}{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         assert!(!said.contains(ACKNOWLEDGED), "call {nth}: {said}");
     }
 }
@@ -59,7 +68,13 @@ fn a_server_that_trusts_a_log_without_a_snapshot_writes_one_at_once() {
     server.stop();
     let dir = Path::new("/data/version-2");
     disk.remove(&dir.join("snapshot.0")).unwrap();
-    let snapshots = || disk.list(dir).unwrap().iter().filter(|entry| entry.name.starts_with("snapshot.")).count();
+    let snapshots = || {
+        disk.list(dir)
+            .unwrap()
+            .iter()
+            .filter(|entry| entry.name.starts_with("snapshot."))
+            .count()
+    };
     assert_eq!(snapshots(), 0);
     let server = TestServer::start_on(Arc::new(disk.clone()), "snapshot.trust.empty=true");
     assert_eq!(server.client().call(&get(1, "/a", false)).error, 0);
@@ -76,7 +91,10 @@ fn serve_until_a_thread_fails() -> ! {
     let armed = Arc::new(AtomicBool::new(false));
     let fails = armed.clone();
     let disk = Arc::new(WatchedDisk::new(move |call| {
-        assert!(call != Call::Create || !fails.load(Relaxed), "a fault of the program");
+        assert!(
+            call != Call::Create || !fails.load(Relaxed),
+            "a fault of the program"
+        );
     }));
     TestServer::start_on(disk.clone(), "").stop();
     armed.store(true, Relaxed);
@@ -97,8 +115,20 @@ fn a_thread_that_fails_takes_the_process_along_also_where_panics_unwind() {
     }
     let mut command = Command::new(std::env::current_exe().unwrap());
     let name = "disk::a_thread_that_fails_takes_the_process_along_also_where_panics_unwind";
-    let output = command.args(["--exact", name, "--nocapture"]).env(FAILING_THREAD, "1").output().unwrap();
+    let output = command
+        .args(["--exact", name, "--nocapture"])
+        .env(FAILING_THREAD, "1")
+        .output()
+        .unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.signal(), Some(6), "{said}{}", String::from_utf8_lossy(&output.stdout));
-    assert!(said.contains("thread disk failed because of a bug in Oxkeeper"), "{said}");
+    assert_eq!(
+        output.status.signal(),
+        Some(6),
+        "{said}{}",
+        String::from_utf8_lossy(&output.stdout)
+    );
+    assert!(
+        said.contains("thread disk failed because of a bug in Oxkeeper"),
+        "{said}"
+    );
 }

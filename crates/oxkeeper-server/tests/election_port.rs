@@ -35,13 +35,27 @@ fn between_with_timeouts(greeting_timeout: Duration, connect_timeout: Duration) 
     // Reserved ports, because some tests close a listener and open it again.
     let listen = || TcpListener::bind(("127.0.0.1", free_port())).unwrap();
     let (one, three) = (listen(), listen());
-    let (one_port, three_port) = (one.local_addr().unwrap().port(), three.local_addr().unwrap().port());
+    let (one_port, three_port) = (
+        one.local_addr().unwrap().port(),
+        three.local_addr().unwrap().port(),
+    );
     let port = free_port();
-    let members = [(1, address(1, one_port)), (2, address(free_port(), port)), (3, address(3, three_port))];
+    let members = [
+        (1, address(1, one_port)),
+        (2, address(free_port(), port)),
+        (3, address(3, three_port)),
+    ];
     let mut options = options(2, &members);
     options.greeting_timeout = greeting_timeout;
     options.election_connect_timeout = connect_timeout;
-    Between { member: Member::start(options), port, one, three, one_port, three_port }
+    Between {
+        member: Member::start(options),
+        port,
+        one,
+        three,
+        one_port,
+        three_port,
+    }
 }
 
 /// Server 1 was connected and has stopped. Also returns its closed election port.
@@ -58,7 +72,10 @@ fn without_one(connect_timeout: Duration) -> (Between, u16) {
 }
 
 fn notify(member: &mut Member, to: i64, round: i64) {
-    let output = PeerOutput::Notify { to: ServerId(to), notification: vote(2, round) };
+    let output = PeerOutput::Notify {
+        to: ServerId(to),
+        notification: vote(2, round),
+    };
     member.peers.carry_out(&mut vec![output], &[]);
 }
 
@@ -67,7 +84,10 @@ fn a_member_with_a_smaller_id_is_dialled_and_kept() {
     let mut t = between();
     notify(&mut t.member, 1, 7);
     let mut one = accept(&t.one);
-    assert_eq!(read_greeting(&mut one), (2, format!("127.0.0.1:{}", t.port)));
+    assert_eq!(
+        read_greeting(&mut one),
+        (2, format!("127.0.0.1:{}", t.port))
+    );
     assert_eq!(read_vote(&mut one), vote(2, 7));
     t.member.wait_link(1, true);
     one.write_all(&frame(&vote(1, 7))).unwrap();
@@ -85,7 +105,11 @@ fn member_with_a_larger_id_is_greeted_and_dials_back() {
     assert!(is_closed(&mut three), "it dials us");
     let mut back = dial(t.port);
     back.write_all(&greeting(3, t.three_port)).unwrap();
-    assert_eq!(read_vote(&mut back), vote(2, 7), "what waited for the connection");
+    assert_eq!(
+        read_vote(&mut back),
+        vote(2, 7),
+        "what waited for the connection"
+    );
     t.member.wait_link(3, true);
     back.write_all(&frame(&vote(3, 8))).unwrap();
     assert_eq!(t.member.wait_vote(), (3, vote(3, 8)));
@@ -191,7 +215,11 @@ fn hanging_dial_times_out_without_blocking_other_peers() {
     three.write_all(&frame(&vote(3, 5))).unwrap();
     assert_eq!(t.member.wait_vote(), (3, vote(3, 5)));
     t.member.wait_link(1, false);
-    assert!(start.elapsed() >= CONNECT_TIMEOUT / 2, "{:?}", start.elapsed());
+    assert!(
+        start.elapsed() >= CONNECT_TIMEOUT / 2,
+        "{:?}",
+        start.elapsed()
+    );
     // The backlog has room again, and the queued message is delivered.
     drop(fillers);
     drop(one.accept().unwrap());
@@ -202,7 +230,8 @@ fn hanging_dial_times_out_without_blocking_other_peers() {
 
 /// A listener with a full backlog, so that connects hang.
 fn full_port(port: u16) -> (TcpListener, Vec<socket2::Socket>) {
-    let socket = || socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+    let socket =
+        || socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
     let (listener, address) = (socket(), std::net::SocketAddr::from(([127, 0, 0, 1], port)));
     listener.set_reuse_address(true).unwrap();
     listener.bind(&address.into()).unwrap();
@@ -211,7 +240,11 @@ fn full_port(port: u16) -> (TcpListener, Vec<socket2::Socket>) {
     // On loopback a connect either completes at once or waits for backlog space.
     while hung < 3 {
         let filler = socket();
-        hung += u32::from(filler.connect_timeout(&address.into(), Duration::from_millis(100)).is_err());
+        hung += u32::from(
+            filler
+                .connect_timeout(&address.into(), Duration::from_millis(100))
+                .is_err(),
+        );
         fillers.push(filler);
     }
     (listener.into(), fillers)
@@ -223,11 +256,19 @@ fn a_host_that_does_not_resolve_is_a_server_that_is_down() {
     let mut nowhere = address(1, 2);
     nowhere.host = "no-such-host.invalid".into();
     let there = address(3, three.local_addr().unwrap().port());
-    let members = [(1, nowhere), (2, address(free_port(), free_port())), (3, there)];
+    let members = [
+        (1, nowhere),
+        (2, address(free_port(), free_port())),
+        (3, there),
+    ];
     let mut member = Member::start(options(2, &members));
     notify(&mut member, 1, 1);
     notify(&mut member, 3, 1);
-    assert_eq!(read_greeting(&mut accept(&three)).0, 2, "the others are reached all the same");
+    assert_eq!(
+        read_greeting(&mut accept(&three)).0,
+        2,
+        "the others are reached all the same"
+    );
 }
 
 #[test]
@@ -236,10 +277,20 @@ fn garbage_closes_only_its_own_connection() {
     let mut three = dial(t.port);
     three.write_all(&greeting(3, t.three_port)).unwrap();
     t.member.wait_link(3, true);
-    let garbage: [&[u8]; 3] = [&(-5i64).to_be_bytes(), &[0xff; 64], b"GET / HTTP/1.1\r\n\r\n"];
+    let garbage: [&[u8]; 3] = [
+        &(-5i64).to_be_bytes(),
+        &[0xff; 64],
+        b"GET / HTTP/1.1\r\n\r\n",
+    ];
     // Address lists that are empty or too long.
     let lengths = [0i32, -1, 2049, i32::MAX].map(|length| {
-        [&(-65536i64).to_be_bytes()[..], &3i64.to_be_bytes(), &length.to_be_bytes(), &[b'a'; 3000]].concat()
+        [
+            &(-65536i64).to_be_bytes()[..],
+            &3i64.to_be_bytes(),
+            &length.to_be_bytes(),
+            &[b'a'; 3000],
+        ]
+        .concat()
     });
     for bytes in garbage.into_iter().chain(lengths.iter().map(Vec::as_slice)) {
         let mut socket = dial(t.port);
@@ -277,7 +328,10 @@ fn an_unresponsive_connection_to_a_smaller_id_is_probed_and_redialled() {
     read_greeting(&mut dead);
     assert_eq!(read_vote(&mut dead), vote(2, 7));
     let probe = read_vote(&mut dead);
-    assert_eq!((probe.state, probe.round, probe.zxid), (PeerState::Looking, 0, Zxid::NONE));
+    assert_eq!(
+        (probe.state, probe.round, probe.zxid),
+        (PeerState::Looking, 0, Zxid::NONE)
+    );
     assert!(is_closed(&mut dead));
     t.member.wait_link(1, false);
     let mut new = accept(&t.one);
@@ -291,7 +345,13 @@ fn an_unresponsive_connection_from_a_larger_id_is_replaced_through_a_greeting() 
     let mut dead = dial(t.port);
     dead.write_all(&greeting(3, t.three_port)).unwrap();
     t.member.wait_link(3, true);
-    t.member.peers.carry_out(&mut vec![PeerOutput::Ask { to: ServerId(3), notification: vote(2, 7) }], &[]);
+    t.member.peers.carry_out(
+        &mut vec![PeerOutput::Ask {
+            to: ServerId(3),
+            notification: vote(2, 7),
+        }],
+        &[],
+    );
     t.member.wait_link(3, false);
     assert_eq!(read_greeting(&mut accept(&t.three)).0, 2);
 }
@@ -302,8 +362,17 @@ fn a_connection_that_awaits_no_response_stays_open() {
     let mut three = dial(t.port);
     three.write_all(&greeting(3, t.three_port)).unwrap();
     t.member.wait_link(3, true);
-    let following = Notification { state: PeerState::Following, ..vote(1, 7) };
-    t.member.peers.carry_out(&mut vec![PeerOutput::Notify { to: ServerId(3), notification: following.clone() }], &[]);
+    let following = Notification {
+        state: PeerState::Following,
+        ..vote(1, 7)
+    };
+    t.member.peers.carry_out(
+        &mut vec![PeerOutput::Notify {
+            to: ServerId(3),
+            notification: following.clone(),
+        }],
+        &[],
+    );
     assert_eq!(read_vote(&mut three), following);
     // The deadline of a later connection serves as the clock.
     notify(&mut t.member, 1, 7);
@@ -329,7 +398,9 @@ fn unknown_servers_are_dialled_back_at_their_advertised_address() {
     for id in [0, i64::MAX] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut stranger = dial(t.port);
-        stranger.write_all(&greeting(id, listener.local_addr().unwrap().port())).unwrap();
+        stranger
+            .write_all(&greeting(id, listener.local_addr().unwrap().port()))
+            .unwrap();
         let mut back = accept(&listener);
         assert_eq!(read_greeting(&mut back).0, 2);
         back.write_all(&frame(&vote(1, 1))).unwrap();
@@ -344,7 +415,9 @@ fn at_most_32_unknown_servers_are_dialled_back() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let come = || {
         let mut stranger = dial(t.port);
-        stranger.write_all(&greeting(i64::MAX, listener.local_addr().unwrap().port())).unwrap();
+        stranger
+            .write_all(&greeting(i64::MAX, listener.local_addr().unwrap().port()))
+            .unwrap();
         stranger
     };
     let kept: Vec<_> = (0..32).map(|_| (come(), accept(&listener))).collect();
@@ -354,40 +427,68 @@ fn at_most_32_unknown_servers_are_dialled_back() {
     three.write_all(&greeting(3, t.three_port)).unwrap();
     t.member.wait_link(3, true);
     listener.set_nonblocking(true).unwrap();
-    assert_eq!(listener.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+    assert_eq!(
+        listener.accept().unwrap_err().kind(),
+        std::io::ErrorKind::WouldBlock
+    );
     drop(kept);
 }
 
 #[test]
 fn wildcard_addresses_are_not_dialled_back() {
     let t = between();
-    let (listener, wrong) = (TcpListener::bind("127.0.0.1:0").unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let (listener, wrong) = (
+        TcpListener::bind("127.0.0.1:0").unwrap(),
+        TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
     let port = |listener: &TcpListener| listener.local_addr().unwrap().port();
-    let wildcards = [format!("0.0.0.0:{}", port(&wrong)), format!("[::]:{}", port(&wrong))];
+    let wildcards = [
+        format!("0.0.0.0:{}", port(&wrong)),
+        format!("[::]:{}", port(&wrong)),
+    ];
     let say = |server, addresses: Vec<String>| {
         let mut bytes = Vec::new();
-        Greeting { server: ServerId(server), addresses }.write(&mut bytes);
+        Greeting {
+            server: ServerId(server),
+            addresses,
+        }
+        .write(&mut bytes);
         let mut link = dial(t.port);
         link.write_all(&bytes).unwrap();
         link
     };
     // An unknown server is dialled at its one specific address.
-    let _stranger = say(0, [&wildcards[..], &[format!("127.0.0.1:{}", port(&listener))]].concat());
+    let _stranger = say(
+        0,
+        [&wildcards[..], &[format!("127.0.0.1:{}", port(&listener))]].concat(),
+    );
     assert_eq!(read_greeting(&mut accept(&listener)).0, 2);
     // A member is dialled at its configured address.
     let _one = say(1, wildcards.to_vec());
     assert_eq!(read_greeting(&mut accept(&t.one)).0, 2);
     wrong.set_nonblocking(true).unwrap();
-    assert_eq!(wrong.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+    assert_eq!(
+        wrong.accept().unwrap_err().kind(),
+        std::io::ErrorKind::WouldBlock
+    );
 }
 
 #[test]
 fn two_members_that_dial_each_other_end_up_with_one_connection() {
     let ports: Vec<u16> = (0..4).map(|_| free_port()).collect();
-    let members = [(1, address(ports[0], ports[1])), (2, address(ports[2], ports[3]))];
-    let (mut one, mut two) = (Member::start(options(1, &members)), Member::start(options(2, &members)));
+    let members = [
+        (1, address(ports[0], ports[1])),
+        (2, address(ports[2], ports[3])),
+    ];
+    let (mut one, mut two) = (
+        Member::start(options(1, &members)),
+        Member::start(options(2, &members)),
+    );
     for round in 1..=50 {
-        let to = |to| PeerOutput::Notify { to: ServerId(to), notification: vote(to, round) };
+        let to = |to| PeerOutput::Notify {
+            to: ServerId(to),
+            notification: vote(to, round),
+        };
         one.peers.carry_out(&mut vec![to(2)], &[]);
         two.peers.carry_out(&mut vec![to(1)], &[]);
         while one.wait_vote().1.round != round {}
@@ -418,7 +519,10 @@ fn established(port: u16) -> usize {
 fn a_connection_to_the_leader_that_completes_after_a_role_change_is_closed() {
     let port = free_port();
     let (listener, queued) = full_port(port);
-    let members = [(1, address(port, free_port())), (2, address(free_port(), free_port()))];
+    let members = [
+        (1, address(port, free_port())),
+        (2, address(free_port(), free_port())),
+    ];
     let member = Member::start(options(2, &members));
     learner_dial::begin(&member.shared, ServerId(1), Duration::ZERO);
     // A dial that has not sent its SYN by then is cancelled earlier, and never connects.

@@ -33,14 +33,23 @@ fn restart_keeps_port_data_and_sessions() {
     assert!(is_closed(&server) && server.role().is_none());
     assert!(matches!(server.connect(), Err(Error::Stopped)));
     server.restart().unwrap();
-    assert_eq!((server.connect_string(), server.role()), (address, Some(Role::Standalone)));
-    eventually("the session resumes", || matches!(client.exists("/owned", false), Ok(Some(_))));
+    assert_eq!(
+        (server.connect_string(), server.role()),
+        (address, Some(Role::Standalone))
+    );
+    eventually("the session resumes", || {
+        matches!(client.exists("/owned", false), Ok(Some(_)))
+    });
 }
 
 #[test]
 fn data_dir_is_locked_and_outlives_the_server() {
     let dir = tempfile::tempdir().unwrap();
-    let start = || Server::builder().data_dir(dir.path().join("with \\ and space")).start();
+    let start = || {
+        Server::builder()
+            .data_dir(dir.path().join("with \\ and space"))
+            .start()
+    };
     let server = start().unwrap();
     create(&server.connect().unwrap(), "/kept").unwrap();
     assert!(matches!(start(), Err(Error::Start(_))));
@@ -53,18 +62,50 @@ fn data_dir_is_locked_and_outlives_the_server() {
 fn options_override_the_config_file() {
     let dir = tempfile::tempdir().unwrap();
     let (file, data) = (dir.path().join("zoo.cfg"), dir.path().join("data"));
-    std::fs::write(&file, format!("dataDir={}\ntickTime=2000\nadmin.enableServer=false", data.display())).unwrap();
-    let builder = Server::builder().config_file(file).in_memory().client_address(([127, 0, 0, 1], 0).into());
-    let server = builder.tick_time(Duration::from_millis(1000)).start().unwrap();
-    assert_eq!(server.connect().unwrap().session_timeout(), Duration::from_secs(20));
+    std::fs::write(
+        &file,
+        format!(
+            "dataDir={}\ntickTime=2000\nadmin.enableServer=false",
+            data.display()
+        ),
+    )
+    .unwrap();
+    let builder = Server::builder()
+        .config_file(file)
+        .in_memory()
+        .client_address(([127, 0, 0, 1], 0).into());
+    let server = builder
+        .tick_time(Duration::from_millis(1000))
+        .start()
+        .unwrap();
+    assert_eq!(
+        server.connect().unwrap().session_timeout(),
+        Duration::from_secs(20)
+    );
     assert!(!data.exists());
 }
 
 #[test]
 fn bad_options_are_reported() {
     let text = |error: Error| error.to_string();
-    assert!(text(Server::builder().set("tickTime", "soon").start().unwrap_err()).contains("tickTime"));
-    assert!(text(Server::builder().config_file("no-such.cfg").start().unwrap_err()).contains("no-such.cfg"));
+    assert!(
+        text(
+            Server::builder()
+                .set("tickTime", "soon")
+                .start()
+                .unwrap_err()
+        )
+        .contains("tickTime")
+    );
+    assert!(
+        text(
+            Server::builder()
+                .config_file("no-such.cfg")
+                .start()
+                .unwrap_err()
+        )
+        .contains("no-such.cfg")
+    );
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("zoo.cfg"), "admin.enableServer=false").unwrap();
     // Permissions would not stop root, but a link to itself does.
@@ -72,23 +113,44 @@ fn bad_options_are_reported() {
     std::os::unix::fs::symlink(&unreadable, &unreadable).unwrap();
     std::fs::create_dir(dir.path().join("myid")).unwrap();
     for (builder, expected) in [
-        (Server::builder().data_dir(&unreadable), format!("dataDir {unreadable:?} cannot be read").as_str()),
-        (Server::builder().data_dir(dir.path()), "myid: cannot be read"),
-        (Server::builder().server_id(1), "server_id is 1, but there is no membership"),
+        (
+            Server::builder().data_dir(&unreadable),
+            format!("dataDir {unreadable:?} cannot be read").as_str(),
+        ),
+        (
+            Server::builder().data_dir(dir.path()),
+            "myid: cannot be read",
+        ),
+        (
+            Server::builder().server_id(1),
+            "server_id is 1, but there is no membership",
+        ),
         (Server::builder().set("tickTime=100", 1), "is not a key"),
         (Server::builder().data_dir("padded "), "whitespace"),
         (Server::builder().set("dataLogDir", "logs"), "call data_dir"),
-        (Server::builder().tick_time(Duration::from_micros(500)), "at least 1 ms"),
-        (Server::builder().config_file(dir.path().join("zoo.cfg")).in_memory(), "no client port"),
+        (
+            Server::builder().tick_time(Duration::from_micros(500)),
+            "at least 1 ms",
+        ),
+        (
+            Server::builder()
+                .config_file(dir.path().join("zoo.cfg"))
+                .in_memory(),
+            "no client port",
+        ),
     ] {
         let error = text(builder.start().unwrap_err());
         assert!(error.contains(expected), "{error}");
     }
     assert!(text(TestEnsemble::start(0).unwrap_err()).contains("at least one voter"));
-    let reconfig = TestEnsemble::builder().configure(|_, member| member.set("reconfigEnabled", true));
+    let reconfig =
+        TestEnsemble::builder().configure(|_, member| member.set("reconfigEnabled", true));
     assert!(text(reconfig.start().unwrap_err()).contains("use config_file"));
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    let error = Server::builder().client_address(taken.local_addr().unwrap()).start().unwrap_err();
+    let error = Server::builder()
+        .client_address(taken.local_addr().unwrap())
+        .start()
+        .unwrap_err();
     assert!(text(error).contains("is another server running there?"));
 }
 
@@ -98,7 +160,10 @@ fn disk_failure_stops_only_the_server_and_acknowledges_nothing() {
         let disk = Arc::new(WatchedDisk::new(|_| {}));
         let (sender, failures) = mpsc::channel();
         let builder = Server::builder().disk(disk.clone());
-        let mut server = builder.on_failure(move |failure| sender.send(failure.clone()).unwrap()).start().unwrap();
+        let mut server = builder
+            .on_failure(move |failure| sender.send(failure.clone()).unwrap())
+            .start()
+            .unwrap();
         let client = server.connect().unwrap();
         disk.fail_log_call(nth);
         let mut acknowledged = 0;
@@ -107,13 +172,19 @@ fn disk_failure_stops_only_the_server_and_acknowledges_nothing() {
             acknowledged += 1;
         }
         let failure = failures.recv_timeout(TIMEOUT).unwrap();
-        assert_eq!((failure.kind(), failure.exit_code()), (FailureKind::Disk, 1));
+        assert_eq!(
+            (failure.kind(), failure.exit_code()),
+            (FailureKind::Disk, 1)
+        );
         eventually("the port closes", || is_closed(&server));
         assert_eq!(server.stop(), Err(failure));
 
         server.restart().unwrap();
         let client = server.connect().unwrap();
-        assert!(server.failure().is_none() && (0..acknowledged).all(|n| exists(&client, &format!("/n{n}"))));
+        assert!(
+            server.failure().is_none()
+                && (0..acknowledged).all(|n| exists(&client, &format!("/n{n}")))
+        );
     }
 }
 
@@ -129,7 +200,12 @@ fn panic_stops_only_the_server() {
     eventually("the port closes", || is_closed(&server));
     let failure = server.stop().unwrap_err();
     assert_eq!(failure.kind(), FailureKind::Panic);
-    assert!(failure.to_string().starts_with("thread disk panicked: injected panic"), "{failure}");
+    assert!(
+        failure
+            .to_string()
+            .starts_with("thread disk panicked: injected panic"),
+        "{failure}"
+    );
 }
 
 const RESTORE: &str = "admin.enableServer=true\nadmin.restore.enabled=true";
@@ -138,7 +214,9 @@ const RESTORE: &str = "admin.enableServer=true\nadmin.restore.enabled=true";
 fn prepare_restore(client: &Client) -> Vec<u8> {
     create(client, "/replaced").unwrap();
     client.auth("digest", b"root:secret").unwrap();
-    client.set_acl("/", &[Acl::new(Perms::ALL, Id::new("auth", ""))], -1).unwrap();
+    client
+        .set_acl("/", &[Acl::new(Perms::ALL, Id::new("auth", ""))], -1)
+        .unwrap();
     let dir = tempfile::tempdir().unwrap();
     drop(Server::builder().data_dir(dir.path()).start().unwrap());
     std::fs::read(dir.path().join("version-2/snapshot.0")).unwrap()
@@ -147,34 +225,56 @@ fn prepare_restore(client: &Client) -> Vec<u8> {
 fn upload(server: &Server, snapshot: &[u8]) {
     let mut socket = TcpStream::connect(("127.0.0.1", server.admin_port().unwrap())).unwrap();
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
-    let head = "POST /commands/restore HTTP/1.1\r\nHost: localhost\r\nAuthorization: digest root:secret";
-    write!(socket, "{head}\r\nContent-Length: {}\r\n\r\n", snapshot.len()).unwrap();
+    let head =
+        "POST /commands/restore HTTP/1.1\r\nHost: localhost\r\nAuthorization: digest root:secret";
+    write!(
+        socket,
+        "{head}\r\nContent-Length: {}\r\n\r\n",
+        snapshot.len()
+    )
+    .unwrap();
     socket.write_all(snapshot).unwrap();
     let mut response = String::new();
     socket.read_to_string(&mut response).unwrap();
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     drop(socket);
     eventually("a failure", || server.failure().is_some());
-    assert_eq!(server.failure().unwrap().kind(), FailureKind::RestartRequired);
+    assert_eq!(
+        server.failure().unwrap().kind(),
+        FailureKind::RestartRequired
+    );
 }
 
 #[test]
 fn restore_halts_the_server_even_if_the_handler_panics() {
-    let mut server = Server::builder().config_text(RESTORE).on_failure(|_| panic!("injected")).start().unwrap();
+    let mut server = Server::builder()
+        .config_text(RESTORE)
+        .on_failure(|_| panic!("injected"))
+        .start()
+        .unwrap();
     let admin = ("127.0.0.1", server.admin_port().unwrap());
     upload(&server, &prepare_restore(&server.connect().unwrap()));
-    eventually("the AdminServer stops", || TcpStream::connect(admin).is_err());
+    eventually("the AdminServer stops", || {
+        TcpStream::connect(admin).is_err()
+    });
     server.restart().unwrap();
     assert!(!exists(&server.connect().unwrap(), "/replaced"));
 }
 
 #[test]
 fn one_restart_completes_an_ensembles_restore() {
-    let mut ensemble = TestEnsemble::builder().configure(|_, member| member.config_text(RESTORE)).start().unwrap();
+    let mut ensemble = TestEnsemble::builder()
+        .configure(|_, member| member.config_text(RESTORE))
+        .start()
+        .unwrap();
     let snapshot = prepare_restore(&ensemble.connect().unwrap());
     // Every member must have the new ACL.
-    ensemble.ids().for_each(|id| drop(ensemble.member(id).unwrap().connect().unwrap()));
-    ensemble.ids().for_each(|id| upload(ensemble.member(id).unwrap(), &snapshot));
+    ensemble
+        .ids()
+        .for_each(|id| drop(ensemble.member(id).unwrap().connect().unwrap()));
+    ensemble
+        .ids()
+        .for_each(|id| upload(ensemble.member(id).unwrap(), &snapshot));
     ensemble.restart(1).unwrap();
     assert!(!exists(&ensemble.connect().unwrap(), "/replaced"));
 }
@@ -189,32 +289,56 @@ fn member_restarts_after_its_membership_moved_to_a_dynamic_file() {
         member.config_file(file(id)).in_memory().set("preAllocSize", 64)
     });
     let mut ensemble = builder.start().unwrap();
-    eventually("zoo.cfg is rewritten", || std::fs::read_to_string(file(1)).unwrap().contains("dynamicConfigFile"));
+    eventually("zoo.cfg is rewritten", || {
+        std::fs::read_to_string(file(1))
+            .unwrap()
+            .contains("dynamicConfigFile")
+    });
     ensemble.restart(1).unwrap();
     create(&ensemble.member(1).unwrap().connect().unwrap(), "/after").unwrap();
 }
 
 #[test]
 fn trailing_backslash_does_not_swallow_the_next_option() {
-    let server = Server::builder().config_text("misspelt=a\\").tick_time(Duration::from_secs(1)).start().unwrap();
-    assert_eq!(server.connect().unwrap().session_timeout(), Duration::from_secs(20));
-    assert!(server.warnings().iter().any(|warning| warning.contains("misspelt")), "{:?}", server.warnings());
+    let server = Server::builder()
+        .config_text("misspelt=a\\")
+        .tick_time(Duration::from_secs(1))
+        .start()
+        .unwrap();
+    assert_eq!(
+        server.connect().unwrap().session_timeout(),
+        Duration::from_secs(20)
+    );
+    assert!(
+        server
+            .warnings()
+            .iter()
+            .any(|warning| warning.contains("misspelt")),
+        "{:?}",
+        server.warnings()
+    );
 }
 
 #[test]
 fn ensemble_continues_after_the_leaders_disk_fails() {
     let disks = [(); 3].map(|()| Arc::new(WatchedDisk::new(|_| {})));
-    let builder = TestEnsemble::builder().configure(|id, member| member.disk(disks[id as usize - 1].clone()));
+    let builder =
+        TestEnsemble::builder().configure(|id, member| member.disk(disks[id as usize - 1].clone()));
     let mut ensemble = builder.start().unwrap();
     let (leader, client) = (ensemble.leader().unwrap(), ensemble.connect().unwrap());
     disks[leader as usize - 1].fail_log_call(1);
     // The followers alone may commit it.
     let _ = create(&client, "/either");
-    eventually("the port closes", || is_closed(ensemble.member(leader).unwrap()));
+    eventually("the port closes", || {
+        is_closed(ensemble.member(leader).unwrap())
+    });
     assert_ne!(ensemble.leader().unwrap(), leader);
     create(&ensemble.connect().unwrap(), "/after").unwrap();
     ensemble.restart(leader).unwrap();
-    assert!(exists(&ensemble.member(leader).unwrap().connect().unwrap(), "/after"));
+    assert!(exists(
+        &ensemble.member(leader).unwrap().connect().unwrap(),
+        "/after"
+    ));
 }
 
 #[test]
@@ -247,12 +371,23 @@ fn members_stop_and_rejoin_with_their_ports() {
     ensemble.stop(first).unwrap();
     let second = ensemble.leader().unwrap();
     ensemble.kill(second).unwrap();
-    assert!(matches!(ensemble.leader(), Err(Error::NoQuorum { running: 1, voters: 3, .. })));
+    assert!(matches!(
+        ensemble.leader(),
+        Err(Error::NoQuorum {
+            running: 1,
+            voters: 3,
+            ..
+        })
+    ));
     assert!(matches!(ensemble.restart(5), Err(Error::NoSuchMember(5))));
     ensemble.restart(first).unwrap();
     ensemble.restart(second).unwrap();
     ensemble.leader().unwrap();
-    assert!(ensemble.ids().all(|id| exists(&ensemble.member(id).unwrap().connect().unwrap(), "/kept")));
+    assert!(
+        ensemble
+            .ids()
+            .all(|id| exists(&ensemble.member(id).unwrap().connect().unwrap(), "/kept"))
+    );
     assert_eq!(ensemble.connect_string(), addresses);
 }
 
@@ -264,6 +399,8 @@ fn expired_session_loses_its_ephemerals() {
         client.create("/owned", "", CreateMode::Ephemeral).unwrap();
         ensemble.expire_session(client.session()).unwrap();
         assert!(!exists(&ensemble.connect().unwrap(), "/owned"));
-        eventually("the client learns", || matches!(client.ping(), Err(ClientError::SessionExpired { .. })));
+        eventually("the client learns", || {
+            matches!(client.ping(), Err(ClientError::SessionExpired { .. }))
+        });
     }
 }

@@ -54,11 +54,20 @@ fn check_cycles(name: &str, threads: usize, cycles: usize, cycle: impl Fn(usize)
     }
     assert_eq!(counts(), before, "{name}: threads and descriptors");
     let bytes = LIVE_BYTES.load(Relaxed);
-    assert!(bytes <= bytes_max, "{name}: {bytes} bytes are live, expected at most {bytes_max}");
+    assert!(
+        bytes <= bytes_max,
+        "{name}: {bytes} bytes are live, expected at most {bytes_max}"
+    );
 }
 
 fn fill(client: &Client) {
-    client.create("/node-", vec![0; NODE_BYTES], CreateMode::PersistentSequential).unwrap();
+    client
+        .create(
+            "/node-",
+            vec![0; NODE_BYTES],
+            CreateMode::PersistentSequential,
+        )
+        .unwrap();
 }
 
 /// Switches on HTTP, TLS and the optional threads.
@@ -79,8 +88,12 @@ fn with_features(builder: ServerBuilder, dir: &Path) -> ServerBuilder {
 /// Starts an HTTP worker. The connection stays open.
 fn query_admin_server(server: &Server) -> TcpStream {
     let mut socket = TcpStream::connect(("127.0.0.1", server.admin_port().unwrap())).unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-    socket.write_all(b"GET /commands/mntr HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+    socket
+        .set_read_timeout(Some(Duration::from_secs(60)))
+        .unwrap();
+    socket
+        .write_all(b"GET /commands/mntr HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        .unwrap();
     let mut status = [0; 12];
     socket.read_exact(&mut status).unwrap();
     assert_eq!(&status, b"HTTP/1.1 200");
@@ -90,7 +103,11 @@ fn query_admin_server(server: &Server) -> TcpStream {
 #[test]
 fn start_and_stop_cycles_leak_nothing() {
     let [threads, _] = counts();
-    let long = if std::env::var("TEST_FULL").is_ok_and(|full| full == "yes") { 100 } else { 6 };
+    let long = if std::env::var("TEST_FULL").is_ok_and(|full| full == "yes") {
+        100
+    } else {
+        6
+    };
     check_cycles("standalone", threads, 100, |n| {
         let mut server = Server::builder().start().unwrap();
         let client = server.connect().unwrap();
@@ -103,15 +120,24 @@ fn start_and_stop_cycles_leak_nothing() {
     });
     check_cycles("directory, HTTP and TLS", threads, long, |n| {
         let dir = tempfile::tempdir().unwrap();
-        let mut server = with_features(Server::builder(), dir.path()).data_dir(dir.path()).start().unwrap();
+        let mut server = with_features(Server::builder(), dir.path())
+            .data_dir(dir.path())
+            .start()
+            .unwrap();
         fill(&server.connect().unwrap());
         let _socket = query_admin_server(&server);
-        if n % 2 == 0 { server.stop().unwrap() } else { server.kill() }
+        if n % 2 == 0 {
+            server.stop().unwrap()
+        } else {
+            server.kill()
+        }
     });
     check_cycles("ensemble", threads, long, |n| {
         let dir = tempfile::tempdir().unwrap();
-        let mut ensemble =
-            TestEnsemble::builder().configure(|_, member| with_features(member, dir.path())).start().unwrap();
+        let mut ensemble = TestEnsemble::builder()
+            .configure(|_, member| with_features(member, dir.path()))
+            .start()
+            .unwrap();
         fill(&ensemble.connect().unwrap());
         ensemble.restart(n as i64 % 3 + 1).unwrap();
     });

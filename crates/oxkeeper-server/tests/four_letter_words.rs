@@ -46,7 +46,12 @@ fn fragmented_word_gets_a_response() {
 #[test]
 fn bytes_after_a_word_are_ignored() {
     let server = TestServer::start("");
-    for bytes in [&b"ruok\n"[..], b"ruok\r\n", b"ruok srvr", b"ruok\0\0\0\x01\xff"] {
+    for bytes in [
+        &b"ruok\n"[..],
+        b"ruok\r\n",
+        b"ruok srvr",
+        b"ruok\0\0\0\x01\xff",
+    ] {
         assert_eq!(server.query_bytes(bytes), "imok", "{bytes:?}");
     }
 }
@@ -56,7 +61,11 @@ fn a_word_counts_as_one_packet_received_and_none_sent() {
     let server = TestServer::start("");
     let metrics = || {
         let srvr = server.query("srvr");
-        let of = |name: &str| srvr.lines().find_map(|line| line.strip_prefix(name)?.parse::<u64>().ok()).unwrap();
+        let of = |name: &str| {
+            srvr.lines()
+                .find_map(|line| line.strip_prefix(name)?.parse::<u64>().ok())
+                .unwrap()
+        };
         (of("Received: "), of("Sent: "))
     };
     assert_eq!(metrics(), (1, 0), "the word itself");
@@ -76,9 +85,18 @@ fn hash_lists_digests_with_their_zxids() {
         client.call(&create(n, &format!("/n{n}"), b"", 0));
     }
     let hash = server.query("hash");
-    let lines: Vec<(&str, i64)> =
-        hash.lines().map(|line| line.split_once(": ").map(|(z, d)| (z, d.parse().unwrap())).unwrap()).collect();
-    assert!(matches!(lines[..], [("80", first), ("100", second)] if first != second), "{hash}");
+    let lines: Vec<(&str, i64)> = hash
+        .lines()
+        .map(|line| {
+            line.split_once(": ")
+                .map(|(z, d)| (z, d.parse().unwrap()))
+                .unwrap()
+        })
+        .collect();
+    assert!(
+        matches!(lines[..], [("80", first), ("100", second)] if first != second),
+        "{hash}"
+    );
 }
 
 #[test]
@@ -95,10 +113,16 @@ fn addresses_are_in_javas_form() {
     let port = client.socket.local_addr().unwrap().port();
     for word in ["cons", "stat"] {
         let response = server.query(word);
-        assert!(response.contains(&format!(" /[0:0:0:0:0:0:0:1]:{port}[1](")), "{response}");
+        assert!(
+            response.contains(&format!(" /[0:0:0:0:0:0:0:1]:{port}[1](")),
+            "{response}"
+        );
     }
     let dump = server.query("dump");
-    assert!(dump.contains(&format!("\tip: /[0:0:0:0:0:0:0:1]:{port} sessionId: 0x")), "{dump}");
+    assert!(
+        dump.contains(&format!("\tip: /[0:0:0:0:0:0:0:1]:{port} sessionId: 0x")),
+        "{dump}"
+    );
 }
 
 #[test]
@@ -108,19 +132,33 @@ fn operation_names_match_zookeeper() {
     let last = |client: &mut Client, frame: &[u8]| {
         client.call(frame);
         let cons = server.query("cons");
-        let mine = cons.lines().find(|line| line.contains(&format!("sid=0x{:x},", client.session))).unwrap();
-        mine.split(",lop=").nth(1).unwrap().split(',').next().unwrap().to_string()
+        let mine = cons
+            .lines()
+            .find(|line| line.contains(&format!("sid=0x{:x},", client.session)))
+            .unwrap();
+        mine.split(",lop=")
+            .nth(1)
+            .unwrap()
+            .split(',')
+            .next()
+            .unwrap()
+            .to_string()
     };
     let int = |n: i32| n.to_be_bytes().to_vec();
     let path = |tail: Vec<u8>| [text("/a"), tail].concat();
     let open = [int(1), int(31), text("world"), text("anyone")].concat();
-    let create = |name: &str, flags: i32| [text(name), frame(b""), open.clone(), int(flags)].concat();
+    let create =
+        |name: &str, flags: i32| [text(name), frame(b""), open.clone(), int(flags)].concat();
     let end = [int(-1), vec![1], int(-1)].concat();
     for (op, body, expected) in [
         (1, create("/a", 0), "CREA"),
         (15, create("/b", 0), "CREA"),
         (19, create("/c", 4), "CREA"),
-        (21, [create("/d", 5), 1000i64.to_be_bytes().to_vec()].concat(), "CREA"),
+        (
+            21,
+            [create("/d", 5), 1000i64.to_be_bytes().to_vec()].concat(),
+            "CREA",
+        ),
         (2, [text("/b"), int(-1)].concat(), "DELE"),
         (3, path(vec![0]), "EXIS"),
         (4, path(vec![0]), "GETD"),
@@ -137,7 +175,11 @@ fn operation_names_match_zookeeper() {
         (17, path(int(4)), "CHKW"),
         (18, path(int(4)), "REMW"),
         (101, [vec![0; 8], int(0), int(0), int(0)].concat(), "SETW"),
-        (105, [vec![0; 8], int(0), int(0), int(0), int(0), int(0)].concat(), "STW2"),
+        (
+            105,
+            [vec![0; 8], int(0), int(0), int(0), int(0), int(0)].concat(),
+            "STW2",
+        ),
         (103, text("/"), "GETE"),
         (107, vec![], "HOMI"),
     ] {
@@ -168,9 +210,15 @@ fn srvr_and_stat() {
     let srvr = server.query("srvr");
     let lines: Vec<&str> = srvr.lines().collect();
     let (version, date) = lines[0].split_once(", built on ").unwrap();
-    assert!(version.starts_with("Zookeeper version: 3.9.6-oxkeeper-") && date == "unknown", "{srvr}");
+    assert!(
+        version.starts_with("Zookeeper version: 3.9.6-oxkeeper-") && date == "unknown",
+        "{srvr}"
+    );
     let shapes: Vec<String> = lines[1..].iter().map(|line| shape(line)).collect();
-    assert!(shapes[0].starts_with("Latency min/avg/max: 9/9.9/9"), "{srvr}");
+    assert!(
+        shapes[0].starts_with("Latency min/avg/max: 9/9.9/9"),
+        "{srvr}"
+    );
     assert_eq!(
         shapes[1..],
         [
@@ -183,7 +231,10 @@ fn srvr_and_stat() {
             "Node count: 9"
         ]
     );
-    assert!(srvr.contains("\nZxid: 0x2\n") && srvr.ends_with("Node count: 6\n"), "{srvr}");
+    assert!(
+        srvr.contains("\nZxid: 0x2\n") && srvr.ends_with("Node count: 6\n"),
+        "{srvr}"
+    );
 
     let stat = server.query("stat");
     let lines: Vec<String> = stat.lines().map(shape).collect();
@@ -203,9 +254,15 @@ fn cons_reports_the_last_operation() {
     let cons = server.query("cons");
     let lines: Vec<&str> = cons.lines().collect();
     let mine = lines.iter().find(|line| line.contains(",sid=")).unwrap();
-    let expected = format!("(queued=0,recved=5,sent=5,sid=0x{:x},lop=GETD,est=", client.session);
+    let expected = format!(
+        "(queued=0,recved=5,sent=5,sid=0x{:x},lop=GETD,est=",
+        client.session
+    );
     assert!(mine.contains(&expected), "{cons}");
-    assert!(mine.contains(",to=10000,lcxid=0x3,lzxid=0x2,lresp="), "{cons}");
+    assert!(
+        mine.contains(",to=10000,lcxid=0x3,lzxid=0x2,lresp="),
+        "{cons}"
+    );
     let tail = shape(mine.split(",lresp=").nth(1).unwrap());
     assert_eq!(tail, "9,llat=9,minlat=9,avglat=9,maxlat=9)");
     assert!(cons.ends_with("\n\n"), "a blank line at the end");
@@ -214,7 +271,10 @@ fn cons_reports_the_last_operation() {
     let cons = server.query("cons");
     assert!(cons.contains("recved=0,sent=0,sid="), "{cons}");
     assert!(cons.contains(",lop=NA,est="), "{cons}");
-    assert!(cons.contains(",to=10000,lzxid=0xffffffffffffffff,lresp=0,"), "{cons}");
+    assert!(
+        cons.contains(",to=10000,lzxid=0xffffffffffffffff,lresp=0,"),
+        "{cons}"
+    );
 }
 
 #[test]
@@ -222,7 +282,10 @@ fn the_handshake_is_an_operation_too() {
     let server = TestServer::start("");
     let _client = server.client();
     let cons = server.query("cons");
-    assert!(cons.contains("recved=1,sent=1,sid=") && cons.contains(",lop=SESS,"), "{cons}");
+    assert!(
+        cons.contains("recved=1,sent=1,sid=") && cons.contains(",lop=SESS,"),
+        "{cons}"
+    );
 }
 
 #[test]
@@ -235,9 +298,18 @@ fn watches_are_listed_by_session_and_by_path() {
     exists.push(1);
     client.call(&request(3, 3, &exists));
     let session = client.session;
-    assert_eq!(server.query("wchs"), "1 connections watching 2 paths\nTotal watches:2\n");
-    assert_eq!(server.query("wchc"), format!("0x{session:x}\n\t/e\n\t/nope\n\n"));
-    assert_eq!(server.query("wchp"), format!("/e\n\t0x{session:x}\n/nope\n\t0x{session:x}\n\n"));
+    assert_eq!(
+        server.query("wchs"),
+        "1 connections watching 2 paths\nTotal watches:2\n"
+    );
+    assert_eq!(
+        server.query("wchc"),
+        format!("0x{session:x}\n\t/e\n\t/nope\n\n")
+    );
+    assert_eq!(
+        server.query("wchp"),
+        format!("/e\n\t0x{session:x}\n/nope\n\t0x{session:x}\n\n")
+    );
 }
 
 #[test]
@@ -248,27 +320,54 @@ fn dump_lists_sessions_ephemerals_and_connections() {
     let dump = server.query("dump");
     let session = format!("0x{:x}", client.session);
     let lines: Vec<String> = dump.replace(&session, "SID").lines().map(shape).collect();
-    assert_eq!(lines[..2], ["SessionTracker dump:", "Session Sets (9)/(9):"]);
-    assert!(lines[2].starts_with("9 expire at ") && lines[2].ends_with(" UTC 9:"), "{dump}");
+    assert_eq!(
+        lines[..2],
+        ["SessionTracker dump:", "Session Sets (9)/(9):"]
+    );
+    assert!(
+        lines[2].starts_with("9 expire at ") && lines[2].ends_with(" UTC 9:"),
+        "{dump}"
+    );
     assert_eq!(
         lines[3..8],
-        ["\tSID", "ephemeral nodes dump:", "Sessions with Ephemerals (9):", "SID:", "\t/e"],
+        [
+            "\tSID",
+            "ephemeral nodes dump:",
+            "Sessions with Ephemerals (9):",
+            "SID:",
+            "\t/e"
+        ],
         "{dump}"
     );
     assert_eq!(lines[8], "Connections dump:");
     assert_eq!(lines[9], "Connections Sets (9)/(9):");
-    assert!(lines.iter().any(|line| line == "\tip: /9.9.9.9:9 sessionId: SID"), "{dump}");
+    assert!(
+        lines
+            .iter()
+            .any(|line| line == "\tip: /9.9.9.9:9 sessionId: SID"),
+        "{dump}"
+    );
     // ZooKeeper keeps listing a session that has no ephemeral nodes left.
-    client.call(&request(2, 2, &[text("/e"), (-1_i32).to_be_bytes().to_vec()].concat()));
+    client.call(&request(
+        2,
+        2,
+        &[text("/e"), (-1_i32).to_be_bytes().to_vec()].concat(),
+    ));
     let dump = server.query("dump");
-    assert!(dump.contains("\nSessions with Ephemerals (0):\nConnections dump:\n"), "{dump}");
+    assert!(
+        dump.contains("\nSessions with Ephemerals (0):\nConnections dump:\n"),
+        "{dump}"
+    );
 }
 
 #[test]
 fn conf_shows_the_settings() {
     let server = TestServer::start("maxClientCnxns=17");
     let conf = server.query("conf");
-    let keys: Vec<&str> = conf.lines().map(|line| line.split('=').next().unwrap()).collect();
+    let keys: Vec<&str> = conf
+        .lines()
+        .map(|line| line.split('=').next().unwrap())
+        .collect();
     assert_eq!(
         keys,
         [
@@ -304,21 +403,51 @@ fn conf_shows_the_settings() {
 fn envi_and_dirs_have_their_keys() {
     let server = TestServer::start("");
     let envi = server.query("envi");
-    assert!(envi.starts_with("Environment:\nzookeeper.version=3.9.6-"), "{envi}");
-    for key in ["host.name", "java.version", "os.name", "os.arch", "user.name", "user.dir", "os.memory.max"] {
-        assert!(envi.lines().any(|line| line.starts_with(&format!("{key}="))), "{key} in {envi}");
+    assert!(
+        envi.starts_with("Environment:\nzookeeper.version=3.9.6-"),
+        "{envi}"
+    );
+    for key in [
+        "host.name",
+        "java.version",
+        "os.name",
+        "os.arch",
+        "user.name",
+        "user.dir",
+        "os.memory.max",
+    ] {
+        assert!(
+            envi.lines()
+                .any(|line| line.starts_with(&format!("{key}="))),
+            "{key} in {envi}"
+        );
     }
-    assert_eq!(shape(&server.query("dirs")), "datadir_size: 9\nlogdir_size: 9\n");
+    assert_eq!(
+        shape(&server.query("dirs")),
+        "datadir_size: 9\nlogdir_size: 9\n"
+    );
 }
 
 #[test]
 fn mntr_has_every_zookeeper_metric() {
     let server = TestServer::start("");
     let mntr = server.query("mntr");
-    let ours: BTreeSet<&str> =
-        mntr.lines().map(|line| line.strip_prefix("zk_").unwrap().split('\t').next().unwrap()).collect();
+    let ours: BTreeSet<&str> = mntr
+        .lines()
+        .map(|line| {
+            line.strip_prefix("zk_")
+                .unwrap()
+                .split('\t')
+                .next()
+                .unwrap()
+        })
+        .collect();
     let theirs: BTreeSet<&str> = include_str!("mntr-3.9.5.txt").lines().collect();
-    assert_eq!(theirs.difference(&ours).collect::<Vec<_>>(), Vec::<&&str>::new(), "missing");
+    assert_eq!(
+        theirs.difference(&ours).collect::<Vec<_>>(),
+        Vec::<&&str>::new(),
+        "missing"
+    );
     assert_eq!(ours.len(), mntr.lines().count(), "each name once");
 }
 
@@ -331,9 +460,12 @@ fn counters_of_mechanisms_that_do_not_exist_stay_0() {
     client.call(&get(3, "/a", true));
     drop(client);
     common::eventually("the watch is gone", || server.metric("watch_count") == "0");
-    for name in
-        ["response_packet_cache_hits", "response_packet_cache_misses", "dead_watchers_queued", "dead_watchers_cleared"]
-    {
+    for name in [
+        "response_packet_cache_hits",
+        "response_packet_cache_misses",
+        "dead_watchers_queued",
+        "dead_watchers_cleared",
+    ] {
         assert_eq!(server.metric(name), "0", "{name}");
     }
 }
@@ -357,9 +489,14 @@ fn mntr_counts() {
     ] {
         assert_eq!(server.metric(name), value, "{name}");
     }
-    for name in
-        ["packets_received", "packets_sent", "cnt_readlatency", "cnt_updatelatency", "cnt_fsynctime", "response_bytes"]
-    {
+    for name in [
+        "packets_received",
+        "packets_sent",
+        "cnt_readlatency",
+        "cnt_updatelatency",
+        "cnt_fsynctime",
+        "response_bytes",
+    ] {
         assert_ne!(server.metric(name), "0", "{name}");
     }
     assert_ne!(server.metric("last_client_response_size"), "-1");
@@ -391,7 +528,10 @@ fn mntr_counts_bytes_by_first_level_node() {
     ] {
         assert_eq!(server.metric(name), value, "{name}");
     }
-    assert!(!server.query("mntr").contains("nope"), "missing nodes are not counted");
+    assert!(
+        !server.query("mntr").contains("nope"),
+        "missing nodes are not counted"
+    );
 }
 
 #[test]
@@ -406,7 +546,10 @@ fn mntr_adds_up_quotas_by_first_level_node() {
         ("/zookeeper/quota/a/b", ""),
         ("/zookeeper/quota/a/zookeeper_limits", "count=5,bytes=100"),
         ("/zookeeper/quota/a/zookeeper_stats", "count=0,bytes=0"),
-        ("/zookeeper/quota/a/b/zookeeper_limits", "count=9,bytes=-1=;countHardLimit=2"),
+        (
+            "/zookeeper/quota/a/b/zookeeper_limits",
+            "count=9,bytes=-1=;countHardLimit=2",
+        ),
         ("/zookeeper/quota/a/b/zookeeper_stats", "count=0,bytes=0"),
         ("/a/b/c", "four"),
     ] {
@@ -421,7 +564,11 @@ fn mntr_adds_up_quotas_by_first_level_node() {
         ("bytes_usage", "4"),
         ("exceeded_error", "2"),
     ] {
-        assert_eq!(server.metric(&format!("a_quota_{name}_per_namespace")), value, "{name}");
+        assert_eq!(
+            server.metric(&format!("a_quota_{name}_per_namespace")),
+            value,
+            "{name}"
+        );
     }
 }
 
@@ -429,14 +576,25 @@ fn mntr_adds_up_quotas_by_first_level_node() {
 fn words_outside_of_the_whitelist_are_not_run() {
     let server = TestServer::start("4lw.commands.whitelist=ruok");
     assert_eq!(server.query("ruok"), "imok");
-    assert!(server.query("srvr").starts_with("Zookeeper version"), "always allowed");
-    assert_eq!(server.query("stat"), "stat is not executed because it is not in the whitelist.\n");
+    assert!(
+        server.query("srvr").starts_with("Zookeeper version"),
+        "always allowed"
+    );
+    assert_eq!(
+        server.query("stat"),
+        "stat is not executed because it is not in the whitelist.\n"
+    );
 }
 
 #[test]
 fn pause_monitor_runs_when_enabled() {
     let server = TestServer::start("jvm.pause.monitor=true\njvm.pause.sleep.time.ms=5");
-    let looks = |server: &TestServer| server.metric("cnt_jvm_pause_time_ms").parse::<u64>().unwrap();
+    let looks = |server: &TestServer| {
+        server
+            .metric("cnt_jvm_pause_time_ms")
+            .parse::<u64>()
+            .unwrap()
+    };
     eventually("the monitor has taken a few samples", || looks(&server) > 3);
     let server = TestServer::start("");
     assert_eq!(looks(&server), 0);

@@ -20,13 +20,23 @@ fn hung_disk_blocks_clients_with_bounded_memory() {
     );
     let mut clients: Vec<Client> = (0..REQUESTS).map(|_| server.client()).collect();
     assert_eq!(clients[0].call(&create(1, "/a", b"", 0)).error, 0);
-    let outstanding = || server.metric("outstanding_requests").parse::<usize>().unwrap();
+    let outstanding = || {
+        server
+            .metric("outstanding_requests")
+            .parse::<usize>()
+            .unwrap()
+    };
     let data = vec![b'x'; 900_000];
     let shut = gate.shut();
-    let sockets: Vec<TcpStream> = clients.iter().map(|client| client.socket.try_clone().unwrap()).collect();
+    let sockets: Vec<TcpStream> = clients
+        .iter()
+        .map(|client| client.socket.try_clone().unwrap())
+        .collect();
     let request = set(2, "/a", &data);
     let sender = std::thread::spawn(move || {
-        sockets.into_iter().for_each(|mut socket| std::io::Write::write_all(&mut socket, &request).unwrap());
+        sockets
+            .into_iter()
+            .for_each(|mut socket| std::io::Write::write_all(&mut socket, &request).unwrap());
     });
     // Waits until the number of outstanding requests stops growing.
     let (mut last, mut since, end) = (0, Instant::now(), Instant::now() + TIMEOUT);
@@ -38,18 +48,29 @@ fn hung_disk_blocks_clients_with_bounded_memory() {
         }
         std::thread::sleep(Duration::from_millis(20));
     }
-    assert!(last < DISK_BYTES_MAX / data.len() + 30, "{last} requests of {REQUESTS} were accepted");
+    assert!(
+        last < DISK_BYTES_MAX / data.len() + 30,
+        "{last} requests of {REQUESTS} were accepted"
+    );
     drop(shut);
-    clients.iter_mut().for_each(|client| assert_eq!(client.receive().xid, 2));
+    clients
+        .iter_mut()
+        .for_each(|client| assert_eq!(client.receive().xid, 2));
     sender.join().unwrap();
 }
 
 /// Retries on one server until the node exists.
 fn create_on(server: &Server, path: &str) {
     eventually(path, || {
-        let created = server.connect().map(|client| client.create(path, "", CreateMode::Persistent));
+        let created = server
+            .connect()
+            .map(|client| client.create(path, "", CreateMode::Persistent));
         // An earlier attempt may have succeeded without a response.
-        created.is_ok_and(|result| result.err().is_none_or(|error| error.is(ErrorCode::NodeExists)))
+        created.is_ok_and(|result| {
+            result
+                .err()
+                .is_none_or(|error| error.is(ErrorCode::NodeExists))
+        })
     });
 }
 
@@ -58,16 +79,22 @@ fn leader_with_a_hung_disk_steps_down_and_later_follows() {
     let gates: [Gate; 3] = Default::default();
     let gate = |id: i64| &gates[id as usize - 1];
     let lines = "tickTime=500\ninitLimit=20\nsyncLimit=6\nmaxSessionTimeout=60000";
-    let builder =
-        TestEnsemble::builder().configure(|id, server| server.config_text(lines).disk(Arc::new(gate(id).disk())));
+    let builder = TestEnsemble::builder()
+        .configure(|id, server| server.config_text(lines).disk(Arc::new(gate(id).disk())));
     let ensemble = builder.start().unwrap();
-    let (first, member) = (ensemble.leader().unwrap(), |id| ensemble.member(id).unwrap());
+    let (first, member) = (ensemble.leader().unwrap(), |id| {
+        ensemble.member(id).unwrap()
+    });
     let (hung, other) = (member(first), member(first % 3 + 1));
     create_on(hung, "/before");
     let shut = gate(first).shut();
     // The others are a quorum without its disk.
     create_on(other, "/meanwhile");
-    eventually("another leader", || ensemble.ids().any(|id| id != first && member(id).role() == Some(Role::Leader)));
+    eventually("another leader", || {
+        ensemble
+            .ids()
+            .any(|id| id != first && member(id).role() == Some(Role::Leader))
+    });
     assert!(!hung.is_serving());
     create_on(other, "/after");
     drop(shut);

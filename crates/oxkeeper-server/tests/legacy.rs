@@ -8,24 +8,48 @@ use oxkeeper_server::peer::options::PeerTls;
 use oxkeeper_server::settings::{Extensions, QuorumDialer, Settings};
 
 fn config(lines: &str) -> Config {
-    let main = MainSource::File { path: "zoo.cfg".into(), text: format!("dataDir=/d\nclientPort=0\n{lines}") };
-    Config::load(&Inputs { main, ..Inputs::default() }, &mut |_| Ok(None)).unwrap()
+    let main = MainSource::File {
+        path: "zoo.cfg".into(),
+        text: format!("dataDir=/d\nclientPort=0\n{lines}"),
+    };
+    Config::load(
+        &Inputs {
+            main,
+            ..Inputs::default()
+        },
+        &mut |_| Ok(None),
+    )
+    .unwrap()
 }
 
 #[test]
 fn settings_do_not_drop_a_session_secret() {
     let config = config("sessionSecretFile=/no/such/secret");
-    assert!(Settings::from_config(&config, 0).unwrap_err().to_string().contains("with_extensions"));
-    assert!(Settings::with_extensions(&config, 0).unwrap_err().to_string().contains("/no/such/secret"));
+    assert!(
+        Settings::from_config(&config, 0)
+            .unwrap_err()
+            .to_string()
+            .contains("with_extensions")
+    );
+    assert!(
+        Settings::with_extensions(&config, 0)
+            .unwrap_err()
+            .to_string()
+            .contains("/no/such/secret")
+    );
 }
 
 #[test]
 fn start_watched_serves_until_stopped() {
     let settings = Settings::from_config(&config("clientPortAddress=127.0.0.1"), 0).unwrap();
     let disk = std::sync::Arc::new(oxkeeper_storage::fault_disk::FaultDisk::new());
-    let running = oxkeeper_server::run::start_watched(settings, disk, |replica, _| replica).unwrap();
+    let running =
+        oxkeeper_server::run::start_watched(settings, disk, |replica, _| replica).unwrap();
     let address = running.client_address.unwrap().to_string();
-    oxkeeper_client::blocking::Client::connect(&address, Default::default()).unwrap().close().unwrap();
+    oxkeeper_client::blocking::Client::connect(&address, Default::default())
+        .unwrap()
+        .close()
+        .unwrap();
     let state = std::sync::Arc::downgrade(running.serving());
     running.stop();
     assert_eq!(state.strong_count(), 0);
@@ -35,7 +59,13 @@ fn start_watched_serves_until_stopped() {
 fn peer_items_keep_their_paths() {
     let config = config("");
     assert!(PeerAuth::from_config(&config).is_ok() && QuorumDialer::from_config(&config).is_err());
-    assert_eq!(Place::parse("a:1"), Some(Place { host: "a".into(), port: 1 }));
+    assert_eq!(
+        Place::parse("a:1"),
+        Some(Place {
+            host: "a".into(),
+            port: 1
+        })
+    );
     assert_eq!(address::list(&[Place::parse("a:1").unwrap()]), "a:1");
 }
 

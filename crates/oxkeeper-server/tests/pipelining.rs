@@ -37,7 +37,14 @@ impl Fixture {
         let server = TestServer::start_on(Arc::new(disk), lines);
         let mut client = server.client();
         assert_eq!(client.call(&create(1, "/a", data, 0)).error, 0);
-        (Fixture { server, gate, syncs }, client)
+        (
+            Fixture {
+                server,
+                gate,
+                syncs,
+            },
+            client,
+        )
     }
 
     fn in_flight(&self) -> usize {
@@ -67,7 +74,13 @@ fn receive(client: &mut Client, xid: i32, error: i32) -> Vec<u8> {
 #[test]
 fn alternating_writes_and_reads_share_their_syncs() {
     let (fixture, mut client) = Fixture::start(b"");
-    let round = |n| [set(1, "/a", &int(n)), get(2, "/a", true), request(-2, PING, &[])];
+    let round = |n| {
+        [
+            set(1, "/a", &int(n)),
+            get(2, "/a", true),
+            request(-2, PING, &[]),
+        ]
+    };
     fixture.syncs.store(0, SeqCst);
     fixture.send_together(&mut client, &Vec::from_iter((0..200).flat_map(round)), 200);
 
@@ -76,7 +89,10 @@ fn alternating_writes_and_reads_share_their_syncs() {
             receive(&mut client, -1, 0);
         }
         receive(&mut client, 1, 0);
-        assert!(receive(&mut client, 2, 0).starts_with(&frame(&int(n))), "read {n}");
+        assert!(
+            receive(&mut client, 2, 0).starts_with(&frame(&int(n))),
+            "read {n}"
+        );
         receive(&mut client, -2, 0);
     }
 
@@ -90,10 +106,23 @@ fn alternating_writes_and_reads_share_their_syncs() {
 #[test]
 fn failed_writes_sync_auth_and_close_keep_their_places() {
     let (fixture, mut owner) = Fixture::start(b"");
-    let auth = request(-4, AUTH, &[int(0), text("digest"), text("user:secret")].concat());
+    let auth = request(
+        -4,
+        AUTH,
+        &[int(0), text("digest"), text("user:secret")].concat(),
+    );
     let creator_acl = [int(1), int(31), text("auth"), text("")].concat();
     owner.call(&auth);
-    assert_eq!(owner.call(&request(1, 1, &[text("/own"), text(""), creator_acl, int(0)].concat())).error, 0);
+    assert_eq!(
+        owner
+            .call(&request(
+                1,
+                1,
+                &[text("/own"), text(""), creator_acl, int(0)].concat()
+            ))
+            .error,
+        0
+    );
 
     let script = [
         (1, set(1, "/b", b""), NO_NODE),
@@ -108,7 +137,11 @@ fn failed_writes_sync_auth_and_close_keep_their_places() {
         (9, request(9, CLOSE, &[]), 0),
     ];
     let mut client = fixture.server.client();
-    fixture.send_together(&mut client, &script.clone().map(|(_, request, _)| request), 3);
+    fixture.send_together(
+        &mut client,
+        &script.clone().map(|(_, request, _)| request),
+        3,
+    );
 
     for (xid, _, error) in script {
         receive(&mut client, xid, error);
@@ -147,8 +180,14 @@ fn a_client_that_does_not_read_is_paused_and_leaves_the_window_to_others() {
     eventually("the client to be paused", || fixture.in_flight() == 0);
 
     let mut other = fixture.server.client();
-    let children = other.call(&request(1, GET_CHILDREN, &[text("/a"), vec![0]].concat())).body;
-    assert!(children[..4] < int(100)[..], "{:?} rounds were served", &children[..4]);
+    let children = other
+        .call(&request(1, GET_CHILDREN, &[text("/a"), vec![0]].concat()))
+        .body;
+    assert!(
+        children[..4] < int(100)[..],
+        "{:?} rounds were served",
+        &children[..4]
+    );
     assert_eq!(other.call(&create(2, "/b", &vec![0; 300_000], 0)).error, 0);
 
     for _ in 0..ROUNDS {
@@ -160,7 +199,11 @@ fn a_client_that_does_not_read_is_paused_and_leaves_the_window_to_others() {
 #[test]
 fn a_node_that_grows_under_waiting_reads_disconnects_no_client() {
     let (fixture, mut client) = Fixture::start(b"");
-    let requests = [set(1, "/a", &vec![7; 1_000_000]), get(2, "/a", false).repeat(80), set(3, "/a", b"")];
+    let requests = [
+        set(1, "/a", &vec![7; 1_000_000]),
+        get(2, "/a", false).repeat(80),
+        set(3, "/a", b""),
+    ];
     fixture.send_together(&mut client, &requests, 2);
 
     receive(&mut client, 1, 0);
@@ -175,8 +218,14 @@ fn large_writes_fill_the_spare_room_while_others_keep_their_own() {
     let shut = fixture.gate.shut();
 
     fixture.fill_spare_room(&mut bulk);
-    other.send(&[set(1, "/a", b""), get(2, "/a", false)].concat().repeat(100));
-    eventually("the other client's writes to be in flight", || fixture.in_flight() == 128);
+    other.send(
+        &[set(1, "/a", b""), get(2, "/a", false)]
+            .concat()
+            .repeat(100),
+    );
+    eventually("the other client's writes to be in flight", || {
+        fixture.in_flight() == 128
+    });
     drop(shut);
 
     (0..28).for_each(|_| drop(receive(&mut bulk, 1, 0)));
@@ -192,5 +241,7 @@ fn a_bulk_writer_leaves_room_for_the_large_reads_of_others() {
     fixture.fill_spare_room(&mut bulk);
 
     other.send(&[set(1, "/a", b""), get(2, "/a", false)].concat().repeat(20));
-    eventually("the other client's writes to be in flight", || fixture.in_flight() == 48);
+    eventually("the other client's writes to be in flight", || {
+        fixture.in_flight() == 48
+    });
 }

@@ -128,7 +128,10 @@ fn leader(said: bool) {
         };
         let seen = heard.load(SeqCst).then(|| server.read());
         core.join().unwrap();
-        assert!(seen.is_none_or(|seen| seen == 1), "the read missed a commit sent to followers");
+        assert!(
+            seen.is_none_or(|seen| seen == 1),
+            "the read missed a commit sent to followers"
+        );
     });
 }
 

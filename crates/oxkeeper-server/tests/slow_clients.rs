@@ -27,7 +27,12 @@ fn ping() -> Vec<u8> {
 }
 
 fn add_persistent_watch(client: &mut Client, path: &str) {
-    assert_eq!(client.call(&request(1, 106, &[text(path), vec![0; 4]].concat())).error, 0);
+    assert_eq!(
+        client
+            .call(&request(1, 106, &[text(path), vec![0; 4]].concat()))
+            .error,
+        0
+    );
 }
 
 /// Calls `step` every few milliseconds while `run` runs.
@@ -35,7 +40,8 @@ fn repeating<T>(mut step: impl FnMut() + Send, run: impl FnOnce() -> T) -> T {
     let (running, stopped) = channel::<()>();
     scope(|scope| {
         scope.spawn(move || {
-            while stopped.recv_timeout(Duration::from_millis(20)) == Err(RecvTimeoutError::Timeout) {
+            while stopped.recv_timeout(Duration::from_millis(20)) == Err(RecvTimeoutError::Timeout)
+            {
                 step();
             }
         });
@@ -61,13 +67,20 @@ struct Flooded {
 
 impl Flooded {
     fn new(server: &TestServer, socket: TcpStream, timeout_ms: i32, events: i32) -> Flooded {
-        SockRef::from(&socket).set_recv_buffer_size(CLIENT_BUFFER_BYTES).unwrap();
-        let (mut writer, path) = (open(server.socket(), FOR_EVER_MS), format!("/{}", "p".repeat(EVENT_BYTES)));
+        SockRef::from(&socket)
+            .set_recv_buffer_size(CLIENT_BUFFER_BYTES)
+            .unwrap();
+        let (mut writer, path) = (
+            open(server.socket(), FOR_EVER_MS),
+            format!("/{}", "p".repeat(EVENT_BYTES)),
+        );
         assert_eq!(writer.call(&create(1, &path, b"", 0)).error, 0);
         let mut slow = open(socket, timeout_ms);
         assert_eq!(slow.call(&create(1, "/lock", b"", 1)).error, 0);
         add_persistent_watch(&mut slow, &path);
-        pinging(&slow.socket, || (0..events).for_each(|xid| assert_eq!(writer.call(&set(xid, &path, b"")).error, 0)));
+        pinging(&slow.socket, || {
+            (0..events).for_each(|xid| assert_eq!(writer.call(&set(xid, &path, b"")).error, 0))
+        });
         Flooded { slow, writer }
     }
 
@@ -78,11 +91,17 @@ impl Flooded {
     /// Only what has already reached the client's host may precede the end of the connection.
     fn assert_backlog_is_dropped(&mut self, server: &TestServer) {
         let port = format!(":{}[", self.slow.socket.local_addr().unwrap().port());
-        eventually("the connection is closed", || !server.query("cons").contains(&port));
+        eventually("the connection is closed", || {
+            !server.query("cons").contains(&port)
+        });
         let mut received = Vec::new();
         let end = self.slow.socket.read_to_end(&mut received);
         let is_supported = cfg!(target_os = "linux");
-        assert!(received.len() <= 4 * CLIENT_BUFFER_BYTES || !is_supported, "{} bytes, then {end:?}", received.len());
+        assert!(
+            received.len() <= 4 * CLIENT_BUFFER_BYTES || !is_supported,
+            "{} bytes, then {end:?}",
+            received.len()
+        );
     }
 }
 
@@ -99,7 +118,10 @@ fn pings_behind_unread_output_keep_the_session_until_they_stop() {
 #[test]
 fn pings_behind_unread_output_keep_the_session_under_tls() {
     let server = TestServer::start(&format!("{CONFIG}{}ssl.clientAuth=want", tls::port_lines()));
-    let socket = tls::relayed(TcpStream::connect(server.secure_address.unwrap()).unwrap(), &tls::client(None));
+    let socket = tls::relayed(
+        TcpStream::connect(server.secure_address.unwrap()).unwrap(),
+        &tls::client(None),
+    );
     let mut flooded = Flooded::new(&server, socket, SHORT_MS, 100);
     pinging(&flooded.slow.socket, || outlast_a_session(&server));
     assert!(flooded.has_session());
@@ -117,7 +139,9 @@ fn a_client_that_cannot_send_keeps_its_session_while_it_reads() {
     let server = TestServer::start(CONFIG);
     let mut flooded = Flooded::new(&server, server.socket(), SHORT_MS, 120);
     let (mut socket, pings) = (&flooded.slow.socket, ping().repeat(1000));
-    socket.set_write_timeout(Some(Duration::from_millis(100))).unwrap();
+    socket
+        .set_write_timeout(Some(Duration::from_millis(100)))
+        .unwrap();
     while socket.write_all(&pings).is_ok() {}
     read_slowly(&server, socket);
     assert!(flooded.has_session());
@@ -136,7 +160,12 @@ fn reading_does_not_keep_the_session_of_a_silent_client() {
 fn a_moved_session_drops_the_backlog_of_its_old_connection() {
     let server = TestServer::start(CONFIG);
     let mut flooded = Flooded::new(&server, server.socket(), FOR_EVER_MS, 20);
-    let _new = Client::resume(server.socket(), FOR_EVER_MS, flooded.slow.session, &flooded.slow.password);
+    let _new = Client::resume(
+        server.socket(),
+        FOR_EVER_MS,
+        flooded.slow.session,
+        &flooded.slow.password,
+    );
     flooded.assert_backlog_is_dropped(&server);
 }
 
@@ -153,10 +182,15 @@ fn the_response_to_close_session_follows_the_backlog() {
 #[test]
 fn a_request_that_arrives_slowly_keeps_the_session() {
     let server = TestServer::start(CONFIG);
-    let (mut client, request) = (open(server.socket(), SHORT_MS), create(1, "/a", &vec![0; 100_000], 1));
+    let (mut client, request) = (
+        open(server.socket(), SHORT_MS),
+        create(1, "/a", &vec![0; 100_000], 1),
+    );
     let mut sent = 0;
     let send_byte = || sent += client.socket.write(&request[sent..=sent]).unwrap_or(0);
-    repeating(send_byte, || (0..2).for_each(|_| outlast_a_session(&server)));
+    repeating(send_byte, || {
+        (0..2).for_each(|_| outlast_a_session(&server))
+    });
     assert_eq!(client.call(&request[sent..]).error, 0);
 }
 
@@ -164,7 +198,10 @@ fn a_request_that_arrives_slowly_keeps_the_session() {
 fn pings_behind_a_write_keep_the_session_through_a_disk_stall() {
     let gate = Gate::default();
     let server = TestServer::start_on(Arc::new(gate.disk()), CONFIG);
-    let (mut client, mut other) = (open(server.socket(), SHORT_MS), open(server.socket(), FOR_EVER_MS));
+    let (mut client, mut other) = (
+        open(server.socket(), SHORT_MS),
+        open(server.socket(), FOR_EVER_MS),
+    );
     let shut = gate.shut();
     client.send(&create(1, "/lock", b"", 1));
     pinging(&client.socket, || sleep(SHORT * 3 / 2));
@@ -181,30 +218,44 @@ fn a_late_response_renews_the_session() {
     let mut client = open(server.socket(), SHORT_MS);
     let shut = gate.shut();
     client.send(&create(1, "/lock", b"", 1));
-    eventually("the write is in flight", || server.metric("outstanding_requests") == "1");
+    eventually("the write is in flight", || {
+        server.metric("outstanding_requests") == "1"
+    });
     sleep(SHORT / 4);
     let before_response = Instant::now();
     drop(shut);
     assert_eq!(client.receive().error, 0);
     assert!(is_closed(&mut client.socket));
-    assert!(before_response.elapsed() >= SHORT, "expired after {:?}", before_response.elapsed());
+    assert!(
+        before_response.elapsed() >= SHORT,
+        "expired after {:?}",
+        before_response.elapsed()
+    );
 }
 
 /// The race needs a response while the core applies a transaction, so the transactions are large.
 #[test]
 fn a_throttled_response_follows_the_events_up_to_its_zxid() {
     const THROTTLED: i32 = -127;
-    let lines = "request_throttle_max_requests=1\nrequest_throttle_stall_time=1\nthrottled_op_wait_time=1";
+    let lines =
+        "request_throttle_max_requests=1\nrequest_throttle_stall_time=1\nthrottled_op_wait_time=1";
     let disk = WatchedDisk::new(|_| sleep(Duration::from_millis(5)));
     let server = TestServer::start_on(Arc::new(disk), &format!("{CONFIG}{lines}"));
-    let (mut watcher, mut writer) = (open(server.socket(), FOR_EVER_MS), open(server.socket(), FOR_EVER_MS));
+    let (mut watcher, mut writer) = (
+        open(server.socket(), FOR_EVER_MS),
+        open(server.socket(), FOR_EVER_MS),
+    );
     for path in ["/watched", "/other"] {
         assert_eq!(writer.call(&create(1, path, b"", 0)).error, 0);
     }
     add_persistent_watch(&mut watcher, "/watched");
     let header = |op: i32, is_last: u8| [&op.to_be_bytes()[..], &[is_last], &[0xff; 4]].concat();
     let part = |path: &str| [&header(5, 0), &set(0, path, b"")[12..]].concat();
-    let multi = request(1, 14, &[part("/watched"), part("/other").repeat(5000), header(-1, 1)].concat());
+    let multi = request(
+        1,
+        14,
+        &[part("/watched"), part("/other").repeat(5000), header(-1, 1)].concat(),
+    );
     let (mut seen, mut events, mut throttled) = (0, 0, 0);
     repeating(
         || drop(writer.call(&multi)),
@@ -214,14 +265,22 @@ fn a_throttled_response_follows_the_events_up_to_its_zxid() {
             while (events < 30 || throttled == 0) && Instant::now() < end {
                 let reply = watcher.receive();
                 if reply.xid == -1 {
-                    assert!(reply.zxid > seen, "the event of {:#x} came after a response with {seen:#x}", reply.zxid);
+                    assert!(
+                        reply.zxid > seen,
+                        "the event of {:#x} came after a response with {seen:#x}",
+                        reply.zxid
+                    );
                     events += 1;
                 } else {
-                    (seen, throttled) = (reply.zxid, throttled + i32::from(reply.error == THROTTLED));
+                    (seen, throttled) =
+                        (reply.zxid, throttled + i32::from(reply.error == THROTTLED));
                     watcher.send(&set(1, "/other", b""));
                 }
             }
         },
     );
-    assert!(events > 0 && throttled > 0, "{events} events, {throttled} throttled requests");
+    assert!(
+        events > 0 && throttled > 0,
+        "{events} events, {throttled} throttled requests"
+    );
 }

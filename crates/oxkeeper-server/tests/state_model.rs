@@ -86,7 +86,11 @@ fn draining_before_the_read_lock_is_not_enough() {
 /// As above, but the connection lends out its stream before each read, and the core sends the event itself where it finds the stream.
 fn check_lending(send: fn(&Outbox<()>, &Lent<Vec<u8>>)) {
     loom::model(move || {
-        let shared = Arc::new((SharedState::new(OLD_DATA), Outbox::<()>::default(), Lent::<Vec<u8>>::default()));
+        let shared = Arc::new((
+            SharedState::new(OLD_DATA),
+            Outbox::<()>::default(),
+            Lent::<Vec<u8>>::default(),
+        ));
         let core = {
             let shared = Arc::clone(&shared);
             loom::thread::spawn(move || {

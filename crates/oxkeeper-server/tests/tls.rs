@@ -2,8 +2,8 @@
 
 use crate::common::tls::{client, port_lines, relayed, store_lines};
 use crate::common::{
-    Client, TIMEOUT, TestServer, connect_request, create, eventually, get, is_closed, read_frame, request,
-    three_members,
+    Client, TIMEOUT, TestServer, connect_request, create, eventually, get, is_closed, read_frame,
+    request, three_members,
 };
 use oxkeeper_storage::fault_disk::FaultDisk;
 use std::io::{Read, Write};
@@ -36,24 +36,36 @@ fn certificate_identity_applies_from_the_first_request() {
     let server = TestServer::start(&port_lines());
     let secure = server.secure_address.unwrap();
     let found = ids(connect(secure, Some("member.pem")));
-    assert!(found.contains("x509") && found.contains(MEMBER) && found.contains("127.0.0.1"), "{found:?}");
+    assert!(
+        found.contains("x509") && found.contains(MEMBER) && found.contains("127.0.0.1"),
+        "{found:?}"
+    );
     assert!(!ids(server.socket()).contains("x509"));
     let conf = query(connect(secure, Some("member.pem")), "conf");
-    assert!(conf.contains(&format!("\nsecureClientPort={}\n", secure.port())), "{conf}");
+    assert!(
+        conf.contains(&format!("\nsecureClientPort={}\n", secure.port())),
+        "{conf}"
+    );
 }
 
 #[test]
 fn the_built_in_provider_may_be_configured_under_another_name() {
-    let provider =
-        "ssl.authProvider=own\nauthProvider.own=org.apache.zookeeper.server.auth.X509AuthenticationProvider\n";
+    let provider = "ssl.authProvider=own\nauthProvider.own=org.apache.zookeeper.server.auth.X509AuthenticationProvider\n";
     let server = TestServer::start(&(port_lines() + provider));
     let found = ids(connect(server.secure_address.unwrap(), Some("member.pem")));
-    assert!(found.contains("x509") && found.contains(MEMBER) && !found.contains("own"), "{found:?}");
+    assert!(
+        found.contains("x509") && found.contains(MEMBER) && !found.contains("own"),
+        "{found:?}"
+    );
 }
 
 #[test]
 fn certificate_can_identify_the_super_user() {
-    let lines = format!("{}X509AuthenticationProvider.superUser={}\n", port_lines(), MEMBER.replace('\\', "\\\\"));
+    let lines = format!(
+        "{}X509AuthenticationProvider.superUser={}\n",
+        port_lines(),
+        MEMBER.replace('\\', "\\\\")
+    );
     let server = TestServer::start(&lines);
     let found = ids(connect(server.secure_address.unwrap(), Some("member.pem")));
     assert!(found.contains("super"), "{found:?}");
@@ -68,9 +80,14 @@ fn client_without_a_certificate_is_refused_unless_optional() {
     plain.set_read_timeout(Some(TIMEOUT)).unwrap();
     plain.write_all(b"ruok").unwrap();
     assert!(is_closed(&mut plain));
-    eventually("both are counted", || server.metric("unsuccessful_handshake") == "2");
+    eventually("both are counted", || {
+        server.metric("unsuccessful_handshake") == "2"
+    });
     assert_eq!(
-        (server.metric("auth_failed_count"), server.metric("outstanding_tls_handshake")),
+        (
+            server.metric("auth_failed_count"),
+            server.metric("outstanding_tls_handshake")
+        ),
         ("2".into(), "0".into())
     );
 
@@ -88,10 +105,16 @@ fn unified_port_accepts_tls_and_plaintext() {
     assert!(ids(connect(server.address, Some("member.pem"))).contains(MEMBER));
     assert!(!ids(server.socket()).contains("x509"));
     assert_eq!(server.query("ruok"), "imok");
-    assert_eq!(query(connect(server.address, Some("member.pem")), "ruok"), "imok");
+    assert_eq!(
+        query(connect(server.address, Some("member.pem")), "ruok"),
+        "imok"
+    );
     // The client, `ruok` and this query.
     assert_eq!(
-        (server.metric("non_mtls_local_conn_count"), server.metric("non_mtls_remote_conn_count")),
+        (
+            server.metric("non_mtls_local_conn_count"),
+            server.metric("non_mtls_remote_conn_count")
+        ),
         ("3".into(), "0".into())
     );
 }
@@ -103,7 +126,9 @@ fn handshakes_are_limited_and_time_out() {
     let secure = server.secure_address.unwrap();
     let mut silent = TcpStream::connect(secure).unwrap();
     silent.set_read_timeout(Some(TIMEOUT)).unwrap();
-    eventually("the handshake is outstanding", || server.metric("outstanding_tls_handshake") == "1");
+    eventually("the handshake is outstanding", || {
+        server.metric("outstanding_tls_handshake") == "1"
+    });
     let mut next = TcpStream::connect(secure).unwrap();
     next.set_read_timeout(Some(TIMEOUT)).unwrap();
     assert!(is_closed(&mut next));
@@ -139,7 +164,10 @@ fn quorum_tls_accepts_plaintext_members_during_migration() {
         let third = start(3, more);
         eventually("the third serves, too", || serves(&third));
         let read = third.client().call(&get(1, "/9", false));
-        assert!(read.body.windows(data.len()).any(|window| window == data), "{more}");
+        assert!(
+            read.body.windows(data.len()).any(|window| window == data),
+            "{more}"
+        );
     }
 }
 
@@ -151,7 +179,13 @@ fn server_without_a_quorum_can_refuse_handshakes() {
         let lines = format!("{}{members}{lines}", port_lines());
         let server = TestServer::start_member(Arc::new(FaultDisk::new()), &lines, 1);
         let mut socket = TcpStream::connect(server.secure_address.unwrap()).unwrap();
-        socket.set_read_timeout(Some(if is_refused { TIMEOUT } else { Duration::from_millis(200) })).unwrap();
+        socket
+            .set_read_timeout(Some(if is_refused {
+                TIMEOUT
+            } else {
+                Duration::from_millis(200)
+            }))
+            .unwrap();
         let read = socket.read(&mut [0]);
         assert_eq!(read.is_ok_and(|n| n == 0), is_refused);
     }

@@ -23,37 +23,79 @@ impl World {
         if self.operator.is_some() {
             return self.watch_for_operator(h, seen);
         }
-        let World { hosts, check, trace, now, died, foreign_peers, options, .. } = self;
+        let World {
+            hosts,
+            check,
+            trace,
+            now,
+            died,
+            foreign_peers,
+            options,
+            ..
+        } = self;
         let actor = Actor::Server(h);
         let host = &mut hosts[h];
-        if let Observation::Started { last, digest, epochs } = seen {
+        if let Observation::Started {
+            last,
+            digest,
+            epochs,
+        } = seen
+        {
             let shadow = host.shadow(last);
-            trace.note(*now, actor, "start", &[last.0], || format!("at zxid {last}, log {:?}", shadow.last()));
-            let Some(running) = &mut host.running else { return };
+            trace.note(*now, actor, "start", &[last.0], || {
+                format!("at zxid {last}, log {:?}", shadow.last())
+            });
+            let Some(running) = &mut host.running else {
+                return;
+            };
             let (accepted, current) = epochs.unwrap_or((Epoch(0), Epoch(0)));
-            running.mode = if epochs.is_some() { Mode::Looking } else { Mode::Standalone };
-            running.durable = DurableNow { log: last, accepted, current };
+            running.mode = if epochs.is_some() {
+                Mode::Looking
+            } else {
+                Mode::Standalone
+            };
+            running.durable = DurableNow {
+                log: last,
+                accepted,
+                current,
+            };
             (running.shadow, running.applied) = (shadow, (last, digest));
             host.ends.on_start(last).unwrap_or_else(|how| {
                 check.fail("Durability", format!("server {} {how}", h + 1));
             });
             // Its peers cannot tell an impostor under its ID from a ZooKeeper server whose disk was then replaced.
             let may_be_impersonated = check.has_strangers || Others::of(options).liars;
-            let is_excused = |why: &String| may_be_impersonated && why.contains("its data directory is empty");
-            if !host.is_damaged && degraded::reason(&host.disk, &host.dirs).is_some_and(|why| !is_excused(&why)) {
-                check.fail("recovery", format!("server {} mistakes the effects of a crash for corruption", h + 1));
+            let is_excused =
+                |why: &String| may_be_impersonated && why.contains("its data directory is empty");
+            if !host.is_damaged
+                && degraded::reason(&host.disk, &host.dirs).is_some_and(|why| !is_excused(&why))
+            {
+                check.fail(
+                    "recovery",
+                    format!(
+                        "server {} mistakes the effects of a crash for corruption",
+                        h + 1
+                    ),
+                );
             }
             if let Some(before) = running.last_synced.take().filter(|_| last == Zxid::NONE)
-                && LastSynced::read(&host.disk, &host.dirs).is_some_and(|after| after.last < before.last)
+                && LastSynced::read(&host.disk, &host.dirs)
+                    .is_some_and(|after| after.last < before.last)
             {
                 check.fail(
                     "Durability",
-                    format!("degraded server {} forgets that it had synced {}", h + 1, before.last),
+                    format!(
+                        "degraded server {} forgets that it had synced {}",
+                        h + 1,
+                        before.last
+                    ),
                 );
             }
             return check.on_start(h, last, &running.shadow.zxids);
         }
-        let Some(running) = &mut host.running else { return };
+        let Some(running) = &mut host.running else {
+            return;
+        };
         let (mut installs, mut looks, was_holding) = (false, false, check.is_holding(h));
         match seen {
             Observation::Started { .. } => unreachable!("looked at above"),
@@ -67,7 +109,9 @@ impl World {
             }
             Observation::Counted(name) => check.count(name),
             Observation::OverBudget(how) => check.fail("Memory", format!("server {} {how}", h + 1)),
-            Observation::PastDeadline(how) => check.fail("PastDeadline", format!("server {} {how}", h + 1)),
+            Observation::PastDeadline(how) => {
+                check.fail("PastDeadline", format!("server {} {how}", h + 1))
+            }
             Observation::Step(text) => trace.note(*now, actor, "step", &[], || text),
             // Packets that were in flight when the link closed are discarded.
             Observation::Heard(_, Some(link)) if running.ended.contains(&link) => {}
@@ -80,21 +124,37 @@ impl World {
             }
             Observation::Offered(epoch) => running.offered = Some(epoch),
             Observation::LinkClosed(link) => drop(running.ended.insert(link)),
-            Observation::Acked { link, zxid, committed, zab } => {
+            Observation::Acked {
+                link,
+                zxid,
+                committed,
+                zab,
+            } => {
                 if zxid.counter() > 0 {
                     let acked = running.acks.entry(link).or_insert(zxid);
                     *acked = zxid.max(*acked);
                 }
-                let quorums = Quorums::new(&host.list, host.proposed.as_ref().or(host.kept.as_ref()));
+                let quorums =
+                    Quorums::new(&host.list, host.proposed.as_ref().or(host.kept.as_ref()));
                 // After a reconfiguration that removes this leader's vote, its successor commits the remaining proposals.
                 if host.list.voters().any(|voter| voter.id == host.id) {
                     check.on_ack(h, running, &zab, &quorums);
                 }
                 check.on_commit(h, running, committed, &zab, &quorums);
-                check.on_foreign_ack(running, link, zxid, &zab, &quorums, |id| foreign_peers.is_foreign(id));
+                check.on_foreign_ack(running, link, zxid, &zab, &quorums, |id| {
+                    foreign_peers.is_foreign(id)
+                });
             }
-            Observation::Asked { asked, is_closed: false, .. } if check.is_follower(h) => check.on_relayed(h, &asked),
-            Observation::Asked { asked, persists, is_closed } if !is_closed => check.on_request(h, &asked, &persists),
+            Observation::Asked {
+                asked,
+                is_closed: false,
+                ..
+            } if check.is_follower(h) => check.on_relayed(h, &asked),
+            Observation::Asked {
+                asked,
+                persists,
+                is_closed,
+            } if !is_closed => check.on_request(h, &asked, &persists),
             Observation::Asked { .. } => {}
             // An observer master must respond in arrival order, whether or not it holds the request.
             Observation::Held(_) if check.is_follower(h) => {}
@@ -107,8 +167,13 @@ impl World {
                 }
             }
             Observation::Persist(request) => {
-                trace.note(*now, actor, "persist", &[], || points::persist_text(&request));
-                running.disk_requests += usize::from(!matches!(request, Persist::Append { .. } | Persist::RollLog));
+                trace.note(*now, actor, "persist", &[], || {
+                    points::persist_text(&request)
+                });
+                running.disk_requests += usize::from(!matches!(
+                    request,
+                    Persist::Append { .. } | Persist::RollLog
+                ));
                 match &request {
                     Persist::Append { zxid, txn } => {
                         check.on_append(h, running, *zxid, txn);
@@ -137,25 +202,39 @@ impl World {
                         }
                         check.on_serve(h, mode);
                     }
-                    Control::Established { conn, session, timeout } => {
+                    Control::Established {
+                        conn,
+                        session,
+                        timeout,
+                    } => {
                         check.on_connection_established(h, conn, session, timeout);
                         check.on_established(h, conn, session);
                         if running.mode != Mode::ReadOnly {
                             check.on_local_established(h, conn, session, timeout);
                         }
                     }
-                    Control::Close { conn, reason } => check.on_connection_closed(h, conn, Some(reason)),
+                    Control::Close { conn, reason } => {
+                        check.on_connection_closed(h, conn, Some(reason))
+                    }
                     _ => {}
                 }
             }
             Observation::Peer(output) => {
                 trace.note(*now, actor, "peer", &[], || points::peer_text(&output));
                 on_peer_output(check, h, running, &output);
-                looks = matches!(output, PeerOutput::Role { role: RoleChange::Looking, .. });
+                looks = matches!(
+                    output,
+                    PeerOutput::Role {
+                        role: RoleChange::Looking,
+                        ..
+                    }
+                );
             }
             Observation::Members(members) => {
                 if host.keep_members(*now, members) {
-                    trace.note(*now, actor, "new list", &[host.list.version().0], || host.list.to_string());
+                    trace.note(*now, actor, "new list", &[host.list.version().0], || {
+                        host.list.to_string()
+                    });
                     check.on_membership_activated(h, &host.list);
                 }
             }
@@ -174,8 +253,10 @@ impl World {
                 check.allow_renewals_by_txns(h, running.applied.0, last);
                 running.applied = (last, digest);
                 if host.conf.is_stale() {
-                    check
-                        .fail("MembershipStored", format!("server {} uses a membership that it has not stored", h + 1));
+                    check.fail(
+                        "MembershipStored",
+                        format!("server {} uses a membership that it has not stored", h + 1),
+                    );
                 }
             }
         }

@@ -31,7 +31,12 @@ impl Clock {
     }
     /// A clock without offset or drift.
     pub fn exact() -> Clock {
-        Clock { anchor_us: 0, mono_us: 0, wall_offset_ms: 0, rate_ppm: 1_000_000 }
+        Clock {
+            anchor_us: 0,
+            mono_us: 0,
+            wall_offset_ms: 0,
+            rate_ppm: 1_000_000,
+        }
     }
     pub fn rate_ppm(&self) -> i64 {
         self.rate_ppm
@@ -45,11 +50,18 @@ impl Clock {
     }
     pub fn now(&self, now: u64) -> Now {
         let mono = self.mono(now) / 1000;
-        Now { monotonic: Millis(mono), wall: Millis(mono + self.wall_offset_ms) }
+        Now {
+            monotonic: Millis(mono),
+            wall: Millis(mono + self.wall_offset_ms),
+        }
     }
     /// When the monotonic clock shows `deadline`, in simulated time.
     pub fn when(&self, deadline: Millis) -> u64 {
-        let ahead = deadline.0.saturating_mul(1000).saturating_sub(self.mono_us).max(0);
+        let ahead = deadline
+            .0
+            .saturating_mul(1000)
+            .saturating_sub(self.mono_us)
+            .max(0);
         self.anchor_us + (i128::from(ahead) * 1_000_000 / i128::from(self.rate_ppm)) as u64 + 1000
     }
     /// The same in microseconds, without the millisecond of margin.

@@ -32,22 +32,36 @@ struct State {
 type Versions = (Zxid, Option<Zxid>);
 
 fn versions(members: &Members) -> Versions {
-    (members.active.version(), members.proposed.as_ref().map(Ensemble::version))
+    (
+        members.active.version(),
+        members.proposed.as_ref().map(Ensemble::version),
+    )
 }
 
 impl ConfDir {
     pub fn new(index: usize, options: &RunOptions) -> ConfDir {
-        let faults = options.disk_faults.then(|| Random::new(options.seed ^ (index as u64 + 1) << 32, "conf"));
-        ConfDir(Mutex::new(State { files: None, adopted: None, written: Vec::new(), faults, has_failed: false }))
+        let faults = options
+            .disk_faults
+            .then(|| Random::new(options.seed ^ (index as u64 + 1) << 32, "conf"));
+        ConfDir(Mutex::new(State {
+            files: None,
+            adopted: None,
+            written: Vec::new(),
+            faults,
+            has_failed: false,
+        }))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no process ends while it holds the lock")
+        self.0
+            .lock()
+            .expect("no process ends while it holds the lock")
     }
 
     pub fn on_start(&self, files: Members) {
         let mut state = self.state();
-        (state.files, state.adopted, state.written, state.has_failed) = (Some(files), None, Vec::new(), false);
+        (state.files, state.adopted, state.written, state.has_failed) =
+            (Some(files), None, Vec::new(), false);
     }
 
     /// Returns what the process leaves in the files.
@@ -61,7 +75,10 @@ impl ConfDir {
 
     pub fn is_stale(&self) -> bool {
         let state = self.state();
-        state.files.is_some() && state.adopted.is_some_and(|adopted| !state.written.contains(&adopted))
+        state.files.is_some()
+            && state
+                .adopted
+                .is_some_and(|adopted| !state.written.contains(&adopted))
     }
 
     pub fn has_failed(&self) -> bool {
@@ -77,7 +94,11 @@ impl MembershipStore for ConfDir {
     fn write(&self, members: &Members) -> io::Result<()> {
         pass_point("before a write");
         let mut state = self.state();
-        if state.faults.as_mut().is_some_and(|random| random.chance(FAILURE_PERCENT)) {
+        if state
+            .faults
+            .as_mut()
+            .is_some_and(|random| random.chance(FAILURE_PERCENT))
+        {
             state.has_failed = true;
             return Err(io::ErrorKind::ReadOnlyFilesystem.into());
         }

@@ -24,76 +24,268 @@ pub const FLOORS: &[Floor] = &[
     floor("before TRUNC", 15, "learners were told to cut their log"),
     floor("before SNAP", 1500, "learners were sent a snapshot"),
     floor("before DIFF", 10_000, "learners were sent what they lacked"),
-    floor("before a log is rolled", 40_000, "logs were rolled for a snapshot"),
-    floor("cuts_of_two", 1, "histories could not be cut, and two of three had to do without the third"),
+    floor(
+        "before a log is rolled",
+        40_000,
+        "logs were rolled for a snapshot",
+    ),
+    floor(
+        "cuts_of_two",
+        1,
+        "histories could not be cut, and two of three had to do without the third",
+    ),
     floor("leaders", 2500, "epochs were led"),
     floor(USED_UP, 400, "epochs had no zxid left"),
     floor("lists_judged", 150, "lists of members had to be served"),
-    floor("new list", 500, "servers were told that other members count"),
-    floor(LONE_COMMITS, 200, "transactions were committed by one of two voters with an oracle"),
-    floor("left_dead", 150, "servers stayed dead, and the others had to serve"),
+    floor(
+        "new list",
+        500,
+        "servers were told that other members count",
+    ),
+    floor(
+        LONE_COMMITS,
+        200,
+        "transactions were committed by one of two voters with an oracle",
+    ),
+    floor(
+        "left_dead",
+        150,
+        "servers stayed dead, and the others had to serve",
+    ),
     floor("delivered", 600_000, "transactions were applied"),
-    floor("trees_compared", 2_000_000, "trees were compared with the model"),
+    floor(
+        "trees_compared",
+        2_000_000,
+        "trees were compared with the model",
+    ),
     floor("writes_acked", 600_000, "writes were judged"),
     floor("reads_checked", 450_000, "reads were judged"),
-    floor("reads_arrived", 450_000, "reads came to a server behind the word of a commit"),
-    floor("pipelined reads", 120_000, "reads were served after a write in flight"),
-    floor("pipelined reads in slices", 1500, "such reads took several slices"),
-    floor("pipelined reads through a hold", 150, "such reads were deferred by a hold"),
-    floor("dropped trees", 400, "members dropped their tree before loading another"),
-    floor("saved nodes written first", 700, "snapshots wrote their saved nodes first"),
-    floor("keeper writes", 30_000, "writes with Keeper's extensions were checked"),
+    floor(
+        "reads_arrived",
+        450_000,
+        "reads came to a server behind the word of a commit",
+    ),
+    floor(
+        "pipelined reads",
+        120_000,
+        "reads were served after a write in flight",
+    ),
+    floor(
+        "pipelined reads in slices",
+        1500,
+        "such reads took several slices",
+    ),
+    floor(
+        "pipelined reads through a hold",
+        150,
+        "such reads were deferred by a hold",
+    ),
+    floor(
+        "dropped trees",
+        400,
+        "members dropped their tree before loading another",
+    ),
+    floor(
+        "saved nodes written first",
+        700,
+        "snapshots wrote their saved nodes first",
+    ),
+    floor(
+        "keeper writes",
+        30_000,
+        "writes with Keeper's extensions were checked",
+    ),
     floor("keeper lists", 13_000, "filtered lists were checked"),
     floor("syncs_checked", 60_000, "syncs were judged"),
-    floor("learner_answers", 400_000, "learners' requests were answered in order"),
-    floor("requests_relayed", 10_000, "requests passed through an observer master"),
+    floor(
+        "learner_answers",
+        400_000,
+        "learners' requests were answered in order",
+    ),
+    floor(
+        "requests_relayed",
+        10_000,
+        "requests passed through an observer master",
+    ),
     floor("events_checked", 450_000, "watch events were judged"),
     floor("expired", 150, "clients lost their session"),
     floor("local_sessions", 2000, "local sessions were opened"),
     floor("session_upgrades", 1000, "local sessions were upgraded"),
-    floor("linearizable_reads", 100_000, "reads after a sync were checked"),
+    floor(
+        "linearizable_reads",
+        100_000,
+        "reads after a sync were checked",
+    ),
     floor("holds", 7000, "clients had their turn at a lock"),
     floor("certain_holds", 3500, "turns at a lock were judged by time"),
-    floor("fenced_writes", 12_000, "writes were carried out under a lock"),
-    floor("deposed_syncs", 100, "syncs were asked of a leader that others had deposed"),
-    floor("transfers_kept", 800, "servers kept their clients through a leader transfer"),
-    floor("transfers_aborted", 200, "servers disconnected their clients during a leader transfer"),
-    floor("holds kept", 3500, "servers kept their clients through a change of leader"),
-    floor("holds kept by a former leader", 700, "former leaders kept their clients"),
-    floor("holds kept by an observer", 250, "observers kept their clients"),
-    floor("holds kept in the same epoch", 20, "learners kept their clients after losing only their link"),
-    floor("holds kept through a second failure", 120, "servers kept their clients although the next leader failed too"),
-    floor("holds kept through a truncation", 3, "servers kept their clients through a truncation"),
-    floor("holds kept with a local session", 100, "local sessions survived a change of leader"),
-    floor("holds with a stale write", 45, "holds began with a pending write of a session that had moved"),
-    floor("requests held", 10_000, "requests that arrived without a leader got a response later"),
-    floor("writes recovered", 1400, "writes in flight were found in the next leader's history"),
-    floor("writes resubmitted", 3300, "writes in flight were proposed after a hold"),
-    floor("clients through a calm failover", 60, "clients had to stay connected when the leader was killed"),
-    floor("clients through a silent failover", 20, "clients had to stay connected when the leader fell silent"),
-    floor("clients of observers through a silent failover", 5, "such clients were on an observer"),
-    floor("late learners", 4, "learners heard a silent leader for longer than the others"),
-    floor("expiries of running clients", 250, "clients had to be told before their session expired"),
-    floor("expiries with a quorum", 1000, "leaders needed a quorum to expire a session"),
-    floor("clients of an isolated follower", 20, "clients had to leave an isolated follower in time"),
-    floor("clients through congestion", 70, "clients had to stay connected while the quorum links lagged"),
-    floor("clients through a disk stall", 70, "clients had to stay connected while all disks stalled"),
-    floor("clients through an outage", 40, "clients had to stay connected while a follower was cut off"),
-    floor("staggered cuts", 150, "servers were cut from their peers but not from their clients"),
+    floor(
+        "fenced_writes",
+        12_000,
+        "writes were carried out under a lock",
+    ),
+    floor(
+        "deposed_syncs",
+        100,
+        "syncs were asked of a leader that others had deposed",
+    ),
+    floor(
+        "transfers_kept",
+        800,
+        "servers kept their clients through a leader transfer",
+    ),
+    floor(
+        "transfers_aborted",
+        200,
+        "servers disconnected their clients during a leader transfer",
+    ),
+    floor(
+        "holds kept",
+        3500,
+        "servers kept their clients through a change of leader",
+    ),
+    floor(
+        "holds kept by a former leader",
+        700,
+        "former leaders kept their clients",
+    ),
+    floor(
+        "holds kept by an observer",
+        250,
+        "observers kept their clients",
+    ),
+    floor(
+        "holds kept in the same epoch",
+        20,
+        "learners kept their clients after losing only their link",
+    ),
+    floor(
+        "holds kept through a second failure",
+        120,
+        "servers kept their clients although the next leader failed too",
+    ),
+    floor(
+        "holds kept through a truncation",
+        3,
+        "servers kept their clients through a truncation",
+    ),
+    floor(
+        "holds kept with a local session",
+        100,
+        "local sessions survived a change of leader",
+    ),
+    floor(
+        "holds with a stale write",
+        45,
+        "holds began with a pending write of a session that had moved",
+    ),
+    floor(
+        "requests held",
+        10_000,
+        "requests that arrived without a leader got a response later",
+    ),
+    floor(
+        "writes recovered",
+        1400,
+        "writes in flight were found in the next leader's history",
+    ),
+    floor(
+        "writes resubmitted",
+        3300,
+        "writes in flight were proposed after a hold",
+    ),
+    floor(
+        "clients through a calm failover",
+        60,
+        "clients had to stay connected when the leader was killed",
+    ),
+    floor(
+        "clients through a silent failover",
+        20,
+        "clients had to stay connected when the leader fell silent",
+    ),
+    floor(
+        "clients of observers through a silent failover",
+        5,
+        "such clients were on an observer",
+    ),
+    floor(
+        "late learners",
+        4,
+        "learners heard a silent leader for longer than the others",
+    ),
+    floor(
+        "expiries of running clients",
+        250,
+        "clients had to be told before their session expired",
+    ),
+    floor(
+        "expiries with a quorum",
+        1000,
+        "leaders needed a quorum to expire a session",
+    ),
+    floor(
+        "clients of an isolated follower",
+        20,
+        "clients had to leave an isolated follower in time",
+    ),
+    floor(
+        "clients through congestion",
+        70,
+        "clients had to stay connected while the quorum links lagged",
+    ),
+    floor(
+        "clients through a disk stall",
+        70,
+        "clients had to stay connected while all disks stalled",
+    ),
+    floor(
+        "clients through an outage",
+        40,
+        "clients had to stay connected while a follower was cut off",
+    ),
+    floor(
+        "staggered cuts",
+        150,
+        "servers were cut from their peers but not from their clients",
+    ),
     floor("bandwidth limits", 40, "machines had little bandwidth"),
     floor("one-sided resets", 60, "connections were reset at one end"),
     floor("refused followers", 40, "live leaders refused a member"),
     floor("address changes", 60, "running servers got a new address"),
-    floor("dead clients behind a flapping link", 25, "dead clients had to expire although their link was reset"),
-    floor("reconnects during a disk stall", 100, "clients reconnected and read while their writes were stalled"),
+    floor(
+        "dead clients behind a flapping link",
+        25,
+        "dead clients had to expire although their link was reset",
+    ),
+    floor(
+        "reconnects during a disk stall",
+        100,
+        "clients reconnected and read while their writes were stalled",
+    ),
     floor("slow readers", 30, "slow readers had to keep their session"),
     floor("damages", 50, "files were damaged under a server"),
-    floor("wounds_healed", 15, "servers mended their files with the help of others"),
-    floor("holes_filled", 15, "servers got transactions that they had lost from each other"),
+    floor(
+        "wounds_healed",
+        15,
+        "servers mended their files with the help of others",
+    ),
+    floor(
+        "holes_filled",
+        15,
+        "servers got transactions that they had lost from each other",
+    ),
     floor("mistake", 400, "an operator made a mistake"),
-    floor("operator's write", 800, "writes were followed through an operator's mistakes"),
+    floor(
+        "operator's write",
+        800,
+        "writes were followed through an operator's mistakes",
+    ),
     floor("crash", 4000, "processes ended"),
-    floor("exit", 600, "servers ended themselves, as with a disk that had failed"),
+    floor(
+        "exit",
+        600,
+        "servers ended themselves, as with a disk that had failed",
+    ),
     floor(CRASH_POINTS, 35, "points of a server's work had a crash"),
     floor(FAULT_KINDS, 25, "kinds of faults were there"),
 ];
@@ -113,20 +305,40 @@ const SEEDS_MIN: u64 = 1000;
 pub fn named(counts: &Counts) -> impl Iterator<Item = (String, u64)> {
     let text = format!("{counts:?}");
     let fields = text.trim_start_matches("Counts { ").trim_end_matches(" }");
-    let pair = |field: &str| field.split_once(": ").and_then(|(name, n)| Some((name.to_string(), n.parse().ok()?)));
-    fields.split(", ").filter_map(pair).collect::<Vec<_>>().into_iter()
+    let pair = |field: &str| {
+        field
+            .split_once(": ")
+            .and_then(|(name, n)| Some((name.to_string(), n.parse().ok()?)))
+    };
+    fields
+        .split(", ")
+        .filter_map(pair)
+        .collect::<Vec<_>>()
+        .into_iter()
 }
 
 /// What there was in one run beside its counters.
 pub fn seen(world: &World) -> BTreeMap<String, u64> {
     let mut seen: BTreeMap<String, u64> = BTreeMap::new();
-    let points = world.points().into_iter().map(|(name, times)| (name.to_string(), times));
-    let counts = world.check.named_counts.iter().map(|(name, times)| (name.to_string(), *times));
+    let points = world
+        .points()
+        .into_iter()
+        .map(|(name, times)| (name.to_string(), times));
+    let counts = world
+        .check
+        .named_counts
+        .iter()
+        .map(|(name, times)| (name.to_string(), *times));
     for (name, times) in points.chain(counts).chain(world.trace.seen()) {
         *seen.entry(name).or_default() += times;
     }
     let last = world.options.counter_max().unwrap_or(u32::MAX);
-    let used_up = world.check.committed.keys().filter(|zxid| zxid.counter() == last).count();
+    let used_up = world
+        .check
+        .committed
+        .keys()
+        .filter(|zxid| zxid.counter() == last)
+        .count();
     seen.insert(USED_UP.to_string(), used_up as u64);
     seen.insert(LONE_COMMITS.to_string(), world.check.lone_commits);
     seen
@@ -145,8 +357,12 @@ impl Coverage {
     }
 
     fn of(&self, name: &str) -> u64 {
-        let kinds =
-            |prefix: &str| self.sums.iter().filter(|(name, n)| name.starts_with(prefix) && **n > 0).count() as u64;
+        let kinds = |prefix: &str| {
+            self.sums
+                .iter()
+                .filter(|(name, n)| name.starts_with(prefix) && **n > 0)
+                .count() as u64
+        };
         match name {
             CRASH_POINTS => kinds("crash "),
             FAULT_KINDS => kinds("fault "),
@@ -157,23 +373,43 @@ impl Coverage {
     /// Distinct things are not more in more seeds.
     fn least(&self, floor: &Floor) -> u64 {
         let is_distinct = [CRASH_POINTS, FAULT_KINDS].contains(&floor.name);
-        if is_distinct { floor.least } else { floor.least * self.seeds / 1000 }
+        if is_distinct {
+            floor.least
+        } else {
+            floor.least * self.seeds / 1000
+        }
     }
 
     /// A row for each floor, and what else was counted in a line of its own, but for points of a server's work.
     pub fn table(&self) -> String {
-        let row = |floor: &Floor| format!("{:>10} {:>10}  {}\n", self.of(floor.name), self.least(floor), floor.what);
+        let row = |floor: &Floor| {
+            format!(
+                "{:>10} {:>10}  {}\n",
+                self.of(floor.name),
+                self.least(floor),
+                floor.what
+            )
+        };
         let rows: String = FLOORS.iter().map(row).collect();
         let has_floor = |name: &str| FLOORS.iter().any(|floor| floor.name == name);
         let is_point = |name: &str| POINTS.iter().any(|prefix| name.starts_with(prefix));
-        let others = self.sums.iter().filter(|(name, _)| !has_floor(name) && !is_point(name));
+        let others = self
+            .sums
+            .iter()
+            .filter(|(name, _)| !has_floor(name) && !is_point(name));
         let others: Vec<String> = others.map(|(name, n)| format!("{name} {n}")).collect();
-        format!("{:>10} {:>10}\n{rows}besides: {}\n", "seen", "floor", others.join(", "))
+        format!(
+            "{:>10} {:>10}\n{rows}besides: {}\n",
+            "seen",
+            "floor",
+            others.join(", ")
+        )
     }
 
     /// What was seen too seldom, a sentence each. Too few seeds are not judged.
     pub fn too_low(&self) -> Vec<String> {
-        let is_low = |floor: &&Floor| self.seeds >= SEEDS_MIN && self.of(floor.name) < self.least(floor);
+        let is_low =
+            |floor: &&Floor| self.seeds >= SEEDS_MIN && self.of(floor.name) < self.least(floor);
         let sentence = |floor: &Floor| {
             let (seen, least) = (self.of(floor.name), self.least(floor));
             format!(
@@ -192,23 +428,40 @@ mod tests {
 
     #[test]
     fn every_counter_is_named() {
-        let counts = Counts { delivered: 3, recovery_ms: 7, ..Counts::default() };
+        let counts = Counts {
+            delivered: 3,
+            recovery_ms: 7,
+            ..Counts::default()
+        };
         let named: Vec<(String, u64)> = named(&counts).collect();
-        assert!(named.contains(&("delivered".to_string(), 3)) && named.contains(&("recovery_ms".to_string(), 7)));
+        assert!(
+            named.contains(&("delivered".to_string(), 3))
+                && named.contains(&("recovery_ms".to_string(), 7))
+        );
         assert!(named.len() > 10, "{named:?}");
     }
 
     #[test]
     fn counts_below_their_floor_are_reported() {
-        let mut coverage = Coverage { seeds: 2000, ..Coverage::default() };
+        let mut coverage = Coverage {
+            seeds: 2000,
+            ..Coverage::default()
+        };
         for floor in FLOORS {
             coverage.add(floor.name, 2 * floor.least);
         }
-        (0..1000).for_each(|n| ["crash", "fault"].iter().for_each(|kind| coverage.add(&format!("{kind} {n}"), 1)));
+        (0..1000).for_each(|n| {
+            ["crash", "fault"]
+                .iter()
+                .for_each(|kind| coverage.add(&format!("{kind} {n}"), 1))
+        });
         assert_eq!(coverage.too_low(), Vec::<String>::new());
         coverage.sums.insert("leaders".to_string(), 0);
         let reported = coverage.too_low();
-        assert!(reported.len() == 1 && reported[0].contains("epochs were led 0 times"), "{reported:?}");
+        assert!(
+            reported.len() == 1 && reported[0].contains("epochs were led 0 times"),
+            "{reported:?}"
+        );
         coverage.seeds = 10;
         assert!(coverage.too_low().is_empty(), "ten seeds show nothing");
     }

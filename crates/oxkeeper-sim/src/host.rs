@@ -95,7 +95,8 @@ impl Shadow {
         self.zxids.last().copied().unwrap_or(self.base)
     }
     pub fn truncate(&mut self, after: Zxid) {
-        self.zxids.truncate(self.zxids.partition_point(|z| *z <= after));
+        self.zxids
+            .truncate(self.zxids.partition_point(|z| *z <= after));
         self.base = self.base.min(after);
     }
     /// What comes after `from` up to `through`.
@@ -123,18 +124,30 @@ impl Ends {
     }
     /// `last` is set after a clean shutdown. A leader's snapshot may have replaced that history meanwhile.
     pub fn on_exit(&mut self, last: Option<Zxid>) {
-        self.stopped_at = last.map(|last| self.installing.map_or(last, |installing| installing.min(last)));
+        self.stopped_at = last.map(|last| {
+            self.installing
+                .map_or(last, |installing| installing.min(last))
+        });
     }
     /// Checks the recovered zxid.
     pub fn on_start(&mut self, last: Zxid) -> Result<(), String> {
-        let now = Ends { latest: Some(last).filter(|last| *last >= Zxid::ZERO), ..Ends::default() };
-        let Ends { latest, stopped_at, .. } = std::mem::replace(self, now);
+        let now = Ends {
+            latest: Some(last).filter(|last| *last >= Zxid::ZERO),
+            ..Ends::default()
+        };
+        let Ends {
+            latest, stopped_at, ..
+        } = std::mem::replace(self, now);
         if let Some(latest) = latest.filter(|latest| *latest < last) {
-            return Err(format!("has {last} again, which was truncated: its history ended with {latest}"));
+            return Err(format!(
+                "has {last} again, which was truncated: its history ended with {latest}"
+            ));
         }
         // A degraded server recovers to a negative zxid, and is exempt.
         match stopped_at.filter(|stopped_at| (Zxid::ZERO..*stopped_at).contains(&last)) {
-            Some(stopped_at) => Err(format!("shut down cleanly at {stopped_at}, and comes back with {last}")),
+            Some(stopped_at) => Err(format!(
+                "shut down cleanly at {stopped_at}, and comes back with {last}"
+            )),
             None => Ok(()),
         }
     }
@@ -187,7 +200,11 @@ impl Default for Running {
             outcome: Outcome::default(),
             mode: Mode::Looking,
             shadow: Shadow::default(),
-            durable: DurableNow { log: Zxid::ZERO, accepted: Epoch(0), current: Epoch(0) },
+            durable: DurableNow {
+                log: Zxid::ZERO,
+                accepted: Epoch(0),
+                current: Epoch(0),
+            },
             applied: (Zxid::ZERO, 0),
             observed: None,
             acks: BTreeMap::new(),
@@ -217,13 +234,17 @@ impl Host {
         // Random values stay within `initLimit`: a ZooKeeper leader needs that, and the liveness bounds assume one attempt.
         let init_us = options.tick_ms * 1000 * u64::from(options.init_limit);
         let snapshot_us_max = if options.wide { init_us / 4 } else { u64::MAX };
-        pace.snapshot_us.store(options.knobs.snapshot_us.min(snapshot_us_max), Relaxed);
+        pace.snapshot_us
+            .store(options.knobs.snapshot_us.min(snapshot_us_max), Relaxed);
         let mut host = Host {
             id,
             disk: FaultDisk::new(),
             pace: Arc::new(pace),
             volumes: Volumes::new(options),
-            dirs: Dirs::new(Path::new("/data"), options.knobs.own_log_disk.then_some(Path::new("/log"))),
+            dirs: Dirs::new(
+                Path::new("/data"),
+                options.knobs.own_log_disk.then_some(Path::new("/log")),
+            ),
             clock: Clock::new(random, options.clock_faults),
             conf: Arc::new(ConfDir::new(index, options)),
             life: 0,
@@ -254,26 +275,43 @@ impl Host {
 
     /// Gives the server the zxid of a long-running installation.
     fn write_first_snapshot(&self, options: &RunOptions) {
-        let tree_options = TreeOptions { hash_seed: options.seed, ..settings::tree_options() };
+        let tree_options = TreeOptions {
+            hash_seed: options.seed,
+            ..settings::tree_options()
+        };
         let mut tree = Tree::new(tree_options);
         tree.set_last_processed(options.begins_at);
         let image = tree.freeze();
         let (mut cursor, digest) = (tree.image_cursor(image), tree.image_digest(image));
-        let mut next = |out: &mut Vec<u8>, wanted: usize| tree.image_next(&mut cursor, out, wanted.min(PIECE_BYTES));
-        self.disk.create_dir_all(&self.dirs.snapshots).expect("an empty disk takes a directory");
+        let mut next = |out: &mut Vec<u8>, wanted: usize| {
+            tree.image_next(&mut cursor, out, wanted.min(PIECE_BYTES))
+        };
+        self.disk
+            .create_dir_all(&self.dirs.snapshots)
+            .expect("an empty disk takes a directory");
         let disk = Arc::new(self.disk.clone());
-        write_snapshot(disk, &self.dirs, options.begins_at, &SnapshotOptions::default(), digest, &mut next)
-            .expect("an empty disk takes a snapshot");
+        write_snapshot(
+            disk,
+            &self.dirs,
+            options.begins_at,
+            &SnapshotOptions::default(),
+            digest,
+            &mut next,
+        )
+        .expect("an empty disk takes a snapshot");
     }
 
     /// Installs a disk with empty data directories.
     pub fn replace_disk(&mut self, disk: FaultDisk) {
-        let data =
-            [&self.dirs.snapshots, &self.dirs.logs].map(|dir| dir.parent().expect("they are in the configured ones"));
+        let data = [&self.dirs.snapshots, &self.dirs.logs]
+            .map(|dir| dir.parent().expect("they are in the configured ones"));
         if data[0] != data[1] {
             disk.mount(data[1]);
         }
-        data.iter().for_each(|dir| disk.create_dir_all(dir).expect("an empty disk takes a directory"));
+        data.iter().for_each(|dir| {
+            disk.create_dir_all(dir)
+                .expect("an empty disk takes a directory")
+        });
         self.disk = disk;
         self.disk_full = false;
         self.ends = Ends::default();
@@ -291,7 +329,11 @@ impl Host {
     }
     /// Undoes a write of a moment ago. The server syncs it, but must also cope with files that are older than its log.
     pub fn lose_members(&mut self, now: u64) {
-        if let Some((_, before)) = self.list_before.take().filter(|(written, _)| written + FILE_US > now) {
+        if let Some((_, before)) = self
+            .list_before
+            .take()
+            .filter(|(written, _)| written + FILE_US > now)
+        {
             (self.list, self.proposed, self.settings) = (before, None, None);
         }
     }
@@ -299,7 +341,11 @@ impl Host {
         (self.is_damaged, self.ends) = (true, Ends::default());
     }
     pub fn paced_disk(&self, planted: Option<Mutant>) -> PacedDisk {
-        PacedDisk { disk: self.disk.clone(), pace: self.pace.clone(), planted }
+        PacedDisk {
+            disk: self.disk.clone(),
+            pace: self.pace.clone(),
+            planted,
+        }
     }
 
     /// Applies the mutants of startup, which change the files or refuse them.
@@ -308,12 +354,20 @@ impl Host {
             Some(Mutant::RecoveryForgets) => {
                 if let Some((last, _)) = log_from(&self.disk, &self.dirs, Zxid::ZERO)?.last() {
                     let disk = &self.disk;
-                    oxkeeper_storage::log::truncate::truncate_history(disk, &self.dirs, Zxid(last.0 - 1))?;
+                    oxkeeper_storage::log::truncate::truncate_history(
+                        disk,
+                        &self.dirs,
+                        Zxid(last.0 - 1),
+                    )?;
                 }
                 Ok(())
             }
-            Some(Mutant::UsedUpEpochRefused) if options.servers() > 1 => self.refuse_used_up_epochs(options),
-            Some(Mutant::PassedEpochRefused) if options.servers() == 1 => self.refuse_used_up_epochs(options),
+            Some(Mutant::UsedUpEpochRefused) if options.servers() > 1 => {
+                self.refuse_used_up_epochs(options)
+            }
+            Some(Mutant::PassedEpochRefused) if options.servers() == 1 => {
+                self.refuse_used_up_epochs(options)
+            }
             Some(Mutant::EmptyLogRefused) => self.refuse_empty_logs(),
             _ => Ok(()),
         }
@@ -324,22 +378,37 @@ impl Host {
         let counter_max = options.counter_max().unwrap_or(u32::MAX);
         let log = log_from(&self.disk, &self.dirs, Zxid::ZERO).unwrap_or_default();
         let used_up = |zxid: Zxid| zxid.counter() == counter_max;
-        if log.windows(2).any(|pair| used_up(pair[0].0) && pair[1].0.epoch() > pair[0].0.epoch()) {
+        if log
+            .windows(2)
+            .any(|pair| used_up(pair[0].0) && pair[1].0.epoch() > pair[0].0.epoch())
+        {
             let source = std::io::Error::from(std::io::ErrorKind::InvalidData);
-            return Err(StorageError::Io { action: "read past an epoch in", path: self.dirs.logs.clone(), source });
+            return Err(StorageError::Io {
+                action: "read past an epoch in",
+                path: self.dirs.logs.clone(),
+                source,
+            });
         }
         Ok(())
     }
 
     /// Mutant: fails the start on a log without a header.
     fn refuse_empty_logs(&self) -> StorageResult<()> {
-        let io = |source| StorageError::Io { action: "list", path: self.dirs.logs.clone(), source };
+        let io = |source| StorageError::Io {
+            action: "list",
+            path: self.dirs.logs.clone(),
+            source,
+        };
         for entry in self.disk.list(&self.dirs.logs).map_err(io)? {
             let path = self.dirs.logs.join(&entry.name);
             let begin = self.disk.bytes_of(&path).unwrap_or_default();
             if entry.name.starts_with("log.") && begin.iter().take(16).all(|byte| *byte == 0) {
                 let source = std::io::Error::from(std::io::ErrorKind::UnexpectedEof);
-                return Err(StorageError::Io { action: "read the header of", path, source });
+                return Err(StorageError::Io {
+                    action: "read the header of",
+                    path,
+                    source,
+                });
             }
         }
         Ok(())
@@ -348,14 +417,22 @@ impl Host {
     /// Reads the history before `last`, the recovered zxid, from the files.
     pub fn shadow(&self, last: Zxid) -> Shadow {
         let base = list_snapshots(&self.disk, &self.dirs.snapshots).unwrap_or_default();
-        let base = base.iter().map(|snapshot| snapshot.zxid).find(|zxid| *zxid <= last).unwrap_or(Zxid::ZERO);
+        let base = base
+            .iter()
+            .map(|snapshot| snapshot.zxid)
+            .find(|zxid| *zxid <= last)
+            .unwrap_or(Zxid::ZERO);
         // Older files can have a gap if the process crashed after installing a leader's snapshot and before removing them.
         let log = log_from(&self.disk, &self.dirs, Zxid::ZERO)
             .or_else(|_| log_from(&self.disk, &self.dirs, Zxid(base.0 + 1)))
             .unwrap_or_default();
         // The log counts only if it ends at the recovered zxid.
         let joins = log.last().is_some_and(|(zxid, _)| *zxid == last);
-        let zxids: Vec<Zxid> = if joins { log.iter().map(|(zxid, _)| *zxid).collect() } else { Vec::new() };
+        let zxids: Vec<Zxid> = if joins {
+            log.iter().map(|(zxid, _)| *zxid).collect()
+        } else {
+            Vec::new()
+        };
         let base = match zxids.first() {
             None => last.max(Zxid::ZERO),
             Some(first) if base < *first => base,
@@ -366,9 +443,14 @@ impl Host {
 }
 
 /// The logged transactions from `from` on. A gap is an error unless a snapshot covers it.
-pub(crate) fn log_from(disk: &FaultDisk, dirs: &Dirs, from: Zxid) -> Result<Vec<(Zxid, Bytes)>, StorageError> {
+pub(crate) fn log_from(
+    disk: &FaultDisk,
+    dirs: &Dirs,
+    from: Zxid,
+) -> Result<Vec<(Zxid, Bytes)>, StorageError> {
     let snapshots = list_snapshots(disk, &dirs.snapshots)?;
-    let mut reader = LogReader::open(Arc::new(disk.clone()), &dirs.logs, from)?.with_snapshots(&snapshots);
+    let mut reader =
+        LogReader::open(Arc::new(disk.clone()), &dirs.logs, from)?.with_snapshots(&snapshots);
     let mut log = Vec::new();
     while let Some(record) = reader.read_next()? {
         log.push((record.zxid, record.body));

@@ -11,7 +11,9 @@ use crate::workload::requests::{any, top};
 use oxkeeper_client::core::call::Reply;
 use oxkeeper_client::core::keeper::{self as calls, ChildFilter, Extended, Flags};
 use oxkeeper_proto::client::keeper::Write;
-use oxkeeper_proto::client::{CheckVersionRequest, CreateRequest, DeleteRequest, MultiOp, SetDataRequest};
+use oxkeeper_proto::client::{
+    CheckVersionRequest, CreateRequest, DeleteRequest, MultiOp, SetDataRequest,
+};
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_types::{ErrorCode, OpCode, Stat, Zxid, acl};
@@ -23,8 +25,15 @@ const DATA: &[u8] = b"keeper";
 #[derive(Clone, Debug)]
 pub(crate) enum KeeperRequest {
     Flags,
-    List { path: String, filter: ChildFilter, with_data: bool },
-    Writes { parts: Vec<Write<'static>>, is_lone: bool },
+    List {
+        path: String,
+        filter: ChildFilter,
+        with_data: bool,
+    },
+    Writes {
+        parts: Vec<Write<'static>>,
+        is_lone: bool,
+    },
 }
 
 /// Runs with a built-in mutant leave the extensions out, so that they do not shift the seeds that are known to find it.
@@ -44,34 +53,76 @@ pub(crate) fn is_enabled(options: &RunOptions, machine: usize) -> bool {
 }
 
 /// Draws a request. Checks take their values from the model, so that many of them succeed.
-pub(crate) fn draw(r: &mut Random, model: &Model, may_watch: bool) -> (Operation, KeeperRequest, Extended) {
+pub(crate) fn draw(
+    r: &mut Random,
+    model: &Model,
+    may_watch: bool,
+) -> (Operation, KeeperRequest, Extended) {
     if r.chance(30) {
-        let path = if r.chance(20) { "/".to_string() } else { top(r) };
-        let filter = [ChildFilter::All, ChildFilter::Persistent, ChildFilter::Ephemeral][r.index(3)];
+        let path = if r.chance(20) {
+            "/".to_string()
+        } else {
+            top(r)
+        };
+        let filter = [
+            ChildFilter::All,
+            ChildFilter::Persistent,
+            ChildFilter::Ephemeral,
+        ][r.index(3)];
         let (watch, with_data) = (may_watch && r.chance(35), r.chance(50));
         let request = match with_data {
             true => calls::list_with_data(&path, filter, watch).0,
             false => calls::filtered_list(&path, filter, watch).0,
         };
-        let asked = Operation::Children { path: path.clone(), watch };
-        return (asked, KeeperRequest::List { path, filter, with_data }, request);
+        let asked = Operation::Children {
+            path: path.clone(),
+            watch,
+        };
+        return (
+            asked,
+            KeeperRequest::List {
+                path,
+                filter,
+                with_data,
+            },
+            request,
+        );
     }
     let is_lone = r.chance(50);
     let mut parts = vec![draw_extension(r, model)];
     for _ in 0..if is_lone { 0 } else { r.below(4) } {
-        let part = if r.chance(50) { draw_extension(r, model) } else { draw_standard(r) };
+        let part = if r.chance(50) {
+            draw_extension(r, model)
+        } else {
+            draw_standard(r)
+        };
         parts.insert(r.index(parts.len() + 1), part);
     }
-    let request = if is_lone { calls::raw_write(&parts[0]).0 } else { calls::raw_multi(&parts).0 };
-    (Operation::Multi { parts: parts.len() }, KeeperRequest::Writes { parts, is_lone }, request)
+    let request = if is_lone {
+        calls::raw_write(&parts[0]).0
+    } else {
+        calls::raw_multi(&parts).0
+    };
+    (
+        Operation::Multi { parts: parts.len() },
+        KeeperRequest::Writes { parts, is_lone },
+        request,
+    )
 }
 
 fn draw_extension(r: &mut Random, model: &Model) -> Write<'static> {
     let path = if r.chance(30) { top(r) } else { any(r) };
     let stat = model.stat(&path, model.last).unwrap_or_default();
-    let version = if r.chance(60) { -1 } else { stat.version + r.below(2) as i32 };
+    let version = if r.chance(60) {
+        -1
+    } else {
+        stat.version + r.below(2) as i32
+    };
     match r.below(3) {
-        0 => Write::CheckNotExists(CheckVersionRequest { path: path.into(), version }),
+        0 => Write::CheckNotExists(CheckVersionRequest {
+            path: path.into(),
+            version,
+        }),
         1 => {
             // An ephemeral parent would keep most other writes from succeeding.
             let flags = i32::from(path.contains("/e"));
@@ -85,7 +136,17 @@ fn draw_extension(r: &mut Random, model: &Model) -> Write<'static> {
         _ => {
             let mzxid = if r.chance(50) { Zxid(-1) } else { stat.mzxid };
             let cversion = if r.chance(50) { -1 } else { stat.cversion };
-            Write::CheckStat(CheckVersionRequest { path: path.into(), version }, Stat { mzxid, cversion, ..stat })
+            Write::CheckStat(
+                CheckVersionRequest {
+                    path: path.into(),
+                    version,
+                },
+                Stat {
+                    mzxid,
+                    cversion,
+                    ..stat
+                },
+            )
         }
     }
 }
@@ -94,37 +155,75 @@ fn draw_standard(r: &mut Random) -> Write<'static> {
     let path = any(r).into();
     Write::Standard(match r.below(3) {
         0 => {
-            let request = CreateRequest { path, data: Some(DATA), acl: Some(acl::open_acl()), flags: 0 };
-            MultiOp::Create { op: OpCode::Create, request }
+            let request = CreateRequest {
+                path,
+                data: Some(DATA),
+                acl: Some(acl::open_acl()),
+                flags: 0,
+            };
+            MultiOp::Create {
+                op: OpCode::Create,
+                request,
+            }
         }
-        1 => MultiOp::SetData(SetDataRequest { path, data: Some(DATA), version: -1 }),
+        1 => MultiOp::SetData(SetDataRequest {
+            path,
+            data: Some(DATA),
+            version: -1,
+        }),
         _ => MultiOp::Delete(DeleteRequest { path, version: -1 }),
     })
 }
 
 impl Checks {
     /// Keeper: a response, and a write's transaction, are what the model requires.
-    pub(crate) fn on_keeper_reply(&mut self, label: &dyn std::fmt::Display, request: &KeeperRequest, reply: &Reply) {
+    pub(crate) fn on_keeper_reply(
+        &mut self,
+        label: &dyn std::fmt::Display,
+        request: &KeeperRequest,
+        reply: &Reply,
+    ) {
         let (name, verdict) = match request {
             KeeperRequest::Flags => ("keeper flags", check_flags(reply)),
-            KeeperRequest::List { path, filter, with_data } => {
-                ("keeper lists", check_list(&self.model, path, (*filter, *with_data), reply))
-            }
+            KeeperRequest::List {
+                path,
+                filter,
+                with_data,
+            } => (
+                "keeper lists",
+                check_list(&self.model, path, (*filter, *with_data), reply),
+            ),
             KeeperRequest::Writes { parts, is_lone } => {
                 // The rule for all writes reports a missing transaction.
-                let Some(entry) = self.committed.get(&reply.zxid) else { return };
-                ("keeper writes", check_writes(&self.model, (parts, *is_lone), entry, reply))
+                let Some(entry) = self.committed.get(&reply.zxid) else {
+                    return;
+                };
+                (
+                    "keeper writes",
+                    check_writes(&self.model, (parts, *is_lone), entry, reply),
+                )
             }
         };
         self.count(name);
         if let Err(text) = verdict {
-            self.fail("Keeper", format!("{label}, which is {request:?}, at {}: {text}", reply.zxid));
+            self.fail(
+                "Keeper",
+                format!("{label}, which is {request:?}, at {}: {text}", reply.zxid),
+            );
         }
     }
 }
 
-fn expect<T: PartialEq + std::fmt::Debug>(what: &str, actual: T, expected: T) -> Result<(), String> {
-    if actual == expected { Ok(()) } else { Err(format!("{what} is {actual:?}, the model has {expected:?}")) }
+fn expect<T: PartialEq + std::fmt::Debug>(
+    what: &str,
+    actual: T,
+    expected: T,
+) -> Result<(), String> {
+    if actual == expected {
+        Ok(())
+    } else {
+        Err(format!("{what} is {actual:?}, the model has {expected:?}"))
+    }
 }
 
 fn check_flags(reply: &Reply) -> Result<(), String> {
@@ -147,18 +246,46 @@ fn check_list(
     let mut expected = Vec::new();
     for name in model.children(path, reply.zxid) {
         let child = format!("{}/{name}", path.trim_end_matches('/'));
-        let (node, stat) = model.node(&child, reply.zxid).zip(model.stat(&child, reply.zxid)).expect("it is listed");
-        let excluded = if stat.ephemeral_owner == 0 { ChildFilter::Ephemeral } else { ChildFilter::Persistent };
+        let (node, stat) = model
+            .node(&child, reply.zxid)
+            .zip(model.stat(&child, reply.zxid))
+            .expect("it is listed");
+        let excluded = if stat.ephemeral_owner == 0 {
+            ChildFilter::Ephemeral
+        } else {
+            ChildFilter::Persistent
+        };
         if filter != excluded {
-            expected.push((name, with_data.then(|| (node.data.clone().unwrap_or_default(), stat))));
+            expected.push((
+                name,
+                with_data.then(|| (node.data.clone().unwrap_or_default(), stat)),
+            ));
         }
     }
     let actual = match with_data {
-        true => calls::list_with_data(path, filter, false).1.read(reply, "").map(|(children, parent)| {
-            (children.into_iter().map(|child| (child.name, Some((child.data, child.stat)))).collect(), parent)
-        }),
-        false => (calls::filtered_list(path, filter, false).1.read(reply, ""))
-            .map(|(names, parent)| (names.into_iter().map(|name| (name, None)).collect::<Vec<_>>(), parent)),
+        true => calls::list_with_data(path, filter, false)
+            .1
+            .read(reply, "")
+            .map(|(children, parent)| {
+                (
+                    children
+                        .into_iter()
+                        .map(|child| (child.name, Some((child.data, child.stat))))
+                        .collect(),
+                    parent,
+                )
+            }),
+        false => {
+            (calls::filtered_list(path, filter, false).1.read(reply, "")).map(|(names, parent)| {
+                (
+                    names
+                        .into_iter()
+                        .map(|name| (name, None))
+                        .collect::<Vec<_>>(),
+                    parent,
+                )
+            })
+        }
     };
     let mut actual = actual.map_err(|error| error.to_string())?;
     actual.0.sort_by(|a, b| a.0.cmp(&b.0));
@@ -172,27 +299,51 @@ fn check_writes(
     reply: &Reply,
 ) -> Result<(), String> {
     use ErrorCode::{EphemeralOnLocalSession, SessionExpired, SessionMoved};
-    let Txn::Multi(records) = &entry.txn else { return Ok(()) };
-    let error_of = |record: &Txn| if let Txn::Error { code } = record { *code } else { 0 };
-    let failure = records.iter().map(error_of).enumerate().find(|(_, code)| *code != 0);
+    let Txn::Multi(records) = &entry.txn else {
+        return Ok(());
+    };
+    let error_of = |record: &Txn| {
+        if let Txn::Error { code } = record {
+            *code
+        } else {
+            0
+        }
+    };
+    let failure = records
+        .iter()
+        .map(error_of)
+        .enumerate()
+        .find(|(_, code)| *code != 0);
     // The session checkers cover these.
     if failure.is_some_and(|(_, code)| {
-        [EphemeralOnLocalSession, SessionExpired, SessionMoved].iter().any(|e| e.number() == code)
+        [EphemeralOnLocalSession, SessionExpired, SessionMoved]
+            .iter()
+            .any(|e| e.number() == code)
     }) {
         return Ok(());
     }
     let decided = failure.map_or(records.len(), |(at, _)| at + 1);
     for (at, (part, record)) in parts.iter().zip(records).enumerate().take(decided) {
-        let Some(expected) = outcome(part, |path| stat_before(model, entry, &records[..at], path)) else { continue };
+        let Some(expected) = outcome(part, |path| stat_before(model, entry, &records[..at], path))
+        else {
+            continue;
+        };
         let actual = match record {
             Txn::Error { code } => Err(*code),
-            Txn::Create { path, data, ephemeral, .. } if path == part.path() && data.as_deref() == Some(DATA) => {
-                Ok(Some(*ephemeral))
-            }
+            Txn::Create {
+                path,
+                data,
+                ephemeral,
+                ..
+            } if path == part.path() && data.as_deref() == Some(DATA) => Ok(Some(*ephemeral)),
             Txn::Check { .. } => Ok(None),
             other => return Err(format!("part {at} is logged as {other:?}")),
         };
-        expect(&format!("part {at}"), actual, expected.map_err(ErrorCode::number))?;
+        expect(
+            &format!("part {at}"),
+            actual,
+            expected.map_err(ErrorCode::number),
+        )?;
     }
 
     let mut body = Vec::new();
@@ -204,7 +355,12 @@ fn check_writes(
             w.int(error);
         }
     };
-    for (at, (part, record)) in parts.iter().zip(records).enumerate().filter(|_| !is_lone || failure.is_none()) {
+    for (at, (part, record)) in parts
+        .iter()
+        .zip(records)
+        .enumerate()
+        .filter(|_| !is_lone || failure.is_none())
+    {
         if failure.is_some() {
             header(w, -1, false, error_of(record));
             w.int(error_of(record));
@@ -212,7 +368,9 @@ fn check_writes(
         }
         header(w, part.op(), false, 0);
         match part {
-            Write::CreateIfNotExists(_) | Write::Standard(MultiOp::Create { .. }) => w.string(part.path()),
+            Write::CreateIfNotExists(_) | Write::Standard(MultiOp::Create { .. }) => {
+                w.string(part.path())
+            }
             Write::Standard(MultiOp::SetData(set)) => {
                 w.stat(&stat_before(model, entry, &records[..=at], &set.path).unwrap_or_default());
             }
@@ -221,14 +379,24 @@ fn check_writes(
     }
     header(w, -1, true, -1);
     let error = failure.filter(|_| is_lone).map_or(0, |(_, code)| code);
-    expect("the response", (reply.error, &reply.body[..]), (error, &body))
+    expect(
+        "the response",
+        (reply.error, &reply.body[..]),
+        (error, &body),
+    )
 }
 
 /// What an extension must do: fail, change nothing (`None`), or create a node that is ephemeral or not.
-fn outcome(part: &Write, stat_of: impl Fn(&str) -> Option<Stat>) -> Option<Result<Option<bool>, ErrorCode>> {
-    let has_version = |check: &CheckVersionRequest, stat: &Stat| [-1, stat.version].contains(&check.version);
+fn outcome(
+    part: &Write,
+    stat_of: impl Fn(&str) -> Option<Stat>,
+) -> Option<Result<Option<bool>, ErrorCode>> {
+    let has_version =
+        |check: &CheckVersionRequest, stat: &Stat| [-1, stat.version].contains(&check.version);
     Some(match (part, stat_of(part.path())) {
-        (Write::CheckNotExists(check), Some(stat)) if has_version(check, &stat) => Err(ErrorCode::NodeExists),
+        (Write::CheckNotExists(check), Some(stat)) if has_version(check, &stat) => {
+            Err(ErrorCode::NodeExists)
+        }
         (Write::CheckNotExists(_), _) | (Write::CreateIfNotExists(_), Some(_)) => Ok(None),
         (Write::CreateIfNotExists(create), None) => match stat_of(parent_of(&create.path)) {
             None => Err(ErrorCode::NoNode),
@@ -237,10 +405,28 @@ fn outcome(part: &Write, stat_of: impl Fn(&str) -> Option<Stat>) -> Option<Resul
         },
         (Write::CheckStat(..), None) => Err(ErrorCode::NoNode),
         (Write::CheckStat(check, wanted), Some(stat)) => {
-            let mzxid = if wanted.mzxid == Zxid(-1) { stat.mzxid } else { wanted.mzxid };
-            let cversion = if wanted.cversion == -1 { stat.cversion } else { wanted.cversion };
-            let is_equal = has_version(check, &stat) && stat == Stat { mzxid, cversion, ..*wanted };
-            if is_equal { Ok(None) } else { Err(ErrorCode::BadVersion) }
+            let mzxid = if wanted.mzxid == Zxid(-1) {
+                stat.mzxid
+            } else {
+                wanted.mzxid
+            };
+            let cversion = if wanted.cversion == -1 {
+                stat.cversion
+            } else {
+                wanted.cversion
+            };
+            let is_equal = has_version(check, &stat)
+                && stat
+                    == Stat {
+                        mzxid,
+                        cversion,
+                        ..*wanted
+                    };
+            if is_equal {
+                Ok(None)
+            } else {
+                Err(ErrorCode::BadVersion)
+            }
         }
         _ => return None,
     })
@@ -253,23 +439,46 @@ fn stat_before(model: &Model, entry: &TxnEntry, earlier: &[Txn], path: &str) -> 
     let data_length = DATA.len() as i32;
     for record in earlier {
         node = match record {
-            Txn::Create { path: changed, ephemeral, .. } if changed == path => Some(Stat {
+            Txn::Create {
+                path: changed,
+                ephemeral,
+                ..
+            } if changed == path => Some(Stat {
                 czxid: zxid,
                 mzxid: zxid,
                 pzxid: zxid,
                 ctime: time,
                 mtime: time,
-                ephemeral_owner: if *ephemeral { entry.header.session.0 } else { 0 },
+                ephemeral_owner: if *ephemeral {
+                    entry.header.session.0
+                } else {
+                    0
+                },
                 data_length,
                 ..Stat::default()
             }),
             Txn::Delete { path: changed, .. } if changed == path => None,
-            Txn::SetData { path: changed, .. } if changed == path => {
-                node.map(|stat| Stat { mzxid: zxid, mtime: time, version: stat.version + 1, data_length, ..stat })
-            }
-            Txn::Create { path: child, .. } | Txn::Delete { path: child, .. } if parent_of(child) == path => {
-                let added = if matches!(record, Txn::Create { .. }) { 1 } else { -1 };
-                node.map(|s| Stat { pzxid: zxid, cversion: s.cversion + 1, num_children: s.num_children + added, ..s })
+            Txn::SetData { path: changed, .. } if changed == path => node.map(|stat| Stat {
+                mzxid: zxid,
+                mtime: time,
+                version: stat.version + 1,
+                data_length,
+                ..stat
+            }),
+            Txn::Create { path: child, .. } | Txn::Delete { path: child, .. }
+                if parent_of(child) == path =>
+            {
+                let added = if matches!(record, Txn::Create { .. }) {
+                    1
+                } else {
+                    -1
+                };
+                node.map(|s| Stat {
+                    pzxid: zxid,
+                    cversion: s.cversion + 1,
+                    num_children: s.num_children + added,
+                    ..s
+                })
             }
             _ => node,
         };

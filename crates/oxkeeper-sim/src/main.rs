@@ -105,7 +105,11 @@ fn main() -> ExitCode {
 
 fn options(seed: u64, arguments: &Arguments) -> RunOptions {
     let plain = arguments.plain || arguments.mutant.is_some();
-    let mut options = if plain { RunOptions::plain(seed) } else { RunOptions::of_seed(seed) };
+    let mut options = if plain {
+        RunOptions::plain(seed)
+    } else {
+        RunOptions::of_seed(seed)
+    };
     options.faults_skipped = arguments.without.clone();
     if arguments.local_sessions {
         options.enable_local_sessions();
@@ -119,7 +123,10 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
     options.planted = arguments.mutant.as_deref().map(|name| {
         Mutant::of_name(name).unwrap_or_else(|| {
             let names: Vec<&str> = Mutant::ALL.iter().map(|bug| bug.name()).collect();
-            eprintln!("unknown mutant {name}; the mutants are: {}", names.join(", "));
+            eprintln!(
+                "unknown mutant {name}; the mutants are: {}",
+                names.join(", ")
+            );
             std::process::exit(2)
         })
     });
@@ -134,17 +141,26 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
         }
     }
     if arguments.observer_masters && options.voters > 1 {
-        (options.observers, options.observer_masters, options.others.members) = (2, true, false);
+        (
+            options.observers,
+            options.observer_masters,
+            options.others.members,
+        ) = (2, true, false);
     }
     if arguments.operator {
-        (options.always_operates, options.members, options.others) = (true, Members::Same, Others::NONE);
-        (options.voters, options.weighted, options.observer_masters) = (options.voters.max(3), false, false);
+        (options.always_operates, options.members, options.others) =
+            (true, Members::Same, Others::NONE);
+        (options.voters, options.weighted, options.observer_masters) =
+            (options.voters.max(3), false, false);
         (options.duration_ms, options.faults) = (1000, 1);
         options.weights.clear();
     }
     simplify(options.settled(), &arguments.simplify).unwrap_or_else(|text| {
         let known: Vec<&str> = SETTINGS.iter().map(|setting| setting.name).collect();
-        eprintln!("{text}; it knows until=MILLISECONDS, clients=NUMBER, {}", known.join(", "));
+        eprintln!(
+            "{text}; it knows until=MILLISECONDS, clients=NUMBER, {}",
+            known.join(", ")
+        );
         std::process::exit(2)
     })
 }
@@ -154,13 +170,23 @@ fn one(seed: u64, arguments: &Arguments) -> ExitCode {
     println!("{options}");
     let outcome = run(&options, true);
     println!("{}", line(&outcome));
-    if outcome.violation.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+    if outcome.violation.is_some() {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    }
 }
 
 /// This program with its own arguments, overridden by `more`.
 fn again(more: &[String]) -> Command {
     let mut command = Command::new(std::env::current_exe().expect("the executable has a path"));
-    command.args(std::env::args().skip(1).filter(|argument| argument != "--shrink")).args(more);
+    command
+        .args(
+            std::env::args()
+                .skip(1)
+                .filter(|argument| argument != "--shrink"),
+        )
+        .args(more);
     command.env("RUST_BACKTRACE", "0");
     command
 }
@@ -172,13 +198,17 @@ fn broken(output: &Output) -> Option<String> {
         return broken.lines().next().map(str::to_string);
     }
     let errors = String::from_utf8_lossy(&output.stderr);
-    (output.status.code() != Some(0)).then(|| format!("ShouldNotBeTriggered: {}", errors.trim().replace('\n', " ")))
+    (output.status.code() != Some(0))
+        .then(|| format!("ShouldNotBeTriggered: {}", errors.trim().replace('\n', " ")))
 }
 
 /// Identifies a failure: the rule, or an assertion's text without numbers.
 fn kind(broken: &str) -> String {
     if broken.starts_with("ShouldNotBeTriggered") {
-        return broken.split(|c: char| !c.is_alphabetic()).filter(|word| word.len() > 3).collect();
+        return broken
+            .split(|c: char| !c.is_alphabetic())
+            .filter(|word| word.len() > 3)
+            .collect();
     }
     broken.split(' ').next().unwrap_or_default().to_string()
 }
@@ -188,41 +218,81 @@ fn shrink_seed(seed: u64, arguments: &Arguments) -> ExitCode {
     let play = |reduction: &Reduction, more: &[&str]| {
         let mut arguments = reduction.arguments();
         arguments.extend(more.iter().map(|argument| argument.to_string()));
-        again(&arguments).output().expect("the program can start itself")
+        again(&arguments)
+            .output()
+            .expect("the program can start itself")
     };
     let (whole, worker) = (options(seed, arguments), ["--worker"]);
-    let first = Reduction { without: arguments.without.clone(), words: arguments.simplify.clone() };
+    let first = Reduction {
+        without: arguments.without.clone(),
+        words: arguments.simplify.clone(),
+    };
     let Some(rule) = broken(&play(&first, &worker)) else {
         println!("seed {seed} breaks no rule");
         return ExitCode::SUCCESS;
     };
-    let mut breaks =
-        |reduction: &Reduction| broken(&play(reduction, &worker)).is_some_and(|other| kind(&other) == kind(&rule));
+    let mut breaks = |reduction: &Reduction| {
+        broken(&play(reduction, &worker)).is_some_and(|other| kind(&other) == kind(&rule))
+    };
     let smallest = shrink(&whole, first, TRIES_MAX, &mut breaks);
     let output = play(&smallest, &[]);
     let small = simplify(whole, &smallest.words).expect("only known words were tried");
-    let unusual: Vec<String> = SETTINGS.iter().filter_map(|setting| (setting.unusual)(&small)).collect();
-    let unusual = if unusual.is_empty() { "nothing else".to_string() } else { unusual.join("; ") };
-    println!("Seed {seed}, clients: {}, required settings: {unusual}.", small.clients);
+    let unusual: Vec<String> = SETTINGS
+        .iter()
+        .filter_map(|setting| (setting.unusual)(&small))
+        .collect();
+    let unusual = if unusual.is_empty() {
+        "nothing else".to_string()
+    } else {
+        unusual.join("; ")
+    };
+    println!(
+        "Seed {seed}, clients: {}, required settings: {unusual}.",
+        small.clients
+    );
     let rule = broken(&output).unwrap_or(rule);
-    print!("{}", trace_summary::summarize(&String::from_utf8_lossy(&output.stdout), &rule));
-    println!("Full trace: oxkeeper-sim --seed {seed} {}", smallest.arguments().join(" "));
+    print!(
+        "{}",
+        trace_summary::summarize(&String::from_utf8_lossy(&output.stdout), &rule)
+    );
+    println!(
+        "Full trace: oxkeeper-sim --seed {seed} {}",
+        smallest.arguments().join(" ")
+    );
     ExitCode::FAILURE
 }
 
 /// A worker's output for one seed.
 fn line(outcome: &Outcome) -> String {
-    let verdict = outcome.violation.as_ref().map_or("ok".to_string(), |v| format!("BROKEN {v}"));
-    let Outcome { options, hash, simulated_us, events, .. } = outcome;
-    let counts: String = named(&outcome.counts).map(|(name, n)| format!("{name} {n} ")).collect();
-    format!("seed {} hash {hash:016x} us {simulated_us} events {events} {counts}{verdict}", options.seed)
+    let verdict = outcome
+        .violation
+        .as_ref()
+        .map_or("ok".to_string(), |v| format!("BROKEN {v}"));
+    let Outcome {
+        options,
+        hash,
+        simulated_us,
+        events,
+        ..
+    } = outcome;
+    let counts: String = named(&outcome.counts)
+        .map(|(name, n)| format!("{name} {n} "))
+        .collect();
+    format!(
+        "seed {} hash {hash:016x} us {simulated_us} events {events} {counts}{verdict}",
+        options.seed
+    )
 }
 
 /// Seeds `start`, `start + jobs`, ..., or the one that is named; one line each.
 fn work(arguments: &Arguments) -> ExitCode {
     let mut out = std::io::stdout();
     let mut seen: BTreeMap<String, u64> = BTreeMap::new();
-    let seeds = arguments.seed.map_or(arguments.start..arguments.start + arguments.seeds, |seed| seed..seed + 1);
+    let seeds = arguments
+        .seed
+        .map_or(arguments.start..arguments.start + arguments.seeds, |seed| {
+            seed..seed + 1
+        });
     for seed in seeds.step_by(arguments.jobs as usize) {
         let options = options(seed, arguments);
         let outcome = run(&options, false);
@@ -233,7 +303,10 @@ fn work(arguments: &Arguments) -> ExitCode {
                 text.push_str(" BROKEN Determinism: a second run did something else");
             }
         }
-        outcome.seen.into_iter().for_each(|(name, n)| *seen.entry(name).or_default() += n);
+        outcome
+            .seen
+            .into_iter()
+            .for_each(|(name, n)| *seen.entry(name).or_default() += n);
         if writeln!(out, "{text}").and_then(|()| out.flush()).is_err() {
             return ExitCode::FAILURE;
         }
@@ -252,28 +325,48 @@ fn run_mutants(arguments: &Arguments) -> ExitCode {
     let bugs: Vec<Mutant> = Mutant::ALL
         .iter()
         .copied()
-        .filter(|b| arguments.mutant.as_deref().is_none_or(|name| name == b.name()))
+        .filter(|b| {
+            arguments
+                .mutant
+                .as_deref()
+                .is_none_or(|name| name == b.name())
+        })
         .collect();
     let next = std::sync::atomic::AtomicUsize::new(0);
     let missed = std::sync::atomic::AtomicUsize::new(0);
     std::thread::scope(|scope| {
         for _ in 0..arguments.jobs.max(1) {
             scope.spawn(|| {
-                while let Some(bug) = bugs.get(next.fetch_add(1, std::sync::atomic::Ordering::Relaxed)) {
+                while let Some(bug) =
+                    bugs.get(next.fetch_add(1, std::sync::atomic::Ordering::Relaxed))
+                {
                     let begin = Instant::now();
                     let found = find(*bug, arguments);
                     let seconds = begin.elapsed().as_secs_f64();
-                    let (seed, rule) = found.clone().unwrap_or(("none".to_string(), "not found".to_string()));
+                    let (seed, rule) = found
+                        .clone()
+                        .unwrap_or(("none".to_string(), "not found".to_string()));
                     let (name, what, like) = (bug.name(), bug.what(), bug.like());
                     println!("| `{name}` | {what} | {like} | {seed} | {rule} | {seconds:.1} s |");
-                    missed.fetch_add(usize::from(found.is_none()), std::sync::atomic::Ordering::Relaxed);
+                    missed.fetch_add(
+                        usize::from(found.is_none()),
+                        std::sync::atomic::Ordering::Relaxed,
+                    );
                 }
             });
         }
     });
     let missed = missed.into_inner();
-    println!("{} of {} built-in mutants found", bugs.len() - missed, bugs.len());
-    if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    println!(
+        "{} of {} built-in mutants found",
+        bugs.len() - missed,
+        bugs.len()
+    );
+    if missed == 0 {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
 }
 
 /// The first seed that finds a mutant, and the violated rule.
@@ -283,8 +376,21 @@ fn find(bug: Mutant, arguments: &Arguments) -> Option<(String, String)> {
     bug.candidates(seeds).find_map(|seed| {
         let number = seed.to_string();
         let mut command = Command::new(&program);
-        command.args(["--worker", "--seeds", "1", "--jobs", "1", "--start", &number, "--mutant", bug.name()]);
-        let output = command.env("RUST_BACKTRACE", "0").output().expect("the program can start itself");
+        command.args([
+            "--worker",
+            "--seeds",
+            "1",
+            "--jobs",
+            "1",
+            "--start",
+            &number,
+            "--mutant",
+            bug.name(),
+        ]);
+        let output = command
+            .env("RUST_BACKTRACE", "0")
+            .output()
+            .expect("the program can start itself");
         let text = String::from_utf8_lossy(&output.stdout);
         let rule = if output.status.success() {
             let rule = text.split("BROKEN ").nth(1)?;
@@ -331,7 +437,11 @@ impl Total {
 
 fn many(arguments: &Arguments) -> ExitCode {
     let begin = Instant::now();
-    println!("seeds {}..{}", arguments.start, arguments.start + arguments.seeds - 1);
+    println!(
+        "seeds {}..{}",
+        arguments.start,
+        arguments.start + arguments.seeds - 1
+    );
     let (sender, lines) = std::sync::mpsc::channel();
     let (end, jobs) = (arguments.start + arguments.seeds, arguments.jobs.max(1));
     let workers: Vec<_> = (0..jobs)
@@ -351,16 +461,29 @@ fn many(arguments: &Arguments) -> ExitCode {
     let hours = total.simulated_us as f64 / 3.6e9;
     let took = begin.elapsed().as_secs_f64();
     let seeds = total.coverage.seeds;
-    println!("{seeds} seeds, {hours:.2} simulated hours in {took:.1} s: {:.0} x real time", hours * 3600.0 / took);
+    println!(
+        "{seeds} seeds, {hours:.2} simulated hours in {took:.1} s: {:.0} x real time",
+        hours * 3600.0 / took
+    );
     print!("{}", total.coverage.table());
     // Floors apply only to unmodified seeds.
     let is_usual = |seed: u64| options(seed, arguments) == RunOptions::of_seed(seed).settled();
     let usual = (arguments.start..end).take(100).all(is_usual);
-    let too_low = if usual { total.coverage.too_low() } else { Vec::new() };
+    let too_low = if usual {
+        total.coverage.too_low()
+    } else {
+        Vec::new()
+    };
     println!("{} broken", total.broken.len());
     total.broken.iter().for_each(|text| println!("  {text}"));
-    too_low.iter().for_each(|sentence| println!("TOO LOW: {sentence}"));
-    if total.broken.is_empty() && too_low.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    too_low
+        .iter()
+        .for_each(|sentence| println!("TOO LOW: {sentence}"));
+    if total.broken.is_empty() && too_low.is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
 }
 
 /// Restarts a worker at the next seed after a panic, which aborts a release build.
@@ -368,18 +491,34 @@ fn supervise(start: u64, end: u64, jobs: u64, sender: &std::sync::mpsc::Sender<S
     let mut next = start;
     while next < end {
         let numbers = [("--start", next), ("--seeds", end - next), ("--jobs", jobs)];
-        let mut more: Vec<String> = numbers.iter().flat_map(|(name, n)| [name.to_string(), n.to_string()]).collect();
+        let mut more: Vec<String> = numbers
+            .iter()
+            .flat_map(|(name, n)| [name.to_string(), n.to_string()])
+            .collect();
         more.push("--worker".to_string());
         let mut command = again(&more);
-        let mut child =
-            command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program can start itself");
+        let mut child = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("the program can start itself");
         let errors = child.stderr.take().expect("piped");
         let errors = std::thread::spawn(move || {
-            BufReader::new(errors).lines().map_while(Result::ok).take(40).collect::<Vec<_>>().join(" | ")
+            BufReader::new(errors)
+                .lines()
+                .map_while(Result::ok)
+                .take(40)
+                .collect::<Vec<_>>()
+                .join(" | ")
         });
-        for line in BufReader::new(child.stdout.take().expect("piped")).lines().map_while(Result::ok) {
-            if let Some(seed) =
-                line.strip_prefix("seed ").and_then(|l| l.split(' ').next()).and_then(|s| s.parse::<u64>().ok())
+        for line in BufReader::new(child.stdout.take().expect("piped"))
+            .lines()
+            .map_while(Result::ok)
+        {
+            if let Some(seed) = line
+                .strip_prefix("seed ")
+                .and_then(|l| l.split(' ').next())
+                .and_then(|s| s.parse::<u64>().ok())
             {
                 next = seed + jobs;
             }
@@ -390,7 +529,9 @@ fn supervise(start: u64, end: u64, jobs: u64, sender: &std::sync::mpsc::Sender<S
         if status.success() {
             break;
         }
-        let _ = sender.send(format!("seed {next} hash 0 BROKEN ShouldNotBeTriggered: {text}"));
+        let _ = sender.send(format!(
+            "seed {next} hash 0 BROKEN ShouldNotBeTriggered: {text}"
+        ));
         next += jobs;
     }
 }

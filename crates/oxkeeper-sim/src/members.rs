@@ -64,7 +64,10 @@ impl Members {
     }
     /// Machines that are not members at first.
     pub fn spares(self) -> usize {
-        self.steps().iter().filter(|step| **step == Step::Joins).count()
+        self.steps()
+            .iter()
+            .filter(|step| **step == Step::Joins)
+            .count()
     }
     /// The voters' machine indices in each membership. `spare` is the first machine that is not an initial member.
     fn lists(self, voters: usize, spare: usize) -> Vec<Vec<usize>> {
@@ -96,7 +99,12 @@ pub struct Changes {
 impl Changes {
     pub fn new(options: &RunOptions) -> Changes {
         let lists = options.members.lists(options.voters, options.servers());
-        Changes { lists, given: 0, turns: VecDeque::new(), pause_us: 0 }
+        Changes {
+            lists,
+            given: 0,
+            turns: VecDeque::new(),
+            pause_us: 0,
+        }
     }
     fn voters(&self) -> &[usize] {
         &self.lists[self.given]
@@ -120,7 +128,12 @@ impl World {
     }
 
     fn list_is_in_force(&self) -> bool {
-        let leads = |h: usize| self.hosts[h].running.as_ref().is_some_and(|running| running.mode == Mode::Leader);
+        let leads = |h: usize| {
+            self.hosts[h]
+                .running
+                .as_ref()
+                .is_some_and(|running| running.mode == Mode::Leader)
+        };
         self.changes.turns.is_empty() && self.check.last_leader().is_some_and(leads)
     }
 
@@ -130,16 +143,30 @@ impl World {
         let before = self.changes.voters().to_vec();
         self.changes.given += 1;
         self.changes.pause_us = pause_us;
-        let joins = self.changes.voters().iter().copied().filter(|h| !before.contains(h));
+        let joins = self
+            .changes
+            .voters()
+            .iter()
+            .copied()
+            .filter(|h| !before.contains(h));
         let mut turns: VecDeque<usize> = joins.collect();
         let mut others = before.clone();
         others.extend(self.options.voters..self.options.servers());
         while !others.is_empty() {
             turns.push_back(others.swap_remove(r.index(others.len())));
         }
-        self.trace.note(self.now, Actor::World, "list", &[self.changes.given as i64], || {
-            format!("{:?} after {before:?}, given to {turns:?}", self.changes.voters())
-        });
+        self.trace.note(
+            self.now,
+            Actor::World,
+            "list",
+            &[self.changes.given as i64],
+            || {
+                format!(
+                    "{:?} after {before:?}, given to {turns:?}",
+                    self.changes.voters()
+                )
+            },
+        );
         self.changes.turns = turns;
     }
 
@@ -155,11 +182,20 @@ impl World {
     }
 
     fn give_list_to_next(&mut self) {
-        let Some(h) = self.changes.turns.pop_front() else { return };
+        let Some(h) = self.changes.turns.pop_front() else {
+            return;
+        };
         let voters = self.changes.voters();
-        let stays = voters.contains(&h) || (self.options.voters..self.options.servers()).contains(&h);
+        let stays =
+            voters.contains(&h) || (self.options.voters..self.options.servers()).contains(&h);
         let list = self.options.ensemble_of(voters);
-        self.trace.note(self.now, Actor::Server(h), "gets list", &[i64::from(stays)], || format!("{voters:?}"));
+        self.trace.note(
+            self.now,
+            Actor::Server(h),
+            "gets list",
+            &[i64::from(stays)],
+            || format!("{voters:?}"),
+        );
         self.crash(h, Crash::Killed);
         self.hosts[h].absent = !stays;
         if stays {
@@ -193,7 +229,9 @@ impl World {
                 self.crash(h, Crash::Killed);
                 self.hosts[h].dead = true;
             }
-            self.clients.iter_mut().for_each(|client| client.served = false);
+            self.clients
+                .iter_mut()
+                .for_each(|client| client.served = false);
             self.schedule_pipes();
             if !self.wait_until_served() {
                 return false;

@@ -50,7 +50,11 @@ pub fn parent_of(path: &str) -> &str {
 
 /// The path as a client writes it, from its key.
 fn shown(key: &str) -> String {
-    if key.is_empty() { "/".into() } else { key.into() }
+    if key.is_empty() {
+        "/".into()
+    } else {
+        key.into()
+    }
 }
 
 /// A refused write changes nothing, nor does a multi of which any part was refused.
@@ -74,9 +78,19 @@ impl Model {
             digest: 0,
             last,
         };
-        for (key, children) in [("", 1), (path::SYSTEM, 2), (path::QUOTA, 0), (path::CONFIG, 0)] {
+        for (key, children) in [
+            ("", 1),
+            (path::SYSTEM, 2),
+            (path::QUOTA, 0),
+            (path::CONFIG, 0),
+        ] {
             let stat = StatPersisted::default();
-            let node = NodeVersion { data: Some(Vec::new()), acl: acl::open_acl(), stat, children };
+            let node = NodeVersion {
+                data: Some(Vec::new()),
+                acl: acl::open_acl(),
+                stat,
+                children,
+            };
             model.put(key, Zxid::ZERO, Some(node));
         }
         model.digests.insert(last, model.digest);
@@ -93,8 +107,15 @@ impl Model {
 
     /// Names of the children as of `at`, sorted.
     pub fn children(&self, path: &str, at: Zxid) -> Vec<String> {
-        let prefix = if path == "/" { "/".to_string() } else { format!("{path}/") };
-        let below = self.nodes.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
+        let prefix = if path == "/" {
+            "/".to_string()
+        } else {
+            format!("{path}/")
+        };
+        let below = self
+            .nodes
+            .range(prefix.clone()..)
+            .take_while(|(key, _)| key.starts_with(&prefix));
         below
             .filter(|(key, _)| !key[prefix.len()..].contains('/') && key.len() > prefix.len())
             .filter(|(key, _)| self.node(key, at).is_some())
@@ -104,9 +125,18 @@ impl Model {
 
     /// How many nodes there are below a path, at any depth.
     pub fn descendants(&self, path: &str, at: Zxid) -> i32 {
-        let prefix = if path == "/" { "/".to_string() } else { format!("{path}/") };
-        let below = self.nodes.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
-        below.filter(|(key, _)| self.node(key, at).is_some()).count() as i32
+        let prefix = if path == "/" {
+            "/".to_string()
+        } else {
+            format!("{path}/")
+        };
+        let below = self
+            .nodes
+            .range(prefix.clone()..)
+            .take_while(|(key, _)| key.starts_with(&prefix));
+        below
+            .filter(|(key, _)| self.node(key, at).is_some())
+            .count() as i32
     }
 
     /// The stat that a client sees as of `at`.
@@ -135,16 +165,28 @@ impl Model {
 
     /// Paths of all nodes that are there now, the root as "".
     pub fn paths(&self) -> impl Iterator<Item = (&str, &NodeVersion)> {
-        self.nodes.iter().filter_map(|(key, versions)| Some((key.as_str(), &**versions.last()?.1.as_ref()?)))
+        self.nodes
+            .iter()
+            .filter_map(|(key, versions)| Some((key.as_str(), &**versions.last()?.1.as_ref()?)))
     }
     pub fn ephemerals_of(&self, session: SessionId) -> Vec<String> {
-        self.paths().filter(|(_, n)| n.stat.ephemeral_owner == session.0).map(|(p, _)| p.to_string()).collect()
+        self.paths()
+            .filter(|(_, n)| n.stat.ephemeral_owner == session.0)
+            .map(|(p, _)| p.to_string())
+            .collect()
     }
 
     /// The same as of `at`, sorted.
     pub fn ephemerals_at(&self, session: SessionId, at: Zxid) -> Vec<String> {
-        let owned = |key: &str| self.node(key, at).is_some_and(|node| node.stat.ephemeral_owner == session.0);
-        self.nodes.keys().filter(|key| owned(key)).cloned().collect()
+        let owned = |key: &str| {
+            self.node(key, at)
+                .is_some_and(|node| node.stat.ephemeral_owner == session.0)
+        };
+        self.nodes
+            .keys()
+            .filter(|key| owned(key))
+            .cloned()
+            .collect()
     }
 
     /// Applies a committed transaction, or describes why it is illegal.
@@ -175,31 +217,76 @@ impl Model {
             let after = node.as_ref().map_or(0, digest);
             self.digest = self.digest.wrapping_sub(before).wrapping_add(after);
         }
-        self.nodes.entry(key.to_string()).or_default().push((zxid, node.map(Rc::new)));
+        self.nodes
+            .entry(key.to_string())
+            .or_default()
+            .push((zxid, node.map(Rc::new)));
     }
 
     fn change(&mut self, kind: ChangeKind, zxid: Zxid, key: &str) {
-        self.changes.push(ModelChange { zxid, kind, path: shown(key) });
+        self.changes.push(ModelChange {
+            zxid,
+            kind,
+            path: shown(key),
+        });
     }
 
     fn apply_txn(&mut self, h: &TxnHeader, txn: &Txn) -> Result<(), String> {
         match txn {
-            Txn::Create { path, data, acl, ephemeral, parent_cversion, .. } => {
+            Txn::Create {
+                path,
+                data,
+                acl,
+                ephemeral,
+                parent_cversion,
+                ..
+            } => {
                 if *ephemeral && !self.sessions.contains_key(&h.session) {
-                    return Err(format!("{path} is created as an ephemeral of {}, which does not live", h.session));
+                    return Err(format!(
+                        "{path} is created as an ephemeral of {}, which does not live",
+                        h.session
+                    ));
                 }
                 let owner = if *ephemeral { h.session.0 } else { 0 };
                 self.create(h, path, data.as_deref(), acl, owner, *parent_cversion)
             }
-            Txn::CreateContainer { path, data, acl, parent_cversion } => {
-                self.create(h, path, data.as_deref(), acl, CONTAINER_OWNER, *parent_cversion)
-            }
-            Txn::CreateTtl { path, data, acl, parent_cversion, ttl_ms } => {
-                self.create(h, path, data.as_deref(), acl, (0xff << 56) | *ttl_ms, *parent_cversion)
-            }
+            Txn::CreateContainer {
+                path,
+                data,
+                acl,
+                parent_cversion,
+            } => self.create(
+                h,
+                path,
+                data.as_deref(),
+                acl,
+                CONTAINER_OWNER,
+                *parent_cversion,
+            ),
+            Txn::CreateTtl {
+                path,
+                data,
+                acl,
+                parent_cversion,
+                ttl_ms,
+            } => self.create(
+                h,
+                path,
+                data.as_deref(),
+                acl,
+                (0xff << 56) | *ttl_ms,
+                *parent_cversion,
+            ),
             Txn::Delete { path, .. } => self.delete(h, path),
-            Txn::SetData { path, data, version, .. } => {
-                let mut node = self.current(path).ok_or_else(|| format!("setData of {path}, which is not there"))?;
+            Txn::SetData {
+                path,
+                data,
+                version,
+                ..
+            } => {
+                let mut node = self
+                    .current(path)
+                    .ok_or_else(|| format!("setData of {path}, which is not there"))?;
                 let node = Rc::make_mut(&mut node);
                 node.data = data.as_deref().map(<[u8]>::to_vec);
                 (node.stat.mzxid, node.stat.mtime, node.stat.version) = (h.zxid, h.time, *version);
@@ -208,7 +295,9 @@ impl Model {
                 Ok(())
             }
             Txn::SetAcl { path, acl, version } => {
-                let mut node = self.current(path).ok_or_else(|| format!("setACL of {path}, which is not there"))?;
+                let mut node = self
+                    .current(path)
+                    .ok_or_else(|| format!("setACL of {path}, which is not there"))?;
                 let node = Rc::make_mut(&mut node);
                 node.acl = acl.clone();
                 node.stat.aversion = *version;
@@ -220,12 +309,18 @@ impl Model {
             Txn::Multi(txns) => txns.iter().try_for_each(|t| self.apply_txn(h, t)),
             Txn::CreateSession { timeout_ms } => {
                 if let Some(at) = self.closed.get(&h.session) {
-                    return Err(format!("session {} was closed at {at} and is created again at {}", h.session, h.zxid));
+                    return Err(format!(
+                        "session {} was closed at {at} and is created again at {}",
+                        h.session, h.zxid
+                    ));
                 }
-                self.sessions.insert(h.session, Millis(i64::from(*timeout_ms)));
+                self.sessions
+                    .insert(h.session, Millis(i64::from(*timeout_ms)));
                 Ok(())
             }
-            Txn::CloseSession { paths } => self.close_session(h, paths.as_deref().unwrap_or_default()),
+            Txn::CloseSession { paths } => {
+                self.close_session(h, paths.as_deref().unwrap_or_default())
+            }
         }
     }
 
@@ -238,7 +333,10 @@ impl Model {
             }
         }
         match self.ephemerals_of(h.session).first() {
-            Some(left) => Err(format!("session {} was closed at {} and leaves {left} behind", h.session, h.zxid)),
+            Some(left) => Err(format!(
+                "session {} was closed at {} and leaves {left} behind",
+                h.session, h.zxid
+            )),
             None => Ok(()),
         }
     }
@@ -253,7 +351,9 @@ impl Model {
         cversion: i32,
     ) -> Result<(), String> {
         let parent_key = parent_of(path).to_string();
-        let mut parent = self.current(&parent_key).ok_or_else(|| format!("{path} is created without a parent"))?;
+        let mut parent = self
+            .current(&parent_key)
+            .ok_or_else(|| format!("{path} is created without a parent"))?;
         if self.current(path).is_some() {
             return Err(format!("{path} is created and was there"));
         }
@@ -273,7 +373,12 @@ impl Model {
             ephemeral_owner: owner,
             ..StatPersisted::default()
         };
-        let node = NodeVersion { data: data.map(<[u8]>::to_vec), acl: acl.to_vec(), stat, children: 0 };
+        let node = NodeVersion {
+            data: data.map(<[u8]>::to_vec),
+            acl: acl.to_vec(),
+            stat,
+            children: 0,
+        };
         self.put(path, h.zxid, Some(node));
         self.change(ChangeKind::Created, h.zxid, path);
         self.change(ChangeKind::ChildrenChanged, h.zxid, &parent_key);
@@ -287,9 +392,13 @@ impl Model {
         }
         if self.current(path).is_some_and(|node| node.children > 0) {
             let child = self.children(path, h.zxid);
-            return Err(format!("{path} is deleted while it has the children {child:?}"));
+            return Err(format!(
+                "{path} is deleted while it has the children {child:?}"
+            ));
         }
-        let mut parent = self.current(&parent_key).ok_or_else(|| format!("{path} has no parent"))?;
+        let mut parent = self
+            .current(&parent_key)
+            .ok_or_else(|| format!("{path} has no parent"))?;
         let parent = Rc::make_mut(&mut parent);
         parent.stat.pzxid = parent.stat.pzxid.max(h.zxid);
         parent.children -= 1;

@@ -115,8 +115,12 @@ impl Mutant {
     /// The seeds that are worth trying. Many runs have no lock, or lack the settings for a drill.
     pub fn candidates(self, seeds: impl Iterator<Item = u64>) -> impl Iterator<Item = u64> {
         let fits = move |seed: &u64| {
-            let options = RunOptions { planted: Some(self), ..RunOptions::plain(*seed) };
-            (options.locks != Locks::None || !self.name().starts_with("lock-")) && can_find(self, &options)
+            let options = RunOptions {
+                planted: Some(self),
+                ..RunOptions::plain(*seed)
+            };
+            (options.locks != Locks::None || !self.name().starts_with("lock-"))
+                && can_find(self, &options)
         };
         seeds.filter(fits)
     }
@@ -139,7 +143,9 @@ impl Mutant {
                 }
                 _ => true,
             }),
-            Mutant::EpochBeforeLog => batch.sort_by_key(|request| matches!(request, Persist::Append { .. })),
+            Mutant::EpochBeforeLog => {
+                batch.sort_by_key(|request| matches!(request, Persist::Append { .. }))
+            }
             Mutant::TruncatesTooMuch => batch.iter_mut().for_each(|request| {
                 if let Persist::TruncateLog { zxid } = request
                     && zxid.counter() > 1
@@ -154,8 +160,12 @@ impl Mutant {
 
     /// Removes the last ephemeral node from a closeSession transaction.
     pub(crate) fn alter_close(bytes: &Bytes) -> Bytes {
-        let Ok(mut entry) = TxnEntry::read(bytes) else { return bytes.clone() };
-        let Txn::CloseSession { paths: Some(paths) } = &mut entry.txn else { return bytes.clone() };
+        let Ok(mut entry) = TxnEntry::read(bytes) else {
+            return bytes.clone();
+        };
+        let Txn::CloseSession { paths: Some(paths) } = &mut entry.txn else {
+            return bytes.clone();
+        };
         paths.pop();
         let mut altered = Vec::new();
         entry.write(&mut altered);
@@ -170,9 +180,10 @@ impl Mutant {
                 Persist::Append { zxid, .. } => Some(Persisted::Log { through: *zxid }),
                 Persist::AcceptedEpoch(epoch) => Some(Persisted::AcceptedEpoch(*epoch)),
                 Persist::CurrentEpoch(epoch) => Some(Persisted::CurrentEpoch(*epoch)),
-                Persist::RollLog | Persist::TruncateLog { .. } | Persist::InstallSnapshot { .. } | Persist::Healed => {
-                    None
-                }
+                Persist::RollLog
+                | Persist::TruncateLog { .. }
+                | Persist::InstallSnapshot { .. }
+                | Persist::Healed => None,
             })
             .collect()
     }

@@ -66,9 +66,14 @@ impl Pipe {
     fn stalled_until(&mut self, now: u64, loses_data: bool, loses_acks: bool) -> Option<u64> {
         let is_lossy = loses_data || loses_acks;
         if is_lossy {
-            self.retry.get_or_insert(Retry { at: now + RTO_US_MIN, interval: RTO_US_MIN, is_window_open: true });
+            self.retry.get_or_insert(Retry {
+                at: now + RTO_US_MIN,
+                interval: RTO_US_MIN,
+                is_window_open: true,
+            });
         }
-        self.retry.take_if(|retry| !is_lossy && (retry.at <= now || retry.is_window_open));
+        self.retry
+            .take_if(|retry| !is_lossy && (retry.at <= now || retry.is_window_open));
         let retry = self.retry.as_mut()?;
         retry.is_window_open &= !loses_data && now < retry.at;
         while retry.at <= now {
@@ -84,7 +89,8 @@ impl Pipe {
         if let (Message::Bytes(bytes), 1..) = (&mut message, bandwidth) {
             let piece = (bandwidth / PIECES_PER_SECOND).max(SEGMENT_BYTES) as usize;
             if bytes.len() > piece {
-                self.queue.push_front((arrival, Message::Bytes(bytes.split_off(piece))));
+                self.queue
+                    .push_front((arrival, Message::Bytes(bytes.split_off(piece))));
             }
             self.free_at = now + bytes.len() as u64 * 1_000_000 / bandwidth;
         }
@@ -92,7 +98,10 @@ impl Pipe {
     }
 
     fn clear(&mut self) {
-        *self = Pipe { is_dead: self.is_dead, ..Pipe::default() };
+        *self = Pipe {
+            is_dead: self.is_dead,
+            ..Pipe::default()
+        };
     }
 }
 
@@ -161,7 +170,10 @@ impl Network {
     }
     /// Limits what one end of one connection sends.
     pub(crate) fn throttle(&mut self, key: ConnKey, side: Side, bytes_per_second: u64) {
-        self.conns.get_mut(&key).into_iter().for_each(|conn| conn.pipes[side].bandwidth = bytes_per_second);
+        self.conns
+            .get_mut(&key)
+            .into_iter()
+            .for_each(|conn| conn.pipes[side].bandwidth = bytes_per_second);
     }
     pub(crate) fn refuse(&mut self, from: Node, to: Node) {
         self.refused[from * self.nodes + to] = true;
@@ -171,7 +183,10 @@ impl Network {
     }
     /// Delays what one end of one connection sends.
     pub(crate) fn stall(&mut self, key: ConnKey, side: Side, until: u64) {
-        self.conns.get_mut(&key).into_iter().for_each(|conn| conn.pipes[side].free_at = until);
+        self.conns
+            .get_mut(&key)
+            .into_iter()
+            .for_each(|conn| conn.pipes[side].free_at = until);
     }
     /// Resets the connections between servers that have died silently.
     pub(crate) fn reset_dead_links(&mut self, now: u64) {
@@ -185,15 +200,20 @@ impl Network {
     }
     /// The election connections that have died silently.
     pub(crate) fn dead_election_links(&self) -> impl Iterator<Item = &Conn> {
-        self.conns.values().filter(|conn| conn.kind == Kind::Election && conn.pipes.iter().any(|pipe| pipe.is_dead))
+        self.conns.values().filter(|conn| {
+            conn.kind == Kind::Election && conn.pipes.iter().any(|pipe| pipe.is_dead)
+        })
     }
     /// Whether a server still has such a connection open.
     pub(crate) fn has_dead_election_link(&self) -> bool {
-        self.dead_election_links().any(|conn| conn.closed != [true; 2])
+        self.dead_election_links()
+            .any(|conn| conn.closed != [true; 2])
     }
 
     pub(crate) fn is_dead(&self, key: ConnKey) -> bool {
-        self.conns.get(&key).is_some_and(|conn| conn.pipes.iter().any(|pipe| pipe.is_dead))
+        self.conns
+            .get(&key)
+            .is_some_and(|conn| conn.pipes.iter().any(|pipe| pipe.is_dead))
     }
 
     /// Heals the network, and retransmits at once.
@@ -228,7 +248,16 @@ impl Network {
     pub fn open(&mut self, kind: Kind, ends: [Node; 2], names: [u64; 2]) -> ConnKey {
         let key = ConnKey(self.next);
         self.next += 1;
-        self.conns.insert(key, Conn { kind, ends, names, closed: [false; 2], pipes: Default::default() });
+        self.conns.insert(
+            key,
+            Conn {
+                kind,
+                ends,
+                names,
+                closed: [false; 2],
+                pipes: Default::default(),
+            },
+        );
         key
     }
     pub fn conn(&self, key: ConnKey) -> Option<&Conn> {
@@ -239,7 +268,9 @@ impl Network {
     }
 
     pub fn send(&mut self, now: u64, key: ConnKey, side: Side, message: Message) {
-        let Some(conn) = self.conns.get(&key) else { return };
+        let Some(conn) = self.conns.get(&key) else {
+            return;
+        };
         if conn.closed[side] {
             return;
         }
@@ -310,19 +341,34 @@ impl Network {
     }
     /// Notifies `side` only. The other end hears nothing any more.
     pub(crate) fn reset_one_end(&mut self, now: u64, key: ConnKey, side: Side) {
-        let Some(conn) = self.conns.get_mut(&key) else { return };
+        let Some(conn) = self.conns.get_mut(&key) else {
+            return;
+        };
         conn.pipes[side].is_dead = true;
         self.reset(now, key);
     }
     /// Neither end hears anything any more, not even a close.
     pub(crate) fn black_hole(&mut self, key: ConnKey) {
-        for pipe in self.conns.get_mut(&key).into_iter().flat_map(|conn| &mut conn.pipes) {
-            *pipe = Pipe { is_dead: true, ..Pipe::default() };
+        for pipe in self
+            .conns
+            .get_mut(&key)
+            .into_iter()
+            .flat_map(|conn| &mut conn.pipes)
+        {
+            *pipe = Pipe {
+                is_dead: true,
+                ..Pipe::default()
+            };
         }
     }
 
     /// The next message of a pipe, if it may arrive now: the receiving node, what it calls the connection, and the message.
-    pub fn arrive(&mut self, now: u64, key: ConnKey, side: Side) -> Option<(Node, Kind, u64, Message)> {
+    pub fn arrive(
+        &mut self,
+        now: u64,
+        key: ConnKey,
+        side: Side,
+    ) -> Option<(Node, Kind, u64, Message)> {
         let conn = self.conns.get_mut(&key)?;
         let (from, to) = (conn.ends[side], conn.ends[1 - side]);
         let pipe = &mut conn.pipes[side];
@@ -357,7 +403,11 @@ impl Network {
     }
 
     fn drop_if_over(&mut self, key: ConnKey) {
-        if self.conns.get(&key).is_some_and(|c| c.closed == [true; 2] && c.pipes.iter().all(|p| p.queue.is_empty())) {
+        if self
+            .conns
+            .get(&key)
+            .is_some_and(|c| c.closed == [true; 2] && c.pipes.iter().all(|p| p.queue.is_empty()))
+        {
             self.conns.remove(&key);
         }
     }
@@ -407,7 +457,12 @@ mod tests {
     fn limited_bandwidth_delivers_in_pieces() {
         let (mut net, key) = connected();
         net.set_bandwidth(0, 1, SEGMENT_BYTES);
-        net.push(0, key, 0, Message::Bytes(vec![0; 3 * SEGMENT_BYTES as usize]));
+        net.push(
+            0,
+            key,
+            0,
+            Message::Bytes(vec![0; 3 * SEGMENT_BYTES as usize]),
+        );
         assert_eq!(arrivals(&mut net, u64::MAX), [0, 1_000_000, 2_000_000]);
     }
 }

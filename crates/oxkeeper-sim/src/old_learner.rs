@@ -31,7 +31,11 @@ enum Stage {
 
 impl Default for OldLearner {
     fn default() -> OldLearner {
-        OldLearner { proposed: Zxid::ZERO, committed: Zxid::ZERO, stage: Stage::Synchronising }
+        OldLearner {
+            proposed: Zxid::ZERO,
+            committed: Zxid::ZERO,
+            stage: Stage::Synchronising,
+        }
     }
 }
 
@@ -47,7 +51,9 @@ impl OldLearner {
     pub fn hears(&mut self, packet: &Packet) -> bool {
         match packet {
             Packet::Proposal { zxid, .. } => self.proposed = *zxid,
-            Packet::Commit { zxid } | Packet::CommitAndActivate { zxid, .. } => self.committed = *zxid,
+            Packet::Commit { zxid } | Packet::CommitAndActivate { zxid, .. } => {
+                self.committed = *zxid
+            }
             Packet::UpToDate { .. } => {
                 if let Stage::Holding { got_up_to_date, .. } = &mut self.stage {
                     *got_up_to_date = true;
@@ -64,12 +70,24 @@ impl OldLearner {
 
     pub fn sends(&mut self, packet: Packet) -> Sent {
         match (&mut self.stage, packet) {
-            (Stage::Synchronising, Packet::Ack { zxid }) if zxid.counter() == 0 && self.proposed > self.committed => {
-                self.stage =
-                    Stage::Holding { through: self.proposed, held: vec![Packet::Ack { zxid }], got_up_to_date: false };
+            (Stage::Synchronising, Packet::Ack { zxid })
+                if zxid.counter() == 0 && self.proposed > self.committed =>
+            {
+                self.stage = Stage::Holding {
+                    through: self.proposed,
+                    held: vec![Packet::Ack { zxid }],
+                    got_up_to_date: false,
+                };
                 Sent::UpToDateNow
             }
-            (Stage::Holding { through, held, got_up_to_date }, packet) => {
+            (
+                Stage::Holding {
+                    through,
+                    held,
+                    got_up_to_date,
+                },
+                packet,
+            ) => {
                 let mut all = match packet {
                     Packet::Ack { zxid } if zxid.counter() > 0 && zxid <= *through => vec![packet],
                     packet => {
@@ -79,7 +97,11 @@ impl OldLearner {
                 };
                 if matches!(all[0], Packet::Ack { zxid } if zxid == *through) {
                     all.append(held);
-                    self.stage = if *got_up_to_date { Stage::Done } else { Stage::UpToDateIsOurs };
+                    self.stage = if *got_up_to_date {
+                        Stage::Done
+                    } else {
+                        Stage::UpToDateIsOurs
+                    };
                 }
                 Sent::All(all)
             }

@@ -31,13 +31,16 @@ const DENIALS: [OracleFile; 8] = [
 
 /// Whether this run sets `oraclePath`. The built-in mutants keep the runs that find them.
 pub fn is_enabled(options: &RunOptions) -> bool {
-    let is_plain_pair = options.voters == 2 && options.members == Members::Same && !Others::of(options).members;
+    let is_plain_pair =
+        options.voters == 2 && options.members == Members::Same && !Others::of(options).members;
     is_plain_pair && options.planted.is_none() && Random::new(options.seed, "has oracle").chance(70)
 }
 
 /// Whether one voter stays down after the faults, so that the other must serve alone. With `leaderServes=no` it cannot.
 pub(crate) fn leaves_one_dead(options: &RunOptions) -> bool {
-    is_enabled(options) && options.knobs.leader_serves && Random::new(options.seed, "oracle survivor").chance(40)
+    is_enabled(options)
+        && options.knobs.leader_serves
+        && Random::new(options.seed, "oracle survivor").chance(40)
 }
 
 /// What the oracle has allowed one voter to do alone. Meanwhile the other voter may have missed writes.
@@ -56,21 +59,33 @@ pub(crate) struct Detector {
 
 impl Detector {
     pub fn new(options: &RunOptions) -> Option<Detector> {
-        is_enabled(options).then(|| Detector { random: Random::new(options.seed, "oracle"), next_check: 0 })
+        is_enabled(options).then(|| Detector {
+            random: Random::new(options.seed, "oracle"),
+            next_check: 0,
+        })
     }
 }
 
 impl World {
     /// Runs after every event. The files stay as they are once the faults have ended.
     pub(crate) fn run_detector(&mut self) {
-        let Some(detector) = self.detector.as_mut().filter(|d| d.next_check <= self.now && !self.healed) else {
+        let Some(detector) = self
+            .detector
+            .as_mut()
+            .filter(|d| d.next_check <= self.now && !self.healed)
+        else {
             return;
         };
         let r = &mut detector.random;
         detector.next_check = self.now + r.between(20_000, 1_200_000);
         let (h, roll) = (r.index(2), r.below(100));
-        let is_other_lost = self.hosts[1 - h].running.is_none() || self.hosts[1 - h].paused || !self.reachable(0, 1);
-        let is_granted = self.check.grant.is_some_and(|grant| grant.voter == h && grant.revoked_at.is_none());
+        let is_other_lost = self.hosts[1 - h].running.is_none()
+            || self.hosts[1 - h].paused
+            || !self.reachable(0, 1);
+        let is_granted = self
+            .check
+            .grant
+            .is_some_and(|grant| grant.voter == h && grant.revoked_at.is_none());
         match (is_granted, is_other_lost) {
             (false, true) if roll < 90 => _ = self.authorise(h),
             (false, false) if roll < 15 => _ = self.authorise(h),
@@ -82,18 +97,26 @@ impl World {
     /// Authorises voter `h` if the rules allow it.
     pub(crate) fn authorise(&mut self, h: usize) -> bool {
         let committed = self.check.model.last;
-        let qualifies = |grant: Grant| grant.voter == h || grant.revoked_at.is_some_and(|(zxid, _)| committed > zxid);
+        let qualifies = |grant: Grant| {
+            grant.voter == h || grant.revoked_at.is_some_and(|(zxid, _)| committed > zxid)
+        };
         if self.detector.is_none() || !self.check.grant.is_none_or(qualifies) {
             return false;
         }
-        self.check.grant = Some(Grant { voter: h, revoked_at: None });
+        self.check.grant = Some(Grant {
+            voter: h,
+            revoked_at: None,
+        });
         self.write_oracle(h, &GRANTS);
         true
     }
 
     fn deny(&mut self, h: usize) {
         let proposed = self.check.last_proposed();
-        let accepted = self.hosts[h].running.as_ref().map_or(Epoch(0), |running| running.durable.accepted);
+        let accepted = self.hosts[h]
+            .running
+            .as_ref()
+            .map_or(Epoch(0), |running| running.durable.accepted);
         if let Some(grant) = self.check.grant.as_mut().filter(|grant| grant.voter == h) {
             grant.revoked_at.get_or_insert((proposed, accepted));
         }
@@ -101,8 +124,16 @@ impl World {
     }
 
     fn write_oracle(&mut self, h: usize, choices: &[OracleFile]) {
-        let file = *self.detector.as_mut().expect("the run has an oracle").random.pick(choices);
-        self.trace.note(self.now, Actor::Server(h), "oracle", &[], || format!("{file:?}"));
+        let file = *self
+            .detector
+            .as_mut()
+            .expect("the run has an oracle")
+            .random
+            .pick(choices);
+        self.trace
+            .note(self.now, Actor::Server(h), "oracle", &[], || {
+                format!("{file:?}")
+            });
         machine::with(|kernel| kernel.oracle_files.insert(h, file));
     }
 }

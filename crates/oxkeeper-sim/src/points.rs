@@ -135,7 +135,9 @@ pub fn packet_text(packet: &Packet) -> String {
         Packet::Proposal { zxid, .. } => format!("PROPOSAL {zxid}"),
         Packet::Inform { zxid, .. } => format!("INFORM {zxid}"),
         Packet::NewLeader { epoch, .. } => format!("NEWLEADER {}", epoch.0),
-        Packet::Request { request, .. } => format!("REQUEST op {} session {}", request.op, request.session),
+        Packet::Request { request, .. } => {
+            format!("REQUEST op {} session {}", request.op, request.session)
+        }
         other => format!("{other:?}"),
     }
 }
@@ -143,7 +145,9 @@ pub fn packet_text(packet: &Packet) -> String {
 pub fn peer_text(output: &PeerOutput) -> String {
     match output {
         PeerOutput::Notify { to, notification } => format!("notify {} {notification:?}", to.0),
-        PeerOutput::Ask { to, notification } => format!("ask {} in round {}", to.0, notification.round),
+        PeerOutput::Ask { to, notification } => {
+            format!("ask {} in round {}", to.0, notification.round)
+        }
         PeerOutput::Send { link, packet } => format!("link {} {}", link.0, packet_text(packet)),
         other => format!("{other:?}"),
     }
@@ -152,16 +156,31 @@ pub fn peer_text(output: &PeerOutput) -> String {
 pub fn input_text(input: &Input) -> String {
     use oxkeeper_zab::Input as Zab;
     match input {
-        Input::Peer(Zab::Packet { link, packet }) => format!("link {} {}", link.0, packet_text(packet)),
+        Input::Peer(Zab::Packet { link, packet }) => {
+            format!("link {} {}", link.0, packet_text(packet))
+        }
         Input::Peer(Zab::HistoryRead { link, after, txns }) => {
-            format!("history for link {} behind {after}: {:?}", link.0, txns.as_ref().map(Vec::len))
+            format!(
+                "history for link {} behind {after}: {:?}",
+                link.0,
+                txns.as_ref().map(Vec::len)
+            )
         }
         Input::Peer(other) => format!("{other:?}"),
         Input::Submit(request) => {
-            format!("{} session {} xid {}", request.op.name(), request.session, request.xid.0)
+            format!(
+                "{} session {} xid {}",
+                request.op.name(),
+                request.session,
+                request.xid.0
+            )
         }
-        Input::Connect { conn, request } => format!("connect {} session {}", conn.0, request.session),
-        Input::StateReplaced { tree } => format!("state replaced, now at {}", tree.last_processed()),
+        Input::Connect { conn, request } => {
+            format!("connect {} session {}", conn.0, request.session)
+        }
+        Input::StateReplaced { tree } => {
+            format!("state replaced, now at {}", tree.last_processed())
+        }
         other => format!("{other:?}"),
     }
 }

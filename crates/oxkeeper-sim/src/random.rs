@@ -38,7 +38,11 @@ impl Random {
     /// Mostly near `mean`, sometimes several times as long.
     pub fn around(&mut self, mean: u64) -> u64 {
         let spread = self.between(50, 150);
-        let tail = if self.chance(3) { self.between(2, 12) } else { 1 };
+        let tail = if self.chance(3) {
+            self.between(2, 12)
+        } else {
+            1
+        };
         mean * spread * tail / 100
     }
 }

@@ -47,7 +47,11 @@ pub fn run(options: &RunOptions, is_shown: bool) -> Outcome {
         world.check.fail("ShouldNotBeTriggered", text);
     }
     if let Some(violation) = world.check.violation.clone() {
-        world.trace.note(world.now, Actor::World, "violation", &[], || violation.to_string());
+        world
+            .trace
+            .note(world.now, Actor::World, "violation", &[], || {
+                violation.to_string()
+            });
     }
     Outcome {
         options,
@@ -67,8 +71,11 @@ impl World {
         }
         self.heal();
         self.schedule_pipes();
-        let is_served =
-            if self.options.members.are_written() { self.check_membership_changes() } else { self.wait_until_served() };
+        let is_served = if self.options.members.are_written() {
+            self.check_membership_changes()
+        } else {
+            self.wait_until_served()
+        };
         if is_served && self.restart_dead_servers() && self.recover_from_log_gaps() {
             self.quiet();
             self.operate();
@@ -91,9 +98,18 @@ impl World {
         if self.accept_loss_of_impersonated_voter() {
             return self.wait_until_served();
         }
-        let waiting: Vec<usize> =
-            self.clients.iter().enumerate().filter(|(_, client)| !client.is_served()).map(|(c, _)| c + 1).collect();
-        let modes: Vec<_> = self.hosts.iter().map(|h| h.running.as_ref().map(|r| r.mode)).collect();
+        let waiting: Vec<usize> = self
+            .clients
+            .iter()
+            .enumerate()
+            .filter(|(_, client)| !client.is_served())
+            .map(|(c, _)| c + 1)
+            .collect();
+        let modes: Vec<_> = self
+            .hosts
+            .iter()
+            .map(|h| h.running.as_ref().map(|r| r.mode))
+            .collect();
         let text = format!(
             "clients {waiting:?} had no write acknowledged, or no turn at the lock, after everything was healed; servers: {modes:?}"
         );
@@ -115,7 +131,11 @@ impl World {
             }
         }
         self.schedule_pipes();
-        let expiry = self.options.session_timeout_ms.max(2 * self.options.tick_ms) + 4 * self.options.tick_ms;
+        let expiry = self
+            .options
+            .session_timeout_ms
+            .max(2 * self.options.tick_ms)
+            + 4 * self.options.tick_ms;
         // The margin covers clock drift and reporting by learners. A new leader resets every timeout, and the expiries can exhaust an
         // epoch.
         let mut since = self.now;
@@ -136,14 +156,20 @@ impl World {
             // There may be no leader while the disks work through the expiries of many sessions.
             if self.check.counts.leaders == leaders && self.has_leader() {
                 if self.check.counts.expired > expired {
-                    self.check.fail("SessionExpiry", "a session has ended whose client sends its pings".to_string());
+                    self.check.fail(
+                        "SessionExpiry",
+                        "a session has ended whose client sends its pings".to_string(),
+                    );
                 }
                 break;
             }
         }
         for c in 0..self.clients.len() {
             if self.clients[c].conn.is_some() && self.clients[c].has_waited_since(since) {
-                self.check.fail("Stalled", format!("client {} still waits for a response at the end", c + 1));
+                self.check.fail(
+                    "Stalled",
+                    format!("client {} still waits for a response at the end", c + 1),
+                );
             }
             for session in self.clients[c].abandoned.clone() {
                 self.check.check_session_closed(c, session);
@@ -166,15 +192,25 @@ impl World {
                 continue;
             }
             let Some(at) = self.applied(h) else {
-                self.check.fail("Liveness", format!("server {} is down in the end", h + 1));
+                self.check
+                    .fail("Liveness", format!("server {} is down in the end", h + 1));
                 continue;
             };
             if self.check.last_txn(at) != last {
-                let text = format!("server {} is at {at} in the end, the others are at {last}", h + 1);
+                let text = format!(
+                    "server {} is at {at} in the end, the others are at {last}",
+                    h + 1
+                );
                 self.check.fail("Liveness", text);
             }
-            if oxkeeper_storage::recovery::degraded::is_degraded(&self.hosts[h].disk, &self.hosts[h].dirs) {
-                self.check.fail("Liveness", format!("server {} still lacks what its disk has lost", h + 1));
+            if oxkeeper_storage::recovery::degraded::is_degraded(
+                &self.hosts[h].disk,
+                &self.hosts[h].dirs,
+            ) {
+                self.check.fail(
+                    "Liveness",
+                    format!("server {} still lacks what its disk has lost", h + 1),
+                );
             }
             if let Some(mode) = self.hosts[h].running.as_ref().map(|running| running.mode) {
                 self.check.check_final_role(h, mode);
@@ -185,11 +221,17 @@ impl World {
     }
 
     fn live_sessions(&self) -> Vec<SessionId> {
-        self.clients.iter().map(|client| client.session.id()).collect()
+        self.clients
+            .iter()
+            .map(|client| client.session.id())
+            .collect()
     }
 
     fn has_leader(&self) -> bool {
-        let mut modes = self.hosts.iter().filter_map(|host| Some(host.running.as_ref()?.mode));
+        let mut modes = self
+            .hosts
+            .iter()
+            .filter_map(|host| Some(host.running.as_ref()?.mode));
         modes.any(|mode| matches!(mode, Mode::Leader | Mode::Standalone))
     }
 
@@ -222,8 +264,13 @@ impl World {
     /// Retries while a server thread holds the state lock.
     fn compare_tree(&mut self, h: usize) {
         loop {
-            let server = self.hosts[h].running.as_ref().and_then(|running| running.server.as_ref());
-            let Some(serving) = server.map(|server| server.state().clone()) else { return };
+            let server = self.hosts[h]
+                .running
+                .as_ref()
+                .and_then(|running| running.server.as_ref());
+            let Some(serving) = server.map(|server| server.state().clone()) else {
+                return;
+            };
             if let Some(state) = serving.handover.try_read() {
                 return self.check.compare_tree(h, &state.tree);
             }

@@ -30,7 +30,10 @@ pub(crate) fn address(machine: usize, port: u16) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, machine as u8 + 1], port))
 }
 fn client_address(client: usize) -> SocketAddr {
-    SocketAddr::from(([10, 0, 1 + (client / 250) as u8, (client % 250) as u8 + 1], 30_000))
+    SocketAddr::from((
+        [10, 0, 1 + (client / 250) as u8, (client % 250) as u8 + 1],
+        30_000,
+    ))
 }
 
 impl World {
@@ -53,35 +56,60 @@ impl World {
         if let Err(error) = host.inject_start_mutant(&self.options) {
             return self.start_failed(h, &error.to_string());
         }
-        let last_synced = host.is_damaged.then(|| LastSynced::read(&host.disk, &host.dirs)).flatten();
-        let running = Running { last_synced, ..Running::default() };
-        let (outcome, disk) =
-            (running.outcome.clone(), host.volumes.limit(host.paced_disk(self.options.planted), &host.dirs));
+        let last_synced = host
+            .is_damaged
+            .then(|| LastSynced::read(&host.disk, &host.dirs))
+            .flatten();
+        let running = Running {
+            last_synced,
+            ..Running::default()
+        };
+        let (outcome, disk) = (
+            running.outcome.clone(),
+            host.volumes
+                .limit(host.paced_disk(self.options.planted), &host.dirs),
+        );
         host.running = Some(running);
-        let settings = host.settings.take().unwrap_or_else(|| settings::of_host(&self.options, host));
+        let settings = host
+            .settings
+            .take()
+            .unwrap_or_else(|| settings::of_host(&self.options, host));
         host.settings = Some(settings.clone());
         if settings.replica.reconfig_enabled {
-            host.conf.on_start(Members { active: host.list.clone(), proposed: host.proposed.clone() });
+            host.conf.on_start(Members {
+                active: host.list.clone(),
+                proposed: host.proposed.clone(),
+            });
         }
         let (options, readable) = (self.options.clone(), self.trace.is_readable());
         machine::boot(h, move || {
-            let build = |setup, state: &_, now| Watched::with_setup(setup, state, now, h, &options, readable);
-            let builder = Server::builder().disk(disk).on_failure(|failure| match failure.kind() {
-                FailureKind::RestartRequired => process::restart(),
-                _ => process::exit(failure.exit_code()),
-            });
+            let build = |setup, state: &_, now| {
+                Watched::with_setup(setup, state, now, h, &options, readable)
+            };
+            let builder = Server::builder()
+                .disk(disk)
+                .on_failure(|failure| match failure.kind() {
+                    FailureKind::RestartRequired => process::restart(),
+                    _ => process::exit(failure.exit_code()),
+                });
             *outcome.borrow_mut() = Some(builder.start_with(settings, None, &|| false, build));
         });
         self.process_orders();
     }
 
     fn start_failed(&mut self, h: usize, error: &str) {
-        self.trace.note(self.now, Actor::Server(h), "start failed", &[], || error.to_string());
+        self.trace
+            .note(self.now, Actor::Server(h), "start failed", &[], || {
+                error.to_string()
+            });
         if self.operator.is_some() {
             return self.on_refused_start(h);
         }
         if (self.healed || !self.hosts[h].disk_full) && !self.hosts[h].volumes.has_refused() {
-            self.check.fail("recovery", format!("server {} cannot start: {error}", h + 1));
+            self.check.fail(
+                "recovery",
+                format!("server {} cannot start: {error}", h + 1),
+            );
         }
         self.restart_after(h, RESTART_US);
     }
@@ -98,7 +126,10 @@ impl World {
         if self.crash_foreign(h, crash) || self.hosts[h].running.is_none() {
             return;
         }
-        self.trace.note(self.now, Actor::Server(h), "crash", &[], || format!("{crash:?}"));
+        self.trace
+            .note(self.now, Actor::Server(h), "crash", &[], || {
+                format!("{crash:?}")
+            });
         let conns = self.end_process(h);
         match crash {
             Crash::Killed => self.hosts[h].disk.crash(Loss::Nothing),
@@ -145,7 +176,8 @@ impl World {
         if !self.hosts[h].paused {
             return;
         }
-        self.trace.note(self.now, Actor::Server(h), "resume", &[], String::new);
+        self.trace
+            .note(self.now, Actor::Server(h), "resume", &[], String::new);
         (self.hosts[h].paused, self.hosts[h].resumed_at) = (false, self.now);
         // Time spent paused does not count as waiting for the disk.
         let since = &self.hosts[h].pace.since;
@@ -159,26 +191,42 @@ impl World {
 
     /// Handles a thread's wake-up.
     pub(crate) fn on_thread(&mut self, thread: u64, number: u64) {
-        let Some((h, number)) = machine::with(|kernel| kernel.woken(thread, number)) else { return };
+        let Some((h, number)) = machine::with(|kernel| kernel.woken(thread, number)) else {
+            return;
+        };
         if self.hosts[h].paused {
             return self.hosts[h].deferred.push((thread, number));
         }
         machine::with(|kernel| kernel.clock = Some(self.hosts[h].clock.clone()));
         machine::resume(thread);
         machine::with(|kernel| {
-            kernel.seen_leases.drain(..).for_each(|(h, seen)| self.check.on_lease_observation(h, seen))
+            kernel
+                .seen_leases
+                .drain(..)
+                .for_each(|(h, seen)| self.check.on_lease_observation(h, seen))
         });
         self.process_orders();
         self.poll_startup(h);
         // A stopping server has left its role, and waits for its disk without a limit.
-        if let Some(running) = self.hosts[h].running.as_ref().filter(|running| running.server.is_some()) {
-            self.check.on_woken(h, running, &self.hosts[h].pace, &self.options);
+        if let Some(running) = self.hosts[h]
+            .running
+            .as_ref()
+            .filter(|running| running.server.is_some())
+        {
+            self.check
+                .on_woken(h, running, &self.hosts[h].pace, &self.options);
         }
     }
 
     /// Handles the result of startup, once there is one.
     fn poll_startup(&mut self, h: usize) {
-        let Some(running) = self.hosts[h].running.as_mut().filter(|running| running.server.is_none()) else { return };
+        let Some(running) = self.hosts[h]
+            .running
+            .as_mut()
+            .filter(|running| running.server.is_none())
+        else {
+            return;
+        };
         let outcome = running.outcome.borrow_mut().take();
         match outcome {
             None => {}
@@ -204,7 +252,9 @@ impl World {
     /// Processes all pending observations and orders.
     pub(crate) fn process_orders(&mut self) {
         loop {
-            let Some((mut orders, mut seen)) = machine::with(|kernel| kernel.take_left()) else { return };
+            let Some((mut orders, mut seen)) = machine::with(|kernel| kernel.take_left()) else {
+                return;
+            };
             for (h, seen) in seen.drain(..) {
                 self.check_observation(h, seen);
             }
@@ -218,7 +268,11 @@ impl World {
     fn carry_out(&mut self, order: Order) {
         match order {
             Order::Wake { at, thread, number } => self.at(at, Event::Thread(thread, number)),
-            Order::Dial { machine, socket, to } => self.dial(machine, socket, to),
+            Order::Dial {
+                machine,
+                socket,
+                to,
+            } => self.dial(machine, socket, to),
             Order::Send { key, side, bytes } => {
                 self.note_sent(key, side, &bytes);
                 let bytes = self.without_leader_status(key, side, bytes);
@@ -226,8 +280,13 @@ impl World {
             }
             Order::Close { key, side } => self.net.close(self.now, key, side),
             Order::Exit { machine, code } => {
-                self.trace
-                    .note(self.now, Actor::Server(machine), "exit", &[i64::from(code)], || format!("code {code}"));
+                self.trace.note(
+                    self.now,
+                    Actor::Server(machine),
+                    "exit",
+                    &[i64::from(code)],
+                    || format!("code {code}"),
+                );
                 self.check_exit_for_space(machine, code);
                 self.check.counts.holes_filled += u64::from(code == BEGINS_ANEW);
                 let host = &mut self.hosts[machine];
@@ -242,7 +301,10 @@ impl World {
                     1 | 2 => Crash::Power(Loss::Random(self.disk_random.draw())),
                     _ => Crash::Killed,
                 };
-                self.trace.note(self.now, Actor::Server(machine), "failpoint", &[], || point.to_string());
+                self.trace
+                    .note(self.now, Actor::Server(machine), "failpoint", &[], || {
+                        point.to_string()
+                    });
                 self.crash(machine, crash);
                 let us = self.random.between(20_000, 4_000_000);
                 self.restart_after(machine, us);
@@ -253,7 +315,9 @@ impl World {
     // ---- connections
 
     fn dial(&mut self, machine: usize, socket: u64, to: SocketAddr) {
-        let IpAddr::V4(ip) = to.ip() else { unreachable!("machines have addresses of version 4") };
+        let IpAddr::V4(ip) = to.ip() else {
+            unreachable!("machines have addresses of version 4")
+        };
         let target = usize::from(ip.octets()[3]) - 1;
         let us = if self.reachable(machine, target) {
             self.net.delay(machine, target) + self.net.delay(target, machine)
@@ -262,27 +326,62 @@ impl World {
         } else {
             DIAL_TIMEOUT_US
         };
-        self.after(us, Event::Dialled { machine, socket, target, port: to.port(), lost: 0 });
+        self.after(
+            us,
+            Event::Dialled {
+                machine,
+                socket,
+                target,
+                port: to.port(),
+                lost: 0,
+            },
+        );
     }
 
-    pub(crate) fn on_dialled(&mut self, machine: usize, socket: u64, target: usize, port: u16, lost: u32) {
-        if !machine::with(|kernel| kernel.is_open(socket)) || self.dialled_foreign(machine, socket, target, port) {
+    pub(crate) fn on_dialled(
+        &mut self,
+        machine: usize,
+        socket: u64,
+        target: usize,
+        port: u16,
+        lost: u32,
+    ) {
+        if !machine::with(|kernel| kernel.is_open(socket))
+            || self.dialled_foreign(machine, socket, target, port)
+        {
             return;
         }
         let is_there = self.reachable(machine, target) && self.hosts[target].silent.is_empty();
         if !is_there && self.net.has_backoff && lost < SYN_RETRIES {
             let lost = lost + 1;
-            return self.after(SYN_US << lost, Event::Dialled { machine, socket, target, port, lost });
+            return self.after(
+                SYN_US << lost,
+                Event::Dialled {
+                    machine,
+                    socket,
+                    target,
+                    port,
+                    lost,
+                },
+            );
         }
         let accepts = is_there && !self.net.is_refused(machine, target);
-        let other =
-            accepts.then(|| machine::with(|kernel| kernel.arrive(target, port, address(machine, 40_000)))).flatten();
+        let other = accepts
+            .then(|| machine::with(|kernel| kernel.arrive(target, port, address(machine, 40_000))))
+            .flatten();
         let result = match other {
             Some(other) => {
-                let kind = if port == SERVER_PORTS[2] { Kind::Election } else { Kind::Quorum };
+                let kind = if port == SERVER_PORTS[2] {
+                    Kind::Election
+                } else {
+                    Kind::Quorum
+                };
                 let key = self.net.open(kind, [machine, target], [socket, other]);
-                if self.options.planted == Some(Mutant::DeadElectionLinkKept) && kind == Kind::Election {
-                    let is_same_pair = |conn: &Conn| conn.ends.contains(&machine) && conn.ends.contains(&target);
+                if self.options.planted == Some(Mutant::DeadElectionLinkKept)
+                    && kind == Kind::Election
+                {
+                    let is_same_pair =
+                        |conn: &Conn| conn.ends.contains(&machine) && conn.ends.contains(&target);
                     if self.healed && self.net.dead_election_links().any(is_same_pair) {
                         self.net.black_hole(key);
                     }
@@ -313,12 +412,18 @@ impl World {
     }
 
     /// Handles a client's connection attempt. Returns the connection if the server is listening.
-    pub(crate) fn accept_client(&mut self, h: usize, client: usize, generation: u64) -> Option<ConnKey> {
+    pub(crate) fn accept_client(
+        &mut self,
+        h: usize,
+        client: usize,
+        generation: u64,
+    ) -> Option<ConnKey> {
         let node = self.client_node(client);
         if self.hosts[h].running.is_none() || !self.reachable(node, h) {
             return None;
         }
-        let socket = machine::with(|kernel| kernel.arrive(h, SERVER_PORTS[0], client_address(client)))?;
+        let socket =
+            machine::with(|kernel| kernel.arrive(h, SERVER_PORTS[0], client_address(client)))?;
         let key = self.net.open(Kind::Client, [node, h], [generation, socket]);
         machine::with(|kernel| kernel.joined(socket, (key, 1), None));
         self.wires.insert(socket, Wire::of_client(h, socket));

@@ -16,8 +16,15 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 pub fn tree_options() -> TreeOptions {
-    let owner_rules = OwnerRules { extended_types: true, emulate_353_ttl: false };
-    TreeOptions { digest_enabled: true, owner_rules, hash_seed: 0 }
+    let owner_rules = OwnerRules {
+        extended_types: true,
+        emulate_353_ttl: false,
+    };
+    TreeOptions {
+        digest_enabled: true,
+        owner_rules,
+        hash_seed: 0,
+    }
 }
 
 /// `keepConnectionsOnLeaderLoss` of a machine: mostly on everywhere, sometimes off or mixed.
@@ -81,20 +88,32 @@ fn list_for(options: &RunOptions, host: &Host) -> Ensemble {
     }
     let (_, own) = RunOptions::line(host.id.0 as usize - 1, "observer");
     let own = Member::parse(host.id, &own, MemberRules::default()).expect("a line of ours");
-    Ensemble::of_majority(host.list.members().values().cloned().chain([own]), Zxid::ZERO)
+    Ensemble::of_majority(
+        host.list.members().values().cloned().chain([own]),
+        Zxid::ZERO,
+    )
 }
 
 fn config(options: &RunOptions, host: &Host) -> ServerConfig {
-    let main = MainSource::File { path: "zoo.cfg".into(), text: text(options, host) };
-    let config = ServerConfig::load(&Inputs { main, ..Inputs::default() }, &|_| None, &mut |path| {
-        Ok(path.ends_with("myid").then(|| host.id.0.to_string()))
-    });
+    let main = MainSource::File {
+        path: "zoo.cfg".into(),
+        text: text(options, host),
+    };
+    let config = ServerConfig::load(
+        &Inputs {
+            main,
+            ..Inputs::default()
+        },
+        &|_| None,
+        &mut |path| Ok(path.ends_with("myid").then(|| host.id.0.to_string())),
+    );
     config.expect("the simulator's own configuration is sound")
 }
 
 pub fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
     let config = config(options, host);
-    let mut settings = ServerSettings::new(&config, options.seed ^ host.id.0 as u64).expect("it names no files");
+    let mut settings =
+        ServerSettings::new(&config, options.seed ^ host.id.0 as u64).expect("it names no files");
     settings.client.threads = 1;
     settings.replica.container_check_interval = Millis(5_000);
     if options.seed.is_multiple_of(4) {
@@ -116,8 +135,8 @@ pub fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
         ensemble.zab.sync_from_disk &= !crate::fault::leaves_half(options);
     }
     settings.files.recover.recent_max = options.commit_log_count;
-    settings.files.purge_interval =
-        crate::fault::full_disks::has_autopurge(options).then_some(std::time::Duration::from_secs(3600));
+    settings.files.purge_interval = crate::fault::full_disks::has_autopurge(options)
+        .then_some(std::time::Duration::from_secs(3600));
     crate::fault::memory::limit_spare(options, &mut settings);
     tamper(options, host, &mut settings);
     settings

@@ -90,29 +90,62 @@ impl RunOptions {
         if Random::new(seed, "local sessions").chance(15) {
             plain.enable_local_sessions();
         }
-        if r.chance(50) { plain.widened(r) } else { plain }
+        if r.chance(50) {
+            plain.widened(r)
+        } else {
+            plain
+        }
     }
 
     /// Locks need ephemeral nodes, and therefore upgrading.
     pub fn enable_local_sessions(&mut self) {
-        let upgrading = self.locks != Locks::None || Random::new(self.seed, "session upgrades").chance(75);
+        let upgrading =
+            self.locks != Locks::None || Random::new(self.seed, "session upgrades").chance(75);
         self.local_sessions = (self.servers() > 1).then_some(upgrading);
     }
 
     fn widened(self, r: &mut Random) -> RunOptions {
         let resized = self.voters > 1 && r.chance(25);
-        let voters = if resized { *r.pick(&[2, 4, 6]) } else { self.voters };
-        let members = if resized && self.members != Members::Asked { Members::Same } else { self.members };
+        let voters = if resized {
+            *r.pick(&[2, 4, 6])
+        } else {
+            self.voters
+        };
+        let members = if resized && self.members != Members::Asked {
+            Members::Same
+        } else {
+            self.members
+        };
         let weighs = !self.weighted && voters >= 3 && members == Members::Same && r.chance(15);
         // At least one weight is positive.
-        let weights = if weighs { (0..voters).map(|n| r.below(4) + u64::from(n == 0)).collect() } else { Vec::new() };
+        let weights = if weighs {
+            (0..voters)
+                .map(|n| r.below(4) + u64::from(n == 0))
+                .collect()
+        } else {
+            Vec::new()
+        };
         let weighted = weighs || (self.weighted && voters >= 5);
         let left_dead = LeftDead::draw(r, voters, members);
         let knobs = Knobs::draw(r, voters > 1 && members == Members::Same && !weighted);
         // Otherwise a tenth of the runs would take half of the time.
         let is_busy = self.think_us < 40_000 * self.pipeline as u64;
-        let duration_ms = if is_busy { self.duration_ms / 2 } else { self.duration_ms };
-        RunOptions { voters, members, weighted, weights, left_dead, knobs, duration_ms, wide: true, ..self }
+        let duration_ms = if is_busy {
+            self.duration_ms / 2
+        } else {
+            self.duration_ms
+        };
+        RunOptions {
+            voters,
+            members,
+            weighted,
+            weights,
+            left_dead,
+            knobs,
+            duration_ms,
+            wide: true,
+            ..self
+        }
     }
 
     /// A seed's options without the extras of wide runs.
@@ -129,7 +162,11 @@ impl RunOptions {
         let mut options = RunOptions {
             seed,
             voters,
-            observers: if voters > 1 { *r.pick(&[0, 0, 0, 1, 1, 2]) } else { 0 },
+            observers: if voters > 1 {
+                *r.pick(&[0, 0, 0, 1, 1, 2])
+            } else {
+                0
+            },
             observer_masters: Random::new(seed, "observer masters").chance(50),
             always_operates: false,
             weighted: voters >= 5 && r.chance(30),
@@ -184,14 +221,29 @@ impl RunOptions {
         };
         let r = &mut Random::new(seed, "members");
         let changes = !options.weighted && r.chance(20);
-        let members = if changes { Members::draw(r, voters) } else { Members::Same };
+        let members = if changes {
+            Members::draw(r, voters)
+        } else {
+            Members::Same
+        };
         let may_reconfigure = members == Members::Same && voters > 1 && !options.weighted;
         let reconfigures = may_reconfigure && Random::new(seed, "members on demand").chance(12);
-        let members = if reconfigures { Members::Asked } else { members };
+        let members = if reconfigures {
+            Members::Asked
+        } else {
+            members
+        };
         let left_dead = LeftDead::draw(&mut Random::new(seed, "left dead"), voters, members);
         let locks = Locks::draw(&mut Random::new(seed, "locks"));
         let others = Others::draw(&mut Random::new(seed, "others"));
-        RunOptions { members, begins_at, left_dead, locks, others, ..options }
+        RunOptions {
+            members,
+            begins_at,
+            left_dead,
+            locks,
+            others,
+            ..options
+        }
     }
 
     /// The base of scripted tests: one client, no faults, and an `initLimit` of one second. No field is drawn.
@@ -246,7 +298,11 @@ impl RunOptions {
             return LeftDead::Failed;
         }
         // Clients need an Oxkeeper server, and those might all stay down.
-        if Others::of(self).members { LeftDead::Nobody } else { self.left_dead }
+        if Others::of(self).members {
+            LeftDead::Nobody
+        } else {
+            self.left_dead
+        }
     }
     /// Resolves dependent options: a leader must serve clients if it may be the only Oxkeeper server.
     /// Call this after setting `others`; it is idempotent.
@@ -254,7 +310,9 @@ impl RunOptions {
         let is_mixed = Others::of(&self).members;
         self.knobs.leader_serves |= is_mixed;
         // The model of ZooKeeper has no observer master, and the built-in mutants target the leader's links.
-        let allows_masters = self.planted.is_none_or(|bug| bug == Mutant::ObserverDialHangs);
+        let allows_masters = self
+            .planted
+            .is_none_or(|bug| bug == Mutant::ObserverDialHangs);
         self.observer_masters &= self.observers > 0 && !is_mixed && allows_masters;
         // A ZooKeeper leader takes such a learner's first ACK for that of NEWLEADER. It examines a proposal only when an ACK for it
         // arrives, so it might never commit the later ones.
@@ -292,12 +350,19 @@ impl RunOptions {
         if !self.weights.is_empty() {
             let all: Vec<String> = (1..=self.voters).map(|n| n.to_string()).collect();
             lines.push(("group.1".to_string(), all.join(":")));
-            lines.extend(self.weights.iter().enumerate().map(|(n, w)| (format!("weight.{}", n + 1), w.to_string())));
+            lines.extend(
+                self.weights
+                    .iter()
+                    .enumerate()
+                    .map(|(n, w)| (format!("weight.{}", n + 1), w.to_string())),
+            );
         } else if self.weighted {
             let groups = if self.voters >= 7 { 3 } else { 2 };
             for group in 1..=groups {
-                let members: Vec<String> =
-                    (1..=self.voters).filter(|n| n % groups == group % groups).map(|n| n.to_string()).collect();
+                let members: Vec<String> = (1..=self.voters)
+                    .filter(|n| n % groups == group % groups)
+                    .map(|n| n.to_string())
+                    .collect();
                 lines.push((format!("group.{group}"), members.join(":")));
             }
             lines.push((format!("weight.{}", self.voters), "0".to_string()));
@@ -319,12 +384,17 @@ impl RunOptions {
     /// A machine's `server.N` key and value.
     pub fn line(machine: usize, role: &str) -> (String, String) {
         let id = machine + 1;
-        (format!("server.{id}"), format!("10.0.0.{id}:2888:3888:{role};2181"))
+        (
+            format!("server.{id}"),
+            format!("10.0.0.{id}:2888:3888:{role};2181"),
+        )
     }
     fn lines(&self, voters: &[usize]) -> Vec<(String, String)> {
         let observers = self.voters..self.servers();
         let voters = voters.iter().map(|n| RunOptions::line(*n, "participant"));
-        voters.chain(observers.map(|n| RunOptions::line(n, "observer"))).collect()
+        voters
+            .chain(observers.map(|n| RunOptions::line(n, "observer")))
+            .collect()
     }
 
     /// How long healed servers may take to serve everybody again, in simulated milliseconds: two elections with their
@@ -337,7 +407,8 @@ impl RunOptions {
 
 fn ensemble_from(lines: &[(String, String)]) -> Ensemble {
     let entries = lines.iter().map(|(k, v)| (k.as_str(), v.as_str()));
-    Ensemble::from_entries(entries, MemberRules::default()).expect("these lines describe an ensemble")
+    Ensemble::from_entries(entries, MemberRules::default())
+        .expect("these lines describe an ensemble")
 }
 
 impl fmt::Display for RunOptions {
@@ -345,7 +416,13 @@ impl fmt::Display for RunOptions {
         write!(
             f,
             "seed {} voters {} observers {} weighted {} clients {} duration {} ms faults {}",
-            self.seed, self.voters, self.observers, self.weighted, self.clients, self.duration_ms, self.faults
+            self.seed,
+            self.voters,
+            self.observers,
+            self.weighted,
+            self.clients,
+            self.duration_ms,
+            self.faults
         )?;
         if !self.faults_skipped.is_empty() {
             write!(f, " without {:?}", self.faults_skipped)?;
@@ -382,7 +459,10 @@ impl fmt::Display for RunOptions {
             }
         }
         let closes = |machine: &usize| !crate::settings::keeps_connections(self, *machine);
-        let closing: Vec<usize> = (0..self.machines()).filter(closes).map(|machine| machine + 1).collect();
+        let closing: Vec<usize> = (0..self.machines())
+            .filter(closes)
+            .map(|machine| machine + 1)
+            .collect();
         if !closing.is_empty() {
             write!(f, " connections not kept by {closing:?}")?;
         }

@@ -30,7 +30,13 @@ pub struct Trace {
 
 impl Trace {
     pub fn new(is_shown: bool) -> Trace {
-        Trace { hash: 0xcbf2_9ce4_8422_2325, events: 0, is_shown, kinds: Vec::new(), fault_counts: BTreeMap::new() }
+        Trace {
+            hash: 0xcbf2_9ce4_8422_2325,
+            events: 0,
+            is_shown,
+            kinds: Vec::new(),
+            fault_counts: BTreeMap::new(),
+        }
     }
 
     /// `numbers` go into the hash. `detail` is called only if it is printed or counted.
@@ -51,7 +57,11 @@ impl Trace {
         });
         what.bytes().for_each(|b| self.mix(u64::from(b)));
         numbers.iter().for_each(|n| self.mix(*n as u64));
-        match self.kinds.iter_mut().find(|(kind, _)| std::ptr::eq(*kind, what)) {
+        match self
+            .kinds
+            .iter_mut()
+            .find(|(kind, _)| std::ptr::eq(*kind, what))
+        {
             Some((_, times)) => *times += 1,
             None => self.kinds.push((what, 1)),
         }
@@ -61,7 +71,10 @@ impl Trace {
         }
         let detail = detail();
         if is_fault {
-            *self.fault_counts.entry(fault_name(what, &detail)).or_default() += 1;
+            *self
+                .fault_counts
+                .entry(fault_name(what, &detail))
+                .or_default() += 1;
         }
         if self.is_shown {
             let actor = match actor {
@@ -69,7 +82,11 @@ impl Trace {
                 Actor::Server(n) => format!("server {}", n + 1),
                 Actor::Client(n) => format!("client {}", n + 1),
             };
-            let line = format!("{:>4}.{:06} {actor:<9} {what:<14} {detail}", at / 1_000_000, at % 1_000_000);
+            let line = format!(
+                "{:>4}.{:06} {actor:<9} {what:<14} {detail}",
+                at / 1_000_000,
+                at % 1_000_000
+            );
             // Stop printing when the pipe is closed.
             self.is_shown = writeln!(io::stdout(), "{line}").is_ok();
         }
@@ -79,7 +96,9 @@ impl Trace {
         self.is_shown
     }
     fn mix(&mut self, number: u64) {
-        self.hash = (self.hash ^ number).wrapping_mul(0x0000_0100_0000_01b3).rotate_left(23);
+        self.hash = (self.hash ^ number)
+            .wrapping_mul(0x0000_0100_0000_01b3)
+            .rotate_left(23);
     }
     pub fn hash(&self) -> u64 {
         self.hash
@@ -89,8 +108,15 @@ impl Trace {
     }
     /// The counts by name.
     pub fn seen(&self) -> impl Iterator<Item = (String, u64)> {
-        let kinds = self.kinds.iter().map(|(kind, times)| (kind.to_string(), *times));
-        kinds.chain(self.fault_counts.iter().map(|(name, times)| (name.clone(), *times)))
+        let kinds = self
+            .kinds
+            .iter()
+            .map(|(kind, times)| (kind.to_string(), *times));
+        kinds.chain(
+            self.fault_counts
+                .iter()
+                .map(|(name, times)| (name.clone(), *times)),
+        )
     }
 }
 

@@ -39,19 +39,30 @@ impl<'a> Line<'a> {
         let (time, rest) = line.trim_start().split_once(' ')?;
         time.parse::<f64>().ok()?;
         let (actor, what, detail) = (rest.get(..9)?, rest.get(10..24)?, rest.get(25..)?);
-        Some(Line { time, actor: actor.trim_end(), what: what.trim_end(), detail })
+        Some(Line {
+            time,
+            actor: actor.trim_end(),
+            what: what.trim_end(),
+            detail,
+        })
     }
 
     fn render(&self, detail: &str) -> String {
-        let Line { time, actor, what, .. } = self;
-        format!("{time:>11} {actor:<9} {what:<12} {detail}").trim_end().to_string()
+        let Line {
+            time, actor, what, ..
+        } = self;
+        format!("{time:>11} {actor:<9} {what:<12} {detail}")
+            .trim_end()
+            .to_string()
     }
 }
 
 /// Zxids, sessions and paths that a text names.
 fn names(text: &str) -> BTreeSet<&str> {
     let words = text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '/'));
-    words.filter(|word| word.len() > 2 && (word.starts_with("0x") || word.starts_with('/'))).collect()
+    words
+        .filter(|word| word.len() > 2 && (word.starts_with("0x") || word.starts_with('/')))
+        .collect()
 }
 
 /// The text between the first `before` and the next bracket or comma.
@@ -69,8 +80,14 @@ fn role(detail: &str) -> Option<String> {
     }
     match role.split(' ').next()?.trim_end_matches(',') {
         "Looking" => Some("looks for a leader".to_string()),
-        "Following" if serves => Some(format!("follows server {}", value_after(role, "ServerId(")?)),
-        "Observing" if serves => Some(format!("observes server {}", value_after(role, "ServerId(")?)),
+        "Following" if serves => Some(format!(
+            "follows server {}",
+            value_after(role, "ServerId(")?
+        )),
+        "Observing" if serves => Some(format!(
+            "observes server {}",
+            value_after(role, "ServerId(")?
+        )),
         _ => None,
     }
 }
@@ -90,7 +107,10 @@ impl<'a> Summarizer<'a> {
             "peer" => {
                 let role = role(line.detail)?;
                 let is_first = !self.roles.contains_key(line.actor) && role.starts_with("looks");
-                let is_new = self.roles.insert(line.actor, role.clone()).is_none_or(|before| before != role);
+                let is_new = self
+                    .roles
+                    .insert(line.actor, role.clone())
+                    .is_none_or(|before| before != role);
                 (is_new && !is_first).then(|| line.render(&role))
             }
             "crash" => {
@@ -98,7 +118,10 @@ impl<'a> Summarizer<'a> {
                 self.crashed.insert(line.actor);
                 Some(line.render(line.detail))
             }
-            "start" => self.crashed.remove(line.actor).then(|| line.render(line.detail)),
+            "start" => self
+                .crashed
+                .remove(line.actor)
+                .then(|| line.render(line.detail)),
             "heal" => {
                 self.healed_at = Some(line.time);
                 Some(line.render("all faults are over"))
@@ -106,12 +129,16 @@ impl<'a> Summarizer<'a> {
             // Healing undoes every kind of fault, whether or not it occurred.
             "undo" if self.healed_at.is_some() => None,
             "fault" => {
-                let leader = self.roles.iter().find(|(_, role)| role.starts_with("leads")).map(|(actor, _)| *actor);
+                let leader = self
+                    .roles
+                    .iter()
+                    .find(|(_, role)| role.starts_with("leads"))
+                    .map(|(actor, _)| *actor);
                 let target = leader.filter(|_| line.detail.contains("target: Leader"));
                 Some(
-                    line.render(
-                        &target.map_or(line.detail.to_string(), |target| format!("{} ({target})", line.detail)),
-                    ),
+                    line.render(&target.map_or(line.detail.to_string(), |target| {
+                        format!("{} ({target})", line.detail)
+                    })),
                 )
             }
             what if ALWAYS_SHOWN.contains(&what) => Some(line.render(line.detail)),
@@ -123,10 +150,20 @@ impl<'a> Summarizer<'a> {
 /// The indices of the requests, responses, events and log appends that concern what the violation mentions.
 fn about(lines: &[Line], broken: &str) -> BTreeSet<usize> {
     let named = names(broken);
-    let client = broken.split_once("client ").and_then(|(_, rest)| rest.split(|c: char| !c.is_ascii_digit()).next());
-    let client = client.filter(|number| !number.is_empty()).map(|number| format!("client {number}"));
+    let client = broken
+        .split_once("client ")
+        .and_then(|(_, rest)| rest.split(|c: char| !c.is_ascii_digit()).next());
+    let client = client
+        .filter(|number| !number.is_empty())
+        .map(|number| format!("client {number}"));
     let is_named = |line: &Line| !names(line.detail).is_disjoint(&named);
-    let number = |line: &Line| line.detail.split(' ').next().unwrap_or_default().to_string();
+    let number = |line: &Line| {
+        line.detail
+            .split(' ')
+            .next()
+            .unwrap_or_default()
+            .to_string()
+    };
     let mut requests: BTreeSet<(&str, String)> = BTreeSet::new();
     let mut about = Vec::new();
     for (n, line) in lines.iter().enumerate() {
@@ -140,11 +177,15 @@ fn about(lines: &[Line], broken: &str) -> BTreeSet<usize> {
             _ => {}
         }
     }
-    let is_request =
-        |line: &Line| ["ask", "answer"].contains(&line.what) && requests.contains(&(line.actor, number(line)));
+    let is_request = |line: &Line| {
+        ["ask", "answer"].contains(&line.what) && requests.contains(&(line.actor, number(line)))
+    };
     about.extend((0..lines.len()).filter(|n| is_request(&lines[*n])));
     about.sort_unstable();
-    about.split_off(about.len().saturating_sub(NAMED_MAX)).into_iter().collect()
+    about
+        .split_off(about.len().saturating_sub(NAMED_MAX))
+        .into_iter()
+        .collect()
 }
 
 /// Summarises a trace that ended with the violation `broken`.
@@ -162,7 +203,10 @@ pub fn summarize(trace: &str, broken: &str) -> String {
     }
     if summary.len() > LINES_MAX {
         let left_out = summary.len() - LINES_MAX;
-        summary.splice(LINES_MAX / 4..LINES_MAX / 4 + left_out, [format!("{:>11} {left_out} more of this", "...")]);
+        summary.splice(
+            LINES_MAX / 4..LINES_MAX / 4 + left_out,
+            [format!("{:>11} {left_out} more of this", "...")],
+        );
     }
     summary.join("\n") + "\n"
 }
@@ -204,8 +248,15 @@ seed 1 voters 3
 
     #[test]
     fn summary_ends_with_the_failed_assertion() {
-        let summary =
-            summarize(TRACE.rsplit_once("   1.0").expect("a last line").0, "ShouldNotBeTriggered: two and two");
-        assert!(summary.trim_end().ends_with("then ShouldNotBeTriggered: two and two"), "{summary}");
+        let summary = summarize(
+            TRACE.rsplit_once("   1.0").expect("a last line").0,
+            "ShouldNotBeTriggered: two and two",
+        );
+        assert!(
+            summary
+                .trim_end()
+                .ends_with("then ShouldNotBeTriggered: two and two"),
+            "{summary}"
+        );
     }
 }

@@ -42,10 +42,17 @@ pub struct ClientWire {
 
 impl Wire {
     pub fn of_leader(leader: usize) -> Wire {
-        Wire::Leader { leader, bytes: BytesMut::new(), in_snapshot: false }
+        Wire::Leader {
+            leader,
+            bytes: BytesMut::new(),
+            in_snapshot: false,
+        }
     }
     pub fn of_client(server: usize, socket: u64) -> Wire {
-        Wire::Client(Box::new(ClientWire { connection: Connection::new(server, socket), ..ClientWire::default() }))
+        Wire::Client(Box::new(ClientWire {
+            connection: Connection::new(server, socket),
+            ..ClientWire::default()
+        }))
     }
 }
 
@@ -59,7 +66,9 @@ fn frames(bytes: &mut Vec<u8>, greeted: &mut bool, mut each: impl FnMut(&[u8], b
     bytes.drain(..at);
 }
 fn int(body: &[u8], at: usize) -> i32 {
-    body.get(at..at + 4).map_or(0, |bytes| i32::from_be_bytes(bytes.try_into().expect("4 bytes")))
+    body.get(at..at + 4).map_or(0, |bytes| {
+        i32::from_be_bytes(bytes.try_into().expect("4 bytes"))
+    })
 }
 
 /// The packets of a link, without the snapshots between them.
@@ -68,7 +77,10 @@ fn packets(bytes: &mut BytesMut, in_snapshot: &mut bool) -> Vec<Packet> {
     loop {
         if *in_snapshot {
             let signature = SNAP_SIGNATURE.as_bytes();
-            let Some(at) = bytes.windows(signature.len()).position(|part| part == signature) else {
+            let Some(at) = bytes
+                .windows(signature.len())
+                .position(|part| part == signature)
+            else {
                 let _ = bytes.split_to(bytes.len().saturating_sub(signature.len()));
                 return packets;
             };
@@ -95,9 +107,16 @@ impl World {
     /// Bytes have arrived at a socket of this server.
     pub(crate) fn note_arrival(&mut self, h: usize, kind: Kind, socket: u64, new: &[u8]) {
         match self.wires.get_mut(&socket) {
-            Some(Wire::Leader { leader, bytes, in_snapshot }) if kind == Kind::Quorum => {
+            Some(Wire::Leader {
+                leader,
+                bytes,
+                in_snapshot,
+            }) if kind == Kind::Quorum => {
                 bytes.extend_from_slice(new);
-                let leads = self.hosts[*leader].running.as_ref().is_some_and(|running| running.mode == Mode::Leader);
+                let leads = self.hosts[*leader]
+                    .running
+                    .as_ref()
+                    .is_some_and(|running| running.mode == Mode::Leader);
                 for packet in packets(bytes, in_snapshot) {
                     self.check.on_commit_notice(h, &packet);
                     if leads {
@@ -109,10 +128,19 @@ impl World {
             Some(Wire::Client(wire)) if self.operator.is_none() => {
                 let (arrived, check) = (self.check.arrived(h), &mut self.check);
                 wire.inbound.extend_from_slice(new);
-                let ClientWire { inbound, greeted: [greeted, _], reads, connection, .. } = &mut **wire;
+                let ClientWire {
+                    inbound,
+                    greeted: [greeted, _],
+                    reads,
+                    connection,
+                    ..
+                } = &mut **wire;
                 frames(inbound, greeted, |body, is_handshake| {
-                    let (xid, op) =
-                        if is_handshake { (0, OpCode::CreateSession.number()) } else { (int(body, 0), int(body, 4)) };
+                    let (xid, op) = if is_handshake {
+                        (0, OpCode::CreateSession.number())
+                    } else {
+                        (int(body, 0), int(body, 4))
+                    };
                     let op = match Extension::from_number(op) {
                         Some(extension) if extension.is_write() => OpCode::Multi.number(),
                         Some(_) => OpCode::GetChildren2.number(),
@@ -145,20 +173,40 @@ impl World {
 
     /// Bytes leave a server.
     pub(crate) fn note_sent(&mut self, key: ConnKey, side: Side, new: &[u8]) {
-        let Some(conn) = self.net.conn(key).filter(|conn| conn.kind == Kind::Client && side == 1) else { return };
+        let Some(conn) = self
+            .net
+            .conn(key)
+            .filter(|conn| conn.kind == Kind::Client && side == 1)
+        else {
+            return;
+        };
         let ([node, h], [generation, socket]) = (conn.ends, conn.names);
-        let (Some(Wire::Client(wire)), None) = (self.wires.get_mut(&socket), &self.operator) else { return };
+        let (Some(Wire::Client(wire)), None) = (self.wires.get_mut(&socket), &self.operator) else {
+            return;
+        };
         wire.outbound.extend_from_slice(new);
-        let ClientWire { outbound, greeted: [_, greeted], reads, connection, .. } = &mut **wire;
+        let ClientWire {
+            outbound,
+            greeted: [_, greeted],
+            reads,
+            connection,
+            ..
+        } = &mut **wire;
         connection.is_blocked = machine::with(|kernel| kernel.is_blocked(socket));
         let check = &mut self.check;
         // The client reports frames that cannot be decoded.
         frames(outbound, greeted, |body, is_handshake| {
             let reader = &mut Reader::unbounded(body);
             if is_handshake {
-                ConnectResponse::read(reader).iter().for_each(|response| check.on_handshake_sent(connection, response));
+                ConnectResponse::read(reader)
+                    .iter()
+                    .for_each(|response| check.on_handshake_sent(connection, response));
             } else if let Ok(header) = ReplyHeader::read(reader) {
-                if let Some((_, arrived)) = reads.front().copied().filter(|(xid, _)| *xid == header.xid.0) {
+                if let Some((_, arrived)) = reads
+                    .front()
+                    .copied()
+                    .filter(|(xid, _)| *xid == header.xid.0)
+                {
                     reads.pop_front();
                     check.on_read_response(h, arrived, header.zxid);
                 }

@@ -149,7 +149,11 @@ impl World {
     pub fn new(options: RunOptions, readable: bool) -> World {
         let seed = options.seed;
         let (servers, clients) = (options.machines(), options.clients);
-        let mut net = Network::new(servers + clients, options.network_delay_us, Random::new(seed, "network"));
+        let mut net = Network::new(
+            servers + clients,
+            options.network_delay_us,
+            Random::new(seed, "network"),
+        );
         net.has_backoff = fault::has_backoff(&options);
         machine::install(readable);
         machine::reset(&options);
@@ -195,7 +199,8 @@ impl World {
             if !world.options.faults_skipped.contains(&n) {
                 let at = world.faults[n].0;
                 world.at(at, Event::Fault(n));
-                for (before, step) in failover::steps_before(&world.options, at, &world.faults[n].1) {
+                for (before, step) in failover::steps_before(&world.options, at, &world.faults[n].1)
+                {
                     world.schedule_failover_step(at.saturating_sub(before), step);
                 }
             }
@@ -211,7 +216,11 @@ impl World {
     }
     fn schedule(&mut self, at: u64, due: Due) {
         self.numbers += 1;
-        self.queue.push(Reverse(Entry { at: at.max(self.now), number: self.numbers, due }));
+        self.queue.push(Reverse(Entry {
+            at: at.max(self.now),
+            number: self.numbers,
+            due,
+        }));
     }
     pub fn after(&mut self, us: u64, event: Event) {
         self.at(self.now + us, event);
@@ -228,9 +237,16 @@ impl World {
                 _ => break,
             }
             let Reverse(Entry { at, due, .. }) = self.queue.pop().expect("looked at above");
-            self.steps_here = if at == self.now { self.steps_here + 1 } else { 0 };
+            self.steps_here = if at == self.now {
+                self.steps_here + 1
+            } else {
+                0
+            };
             if self.steps_here > STEPS_AT_ONCE_MAX {
-                self.check.fail("Standstill", format!("{STEPS_AT_ONCE_MAX} events without time passing"));
+                self.check.fail(
+                    "Standstill",
+                    format!("{STEPS_AT_ONCE_MAX} events without time passing"),
+                );
             }
             self.now = at;
             self.check.now = at;
@@ -261,9 +277,15 @@ impl World {
         match event {
             Event::Arrive(key, side) => {
                 let other = self.net.conn(key).map(|conn| conn.names[side]);
-                let Some((node, kind, name, message)) = self.net.arrive(self.now, key, side) else { return };
+                let Some((node, kind, name, message)) = self.net.arrive(self.now, key, side) else {
+                    return;
+                };
                 // Clients name their ends themselves.
-                let taken = if kind == Kind::Client { Some(message) } else { self.take_foreign(other, name, message) };
+                let taken = if kind == Kind::Client {
+                    Some(message)
+                } else {
+                    self.take_foreign(other, name, message)
+                };
                 let Some(message) = taken else { return };
                 if node < self.hosts.len() {
                     return self.deliver(node, kind, name, message);
@@ -277,9 +299,13 @@ impl World {
                 }
             }
             Event::Thread(thread, number) => self.on_thread(thread, number),
-            Event::Dialled { machine, socket, target, port, lost } => {
-                self.on_dialled(machine, socket, target, port, lost)
-            }
+            Event::Dialled {
+                machine,
+                socket,
+                target,
+                port,
+                lost,
+            } => self.on_dialled(machine, socket, target, port, lost),
             Event::Start(h) => self.start(h),
             Event::Resume(h) => self.resume(h),
             Event::Client(c, generation, event) => {

@@ -9,7 +9,15 @@ use oxkeeper_sim::{RunOptions, run};
 const SEEDS_MAX: usize = 20;
 
 fn planted(bug: Mutant, options: RunOptions) -> Option<&'static str> {
-    run(&RunOptions { planted: Some(bug), ..options }, false).violation.map(|violation| violation.rule)
+    run(
+        &RunOptions {
+            planted: Some(bug),
+            ..options
+        },
+        false,
+    )
+    .violation
+    .map(|violation| violation.rule)
 }
 
 #[test]
@@ -17,16 +25,26 @@ fn same_seed_gives_same_trace() {
     for seed in [1, 3, 5] {
         let options = RunOptions::of_seed(seed);
         let (first, second) = (run(&options, false), run(&options, false));
-        assert_eq!((first.hash, first.events), (second.hash, second.events), "{options}");
+        assert_eq!(
+            (first.hash, first.events),
+            (second.hash, second.events),
+            "{options}"
+        );
         assert_eq!(first.violation, None, "{options}");
-        assert!(first.counts.writes_acked > 0, "a run without a write shows nothing: {options}");
+        assert!(
+            first.counts.writes_acked > 0,
+            "a run without a write shows nothing: {options}"
+        );
     }
 }
 
 #[test]
 fn servers_that_need_longer_than_init_limit_for_a_snapshot_join() {
-    let fits =
-        |o: &RunOptions| o.voters == 3 && o.members == Members::Same && o.locks == oxkeeper_sim::workload::Locks::None;
+    let fits = |o: &RunOptions| {
+        o.voters == 3
+            && o.members == Members::Same
+            && o.locks == oxkeeper_sim::workload::Locks::None
+    };
     let mut options = RunOptions {
         observers: 1,
         observer_masters: true,
@@ -47,20 +65,36 @@ fn servers_that_need_longer_than_init_limit_for_a_snapshot_join() {
 /// Each file-based membership serves while its oldest members are down, unless a mutant keeps the first one.
 #[test]
 fn new_membership_serves_without_its_oldest_members() {
-    for members in [Members::Replace, Members::Grow, Members::Exchange, Members::Retire] {
-        let runs = (1..).map(RunOptions::plain).filter(|options| options.members == members);
+    for members in [
+        Members::Replace,
+        Members::Grow,
+        Members::Exchange,
+        Members::Retire,
+    ] {
+        let runs = (1..)
+            .map(RunOptions::plain)
+            .filter(|options| options.members == members);
         let mut runs = runs.take(SEEDS_MAX).peekable();
         let options = runs.peek().expect("there are always more seeds");
         let outcome = run(options, false);
         assert_eq!(outcome.violation, None, "{options}");
-        assert!(outcome.counts.lists_judged > 0, "no list had to be served: {options}");
-        assert!(runs.any(|options| planted(Mutant::OldListKept, options).is_some()), "{members:?} with the first list");
+        assert!(
+            outcome.counts.lists_judged > 0,
+            "no list had to be served: {options}"
+        );
+        assert!(
+            runs.any(|options| planted(Mutant::OldListKept, options).is_some()),
+            "{members:?} with the first list"
+        );
     }
 }
 
 /// Adds ZooKeeper members and faulty peers.
 fn with_others(seed: u64) -> RunOptions {
-    RunOptions { others: Others::ALL, ..RunOptions::of_seed(seed) }
+    RunOptions {
+        others: Others::ALL,
+        ..RunOptions::of_seed(seed)
+    }
 }
 
 /// ZooKeeper members lead, follow, complete quorums and hand over their files.
@@ -75,10 +109,22 @@ fn zookeeper_peers_participate_and_faulty_peers_are_disconnected() {
         let outcome = run(&with_others(seed), false);
         assert_eq!(outcome.violation, None, "{}", outcome.options);
         let c = outcome.counts;
-        let counts = [c.foreign_leaders, c.foreign_snapshots, c.foreign_acks_needed, c.replaced, c.lies_refused];
-        totals.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
+        let counts = [
+            c.foreign_leaders,
+            c.foreign_snapshots,
+            c.foreign_acks_needed,
+            c.replaced,
+            c.lies_refused,
+        ];
+        totals
+            .iter_mut()
+            .zip(counts)
+            .for_each(|(sum, count)| *sum += count);
     }
-    assert!(has_all(&totals), "leaders, snapshots, needed ACKs, replaced, refused: {totals:?}");
+    assert!(
+        has_all(&totals),
+        "leaders, snapshots, needed ACKs, replaced, refused: {totals:?}"
+    );
 }
 
 /// Shows that the checkers work. The part `sim` tries more mutants.

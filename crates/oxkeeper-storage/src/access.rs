@@ -6,9 +6,10 @@ use std::path::Path;
 /// Fails if a directory above `path` denies access, in which case [`Path::exists`] and [`Path::is_dir`] return false.
 pub fn check_access(path: &Path) -> Result<(), String> {
     match path.metadata() {
-        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-            Err(format!("{}: permission denied; run this as the user that owns it", path.display()))
-        }
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(format!(
+            "{}: permission denied; run this as the user that owns it",
+            path.display()
+        )),
         _ => Ok(()),
     }
 }

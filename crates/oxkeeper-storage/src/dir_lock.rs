@@ -38,11 +38,20 @@ impl DirLock {
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy => return Err(failed(error)),
             other => other.ok(),
         };
-        let file = match File::create(&path).or_else(|error| File::open(&path).map_err(|_| error)).and_then(lock) {
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied && directory.is_some() => None,
+        let file = match File::create(&path)
+            .or_else(|error| File::open(&path).map_err(|_| error))
+            .and_then(lock)
+        {
+            Err(error)
+                if error.kind() == io::ErrorKind::PermissionDenied && directory.is_some() =>
+            {
+                None
+            }
             other => Some(other.map_err(failed)?),
         };
-        Ok(DirLock { handles: directory.into_iter().chain(file).collect() })
+        Ok(DirLock {
+            handles: directory.into_iter().chain(file).collect(),
+        })
     }
 
     /// Locks dataDir and dataLogDir. A missing one is created if `create` is set, and otherwise left for recovery to report.
@@ -52,14 +61,20 @@ impl DirLock {
         }
         let (mut handles, mut previous) = (Vec::new(), None);
         for versioned in [&dirs.snapshots, &dirs.logs] {
-            let dir = versioned.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+            let dir = versioned
+                .parent()
+                .filter(|dir| !dir.as_os_str().is_empty())
+                .unwrap_or(Path::new("."));
             if create {
-                std::fs::create_dir_all(dir).map_err(|e| StorageError::io("create directory", dir, e))?;
+                std::fs::create_dir_all(dir)
+                    .map_err(|e| StorageError::io("create directory", dir, e))?;
             } else if !dir.is_dir() {
                 continue;
             }
             // Links and bind mounts give one directory several names.
-            let meta = dir.metadata().map_err(|e| StorageError::io("stat", dir, e))?;
+            let meta = dir
+                .metadata()
+                .map_err(|e| StorageError::io("stat", dir, e))?;
             let identity = (meta.dev(), meta.ino());
             if previous.replace(identity) != Some(identity) {
                 handles.extend(DirLock::take(dir)?.handles);
@@ -71,20 +86,34 @@ impl DirLock {
     /// Whether a server holds the lock on `dir`. Changes nothing, and does not detect ZooKeeper.
     pub fn is_taken(dir: &Path) -> bool {
         [dir, &dir.join(LOCK_FILE)].iter().any(|path| {
-            matches!(File::open(path).map(|file| file.try_lock_shared()), Ok(Err(TryLockError::WouldBlock)))
+            matches!(
+                File::open(path).map(|file| file.try_lock_shared()),
+                Ok(Err(TryLockError::WouldBlock))
+            )
         })
     }
 }
 
 /// A ZooKeeper that has logged nothing since its start is not seen here, but its ports are taken.
 fn refuse_other_writer(dirs: &Dirs) -> StorageResult<()> {
-    let newest_log = list_logs(&RealDisk, &dirs.logs).ok().and_then(|mut logs| logs.pop());
-    let oldest_snapshot = list_snapshots(&RealDisk, &dirs.snapshots).ok().and_then(|mut snapshots| snapshots.pop());
+    let newest_log = list_logs(&RealDisk, &dirs.logs)
+        .ok()
+        .and_then(|mut logs| logs.pop());
+    let oldest_snapshot = list_snapshots(&RealDisk, &dirs.snapshots)
+        .ok()
+        .and_then(|mut snapshots| snapshots.pop());
     match (newest_log, oldest_snapshot) {
         // A network file system may refuse every lease, so a file that nothing writes serves as the control.
-        (Some(log), Some(control)) if is_open_for_writing(&log.path) && !is_open_for_writing(&control.path) => {
-            let cause = "another server uses this data directory: its transaction log is open for writing";
-            Err(StorageError::io("lock", &log.path, io::Error::new(io::ErrorKind::ResourceBusy, cause)))
+        (Some(log), Some(control))
+            if is_open_for_writing(&log.path) && !is_open_for_writing(&control.path) =>
+        {
+            let cause =
+                "another server uses this data directory: its transaction log is open for writing";
+            Err(StorageError::io(
+                "lock",
+                &log.path,
+                io::Error::new(io::ErrorKind::ResourceBusy, cause),
+            ))
         }
         _ => Ok(()),
     }
@@ -95,7 +124,9 @@ fn refuse_other_writer(dirs: &Dirs) -> StorageResult<()> {
 fn is_open_for_writing(path: &Path) -> bool {
     use std::os::fd::AsRawFd;
     const F_SETSIG: libc::c_int = 10;
-    let Ok(file) = File::open(path) else { return false };
+    let Ok(file) = File::open(path) else {
+        return false;
+    };
     // SAFETY: both commands take an integer, and `file` keeps the descriptor open. Closing it ends the lease; until then, a
     // writer that breaks the lease raises SIGURG, which is ignored, instead of SIGIO, which would end the process.
     let result = unsafe {
@@ -119,7 +150,10 @@ fn lock(file: File) -> io::Result<File> {
             Err(TryLockError::WouldBlock) => std::thread::sleep(PAUSE),
         }
     }
-    Err(io::Error::new(io::ErrorKind::ResourceBusy, "another server uses this data directory"))
+    Err(io::Error::new(
+        io::ErrorKind::ResourceBusy,
+        "another server uses this data directory",
+    ))
 }
 
 #[cfg(test)]
@@ -130,11 +164,16 @@ mod tests {
     fn the_log_directory_is_locked_too_unless_it_is_the_data_directory() {
         let temp = tempfile::tempdir().unwrap();
         let root = temp.path();
-        let lock = |data, logs| DirLock::for_dirs(&Dirs::new(&root.join(data), Some(&root.join(logs))), true);
+        let lock = |data, logs| {
+            DirLock::for_dirs(&Dirs::new(&root.join(data), Some(&root.join(logs))), true)
+        };
         let _first = lock("a", "logs").unwrap();
         for (data, logs) in [("b", "logs"), ("logs", "b"), ("b", "a")] {
             let error = lock(data, logs).unwrap_err().to_string();
-            assert!(error.contains("Stop that server") && !error.contains("Check the disk"), "{error}");
+            assert!(
+                error.contains("Stop that server") && !error.contains("Check the disk"),
+                "{error}"
+            );
         }
         lock("b", "b/../b").unwrap();
     }
@@ -147,7 +186,10 @@ mod tests {
         let first = DirLock::take(dir).unwrap();
         assert!(DirLock::is_taken(dir));
         let refused = DirLock::take(dir).unwrap_err().to_string();
-        assert!(refused.contains("another server uses this data directory"), "{refused}");
+        assert!(
+            refused.contains("another server uses this data directory"),
+            "{refused}"
+        );
         drop(first);
         assert!(!DirLock::is_taken(dir));
         DirLock::take(dir).unwrap();

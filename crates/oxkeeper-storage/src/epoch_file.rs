@@ -14,14 +14,25 @@ pub fn write_epoch(disk: &dyn Disk, dir: &Path, name: &str, epoch: Epoch) -> Sto
 
 /// Writes and syncs `<name>.tmp`, renames it to `<name>` and syncs the directory. After a crash the file holds either
 /// the old or the new content.
-pub(crate) fn replace_file(disk: &dyn Disk, dir: &Path, name: &str, content: &[u8]) -> StorageResult<()> {
+pub(crate) fn replace_file(
+    disk: &dyn Disk,
+    dir: &Path,
+    name: &str,
+    content: &[u8],
+) -> StorageResult<()> {
     let (path, tmp) = (dir.join(name), dir.join(tmp_name(name)));
-    let file = disk.create(&tmp).map_err(|e| StorageError::io("create", &tmp, e))?;
-    file.write_at(0, content).map_err(|e| StorageError::io("write", &tmp, e))?;
-    file.sync_data().map_err(|e| StorageError::io("sync", &tmp, e))?;
+    let file = disk
+        .create(&tmp)
+        .map_err(|e| StorageError::io("create", &tmp, e))?;
+    file.write_at(0, content)
+        .map_err(|e| StorageError::io("write", &tmp, e))?;
+    file.sync_data()
+        .map_err(|e| StorageError::io("sync", &tmp, e))?;
     drop(file);
-    disk.rename(&tmp, &path).map_err(|e| StorageError::io("rename to", &path, e))?;
-    disk.sync_dir(dir).map_err(|e| StorageError::io("sync directory", dir, e))
+    disk.rename(&tmp, &path)
+        .map_err(|e| StorageError::io("rename to", &path, e))?;
+    disk.sync_dir(dir)
+        .map_err(|e| StorageError::io("sync directory", dir, e))
 }
 
 /// Returns `None` if the file does not exist.
@@ -35,6 +46,9 @@ pub fn read_epoch(disk: &dyn Disk, dir: &Path, name: &str) -> StorageResult<Opti
     let text = String::from_utf8_lossy(&bytes);
     match text.lines().next().unwrap_or("").trim().parse() {
         Ok(number) => Ok(Some(Epoch(number))),
-        Err(_) => Err(StorageError::BadEpochFile { path, got: text.chars().take(40).collect() }),
+        Err(_) => Err(StorageError::BadEpochFile {
+            path,
+            got: text.chars().take(40).collect(),
+        }),
     }
 }

@@ -9,26 +9,47 @@ pub type StorageResult<T> = Result<T, StorageError>;
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
     #[error("cannot {action} {path}: {source}. {advice}", path = path.display(), advice = io_advice(action, source))]
-    Io { action: &'static str, path: PathBuf, source: io::Error },
+    Io {
+        action: &'static str,
+        path: PathBuf,
+        source: io::Error,
+    },
     #[error("{0}")]
     Damaged(Box<Damage>),
     /// Logged zxids must increase (DK023).
     #[error(
         "{path}: transaction {got} does not come after {last}, the last one in the log. This is a bug in the server; \
          the log is intact up to {last}, restart to recover from it", path = path.display())]
-    ZxidOrder { path: PathBuf, last: Zxid, got: Zxid },
+    ZxidOrder {
+        path: PathBuf,
+        last: Zxid,
+        got: Zxid,
+    },
     /// The record could not be read back if it were written (DK031).
     #[error(
         "{path}: transaction {zxid} was not written: it has {bytes} bytes, and jute.maxbuffer with jute.maxbuffer.extrasize \
          allows {max}. The log is intact; set the same jute.maxbuffer on all servers, then restart", path = path.display())]
-    RecordTooLongToWrite { path: PathBuf, zxid: Zxid, bytes: usize, max: usize },
+    RecordTooLongToWrite {
+        path: PathBuf,
+        zxid: Zxid,
+        bytes: usize,
+        max: usize,
+    },
     /// ZooKeeper also refuses to start with such a log.
     #[error(
         "{path}: transaction {zxid} at offset {offset} has {bytes} bytes, and jute.maxbuffer with jute.maxbuffer.extrasize \
          allows {max}. The record is intact and nothing is lost: start with a jute.maxbuffer of at least {bytes}", path = path.display())]
-    RecordTooLong { path: PathBuf, offset: u64, zxid: Zxid, bytes: usize, max: usize },
+    RecordTooLong {
+        path: PathBuf,
+        offset: u64,
+        zxid: Zxid,
+        bytes: usize,
+        max: usize,
+    },
     /// After a failed write or sync the state of the disk is unknown, so nothing more may be acknowledged.
-    #[error("the transaction log accepts no more writes after this failure: {first}. Restart the server to recover")]
+    #[error(
+        "the transaction log accepts no more writes after this failure: {first}. Restart the server to recover"
+    )]
     Poisoned { first: String },
     /// ZooKeeper exits with status 3 in this case (DK009).
     #[error(
@@ -38,7 +59,12 @@ pub enum StorageError {
     #[error(
         "{dir} holds {found}, which is a {kind} file, but is configured for {expected}. \
          Check that dataDir and dataLogDir are not swapped, then move the file", dir = dir.display())]
-    MixedDirs { dir: PathBuf, found: String, kind: &'static str, expected: &'static str },
+    MixedDirs {
+        dir: PathBuf,
+        found: String,
+        kind: &'static str,
+        expected: &'static str,
+    },
     #[error(
         "no snapshot found in {snapshots}, but there are transactions in {log}. The snapshots may \
          have been deleted or dataDir changed. Restore the snapshots; only when upgrading from a release before \
@@ -47,19 +73,37 @@ pub enum StorageError {
     LogsWithoutSnapshot { snapshots: PathBuf, log: PathBuf },
     #[error(
         "none of the {tried} snapshots in {dir} can be read; the newest fails with: {newest}. {RESTORE_ADVICE}", dir = dir.display())]
-    NoReadableSnapshot { dir: PathBuf, tried: usize, newest: String },
+    NoReadableSnapshot {
+        dir: PathBuf,
+        tried: usize,
+        newest: String,
+    },
     #[error(
         "{path}: transactions are missing: {got} at offset {offset} follows {last}. {advice}", path = path.display())]
-    Gap { path: PathBuf, offset: u64, last: Zxid, got: Zxid, advice: &'static str },
+    Gap {
+        path: PathBuf,
+        offset: u64,
+        last: Zxid,
+        got: Zxid,
+        advice: &'static str,
+    },
     #[error(
         "the current epoch {} in {path} is older than the epoch of the last transaction {last}. A write of \
          the epoch file was lost. If no other server has seen a later epoch, write {epoch} into the file",
         current.0, path = path.display(), epoch = last.epoch().0)]
-    CurrentEpochBehind { path: PathBuf, current: Epoch, last: Zxid },
+    CurrentEpochBehind {
+        path: PathBuf,
+        current: Epoch,
+        last: Zxid,
+    },
     #[error(
         "the accepted epoch {} in {path} is less than the current epoch {}. One of the two files \
          was changed or restored alone; restore both from the same backup", accepted.0, current.0, path = path.display())]
-    AcceptedEpochBehind { path: PathBuf, accepted: Epoch, current: Epoch },
+    AcceptedEpochBehind {
+        path: PathBuf,
+        accepted: Epoch,
+        current: Epoch,
+    },
     #[error(
         "{path} should hold an epoch as a decimal number but holds {got:?}. Restore the file, or remove it: the epoch \
          is then taken from the last transaction", path = path.display())]
@@ -74,16 +118,28 @@ pub enum StorageError {
         "there is neither a snapshot in {snapshots} nor a log in {logs}, but {path} shows that this server had data. \
          Check the volumes. {RESTORE_ADVICE}", path = path.display(), snapshots = snapshots.display(),
          logs = logs.display())]
-    LostHistory { path: PathBuf, snapshots: PathBuf, logs: PathBuf },
+    LostHistory {
+        path: PathBuf,
+        snapshots: PathBuf,
+        logs: PathBuf,
+    },
     /// An epoch file contradicts [`crate::last_synced`].
     #[error(
         "{path} holds epoch {got}, but was last written with {noted}. Write {noted} into it, unless ZooKeeper has used this directory \
          since", path = path.display(), got = got.0, noted = noted.0)]
-    OtherEpoch { path: PathBuf, noted: Epoch, got: Epoch },
+    OtherEpoch {
+        path: PathBuf,
+        noted: Epoch,
+        got: Epoch,
+    },
     #[error(
         "the log in {logs} ends at {last}, but had been synced up to {synced}: its end is lost. {RESTORE_ADVICE}",
         logs = logs.display())]
-    LostEnd { logs: PathBuf, last: Zxid, synced: Zxid },
+    LostEnd {
+        logs: PathBuf,
+        last: Zxid,
+        synced: Zxid,
+    },
     #[error(
         "{path} is missing, and no snapshot covers its transactions. {RESTORE_ADVICE}", path = path.display())]
     LostLog { path: PathBuf },
@@ -96,10 +152,20 @@ pub enum StorageError {
         "cannot accept data loss after {accepted}: the last recoverable transaction is {last}. Nothing was changed. \
          Cause of the loss: {refusal}"
     )]
-    OtherLoss { accepted: Zxid, last: Zxid, refusal: String },
+    OtherLoss {
+        accepted: Zxid,
+        last: Zxid,
+        refusal: String,
+    },
     #[error("cannot replay transaction {zxid} of {path} at offset {offset}: {what}. {advice}",
         path = path.display())]
-    Replay { path: PathBuf, offset: u64, zxid: Zxid, what: String, advice: &'static str },
+    Replay {
+        path: PathBuf,
+        offset: u64,
+        zxid: Zxid,
+        what: String,
+        advice: &'static str,
+    },
 }
 
 /// Corruption in a file.
@@ -132,7 +198,11 @@ pub const GAP_ADVICE: &str = "A log file or a snapshot is missing. If the rest o
 
 impl StorageError {
     pub fn io(action: &'static str, path: &Path, source: io::Error) -> StorageError {
-        StorageError::Io { action, path: path.to_path_buf(), source }
+        StorageError::Io {
+            action,
+            path: path.to_path_buf(),
+            source,
+        }
     }
     pub fn damaged(
         path: &Path,
@@ -143,21 +213,50 @@ impl StorageError {
         advice: &'static str,
     ) -> StorageError {
         let (expected, got) = (expected.into(), got.into());
-        StorageError::Damaged(Box::new(Damage { path: path.to_path_buf(), offset, last_good, expected, got, advice }))
+        StorageError::Damaged(Box::new(Damage {
+            path: path.to_path_buf(),
+            offset,
+            last_good,
+            expected,
+            got,
+            advice,
+        }))
     }
     /// The message without advice for the operator, for failures that are repaired automatically.
     pub fn fact(&self) -> String {
         match self {
             StorageError::Damaged(damage) => {
-                let Damage { path, offset, last_good, expected, got, .. } = &**damage;
+                let Damage {
+                    path,
+                    offset,
+                    last_good,
+                    expected,
+                    got,
+                    ..
+                } = &**damage;
                 let path = path.display();
-                format!("{path} is damaged at offset {offset}, after zxid {last_good}: expected {expected}, got {got}")
+                format!(
+                    "{path} is damaged at offset {offset}, after zxid {last_good}: expected {expected}, got {got}"
+                )
             }
-            StorageError::Gap { path, offset, last, got, .. } => {
-                format!("{}: transactions are missing: {got} at offset {offset} follows {last}", path.display())
+            StorageError::Gap {
+                path,
+                offset,
+                last,
+                got,
+                ..
+            } => {
+                format!(
+                    "{}: transactions are missing: {got} at offset {offset} follows {last}",
+                    path.display()
+                )
             }
             StorageError::LogsWithoutSnapshot { snapshots, log } => {
-                format!("no snapshot found in {}, but there are transactions in {}", snapshots.display(), log.display())
+                format!(
+                    "no snapshot found in {}, but there are transactions in {}",
+                    snapshots.display(),
+                    log.display()
+                )
             }
             StorageError::NoReadableSnapshot { dir, tried, newest } => {
                 format!(
@@ -165,27 +264,64 @@ impl StorageError {
                     dir.display()
                 )
             }
-            StorageError::CurrentEpochBehind { path, current, last } => {
-                format!("{} holds epoch {}, and the last transaction is {last}", path.display(), current.0)
+            StorageError::CurrentEpochBehind {
+                path,
+                current,
+                last,
+            } => {
+                format!(
+                    "{} holds epoch {}, and the last transaction is {last}",
+                    path.display(),
+                    current.0
+                )
             }
-            StorageError::AcceptedEpochBehind { path, accepted, current } => {
-                format!("{} holds epoch {}, and the current one is {}", path.display(), accepted.0, current.0)
+            StorageError::AcceptedEpochBehind {
+                path,
+                accepted,
+                current,
+            } => {
+                format!(
+                    "{} holds epoch {}, and the current one is {}",
+                    path.display(),
+                    accepted.0,
+                    current.0
+                )
             }
             StorageError::BadEpochFile { path, got } => {
-                format!("{} holds {got:?}, which is not a valid epoch", path.display())
+                format!(
+                    "{} holds {got:?}, which is not a valid epoch",
+                    path.display()
+                )
             }
             StorageError::OtherEpoch { path, noted, got } => {
-                format!("{} holds epoch {}, but was last written with {}", path.display(), got.0, noted.0)
+                format!(
+                    "{} holds epoch {}, but was last written with {}",
+                    path.display(),
+                    got.0,
+                    noted.0
+                )
             }
             StorageError::LostEnd { logs, last, synced } => {
-                format!("the log in {} ends at {last}, but had been synced up to {synced}", logs.display())
+                format!(
+                    "the log in {} ends at {last}, but had been synced up to {synced}",
+                    logs.display()
+                )
             }
             StorageError::LostLog { path } => {
-                format!("{} is missing, and no snapshot covers its transactions", path.display())
+                format!(
+                    "{} is missing, and no snapshot covers its transactions",
+                    path.display()
+                )
             }
             StorageError::LostEpoch { path } => format!("{} is missing", path.display()),
-            StorageError::LostHistory { snapshots, logs, .. } => {
-                format!("there is neither a snapshot in {} nor a log in {}", snapshots.display(), logs.display())
+            StorageError::LostHistory {
+                snapshots, logs, ..
+            } => {
+                format!(
+                    "there is neither a snapshot in {} nor a log in {}",
+                    snapshots.display(),
+                    logs.display()
+                )
             }
             other => other.to_string(),
         }
@@ -201,7 +337,10 @@ impl StorageError {
     pub fn exit_code(&self) -> i32 {
         match self {
             StorageError::MissingDir { .. } | StorageError::MixedDirs { .. } => 3,
-            StorageError::Io { action: "create directory", .. } => 3,
+            StorageError::Io {
+                action: "create directory",
+                ..
+            } => 3,
             StorageError::Io { source, .. } if is_no_access(source) => 3,
             _ => 1,
         }
@@ -210,7 +349,10 @@ impl StorageError {
 
 fn is_no_access(error: &io::Error) -> bool {
     use io::ErrorKind::{NotADirectory, PermissionDenied, ReadOnlyFilesystem};
-    matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | NotADirectory)
+    matches!(
+        error.kind(),
+        PermissionDenied | ReadOnlyFilesystem | NotADirectory
+    )
 }
 
 fn is_out_of_descriptors(error: &io::Error) -> bool {
@@ -222,18 +364,26 @@ fn is_out_of_descriptors(error: &io::Error) -> bool {
 fn io_advice(action: &str, error: &io::Error) -> &'static str {
     match error.kind() {
         _ if action == crate::recovery::pairing::PAIRING_ACTION => "Nothing was changed",
-        _ if is_out_of_descriptors(error) => "Raise the open file limit (ulimit -n, or LimitNOFILE under systemd)",
+        _ if is_out_of_descriptors(error) => {
+            "Raise the open file limit (ulimit -n, or LimitNOFILE under systemd)"
+        }
         io::ErrorKind::ResourceBusy if action == "lock" => {
             "Stop that server, or give each server its own dataDir and dataLogDir"
         }
-        io::ErrorKind::FileTooLarge => "Raise the file size limit (ulimit -f), or lower preAllocSize, which is in KiB",
-        io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => "Part of the path is a file, not a directory",
+        io::ErrorKind::FileTooLarge => {
+            "Raise the file size limit (ulimit -f), or lower preAllocSize, which is in KiB"
+        }
+        io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => {
+            "Part of the path is a file, not a directory"
+        }
         io::ErrorKind::IsADirectory => "Expected a file at this path",
         io::ErrorKind::OutOfMemory => "Raise the memory limit",
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
             "The disk is full: run `oxkeeper cleanup`, remove other files or grow the volume"
         }
-        io::ErrorKind::PermissionDenied => "Check the owner and permissions of the path and its directory",
+        io::ErrorKind::PermissionDenied => {
+            "Check the owner and permissions of the path and its directory"
+        }
         io::ErrorKind::NotFound => "Check the path, and that no other process removes files there",
         io::ErrorKind::ReadOnlyFilesystem => {
             "Check the mount options (ReadWritePaths under systemd), and the kernel log for disk errors"

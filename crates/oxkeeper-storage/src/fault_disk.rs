@@ -161,13 +161,17 @@ impl FaultDisk {
         }
         let pending = std::mem::take(&mut state.pending_names);
         for system in 0..=state.mounts.len() {
-            let changes: Vec<&NameChange> =
-                pending.iter().filter(|c| file_system_of(&state.mounts, c.dir()) == system).collect();
+            let changes: Vec<&NameChange> = pending
+                .iter()
+                .filter(|c| file_system_of(&state.mounts, c.dir()) == system)
+                .collect();
             let kept = match loss {
                 Loss::Random(_) => random.below(changes.len() + 1),
                 _ => 0,
             };
-            changes[..kept].iter().for_each(|change| change.apply(&mut state.durable_names));
+            changes[..kept]
+                .iter()
+                .for_each(|change| change.apply(&mut state.durable_names));
         }
         for inode in state.inodes.values_mut() {
             let content = match loss {
@@ -189,12 +193,21 @@ impl FaultDisk {
     /// Corrupts a file's synced bytes.
     pub fn damage(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
         let mut state = self.lock();
-        let id = *state.names.get(path.as_os_str()).unwrap_or_else(|| panic!("no file {}", path.display()));
+        let id = *state
+            .names
+            .get(path.as_os_str())
+            .unwrap_or_else(|| panic!("no file {}", path.display()));
         let inode = state.inodes.get_mut(&id).expect("named inodes exist");
 
         // A rolled log is trimmed without a sync. Its new length becomes durable here.
-        inode.pending.retain(|change| !matches!(change, Change::Length(_)));
-        assert!(inode.pending.is_empty(), "{} has unsynced bytes", path.display());
+        inode
+            .pending
+            .retain(|change| !matches!(change, Change::Length(_)));
+        assert!(
+            inode.pending.is_empty(),
+            "{} has unsynced bytes",
+            path.display()
+        );
         change(&mut inode.bytes);
         inode.durable = inode.bytes.clone();
     }
@@ -202,8 +215,15 @@ impl FaultDisk {
     /// Makes reads that cover `offset` fail until it is overwritten.
     pub fn make_unreadable(&self, path: &Path, offset: usize) {
         let mut state = self.lock();
-        let id = *state.names.get(path.as_os_str()).unwrap_or_else(|| panic!("no file {}", path.display()));
-        state.inodes.get_mut(&id).expect("named inodes exist").unreadable_at = Some(offset);
+        let id = *state
+            .names
+            .get(path.as_os_str())
+            .unwrap_or_else(|| panic!("no file {}", path.display()));
+        state
+            .inodes
+            .get_mut(&id)
+            .expect("named inodes exist")
+            .unreadable_at = Some(offset);
     }
 
     /// Unlinks a file durably, as another process might. Open handles keep working.
@@ -216,9 +236,11 @@ impl FaultDisk {
     /// Whether the file's content and name would survive a power loss.
     pub fn is_synced(&self, path: &Path) -> bool {
         let state = self.lock();
-        let is_pending =
-            |change: &NameChange| matches!(change, NameChange::Set(p, _) | NameChange::Remove(p) if p == path);
-        let inode = state.names.get(path.as_os_str()).and_then(|id| state.inodes.get(id));
+        let is_pending = |change: &NameChange| matches!(change, NameChange::Set(p, _) | NameChange::Remove(p) if p == path);
+        let inode = state
+            .names
+            .get(path.as_os_str())
+            .and_then(|id| state.inodes.get(id));
         inode.is_some_and(|inode| inode.pending.is_empty() && !inode.diverged)
             && !state.pending_names.iter().any(is_pending)
     }
@@ -226,22 +248,37 @@ impl FaultDisk {
     /// The current content of a file.
     pub fn bytes_of(&self, path: &Path) -> Option<Vec<u8>> {
         let state = self.lock();
-        Some(state.inodes[state.names.get(path.as_os_str())?].bytes.clone())
+        Some(
+            state.inodes[state.names.get(path.as_os_str())?]
+                .bytes
+                .clone(),
+        )
     }
 
     /// The current content of every file.
     pub fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
         let state = self.lock();
-        state.names.iter().map(|(path, id)| (path.into(), state.inodes[id].bytes.clone())).collect()
+        state
+            .names
+            .iter()
+            .map(|(path, id)| (path.into(), state.inodes[id].bytes.clone()))
+            .collect()
     }
 
     /// An independent disk with the same files, fully synced and without faults.
     pub fn copy(&self) -> FaultDisk {
         let state = self.lock();
-        let content =
-            |inode: &Inode| Inode { bytes: inode.bytes.clone(), durable: inode.bytes.clone(), ..Inode::default() };
+        let content = |inode: &Inode| Inode {
+            bytes: inode.bytes.clone(),
+            durable: inode.bytes.clone(),
+            ..Inode::default()
+        };
         let copied = State {
-            inodes: state.inodes.iter().map(|(id, inode)| (*id, content(inode))).collect(),
+            inodes: state
+                .inodes
+                .iter()
+                .map(|(id, inode)| (*id, content(inode)))
+                .collect(),
             next_inode: state.next_inode,
             names: state.names.clone(),
             durable_names: state.names.clone(),
@@ -249,11 +286,15 @@ impl FaultDisk {
             mounts: state.mounts.clone(),
             ..State::default()
         };
-        FaultDisk { state: Arc::new(Mutex::new(copied)) }
+        FaultDisk {
+            state: Arc::new(Mutex::new(copied)),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no thread panics while it holds the disk")
+        self.state
+            .lock()
+            .expect("no thread panics while it holds the disk")
     }
 }
 
@@ -281,36 +322,61 @@ impl State {
     }
     fn inode_of(&self, path: &Path) -> io::Result<u64> {
         self.check_running()?;
-        self.names.get(path.as_os_str()).copied().ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "no such file"))
+        self.names
+            .get(path.as_os_str())
+            .copied()
+            .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "no such file"))
     }
     fn check_dir(&self, path: &Path) -> io::Result<()> {
         let dir = path.parent().unwrap_or(Path::new(""));
-        if self.dirs.contains(dir) { Ok(()) } else { Err(io::Error::new(io::ErrorKind::NotFound, "no such directory")) }
+        if self.dirs.contains(dir) {
+            Ok(())
+        } else {
+            Err(io::Error::new(io::ErrorKind::NotFound, "no such directory"))
+        }
     }
     fn change_name(&mut self, change: NameChange) {
         change.apply(&mut self.names);
         self.pending_names.push(change);
     }
     fn check_room(&self, id: u64, length: usize) -> io::Result<()> {
-        let Some(capacity) = self.capacity else { return Ok(()) };
-        let others: usize = self.inodes.iter().filter(|(other, _)| **other != id).map(|(_, i)| i.bytes.len()).sum();
+        let Some(capacity) = self.capacity else {
+            return Ok(());
+        };
+        let others: usize = self
+            .inodes
+            .iter()
+            .filter(|(other, _)| **other != id)
+            .map(|(_, i)| i.bytes.len())
+            .sum();
         if (others + length) as u64 > capacity {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, "injected: no space left"));
+            return Err(io::Error::new(
+                io::ErrorKind::StorageFull,
+                "injected: no space left",
+            ));
         }
         Ok(())
     }
     fn inode(&mut self, id: u64) -> io::Result<&mut Inode> {
-        self.inodes.get_mut(&id).ok_or_else(|| io::Error::other("file handle from before the crash"))
+        self.inodes
+            .get_mut(&id)
+            .ok_or_else(|| io::Error::other("file handle from before the crash"))
     }
 }
 
 /// The number of the file system that holds `path`; 0 is the root.
 fn file_system_of(mounts: &[PathBuf], path: &Path) -> usize {
-    mounts.iter().position(|mount| path.starts_with(mount)).map_or(0, |at| at + 1)
+    mounts
+        .iter()
+        .position(|mount| path.starts_with(mount))
+        .map_or(0, |at| at + 1)
 }
 
 fn stopped() -> io::Error {
-    io::Error::new(io::ErrorKind::BrokenPipe, "injected: the process has stopped")
+    io::Error::new(
+        io::ErrorKind::BrokenPipe,
+        "injected: the process has stopped",
+    )
 }
 
 impl NameChange {
@@ -334,9 +400,13 @@ impl NameChange {
 
 impl Inode {
     fn write(&mut self, offset: usize, bytes: &[u8]) {
-        self.unreadable_at.take_if(|at| (offset..offset + bytes.len()).contains(at));
+        self.unreadable_at
+            .take_if(|at| (offset..offset + bytes.len()).contains(at));
         apply_write(&mut self.bytes, offset, bytes);
-        self.pending.push(Change::Write { offset, bytes: bytes.to_vec() });
+        self.pending.push(Change::Write {
+            offset,
+            bytes: bytes.to_vec(),
+        });
     }
 
     /// Copies only the changes, because files are large and syncs frequent.
@@ -344,7 +414,9 @@ impl Inode {
         if std::mem::take(&mut self.diverged) {
             self.durable = self.bytes.clone();
         } else {
-            self.pending.iter().for_each(|change| change.apply_part(&mut self.durable, change.weight()));
+            self.pending
+                .iter()
+                .for_each(|change| change.apply_part(&mut self.durable, change.weight()));
         }
         self.pending.clear();
     }
@@ -384,7 +456,9 @@ impl Change {
     }
     fn apply_part(&self, content: &mut Vec<u8>, taken: usize) {
         match self {
-            Change::Write { offset, bytes } if taken > 0 => apply_write(content, *offset, &bytes[..taken]),
+            Change::Write { offset, bytes } if taken > 0 => {
+                apply_write(content, *offset, &bytes[..taken])
+            }
             Change::Length(length) if taken > 0 => set_length(content, *length),
             _ => {}
         }
@@ -444,11 +518,17 @@ impl Disk for FaultDisk {
                 id
             }
         };
-        Ok(Box::new(FaultFile { disk: self.clone(), id }))
+        Ok(Box::new(FaultFile {
+            disk: self.clone(),
+            id,
+        }))
     }
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         let id = self.lock().inode_of(path)?;
-        Ok(Box::new(FaultFile { disk: self.clone(), id }))
+        Ok(Box::new(FaultFile {
+            disk: self.clone(),
+            id,
+        }))
     }
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.open(path)
@@ -473,11 +553,20 @@ impl Disk for FaultDisk {
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let state = self.lock();
         state.check_running()?;
-        let inside = state.names.range(dir.as_os_str().to_owned()..).filter_map(|(path, id)| {
-            let rest = path.as_encoded_bytes().strip_prefix(dir.as_os_str().as_encoded_bytes())?;
-            let name = str::from_utf8(rest.strip_prefix(b"/")?).expect("the names of files are text");
-            (!name.contains('/')).then(|| DirEntry { name: name.into(), length: state.inodes[id].bytes.len() as u64 })
-        });
+        let inside = state
+            .names
+            .range(dir.as_os_str().to_owned()..)
+            .filter_map(|(path, id)| {
+                let rest = path
+                    .as_encoded_bytes()
+                    .strip_prefix(dir.as_os_str().as_encoded_bytes())?;
+                let name =
+                    str::from_utf8(rest.strip_prefix(b"/")?).expect("the names of files are text");
+                (!name.contains('/')).then(|| DirEntry {
+                    name: name.into(),
+                    length: state.inodes[id].bytes.len() as u64,
+                })
+            });
         let entries = inside.collect();
         Ok(entries)
     }
@@ -500,10 +589,20 @@ impl Disk for FaultDisk {
         let mut state = self.lock();
         state.count_call()?;
         // A file system has one journal, so syncing this directory also makes all earlier changes durable.
-        let State { pending_names, durable_names, mounts, .. } = &mut *state;
-        let through = pending_names.iter().rposition(|change| change.dir() == dir).map_or(0, |last| last + 1);
+        let State {
+            pending_names,
+            durable_names,
+            mounts,
+            ..
+        } = &mut *state;
+        let through = pending_names
+            .iter()
+            .rposition(|change| change.dir() == dir)
+            .map_or(0, |last| last + 1);
         let system = file_system_of(mounts, dir);
-        let synced = pending_names.extract_if(..through, |change| file_system_of(mounts, change.dir()) == system);
+        let synced = pending_names.extract_if(..through, |change| {
+            file_system_of(mounts, change.dir()) == system
+        });
         synced.for_each(|change| change.apply(durable_names));
         Ok(())
     }
@@ -518,7 +617,11 @@ impl DiskFile for FaultFile {
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         let mut state = self.disk.lock();
         state.check_running()?;
-        let Inode { bytes, unreadable_at, .. } = state.inode(self.id)?;
+        let Inode {
+            bytes,
+            unreadable_at,
+            ..
+        } = state.inode(self.id)?;
         let start = (offset as usize).min(bytes.len());
         let n = into.len().min(bytes.len() - start);
         if unreadable_at.is_some_and(|at| (start..start + n).contains(&at)) {
@@ -531,16 +634,28 @@ impl DiskFile for FaultFile {
         let mut state = self.disk.lock();
         state.check_running()?;
         let counted = state.count_call();
-        let length = state.inode(self.id)?.bytes.len().max(offset as usize + bytes.len());
+        let length = state
+            .inode(self.id)?
+            .bytes
+            .len()
+            .max(offset as usize + bytes.len());
         let result = counted.and_then(|()| state.check_room(self.id, length));
-        let done = if result.is_ok() { bytes.len() } else { bytes.len() / 2 };
+        let done = if result.is_ok() {
+            bytes.len()
+        } else {
+            bytes.len() / 2
+        };
         state.inode(self.id)?.write(offset as usize, &bytes[..done]);
         result
     }
     fn write_durable_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut state = self.disk.lock();
         let writes = &mut state.durable_writes;
-        *(if is_whole_blocks(offset, bytes) { &mut writes.of_blocks } else { &mut writes.others }) += 1;
+        *(if is_whole_blocks(offset, bytes) {
+            &mut writes.of_blocks
+        } else {
+            &mut writes.others
+        }) += 1;
         writes.bytes += bytes.len() as u64;
         drop(state);
         self.write_at(offset, bytes)?;
@@ -573,7 +688,11 @@ impl DiskFile for FaultFile {
         Ok(())
     }
     fn allocate(&self, length: u64) -> io::Result<()> {
-        if length <= self.length()? { Ok(()) } else { self.set_length(length) }
+        if length <= self.length()? {
+            Ok(())
+        } else {
+            self.set_length(length)
+        }
     }
     fn length(&self) -> io::Result<u64> {
         let mut state = self.disk.lock();

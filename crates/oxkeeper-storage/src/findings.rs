@@ -27,12 +27,20 @@ impl RecoveryReport {
         self.files(&mut |weight, text| all.push(Finding { weight, text }));
         self.state(&mut |weight, text| all.push(Finding { weight, text }));
         for path in self.removed.iter().chain(&self.initialize_markers) {
-            all.push(Finding { weight: Weight::Usual, text: format!("removed {}", path.display()) });
+            all.push(Finding {
+                weight: Weight::Usual,
+                text: format!("removed {}", path.display()),
+            });
         }
         for path in &self.log.removed {
-            let text =
-                format!("removed {}; if it held transactions, they are in a replaced-* directory", path.display());
-            all.push(Finding { weight: Weight::Usual, text });
+            let text = format!(
+                "removed {}; if it held transactions, they are in a replaced-* directory",
+                path.display()
+            );
+            all.push(Finding {
+                weight: Weight::Usual,
+                text,
+            });
         }
         all
     }
@@ -46,7 +54,13 @@ impl RecoveryReport {
             add(Weight::Alarming, text);
         }
         for (path, why) in &self.rejected {
-            add(Weight::Notable, format!("{} is unusable, falling back to an older snapshot: {why}", path.display()));
+            add(
+                Weight::Notable,
+                format!(
+                    "{} is unusable, falling back to an older snapshot: {why}",
+                    path.display()
+                ),
+            );
         }
         if let Some(cut) = &self.log.cut {
             let text = format!(
@@ -59,7 +73,13 @@ impl RecoveryReport {
             );
             add(Weight::Notable, text);
         }
-        if let Some(Repeated { path, offset, zxid, count }) = &self.log.repeated {
+        if let Some(Repeated {
+            path,
+            offset,
+            zxid,
+            count,
+        }) = &self.log.repeated
+        {
             let text = format!(
                 "{}: skipped {count} failed requests that repeat the previous zxid, the first at offset {offset}, zxid {zxid}: \
                  ZooKeeper 3.9.0 to 3.9.6 logs malformed requests this way. They change no data",
@@ -67,7 +87,13 @@ impl RecoveryReport {
             );
             add(Weight::Notable, text);
         }
-        if let Some(Repeated { path, offset, zxid, count }) = &self.log.copies {
+        if let Some(Repeated {
+            path,
+            offset,
+            zxid,
+            count,
+        }) = &self.log.copies
+        {
             let text = format!(
                 "{}: skipped {count} duplicate transactions, the first at offset {offset}, zxid {zxid}: \
                  ZooKeeper followers before 3.9 can log a transaction twice",
@@ -113,11 +139,16 @@ impl RecoveryReport {
             add(Weight::Notable, text);
         }
         for session in &self.stale_sessions {
-            let text = format!("removed the ephemeral nodes of session {session}, which is not in the session table");
+            let text = format!(
+                "removed the ephemeral nodes of session {session}, which is not in the session table"
+            );
             add(Weight::Usual, text);
         }
         for (name, epoch) in &self.epochs_derived {
-            add(Weight::Usual, format!("{name} was missing or stale; set it to {}", epoch.0));
+            add(
+                Weight::Usual,
+                format!("{name} was missing or stale; set it to {}", epoch.0),
+            );
         }
     }
 }

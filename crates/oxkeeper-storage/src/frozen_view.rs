@@ -17,9 +17,13 @@ pub fn freeze(disk: Arc<dyn Disk>, dirs: &Dirs) -> StorageResult<OverlayDisk> {
     // Read first, so that it is never ahead of the log. Recovery reports whatever cannot be read or listed here.
     let marker = dirs.snapshots.join(LAST_SYNCED);
     let last_synced = read_all(&*disk, &marker);
-    let listings =
-        [&dirs.snapshots, &dirs.logs].into_iter().filter_map(|dir| Some((dir.clone(), disk.list(dir).ok()?)));
-    let below = ReadOnlyDisk { listings: listings.collect(), ..ReadOnlyDisk::new(disk, Arc::new(|_| Ok(()))) };
+    let listings = [&dirs.snapshots, &dirs.logs]
+        .into_iter()
+        .filter_map(|dir| Some((dir.clone(), disk.list(dir).ok()?)));
+    let below = ReadOnlyDisk {
+        listings: listings.collect(),
+        ..ReadOnlyDisk::new(disk, Arc::new(|_| Ok(())))
+    };
     let view = OverlayDisk::new(Arc::new(below));
     if let Ok(bytes) = last_synced {
         view.create(&marker)
@@ -43,7 +47,10 @@ fn pin_padding(file: &dyn DiskFile) -> io::Result<()> {
         end = end.saturating_sub(buffer.len() as u64);
         let count = file.read_at(end, &mut buffer)?;
         if buffer[..count] != ZEROS[..count] {
-            end += buffer[..count].iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1);
+            end += buffer[..count]
+                .iter()
+                .rposition(|byte| *byte != 0)
+                .map_or(0, |last| last as u64 + 1);
             break;
         }
     }
@@ -67,7 +74,10 @@ mod tests {
         log.write_at(70_000, b"old").unwrap();
         marker.write_at(0, b"1").unwrap();
         let state = |disk: &dyn Disk| {
-            (disk.list(&dirs.logs).unwrap(), paths.each_ref().map(|path| read_all(disk, path).unwrap()))
+            (
+                disk.list(&dirs.logs).unwrap(),
+                paths.each_ref().map(|path| read_all(disk, path).unwrap()),
+            )
         };
         let before = state(&disk);
 

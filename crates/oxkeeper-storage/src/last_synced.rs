@@ -34,7 +34,12 @@ pub struct LastSynced {
 
 impl LastSynced {
     fn text(&self) -> String {
-        let LastSynced { accepted, current, last, logs } = self;
+        let LastSynced {
+            accepted,
+            current,
+            last,
+            logs,
+        } = self;
         let logs: Vec<String> = logs.iter().map(|first| format!("{:x}", first.0)).collect();
         let fields = format!(
             "acceptedEpoch={}\ncurrentEpoch={}\nlastZxid={:x}\nlogs={}\n",
@@ -43,7 +48,10 @@ impl LastSynced {
             last.0,
             logs.join(",")
         );
-        format!("{fields}adler32={:08x}\n", simd_adler32::adler32(&fields.as_bytes()))
+        format!(
+            "{fields}adler32={:08x}\n",
+            simd_adler32::adler32(&fields.as_bytes())
+        )
     }
 
     /// Returns `None` if the file is missing or corrupt.
@@ -57,19 +65,39 @@ impl LastSynced {
         let path = dirs.snapshots.join(LAST_SYNCED);
         match read_all(disk, &path) {
             Ok(bytes) => Ok(LastSynced::parse(bytes)),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound || degraded::is_bad_medium(&error) => Ok(None),
+            Err(error)
+                if error.kind() == std::io::ErrorKind::NotFound
+                    || degraded::is_bad_medium(&error) =>
+            {
+                Ok(None)
+            }
             Err(error) => Err(StorageError::io("read", &path, error)),
         }
     }
 
     fn parse(bytes: Vec<u8>) -> Option<LastSynced> {
         let text = String::from_utf8(bytes).ok()?;
-        let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
+        let value = |key: &str| {
+            text.lines()
+                .find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
+        };
         let zxid = |hex: &str| i64::from_str_radix(hex, 16).map(Zxid).ok();
         let last = zxid(value("lastZxid")?)?;
-        let logs = value("logs")?.split(',').filter(|hex| !hex.is_empty()).map(zxid).collect::<Option<_>>()?;
-        let (accepted, current) = (value("acceptedEpoch")?.parse().ok()?, value("currentEpoch")?.parse().ok()?);
-        let found = LastSynced { accepted: Epoch(accepted), current: Epoch(current), last, logs };
+        let logs = value("logs")?
+            .split(',')
+            .filter(|hex| !hex.is_empty())
+            .map(zxid)
+            .collect::<Option<_>>()?;
+        let (accepted, current) = (
+            value("acceptedEpoch")?.parse().ok()?,
+            value("currentEpoch")?.parse().ok()?,
+        );
+        let found = LastSynced {
+            accepted: Epoch(accepted),
+            current: Epoch(current),
+            last,
+            logs,
+        };
         (found.text() == text).then_some(found)
     }
 
@@ -79,7 +107,11 @@ impl LastSynced {
 
     /// Repairs the epoch files whose correct value this record proves, and returns what it wrote. An epoch is recorded
     /// here before its own file is written, so a file with a lower value is corrupt or was interrupted by a crash.
-    pub fn repair_epochs(&self, disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Vec<(&'static str, Epoch)>> {
+    pub fn repair_epochs(
+        &self,
+        disk: &dyn Disk,
+        dirs: &Dirs,
+    ) -> StorageResult<Vec<(&'static str, Epoch)>> {
         let dir = &dirs.snapshots;
         let read = |name: &str| match read_epoch(disk, dir, name) {
             Err(StorageError::BadEpochFile { .. }) => Ok(None),
@@ -119,9 +151,11 @@ impl LastSynced {
             return Ok(false);
         }
         match read_epoch(disk, &dirs.snapshots, CURRENT_EPOCH)? {
-            Some(got) if got > self.current => {
-                Err(StorageError::OtherEpoch { path: dirs.snapshots.join(CURRENT_EPOCH), noted: self.current, got })
-            }
+            Some(got) if got > self.current => Err(StorageError::OtherEpoch {
+                path: dirs.snapshots.join(CURRENT_EPOCH),
+                noted: self.current,
+                got,
+            }),
             _ => Ok(true),
         }
     }
@@ -129,7 +163,10 @@ impl LastSynced {
     /// Checks that every log file needed to recover from a snapshot at `after` exists.
     pub fn check_logs(&self, disk: &dyn Disk, dirs: &Dirs, after: Zxid) -> StorageResult<()> {
         let needed = first_needed(&self.logs, after);
-        let lost = self.logs[needed..].iter().map(|first| dirs.log_path(*first)).find(|path| !disk.exists(path));
+        let lost = self.logs[needed..]
+            .iter()
+            .map(|first| dirs.log_path(*first))
+            .find(|path| !disk.exists(path));
         // A snapshot that covers everything needs no logs.
         match lost.filter(|_| after < self.last) {
             Some(path) => Err(StorageError::LostLog { path }),
@@ -140,17 +177,25 @@ impl LastSynced {
 
 /// The index of the first log file needed to recover from a snapshot at `after`.
 fn first_needed(logs: &[Zxid], after: Zxid) -> usize {
-    logs.partition_point(|first| *first <= Zxid(after.0 + 1)).saturating_sub(1)
+    logs.partition_point(|first| *first <= Zxid(after.0 + 1))
+        .saturating_sub(1)
 }
 
 /// The recorded log files plus those on disk, except any that the oldest snapshot no longer needs. Those may have been
 /// purged; any other missing file is lost, and must stay on the list.
 fn required_logs(disk: &dyn Disk, dirs: &Dirs, noted: Vec<Zxid>) -> StorageResult<Vec<Zxid>> {
     let mut logs = noted;
-    logs.extend(list_logs(disk, &dirs.logs)?.into_iter().map(|log| log.first));
+    logs.extend(
+        list_logs(disk, &dirs.logs)?
+            .into_iter()
+            .map(|log| log.first),
+    );
     logs.sort_unstable();
     logs.dedup();
-    let oldest = list_snapshots(disk, &dirs.snapshots)?.into_iter().map(|snapshot| snapshot.zxid).min();
+    let oldest = list_snapshots(disk, &dirs.snapshots)?
+        .into_iter()
+        .map(|snapshot| snapshot.zxid)
+        .min();
     logs.drain(..oldest.map_or(0, |oldest| first_needed(&logs, oldest)));
     Ok(logs)
 }
@@ -170,7 +215,12 @@ pub fn remove(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
 impl LogWriter {
     /// Starts maintaining `.lastSynced`, and writes the current state to it.
     pub fn keep_last_synced(&mut self, accepted: Epoch, current: Epoch) -> StorageResult<()> {
-        self.noted = Some(LastSynced { accepted, current, last: Zxid::ZERO, logs: Vec::new() });
+        self.noted = Some(LastSynced {
+            accepted,
+            current,
+            last: Zxid::ZERO,
+            logs: Vec::new(),
+        });
         self.note(|_| {})
     }
 
@@ -184,9 +234,17 @@ impl LogWriter {
     /// For a degraded member that has promised `accepted`: the file keeps recording what was lost, and only new promises
     /// are added, until a leader's snapshot arrives.
     pub fn preserve_last_synced(&mut self, accepted: Epoch) -> StorageResult<()> {
-        let blank = LastSynced { accepted, current: Epoch(0), last: Zxid::ZERO, logs: Vec::new() };
+        let blank = LastSynced {
+            accepted,
+            current: Epoch(0),
+            last: Zxid::ZERO,
+            logs: Vec::new(),
+        };
         let found = LastSynced::load(&*self.disk, &self.dirs)?;
-        self.noted = Some(LastSynced { accepted, ..found.unwrap_or(blank) });
+        self.noted = Some(LastSynced {
+            accepted,
+            ..found.unwrap_or(blank)
+        });
         self.is_evidence = true;
         Ok(())
     }
@@ -194,7 +252,9 @@ impl LogWriter {
     /// Records the current state, modified by `change`. All appended transactions must be durable.
     pub(crate) fn note(&mut self, change: impl FnOnce(&mut LastSynced)) -> StorageResult<()> {
         let last = self.last().max(Zxid::ZERO);
-        let Some(noted) = &mut self.noted else { return Ok(()) };
+        let Some(noted) = &mut self.noted else {
+            return Ok(());
+        };
         if !self.is_evidence {
             noted.last = last;
             noted.logs = required_logs(&*self.disk, &self.dirs, std::mem::take(&mut noted.logs))?;
@@ -202,7 +262,9 @@ impl LogWriter {
         self.has_deferred_note = false;
         let promised = noted.accepted;
         change(noted);
-        if self.is_evidence && (noted.accepted == promised || LastSynced::load(&*self.disk, &self.dirs)?.is_none()) {
+        if self.is_evidence
+            && (noted.accepted == promised || LastSynced::load(&*self.disk, &self.dirs)?.is_none())
+        {
             return Ok(());
         }
         noted.write(&*self.disk, &self.dirs)
@@ -211,9 +273,13 @@ impl LogWriter {
     /// Records that the log has grown, into `new_file` if there is one. Writes wait for this, so it avoids listing the files.
     pub(crate) fn note_progress(&mut self, new_file: Option<Zxid>) -> StorageResult<()> {
         let last = self.last();
-        let Some(noted) = self.noted.as_mut().filter(|_| !self.is_evidence) else { return Ok(()) };
+        let Some(noted) = self.noted.as_mut().filter(|_| !self.is_evidence) else {
+            return Ok(());
+        };
         // The first log is never deferred, because a `dataLogDir` that was emptied would look intact.
-        let Some(&oldest) = noted.logs.first() else { return self.note(|_| {}) };
+        let Some(&oldest) = noted.logs.first() else {
+            return self.note(|_| {});
+        };
 
         noted.last = last;
         noted.logs.extend(new_file);

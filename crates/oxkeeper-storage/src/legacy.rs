@@ -43,8 +43,15 @@ pub mod upload {
     use crate::{Dirs, Disk, RecoverOptions, StorageResult};
     use oxkeeper_types::Zxid;
 
-    pub fn install(disk: &dyn Disk, dirs: &Dirs, options: &RecoverOptions) -> StorageResult<Option<Zxid>> {
-        Ok(crate::recovery::restore::install(disk, dirs, options.epochs)?.map(|installed| installed.zxid))
+    pub fn install(
+        disk: &dyn Disk,
+        dirs: &Dirs,
+        options: &RecoverOptions,
+    ) -> StorageResult<Option<Zxid>> {
+        Ok(
+            crate::recovery::restore::install(disk, dirs, options.epochs)?
+                .map(|installed| installed.zxid),
+        )
     }
 }
 
@@ -73,7 +80,11 @@ impl FaultDisk {
 impl LastSynced {
     #[doc(hidden)]
     #[deprecated(note = "use `repair_epochs`")]
-    pub fn mend_epochs(&self, disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Vec<(&'static str, Epoch)>> {
+    pub fn mend_epochs(
+        &self,
+        disk: &dyn Disk,
+        dirs: &Dirs,
+    ) -> StorageResult<Vec<(&'static str, Epoch)>> {
         self.repair_epochs(disk, dirs)
     }
 }

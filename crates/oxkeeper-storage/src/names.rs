@@ -60,7 +60,10 @@ pub struct Dirs {
 
 impl Dirs {
     pub fn new(data_dir: &Path, data_log_dir: Option<&Path>) -> Dirs {
-        Dirs { snapshots: data_dir.join(VERSION_DIR), logs: data_log_dir.unwrap_or(data_dir).join(VERSION_DIR) }
+        Dirs {
+            snapshots: data_dir.join(VERSION_DIR),
+            logs: data_log_dir.unwrap_or(data_dir).join(VERSION_DIR),
+        }
     }
     pub fn are_one(&self) -> bool {
         self.snapshots == self.logs
@@ -157,26 +160,52 @@ impl SnapshotFile {
     /// Treats any file as a snapshot. The extension gives the compression. The zxid is parsed as in ZooKeeper's tools
     /// (`Util.getZxidFromName`), and is -1 if the name has none.
     pub fn named(disk: &dyn Disk, path: &Path) -> StorageResult<SnapshotFile> {
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let name = path
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
         let mut parts = name.split('.');
-        let hex = parts.next().filter(|prefix| *prefix == "snapshot").and_then(|_| parts.next());
-        let zxid = hex.and_then(|hex| i64::from_str_radix(hex, 16).ok()).map_or(Zxid::NONE, Zxid);
+        let hex = parts
+            .next()
+            .filter(|prefix| *prefix == "snapshot")
+            .and_then(|_| parts.next());
+        let zxid = hex
+            .and_then(|hex| i64::from_str_radix(hex, 16).ok())
+            .map_or(Zxid::NONE, Zxid);
         let compression = match name.rsplit_once('.') {
             Some((_, extension)) => Compression::from_option(extension),
             None => Compression::None,
         };
-        let file = disk.open_read(path).map_err(|e| StorageError::io("open", path, e))?;
-        let length = file.length().map_err(|e| StorageError::io("stat", path, e))?;
-        Ok(SnapshotFile { zxid, compression, path: path.to_path_buf(), length })
+        let file = disk
+            .open_read(path)
+            .map_err(|e| StorageError::io("open", path, e))?;
+        let length = file
+            .length()
+            .map_err(|e| StorageError::io("stat", path, e))?;
+        Ok(SnapshotFile {
+            zxid,
+            compression,
+            path: path.to_path_buf(),
+            length,
+        })
     }
 }
 
 /// Log files sorted numerically by zxid, oldest first (DK010).
 pub fn list_logs(disk: &dyn Disk, dir: &Path) -> StorageResult<Vec<LogFile>> {
-    let entries = disk.list(dir).map_err(|e| StorageError::io("list", dir, e))?;
+    let entries = disk
+        .list(dir)
+        .map_err(|e| StorageError::io("list", dir, e))?;
     let mut logs: Vec<LogFile> = entries
         .into_iter()
-        .filter_map(|e| Some(LogFile { first: parse_log_name(&e.name)?, path: dir.join(&e.name), length: e.length }))
+        .filter_map(|e| {
+            Some(LogFile {
+                first: parse_log_name(&e.name)?,
+                path: dir.join(&e.name),
+                length: e.length,
+            })
+        })
         .collect();
     logs.sort_by_key(|l| l.first);
     Ok(logs)
@@ -184,12 +213,19 @@ pub fn list_logs(disk: &dyn Disk, dir: &Path) -> StorageResult<Vec<LogFile>> {
 
 /// Snapshot files in order of zxid, newest first.
 pub fn list_snapshots(disk: &dyn Disk, dir: &Path) -> StorageResult<Vec<SnapshotFile>> {
-    let entries = disk.list(dir).map_err(|e| StorageError::io("list", dir, e))?;
+    let entries = disk
+        .list(dir)
+        .map_err(|e| StorageError::io("list", dir, e))?;
     let mut snapshots: Vec<SnapshotFile> = entries
         .into_iter()
         .filter_map(|e| {
             let (zxid, compression) = parse_snapshot_name(&e.name)?;
-            Some(SnapshotFile { zxid, compression, path: dir.join(&e.name), length: e.length })
+            Some(SnapshotFile {
+                zxid,
+                compression,
+                path: dir.join(&e.name),
+                length: e.length,
+            })
         })
         .collect();
     snapshots.sort_by_key(|s| (std::cmp::Reverse(s.zxid), s.compression));
@@ -211,25 +247,51 @@ mod tests {
     fn names_carry_the_zxid_in_plain_hex() {
         assert_eq!(log_name(Zxid(0x1_0000_00ab)), "log.1000000ab");
         assert_eq!(snapshot_name(Zxid(0), Compression::Gzip), "snapshot.0.gz");
-        assert_eq!(parse_snapshot_name("snapshot.a.snappy"), Some((Zxid(10), Compression::Snappy)));
+        assert_eq!(
+            parse_snapshot_name("snapshot.a.snappy"),
+            Some((Zxid(10), Compression::Snappy))
+        );
         assert_eq!(parse_log_name("log.100000001"), Some(Zxid(0x1_0000_0001)));
     }
 
     #[test]
     fn other_file_names_are_ignored() {
-        for name in ["log.5.bak", "log.", "log.xyz", "log.+5", "log.ffffffffffffffff", "logs.5", "acceptedEpoch"] {
+        for name in [
+            "log.5.bak",
+            "log.",
+            "log.xyz",
+            "log.+5",
+            "log.ffffffffffffffff",
+            "logs.5",
+            "acceptedEpoch",
+        ] {
             assert_eq!(parse_log_name(name), None, "{name}");
         }
-        for name in ["snapshot.5.tmp", ".snapshot.5.tmp", "snapshot", "snapshot.5.gz.tmp", "snapshot.5.zst"] {
+        for name in [
+            "snapshot.5.tmp",
+            ".snapshot.5.tmp",
+            "snapshot",
+            "snapshot.5.gz.tmp",
+            "snapshot.5.zst",
+        ] {
             assert_eq!(parse_snapshot_name(name), None, "{name}");
         }
     }
 
     #[test]
     fn logs_from_starts_at_the_file_that_covers_the_zxid() {
-        let file = |z| LogFile { first: Zxid(z), path: PathBuf::new(), length: 0 };
+        let file = |z| LogFile {
+            first: Zxid(z),
+            path: PathBuf::new(),
+            length: 0,
+        };
         let logs = [file(1), file(5), file(9)];
-        let firsts = |z| logs_from(&logs, Zxid(z)).iter().map(|l| l.first.0).collect::<Vec<_>>();
+        let firsts = |z| {
+            logs_from(&logs, Zxid(z))
+                .iter()
+                .map(|l| l.first.0)
+                .collect::<Vec<_>>()
+        };
         assert_eq!(firsts(0), [1, 5, 9]);
         assert_eq!(firsts(4), [1, 5, 9]);
         assert_eq!(firsts(5), [5, 9]);

@@ -39,7 +39,10 @@ struct Layer {
 
 impl OverlayDisk {
     pub fn new(below: Arc<dyn Disk>) -> OverlayDisk {
-        OverlayDisk { below, state: Arc::default() }
+        OverlayDisk {
+            below,
+            state: Arc::default(),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -53,9 +56,16 @@ impl OverlayDisk {
         }
         let below = self.below.open_read(path)?;
         let length = below.length()?;
-        let layer = Layer { below: Some(below), below_length: length, length, written: Vec::new() };
+        let layer = Layer {
+            below: Some(below),
+            below_length: length,
+            length,
+            written: Vec::new(),
+        };
         let file = LayeredFile(Arc::new(Mutex::new(layer)));
-        self.state().files.insert(path.to_path_buf(), Some(file.clone()));
+        self.state()
+            .files
+            .insert(path.to_path_buf(), Some(file.clone()));
         Ok(file)
     }
 }
@@ -63,7 +73,9 @@ impl OverlayDisk {
 impl Disk for OverlayDisk {
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         let file = LayeredFile(Arc::default());
-        self.state().files.insert(path.to_path_buf(), Some(file.clone()));
+        self.state()
+            .files
+            .insert(path.to_path_buf(), Some(file.clone()));
         Ok(Box::new(file))
     }
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
@@ -71,7 +83,11 @@ impl Disk for OverlayDisk {
     }
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         let changed = self.state().files.contains_key(path);
-        if changed { self.open(path) } else { Ok(Box::new(Unchanged(self.below.open_read(path)?))) }
+        if changed {
+            self.open(path)
+        } else {
+            Ok(Box::new(Unchanged(self.below.open_read(path)?)))
+        }
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let file = self.layered(from)?;
@@ -90,21 +106,35 @@ impl Disk for OverlayDisk {
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let state = self.state();
         let below = match self.below.list(dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound && state.dirs.contains(dir) => Vec::new(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && state.dirs.contains(dir) => {
+                Vec::new()
+            }
             listed => listed?,
         };
-        let mut lengths: BTreeMap<String, u64> = below.into_iter().map(|e| (e.name, e.length)).collect();
-        for (path, file) in state.files.iter().filter(|(path, _)| path.parent() == Some(dir)) {
-            let Some(name) = path.file_name().and_then(|name| name.to_str()) else { continue };
+        let mut lengths: BTreeMap<String, u64> =
+            below.into_iter().map(|e| (e.name, e.length)).collect();
+        for (path, file) in state
+            .files
+            .iter()
+            .filter(|(path, _)| path.parent() == Some(dir))
+        {
+            let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
+                continue;
+            };
             match file {
                 Some(file) => lengths.insert(name.to_owned(), file.layer().length),
                 None => lengths.remove(name),
             };
         }
-        Ok(lengths.into_iter().map(|(name, length)| DirEntry { name, length }).collect())
+        Ok(lengths
+            .into_iter()
+            .map(|(name, length)| DirEntry { name, length })
+            .collect())
     }
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        self.state().dirs.extend(dir.ancestors().map(Path::to_path_buf));
+        self.state()
+            .dirs
+            .extend(dir.ancestors().map(Path::to_path_buf));
         Ok(())
     }
     fn is_dir(&self, path: &Path) -> bool {
@@ -163,7 +193,10 @@ impl DiskFile for LayeredFile {
             below.read_at(offset, &mut into[..from_below])?;
         }
         for (start, bytes) in &layer.written {
-            let (from, to) = (offset.max(*start), (offset + wanted as u64).min(start + bytes.len() as u64));
+            let (from, to) = (
+                offset.max(*start),
+                (offset + wanted as u64).min(start + bytes.len() as u64),
+            );
             if from < to {
                 let source = &bytes[(from - start) as usize..(to - start) as usize];
                 into[(from - offset) as usize..(to - offset) as usize].copy_from_slice(source);
@@ -210,12 +243,25 @@ mod tests {
         let below = FaultDisk::new();
         let dir = Path::new("/d");
         below.create_dir_all(dir).unwrap();
-        for (name, text) in [("cut", "0123456789"), ("gone", "x"), ("moved", "as it was"), ("read", "only")] {
-            below.create(&dir.join(name)).unwrap().write_at(0, text.as_bytes()).unwrap();
+        for (name, text) in [
+            ("cut", "0123456789"),
+            ("gone", "x"),
+            ("moved", "as it was"),
+            ("read", "only"),
+        ] {
+            below
+                .create(&dir.join(name))
+                .unwrap()
+                .write_at(0, text.as_bytes())
+                .unwrap();
         }
         let names = |disk: &dyn Disk| {
             let entries = disk.list(dir).unwrap();
-            entries.into_iter().map(|e| format!("{} {}", e.name, e.length)).collect::<Vec<_>>().join(", ")
+            entries
+                .into_iter()
+                .map(|e| format!("{} {}", e.name, e.length))
+                .collect::<Vec<_>>()
+                .join(", ")
         };
         let before = names(&below);
         // Apply every kind of change.
@@ -226,15 +272,28 @@ mod tests {
         file.write_at(7, b"c").unwrap();
         disk.remove(&dir.join("gone")).unwrap();
         disk.rename(&dir.join("moved"), &dir.join("here")).unwrap();
-        disk.create(&dir.join("new")).unwrap().write_at(1, b"!").unwrap();
+        disk.create(&dir.join("new"))
+            .unwrap()
+            .write_at(1, b"!")
+            .unwrap();
         disk.create_dir_all(&dir.join("sub/below")).unwrap();
         // Only the overlay shows them.
         assert_eq!(read_all(&disk, &dir.join("cut")).unwrap(), b"0123\0\0ac");
         assert_eq!(read_all(&disk, &dir.join("here")).unwrap(), b"as it was");
         assert_eq!(names(&disk), "cut 8, here 9, new 2, read 4");
-        assert!(disk.is_dir(&dir.join("sub")) && !disk.exists(&dir.join("gone")) && disk.exists(&dir.join("read")));
-        assert_eq!(disk.open_read(&dir.join("gone")).err().unwrap().kind(), io::ErrorKind::NotFound);
-        assert_eq!(disk.remove(&dir.join("moved")).unwrap_err().kind(), io::ErrorKind::NotFound);
+        assert!(
+            disk.is_dir(&dir.join("sub"))
+                && !disk.exists(&dir.join("gone"))
+                && disk.exists(&dir.join("read"))
+        );
+        assert_eq!(
+            disk.open_read(&dir.join("gone")).err().unwrap().kind(),
+            io::ErrorKind::NotFound
+        );
+        assert_eq!(
+            disk.remove(&dir.join("moved")).unwrap_err().kind(),
+            io::ErrorKind::NotFound
+        );
         assert_eq!(disk.list(&dir.join("sub/below")).unwrap(), []);
         assert_eq!(names(&below), before);
         assert_eq!(read_all(&below, &dir.join("cut")).unwrap(), b"0123456789");

@@ -31,12 +31,20 @@ pub struct Persister {
 
 impl Persister {
     pub fn new(log: LogWriter) -> Persister {
-        Persister { log, keeps_log: true, unlogged: None, poisoned: None }
+        Persister {
+            log,
+            keeps_log: true,
+            unlogged: None,
+            poisoned: None,
+        }
     }
     /// For an observer with `syncEnabled=false` (`ObserverZooKeeperServer`), which acknowledges transactions without
     /// logging them. Its files hold a prefix of the history, from which the next start continues.
     pub fn without_log(log: LogWriter) -> Persister {
-        Persister { keeps_log: false, ..Persister::new(log) }
+        Persister {
+            keeps_log: false,
+            ..Persister::new(log)
+        }
     }
     /// The last transaction appended; not necessarily durable inside a batch.
     pub fn last(&self) -> Zxid {
@@ -73,7 +81,11 @@ impl Persister {
     /// The deferred update, if there is one. The caller may write it during further appends and rolls. It must finish
     /// before any other operation, whose newer content it would overwrite.
     pub fn take_last_synced(&mut self) -> Option<LastSynced> {
-        if std::mem::take(&mut self.log.has_deferred_note) { self.log.noted.clone() } else { None }
+        if std::mem::take(&mut self.log.has_deferred_note) {
+            self.log.noted.clone()
+        } else {
+            None
+        }
     }
     pub fn is_dead(&self) -> bool {
         self.poisoned.is_some()
@@ -108,7 +120,9 @@ impl Persister {
                         done.push(Persisted::Log { through: *zxid });
                     }
                     (Persist::RollLog, _) => {}
-                    (Persist::TruncateLog { .. }, Some(last)) => done.push(Persisted::CannotTruncate { last }),
+                    (Persist::TruncateLog { .. }, Some(last)) => {
+                        done.push(Persisted::CannotTruncate { last })
+                    }
                     (other, _) => execute(log, other, &mut None, &mut done)?,
                 }
             }
@@ -148,9 +162,14 @@ impl Persister {
         })
     }
 
-    fn guarded<T>(&mut self, work: impl FnOnce(&mut LogWriter) -> StorageResult<T>) -> StorageResult<T> {
+    fn guarded<T>(
+        &mut self,
+        work: impl FnOnce(&mut LogWriter) -> StorageResult<T>,
+    ) -> StorageResult<T> {
         if let Some(first) = &self.poisoned {
-            return Err(StorageError::Poisoned { first: first.clone() });
+            return Err(StorageError::Poisoned {
+                first: first.clone(),
+            });
         }
         work(&mut self.log).inspect_err(|e| self.poisoned = Some(e.to_string()))
     }
@@ -181,7 +200,9 @@ fn execute(
             });
         }
         // The owner of the received snapshot calls `Persister::install` instead.
-        Persist::InstallSnapshot { zxid } => unreachable!("a snapshot at {zxid} is installed with its writer"),
+        Persist::InstallSnapshot { zxid } => {
+            unreachable!("a snapshot at {zxid} is installed with its writer")
+        }
         // An epoch makes a promise about the history logged before it, so that history must be durable first.
         Persist::AcceptedEpoch(epoch) => {
             flush_appends(log, pending, done)?;
@@ -201,7 +222,12 @@ fn execute(
             log.note(|_| {})?;
             if let Some(noted) = &log.noted {
                 // A member that rejoins within the same epoch has not rewritten this file, which may be lost or stale.
-                write_epoch(&**log.disk(), &log.dirs.snapshots, ACCEPTED_EPOCH, noted.accepted)?;
+                write_epoch(
+                    &**log.disk(),
+                    &log.dirs.snapshots,
+                    ACCEPTED_EPOCH,
+                    noted.accepted,
+                )?;
             }
             degraded::heal(&**log.disk(), &log.dirs)?;
             done.push(Persisted::Healed);
@@ -211,7 +237,11 @@ fn execute(
 }
 
 /// Syncs the pending appends and reports them.
-fn flush_appends(log: &mut LogWriter, pending: &mut Option<Zxid>, done: &mut Vec<Persisted>) -> StorageResult<()> {
+fn flush_appends(
+    log: &mut LogWriter,
+    pending: &mut Option<Zxid>,
+    done: &mut Vec<Persisted>,
+) -> StorageResult<()> {
     log.sync()?;
     if let Some(through) = pending.take() {
         done.push(Persisted::Log { through });
@@ -233,24 +263,58 @@ mod tests {
     fn without_log_writes_epochs_but_no_transactions() {
         let (disk, dirs) = (FaultDisk::new(), Dirs::new(Path::new("/data"), None));
         disk.create_dir_all(&dirs.snapshots).unwrap();
-        let log = LogWriter::new(Arc::new(disk.clone()), dirs.clone(), LogOptions::default(), Zxid::ZERO);
+        let log = LogWriter::new(
+            Arc::new(disk.clone()),
+            dirs.clone(),
+            LogOptions::default(),
+            Zxid::ZERO,
+        );
         let mut persister = Persister::without_log(log);
-        let append = |zxid| Persist::Append { zxid: Zxid(zxid), txn: Bytes::from_static(b"any") };
-        let done =
-            persister.persist(&[append(1), Persist::RollLog, append(2), Persist::CurrentEpoch(Epoch(3))]).unwrap();
-        let logged = |zxid| Persisted::Log { through: Zxid(zxid) };
-        assert_eq!(done, [logged(1), logged(2), Persisted::CurrentEpoch(Epoch(3))]);
+        let append = |zxid| Persist::Append {
+            zxid: Zxid(zxid),
+            txn: Bytes::from_static(b"any"),
+        };
+        let done = persister
+            .persist(&[
+                append(1),
+                Persist::RollLog,
+                append(2),
+                Persist::CurrentEpoch(Epoch(3)),
+            ])
+            .unwrap();
+        let logged = |zxid| Persisted::Log {
+            through: Zxid(zxid),
+        };
+        assert_eq!(
+            done,
+            [logged(1), logged(2), Persisted::CurrentEpoch(Epoch(3))]
+        );
         assert_eq!(persister.last(), Zxid(2));
-        let names = || disk.list(&dirs.snapshots).unwrap().into_iter().map(|entry| entry.name).collect::<Vec<_>>();
+        let names = || {
+            disk.list(&dirs.snapshots)
+                .unwrap()
+                .into_iter()
+                .map(|entry| entry.name)
+                .collect::<Vec<_>>()
+        };
         assert_eq!(names(), ["currentEpoch"]);
         // The transactions to truncate are not in the files.
         let cannot = [Persisted::CannotTruncate { last: Zxid(2) }];
-        assert_eq!(persister.persist(&[Persist::TruncateLog { zxid: Zxid(1) }]).unwrap(), cannot);
+        assert_eq!(
+            persister
+                .persist(&[Persist::TruncateLog { zxid: Zxid(1) }])
+                .unwrap(),
+            cannot
+        );
         // After a leader's snapshot, the files hold the whole history again.
         persister.restart_after(Zxid(7)).unwrap();
         assert_eq!(persister.last(), Zxid(7));
         persister.persist(&[append(8)]).unwrap();
         persister.close().unwrap();
-        assert!(names().iter().all(|name| !name.starts_with("log.")), "{:?}", names());
+        assert!(
+            names().iter().all(|name| !name.starts_with("log.")),
+            "{:?}",
+            names()
+        );
     }
 }

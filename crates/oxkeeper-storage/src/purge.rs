@@ -35,7 +35,10 @@ pub struct Surplus {
 /// oldest of them, and all later logs. Fails unless one kept snapshot is fully readable, because trusting a snapshot
 /// that only looks valid has caused data loss (ZOOKEEPER-2325, BG020).
 pub fn surplus(disk: &dyn Disk, dirs: &Dirs, keep: usize) -> StorageResult<Surplus> {
-    assert!(keep >= KEEP_MIN, "count should be greater than or equal to {KEEP_MIN}, got {keep}");
+    assert!(
+        keep >= KEEP_MIN,
+        "count should be greater than or equal to {KEEP_MIN}, got {keep}"
+    );
     surplus_beyond(disk, dirs, keep)
 }
 
@@ -48,12 +51,26 @@ pub(crate) fn surplus_beyond(disk: &dyn Disk, dirs: &Dirs, keep: usize) -> Stora
             kept.push(snapshot);
         }
     }
-    let Some(oldest) = kept.last().map(|s| s.zxid) else { return Ok(Surplus::default()) };
+    let Some(oldest) = kept.last().map(|s| s.zxid) else {
+        return Ok(Surplus::default());
+    };
     let logs = list_logs(disk, &dirs.logs)?;
     let logs_kept = logs_from(&logs, oldest);
-    let old_snapshots: Vec<_> = snapshots.iter().rev().filter(|s| s.zxid < oldest).map(|s| s.path.clone()).collect();
-    let old_logs: Vec<_> = logs[..logs.len() - logs_kept.len()].iter().map(|l| l.path.clone()).collect();
-    let found = Surplus { snapshots: old_snapshots, logs: old_logs, kept_from: Some(oldest) };
+    let old_snapshots: Vec<_> = snapshots
+        .iter()
+        .rev()
+        .filter(|s| s.zxid < oldest)
+        .map(|s| s.path.clone())
+        .collect();
+    let old_logs: Vec<_> = logs[..logs.len() - logs_kept.len()]
+        .iter()
+        .map(|l| l.path.clone())
+        .collect();
+    let found = Surplus {
+        snapshots: old_snapshots,
+        logs: old_logs,
+        kept_from: Some(oldest),
+    };
     if found.snapshots.is_empty() && found.logs.is_empty() {
         return Ok(found);
     }
@@ -65,15 +82,27 @@ pub(crate) fn surplus_beyond(disk: &dyn Disk, dirs: &Dirs, keep: usize) -> Stora
             false
         }
     });
-    if some_good { Ok(found) } else { Err(first_error.expect("a snapshot was verified")) }
+    if some_good {
+        Ok(found)
+    } else {
+        Err(first_error.expect("a snapshot was verified"))
+    }
 }
 
 /// Removes the [`surplus`] files, snapshots first.
 pub fn purge(disk: &dyn Disk, dirs: &Dirs, keep: usize) -> StorageResult<Purged> {
-    let Surplus { snapshots, logs, kept_from } = surplus(disk, dirs, keep)?;
-    let mut purged = Purged { removed: Vec::new(), kept_from };
+    let Surplus {
+        snapshots,
+        logs,
+        kept_from,
+    } = surplus(disk, dirs, keep)?;
+    let mut purged = Purged {
+        removed: Vec::new(),
+        kept_from,
+    };
     for path in snapshots.into_iter().chain(logs) {
-        disk.remove(&path).map_err(|e| StorageError::io("remove", &path, e))?;
+        disk.remove(&path)
+            .map_err(|e| StorageError::io("remove", &path, e))?;
         purged.removed.push(path);
     }
     Ok(purged)

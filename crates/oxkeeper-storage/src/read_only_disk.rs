@@ -20,7 +20,12 @@ pub(crate) struct ReadOnlyDisk {
 
 impl ReadOnlyDisk {
     pub fn new(disk: Arc<dyn Disk>, pace: Pace) -> ReadOnlyDisk {
-        ReadOnlyDisk { disk, pace, bypass_cache: false, listings: BTreeMap::new() }
+        ReadOnlyDisk {
+            disk,
+            pace,
+            bypass_cache: false,
+            listings: BTreeMap::new(),
+        }
     }
 }
 
@@ -30,7 +35,10 @@ struct PacedFile {
 }
 
 fn read_only<T>() -> io::Result<T> {
-    Err(io::Error::new(io::ErrorKind::Unsupported, "this view of the disk is read-only"))
+    Err(io::Error::new(
+        io::ErrorKind::Unsupported,
+        "this view of the disk is read-only",
+    ))
 }
 
 impl Disk for ReadOnlyDisk {
@@ -41,8 +49,15 @@ impl Disk for ReadOnlyDisk {
         read_only()
     }
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        let file = if self.bypass_cache { self.disk.open_cold(path)? } else { self.disk.open_read(path)? };
-        Ok(Box::new(PacedFile { file, pace: self.pace.clone() }))
+        let file = if self.bypass_cache {
+            self.disk.open_cold(path)?
+        } else {
+            self.disk.open_read(path)?
+        };
+        Ok(Box::new(PacedFile {
+            file,
+            pace: self.pace.clone(),
+        }))
     }
     fn rename(&self, _: &Path, _: &Path) -> io::Result<()> {
         read_only()
@@ -51,7 +66,10 @@ impl Disk for ReadOnlyDisk {
         read_only()
     }
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
-        self.listings.get(dir).cloned().map_or_else(|| self.disk.list(dir), Ok)
+        self.listings
+            .get(dir)
+            .cloned()
+            .map_or_else(|| self.disk.list(dir), Ok)
     }
     fn create_dir_all(&self, _: &Path) -> io::Result<()> {
         read_only()

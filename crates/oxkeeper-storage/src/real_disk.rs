@@ -95,7 +95,9 @@ impl Disk for RealDisk {
     fn space(&self, dir: &Path) -> Option<crate::space::Space> {
         use std::os::unix::fs::MetadataExt;
         // File systems without a limit report a size of 0.
-        let stat = rustix::fs::statvfs(dir).ok().filter(|stat| stat.f_blocks > 0)?;
+        let stat = rustix::fs::statvfs(dir)
+            .ok()
+            .filter(|stat| stat.f_blocks > 0)?;
         Some(crate::space::Space {
             volume: fs::metadata(dir).ok()?.dev(),
             total: stat.f_blocks.saturating_mul(stat.f_frsize),
@@ -104,7 +106,14 @@ impl Disk for RealDisk {
     }
     fn used_bytes(&self, dir: &Path) -> Option<u64> {
         use std::os::unix::fs::MetadataExt;
-        Some(fs::read_dir(dir).ok()?.flatten().flat_map(|entry| entry.metadata()).map(|file| file.blocks() * 512).sum())
+        Some(
+            fs::read_dir(dir)
+                .ok()?
+                .flatten()
+                .flat_map(|entry| entry.metadata())
+                .map(|file| file.blocks() * 512)
+                .sum(),
+        )
     }
     #[cfg(target_os = "linux")]
     fn reports_no_inodes(&self, dir: &Path) -> bool {
@@ -113,7 +122,12 @@ impl Disk for RealDisk {
 }
 
 fn create(path: &Path) -> io::Result<File> {
-    OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path)
+    OpenOptions::new()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .open(path)
 }
 
 fn is_denied(error: &io::Error) -> bool {
@@ -143,13 +157,20 @@ struct RealFile {
 
 fn boxed(file: io::Result<File>) -> io::Result<Box<dyn DiskFile>> {
     let (direct_refused, unsynced) = Default::default();
-    Ok(Box::new(RealFile { file: file?, direct: None, direct_refused, unsynced }))
+    Ok(Box::new(RealFile {
+        file: file?,
+        direct: None,
+        direct_refused,
+        unsynced,
+    }))
 }
 
 impl RealFile {
     /// The direct handle, if this write can use it.
     fn direct_for(&self, offset: u64, bytes: &[u8]) -> Option<&File> {
-        self.direct.as_ref().filter(|_| is_whole_blocks(offset, bytes) && !self.direct_refused.load(Relaxed))
+        self.direct
+            .as_ref()
+            .filter(|_| is_whole_blocks(offset, bytes) && !self.direct_refused.load(Relaxed))
     }
 }
 
@@ -174,7 +195,9 @@ impl DiskFile for RealFile {
         if let Some(direct) = self.direct_for(offset, bytes) {
             match direct.write_all_at(bytes, offset) {
                 // The device has larger blocks, or direct I/O is unsupported after all: use the page cache from now on.
-                Err(error) if error.kind() == io::ErrorKind::InvalidInput => self.direct_refused.store(true, Relaxed),
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                    self.direct_refused.store(true, Relaxed)
+                }
                 Ok(()) if self.unsynced.load(Relaxed) => return self.sync_data(),
                 other => return other,
             }
@@ -192,11 +215,22 @@ impl DiskFile for RealFile {
     }
     fn allocate(&self, length: u64) -> io::Result<()> {
         // Sparse, as in ZooKeeper. `fallocate` would strand its blocks after a crash, and on ext4 even when it fails.
-        if length > self.length()? { self.file.set_len(length) } else { Ok(()) }
+        if length > self.length()? {
+            self.file.set_len(length)
+        } else {
+            Ok(())
+        }
     }
     #[cfg(target_os = "linux")]
     fn reserve(&self, offset: u64, bytes: u64) -> io::Result<()> {
-        let allocate = || rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), offset, bytes);
+        let allocate = || {
+            rustix::fs::fallocate(
+                &self.file,
+                rustix::fs::FallocateFlags::empty(),
+                offset,
+                bytes,
+            )
+        };
         Ok(rustix::io::retry_on_intr(allocate)?)
     }
     fn length(&self) -> io::Result<u64> {
@@ -209,7 +243,10 @@ impl DiskFile for RealFile {
 #[cfg(target_os = "linux")]
 fn open_direct(path: &Path) -> io::Result<File> {
     use std::os::unix::fs::OpenOptionsExt;
-    OpenOptions::new().write(true).custom_flags(libc::O_DIRECT | libc::O_DSYNC).open(path)
+    OpenOptions::new()
+        .write(true)
+        .custom_flags(libc::O_DIRECT | libc::O_DSYNC)
+        .open(path)
 }
 #[cfg(not(target_os = "linux"))]
 fn open_direct(_: &Path) -> io::Result<File> {
@@ -233,16 +270,42 @@ mod tests {
         file.allocate(1 << 20).unwrap();
         file.sync_data().unwrap();
         let mut bytes = [1; 8];
-        assert_eq!(RealDisk.open_read(&a).unwrap().read_at(0, &mut bytes).unwrap(), 8);
-        assert_eq!((&bytes, file.length().unwrap()), (b"\0\0\0xyz\0\0", 1 << 20));
+        assert_eq!(
+            RealDisk
+                .open_read(&a)
+                .unwrap()
+                .read_at(0, &mut bytes)
+                .unwrap(),
+            8
+        );
+        assert_eq!(
+            (&bytes, file.length().unwrap()),
+            (b"\0\0\0xyz\0\0", 1 << 20)
+        );
         file.set_length(5).unwrap();
         assert_eq!(file.read_at(3, &mut bytes).unwrap(), 2);
         RealDisk.rename(&a, &b).unwrap();
         RealDisk.sync_dir(&dir.join("sub")).unwrap();
-        assert_eq!(RealDisk.list(&dir.join("sub")).unwrap(), [DirEntry { name: "b".into(), length: 5 }]);
-        assert!(RealDisk.list(dir).unwrap().is_empty(), "directories are not listed");
-        assert_eq!(RealDisk.open(&a).err().unwrap().kind(), io::ErrorKind::NotFound);
-        assert_eq!(RealDisk.create(&b).unwrap().length().unwrap(), 0, "create truncates");
+        assert_eq!(
+            RealDisk.list(&dir.join("sub")).unwrap(),
+            [DirEntry {
+                name: "b".into(),
+                length: 5
+            }]
+        );
+        assert!(
+            RealDisk.list(dir).unwrap().is_empty(),
+            "directories are not listed"
+        );
+        assert_eq!(
+            RealDisk.open(&a).err().unwrap().kind(),
+            io::ErrorKind::NotFound
+        );
+        assert_eq!(
+            RealDisk.create(&b).unwrap().length().unwrap(),
+            0,
+            "create truncates"
+        );
         RealDisk.remove(&b).unwrap();
         assert!(!RealDisk.exists(&b) && RealDisk.is_dir(dir));
     }
@@ -252,10 +315,19 @@ mod tests {
         use std::os::unix::fs::{MetadataExt, symlink};
         let temp = tempfile::tempdir().unwrap();
         let dir = temp.path();
-        RealDisk.create_direct(&dir.join("log.1")).unwrap().allocate(64 << 20).unwrap();
+        RealDisk
+            .create_direct(&dir.join("log.1"))
+            .unwrap()
+            .allocate(64 << 20)
+            .unwrap();
         assert!(fs::metadata(dir.join("log.1")).unwrap().blocks() * 512 < 1 << 20);
         symlink("unmounted/log.2", dir.join("log.2")).unwrap();
-        let lengths: Vec<u64> = RealDisk.list(dir).unwrap().iter().map(|entry| entry.length).collect();
+        let lengths: Vec<u64> = RealDisk
+            .list(dir)
+            .unwrap()
+            .iter()
+            .map(|entry| entry.length)
+            .collect();
         assert_eq!(lengths, [64 << 20, 0]);
     }
 
@@ -270,7 +342,10 @@ mod tests {
         let flags = rustix::fs::fcntl_getfl(&direct).unwrap().bits() as i32;
 
         // `O_SYNC` is `O_DSYNC` and one more bit.
-        assert_eq!(flags & (libc::O_DIRECT | libc::O_SYNC), libc::O_DIRECT | libc::O_DSYNC);
+        assert_eq!(
+            flags & (libc::O_DIRECT | libc::O_SYNC),
+            libc::O_DIRECT | libc::O_DSYNC
+        );
     }
 
     #[test]
@@ -290,11 +365,16 @@ mod tests {
         ] {
             file.write_durable_at(offset as u64, bytes).unwrap();
             wanted[offset..offset + bytes.len()].copy_from_slice(bytes);
-            file.write_at(3 * BLOCK as u64, b"not durable by itself").unwrap();
+            file.write_at(3 * BLOCK as u64, b"not durable by itself")
+                .unwrap();
         }
         wanted[3 * BLOCK..3 * BLOCK + 21].copy_from_slice(b"not durable by itself");
         let mut found = vec![1; wanted.len()];
-        RealDisk.open_read(&path).unwrap().read_at(0, &mut found).unwrap();
+        RealDisk
+            .open_read(&path)
+            .unwrap()
+            .read_at(0, &mut found)
+            .unwrap();
         assert!(found == wanted, "the file is not what was written");
         assert_eq!(file.length().unwrap(), 1 << 20);
     }

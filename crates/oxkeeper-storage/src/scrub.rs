@@ -28,7 +28,10 @@ pub struct CorruptFile {
 
 /// Verifies every snapshot, and every log file except the live one. Ignores files that are purged meanwhile.
 pub fn scrub(disk: Arc<dyn Disk>, dirs: &Dirs, pace: Pace) -> StorageResult<Vec<CorruptFile>> {
-    let paced = ReadOnlyDisk { bypass_cache: true, ..ReadOnlyDisk::new(disk, pace) };
+    let paced = ReadOnlyDisk {
+        bypass_cache: true,
+        ..ReadOnlyDisk::new(disk, pace)
+    };
     let (disk, pace) = (&*paced.disk, &paced.pace);
     let mut found = Vec::new();
     let mut base = None;
@@ -37,14 +40,24 @@ pub fn scrub(disk: Arc<dyn Disk>, dirs: &Dirs, pace: Pace) -> StorageResult<Vec<
         if what.is_none() {
             base.get_or_insert(snapshot.zxid);
         }
-        found.extend(what.map(|what| CorruptFile { path: snapshot.path, what, is_needed: base.is_none() }));
+        found.extend(what.map(|what| CorruptFile {
+            path: snapshot.path,
+            what,
+            is_needed: base.is_none(),
+        }));
     }
     let logs = list_logs(disk, &dirs.logs)?;
-    let needed = logs_from(&logs, Zxid(base.map_or(0, |base| base.0 + 1))).first().map(|log| log.first);
+    let needed = logs_from(&logs, Zxid(base.map_or(0, |base| base.0 + 1)))
+        .first()
+        .map(|log| log.first);
     for log in logs.iter().rev().skip(1) {
         let is_needed = needed.is_some_and(|needed| log.first >= needed);
         let what = describe_corruption(read_to_end(&paced, log), pace)?;
-        found.extend(what.map(|what| CorruptFile { path: log.path.clone(), what, is_needed }));
+        found.extend(what.map(|what| CorruptFile {
+            path: log.path.clone(),
+            what,
+            is_needed,
+        }));
     }
     Ok(found)
 }
@@ -53,7 +66,9 @@ pub fn scrub(disk: Arc<dyn Disk>, dirs: &Dirs, pace: Pace) -> StorageResult<Vec<
 fn describe_corruption(read: StorageResult<()>, pace: &Pace) -> StorageResult<Option<String>> {
     match read {
         Ok(()) => Ok(None),
-        Err(StorageError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(StorageError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+            Ok(None)
+        }
         Err(error) if error.is_resource_limit() => Err(error),
         Err(error) if pace(0).is_err() => Err(error),
         Err(error) => Ok(Some(error.fact())),
@@ -61,7 +76,9 @@ fn describe_corruption(read: StorageResult<()>, pace: &Pace) -> StorageResult<Op
 }
 
 fn read_to_end(disk: &dyn Disk, log: &LogFile) -> StorageResult<()> {
-    let Opened::Log(mut reader) = LogFileReader::open(disk, &log.path)? else { return Ok(()) };
+    let Opened::Log(mut reader) = LogFileReader::open(disk, &log.path)? else {
+        return Ok(());
+    };
     let mut last = log.first;
     loop {
         match reader.read_next()? {
@@ -71,7 +88,11 @@ fn read_to_end(disk: &dyn Disk, log: &LogFile) -> StorageResult<()> {
             Next::Stop(stop) => {
                 let beyond = reader.look_beyond(u64::MAX)?;
                 let is_corrupt = beyond.last_record.is_some() || beyond.is_whole;
-                return if is_corrupt { Err(stop.into_error(&log.path, last)) } else { Ok(()) };
+                return if is_corrupt {
+                    Err(stop.into_error(&log.path, last))
+                } else {
+                    Ok(())
+                };
             }
         }
     }

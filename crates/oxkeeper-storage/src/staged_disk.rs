@@ -30,7 +30,10 @@ pub(crate) fn on_success<T>(
     work: impl FnOnce(Arc<dyn Disk>) -> StorageResult<T>,
 ) -> StorageResult<T> {
     let (journal, changes) = channel();
-    let result = work(Arc::new(StagedDisk { overlay: OverlayDisk::new(disk.clone()), journal: Journal(journal) }))?;
+    let result = work(Arc::new(StagedDisk {
+        overlay: OverlayDisk::new(disk.clone()),
+        journal: Journal(journal),
+    }))?;
     commit(&**disk, &changes)?;
     Ok(result)
 }
@@ -46,7 +49,10 @@ fn commit(disk: &dyn Disk, changes: &Receiver<(PathBuf, Change)>) -> StorageResu
             Change::SetLength(length) => ("truncate", writable[&path].set_length(length)),
             Change::Sync => match writable.get(&path) {
                 Some(file) => ("sync", file.sync_data()),
-                None => ("sync", disk.open_read(&path).and_then(|file| file.sync_data())),
+                None => (
+                    "sync",
+                    disk.open_read(&path).and_then(|file| file.sync_data()),
+                ),
             },
             Change::Rename(to) => ("rename", disk.rename(&path, &to)),
             Change::Remove => match disk.remove(&path) {
@@ -67,7 +73,9 @@ struct Journal(Sender<(PathBuf, Change)>);
 
 impl Journal {
     fn record(&self, path: &Path, change: Change) -> io::Result<()> {
-        self.0.send((path.to_path_buf(), change)).map_err(|_| io::Error::other("recovery has already finished"))
+        self.0
+            .send((path.to_path_buf(), change))
+            .map_err(|_| io::Error::other("recovery has already finished"))
     }
 }
 
@@ -78,7 +86,11 @@ struct StagedDisk {
 
 impl StagedDisk {
     fn wrap(&self, path: &Path, file: Box<dyn DiskFile>) -> Box<dyn DiskFile> {
-        Box::new(StagedFile { file, path: path.to_path_buf(), journal: self.journal.clone() })
+        Box::new(StagedFile {
+            file,
+            path: path.to_path_buf(),
+            journal: self.journal.clone(),
+        })
     }
 }
 
@@ -132,7 +144,8 @@ impl DiskFile for StagedFile {
     }
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.file.write_at(offset, bytes)?;
-        self.journal.record(&self.path, Change::Write(offset, bytes.to_vec()))
+        self.journal
+            .record(&self.path, Change::Write(offset, bytes.to_vec()))
     }
     fn sync_data(&self) -> io::Result<()> {
         self.journal.record(&self.path, Change::Sync)

@@ -26,7 +26,11 @@ impl History {
         let leader = server.recover().unwrap().tree;
         server.options.epochs = true;
         server.put_epochs(3, 3);
-        History { server, leader, digest_error: 0 }
+        History {
+            server,
+            leader,
+            digest_error: 0,
+        }
     }
 
     fn with_node(path: &str) -> History {
@@ -36,8 +40,17 @@ impl History {
     }
 
     fn commit_without_logging(&mut self, zxid: i64, txn: Txn) -> TxnEntry {
-        let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(zxid), time: 1 };
-        let entry = TxnEntry { header, txn, digest: None };
+        let header = TxnHeader {
+            session: SessionId(1),
+            cxid: 0,
+            zxid: Zxid(zxid),
+            time: 1,
+        };
+        let entry = TxnEntry {
+            header,
+            txn,
+            digest: None,
+        };
         assert!(!self.leader.replay(&entry).refused);
         entry
     }
@@ -45,22 +58,39 @@ impl History {
     fn log(&mut self, zxid: i64, txn: Txn) {
         let mut persister = self.server.persister(self.leader.last_processed());
         let mut entry = self.commit_without_logging(zxid, txn);
-        entry.digest =
-            Some(TxnDigest { version: DIGEST_VERSION, tree_digest: self.leader.digest() + self.digest_error });
+        entry.digest = Some(TxnDigest {
+            version: DIGEST_VERSION,
+            tree_digest: self.leader.digest() + self.digest_error,
+        });
 
         let mut bytes = Vec::new();
         entry.write(&mut bytes);
-        persister.persist(&[Persist::Append { zxid: Zxid(zxid), txn: bytes.into() }]).unwrap();
+        persister
+            .persist(&[Persist::Append {
+                zxid: Zxid(zxid),
+                txn: bytes.into(),
+            }])
+            .unwrap();
     }
 
     fn record_second_epoch(&self, after: i64) {
         let mut record = HistoryRecord::default();
-        record.terms.push(Term { epoch: Epoch(2), token: 1, after: Zxid(after), kind: TermKind::Restart });
+        record.terms.push(Term {
+            epoch: Epoch(2),
+            token: 1,
+            after: Zxid(after),
+            kind: TermKind::Restart,
+        });
         record.store(&self.server.disk, &self.server.dirs).unwrap();
     }
 
     fn mismatch(&self) -> Option<i64> {
-        self.server.recover().unwrap().tree.recovery_mismatch().map(|zxid| zxid.0)
+        self.server
+            .recover()
+            .unwrap()
+            .tree
+            .recovery_mismatch()
+            .map(|zxid| zxid.0)
     }
 
     fn gap(&self) -> (i64, i64) {
@@ -83,18 +113,36 @@ fn create(path: &str, parent_cversion: i32) -> Txn {
 }
 
 fn set(path: &str, version: i32) -> Txn {
-    Txn::SetData { op: OpCode::SetData, path: path.into(), data: None, version }
+    Txn::SetData {
+        op: OpCode::SetData,
+        path: path.into(),
+        data: None,
+        version,
+    }
 }
 
 #[test]
 fn a_write_that_depends_on_a_missing_one_proves_a_gap() {
-    let set_acl = |version| Txn::SetAcl { path: "/a".into(), acl: open_acl(), version };
-    let dependents =
-        [create("/c", 3), create("/b/c", 1), set("/a", 2), set("/b", 1), set_acl(2), Txn::Multi(vec![set("/b", 1)])];
+    let set_acl = |version| Txn::SetAcl {
+        path: "/a".into(),
+        acl: open_acl(),
+        version,
+    };
+    let dependents = [
+        create("/c", 3),
+        create("/b/c", 1),
+        set("/a", 2),
+        set("/b", 1),
+        set_acl(2),
+        Txn::Multi(vec![set("/b", 1)]),
+    ];
 
     for dependent in dependents {
         let mut history = History::with_node("/a");
-        history.commit_without_logging(0x1_0000_0002, Txn::Multi(vec![create("/b", 2), set("/a", 1), set_acl(1)]));
+        history.commit_without_logging(
+            0x1_0000_0002,
+            Txn::Multi(vec![create("/b", 2), set("/a", 1), set_acl(1)]),
+        );
         history.log(0x2_0000_0001, Txn::CreateSession { timeout_ms: 1000 });
         history.log(0x2_0000_0002, dependent);
         assert_eq!(history.gap(), (0x1_0000_0001, 0x2_0000_0001));
@@ -112,7 +160,13 @@ fn the_history_file_proves_a_gap_and_the_operator_can_keep_what_precedes_it() {
     assert_eq!(history.gap(), (0x1_0000_0001, 0x2_0000_0001));
 
     let server = &history.server;
-    accept_loss_after(Arc::new(server.disk.clone()), &server.dirs, &server.options, Zxid(0x1_0000_0001)).unwrap();
+    accept_loss_after(
+        Arc::new(server.disk.clone()),
+        &server.dirs,
+        &server.options,
+        Zxid(0x1_0000_0001),
+    )
+    .unwrap();
     assert_eq!(history.mismatch(), None);
 }
 
@@ -142,7 +196,10 @@ fn a_leader_with_other_digests_proves_no_gap() {
     let mut history = History::with_node("/a");
     history.record_second_epoch(0x1_0000_0001);
     history.digest_error = 1;
-    history.log(0x2_0000_0001, Txn::Multi(vec![create("/b", 2), create("/c", 3), set("/c", 1)]));
+    history.log(
+        0x2_0000_0001,
+        Txn::Multi(vec![create("/b", 2), create("/c", 3), set("/c", 1)]),
+    );
     history.log(0x2_0000_0002, set("/a", 1));
     assert_eq!(history.mismatch(), Some(0x2_0000_0001));
 }

@@ -9,7 +9,9 @@ use oxkeeper_storage::log::{LogOptions, LogWriter};
 use oxkeeper_storage::names::{ACCEPTED_EPOCH, CURRENT_EPOCH};
 use oxkeeper_storage::purge::purge;
 use oxkeeper_storage::snapshot::{SnapshotOptions, write_frozen};
-use oxkeeper_storage::{Compression, Dirs, Disk, Persister, RecoverOptions, Recovered, StorageError};
+use oxkeeper_storage::{
+    Compression, Dirs, Disk, Persister, RecoverOptions, Recovered, StorageError,
+};
 use oxkeeper_storage::{epoch_file::read_epoch, recover_member};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::acl::open_acl;
@@ -37,7 +39,10 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> World {
-        let (disk, dirs) = (FaultDisk::new(), Dirs::new(Path::new("/d"), Some(Path::new("/l"))));
+        let (disk, dirs) = (
+            FaultDisk::new(),
+            Dirs::new(Path::new("/d"), Some(Path::new("/l"))),
+        );
         disk.create_dir_all(&dirs.logs).unwrap();
         disk.create_dir_all(&dirs.snapshots).unwrap();
         let random = Random(seed);
@@ -62,7 +67,9 @@ impl World {
     fn batch(&mut self) -> (Vec<Persist>, Option<usize>) {
         if self.random.below(12) == 0 && !self.history.is_empty() {
             let keep = self.history.len() - self.random.below(self.history.len().min(5) + 1);
-            let zxid = keep.checked_sub(1).map_or(Zxid::ZERO, |last| self.history[last].0);
+            let zxid = keep
+                .checked_sub(1)
+                .map_or(Zxid::ZERO, |last| self.history[last].0);
             return (vec![Persist::TruncateLog { zxid }], Some(keep));
         }
         let mut batch = Vec::new();
@@ -80,8 +87,16 @@ impl World {
                 }
                 _ => {
                     let last = self.last();
-                    let epoch = if self.random.below(9) == 0 { self.epoch.max(last.epoch().0) } else { last.epoch().0 };
-                    let counter = if epoch > last.epoch().0 { 1 } else { last.counter() + 1 };
+                    let epoch = if self.random.below(9) == 0 {
+                        self.epoch.max(last.epoch().0)
+                    } else {
+                        last.epoch().0
+                    };
+                    let counter = if epoch > last.epoch().0 {
+                        1
+                    } else {
+                        last.counter() + 1
+                    };
                     let zxid = Zxid::new(Epoch(epoch), counter);
                     let txn = self.body(zxid);
                     self.history.push((zxid, txn.clone()));
@@ -96,7 +111,11 @@ impl World {
         let mut body = vec![0; 12];
         body.extend_from_slice(&zxid.0.to_be_bytes());
         body.resize(32, 1);
-        let length = if self.random.below(10) == 0 { self.random.below(5000) } else { self.random.below(150) };
+        let length = if self.random.below(10) == 0 {
+            self.random.below(5000)
+        } else {
+            self.random.below(150)
+        };
         // Bodies differ between runs, and some are zeros, which must not be mistaken for padding.
         let fill = self.random.below(3) as u8 * 0x55;
         body.extend(std::iter::repeat_n(fill, length));
@@ -112,14 +131,23 @@ impl World {
             file_bytes_max: [None, Some(3000)][self.random.below(2)],
             ..LogOptions::default()
         };
-        Persister::new(LogWriter::new(Arc::new(self.disk.clone()), self.dirs.clone(), options, self.last()))
+        Persister::new(LogWriter::new(
+            Arc::new(self.disk.clone()),
+            self.dirs.clone(),
+            options,
+            self.last(),
+        ))
     }
 
     fn acknowledge(&mut self, results: &[Persisted], keep: Option<usize>) {
         for result in results {
             match result {
                 Persisted::Log { through } => {
-                    let position = self.history.iter().position(|(zxid, _)| zxid == through).expect("was submitted");
+                    let position = self
+                        .history
+                        .iter()
+                        .position(|(zxid, _)| zxid == through)
+                        .expect("was submitted");
                     self.acknowledged = self.acknowledged.max(position + 1);
                 }
                 Persisted::Truncated { .. } => {
@@ -127,7 +155,9 @@ impl World {
                     self.history.truncate(keep);
                     self.acknowledged = keep;
                 }
-                Persisted::CannotTruncate { .. } => panic!("a log that was never replaced can be truncated anywhere"),
+                Persisted::CannotTruncate { .. } => {
+                    panic!("a log that was never replaced can be truncated anywhere")
+                }
                 Persisted::AcceptedEpoch(epoch) => self.accepted.0 = epoch.0,
                 Persisted::CurrentEpoch(epoch) => self.current.0 = epoch.0,
                 Persisted::Healed => unreachable!("nothing is damaged here"),
@@ -139,9 +169,16 @@ impl World {
     fn run_until_crash(&mut self) {
         let mut persister = self.persister();
         match self.random.below(5) {
-            0 => self.disk.set_capacity(Some(self.random.below(60_000) as u64)),
-            1 => self.disk.fail_call(1 + self.random.below(30) as u64, Fault::Once(ErrorKind::Other)),
-            _ => self.disk.fail_call(1 + self.random.below(40) as u64, Fault::Stop),
+            0 => self
+                .disk
+                .set_capacity(Some(self.random.below(60_000) as u64)),
+            1 => self.disk.fail_call(
+                1 + self.random.below(30) as u64,
+                Fault::Once(ErrorKind::Other),
+            ),
+            _ => self
+                .disk
+                .fail_call(1 + self.random.below(40) as u64, Fault::Stop),
         }
         for _ in 0..12 {
             let (batch, keep) = self.batch();
@@ -150,7 +187,10 @@ impl World {
                 Err(first) => {
                     assert!(!matches!(first, StorageError::ZxidOrder { .. }), "{first}");
                     let again = persister.persist(&[]);
-                    assert!(matches!(again, Err(StorageError::Poisoned { .. })), "{first}, then {again:?}");
+                    assert!(
+                        matches!(again, Err(StorageError::Poisoned { .. })),
+                        "{first}, then {again:?}"
+                    );
                     if let Some(keep) = keep {
                         // A partial truncation may end anywhere between the target and the old end.
                         self.acknowledged = self.acknowledged.min(keep);
@@ -166,7 +206,12 @@ impl World {
 
     fn recover(&mut self, seed: u64) {
         let mut found: Vec<(Zxid, TxnBytes)> = Vec::new();
-        let range = Range { after: Zxid::ZERO, refuse_gap: true, synced: Zxid::NONE, snapshots: &[] };
+        let range = Range {
+            after: Zxid::ZERO,
+            refuse_gap: true,
+            synced: Zxid::NONE,
+            snapshots: &[],
+        };
         let report = replay_log(&self.disk, &self.dirs.logs, range, &mut |_, record| {
             found.push((record.zxid, record.body.clone()));
             Ok(())
@@ -175,15 +220,31 @@ impl World {
             panic!("seed {seed}, kill {}: recovery refused: {e}", self.kills);
         }
         let (n, at_least) = (found.len(), self.acknowledged);
-        assert!(n >= at_least, "seed {seed}, kill {}: {n} transactions, {at_least} were acknowledged", self.kills);
-        assert!(found[..] == self.history[..n.min(self.history.len())], "seed {seed}, kill {}: invented", self.kills);
+        assert!(
+            n >= at_least,
+            "seed {seed}, kill {}: {n} transactions, {at_least} were acknowledged",
+            self.kills
+        );
+        assert!(
+            found[..] == self.history[..n.min(self.history.len())],
+            "seed {seed}, kill {}: invented",
+            self.kills
+        );
         // Unacknowledged transactions that survived are now part of the history, so a second crash must not lose them.
         self.history = found;
         self.acknowledged = self.history.len();
-        for (name, (durable, requested)) in [(ACCEPTED_EPOCH, &mut self.accepted), (CURRENT_EPOCH, &mut self.current)] {
+        for (name, (durable, requested)) in [
+            (ACCEPTED_EPOCH, &mut self.accepted),
+            (CURRENT_EPOCH, &mut self.current),
+        ] {
             self.disk.sync_dir(&self.dirs.snapshots).unwrap();
-            let stored = read_epoch(&self.disk, &self.dirs.snapshots, name).unwrap().map_or(0, |e| e.0);
-            assert!((*durable..=*requested).contains(&stored), "seed {seed}: {name} {stored}, {durable} acknowledged");
+            let stored = read_epoch(&self.disk, &self.dirs.snapshots, name)
+                .unwrap()
+                .map_or(0, |e| e.0);
+            assert!(
+                (*durable..=*requested).contains(&stored),
+                "seed {seed}: {name} {stored}, {durable} acknowledged"
+            );
             (*durable, *requested) = (stored, stored);
         }
         if self.random.below(3) == 0 {
@@ -221,7 +282,11 @@ fn run_with_snapshots(seed: u64, runs: usize) -> usize {
     let (shared, mut kills): (Arc<dyn Disk>, _) = (Arc::new(disk.clone()), 0);
     // A crash must never make a member degraded.
     let is_member = seed.is_multiple_of(2);
-    let options = RecoverOptions { epochs: is_member, heals: is_member, ..RecoverOptions::default() };
+    let options = RecoverOptions {
+        epochs: is_member,
+        heals: is_member,
+        ..RecoverOptions::default()
+    };
     // The digest after each transaction, and how many transactions must survive.
     let mut digests = vec![Tree::new(options.tree).digest()];
     let mut acknowledged = 0;
@@ -241,17 +306,37 @@ fn run_with_snapshots(seed: u64, runs: usize) -> usize {
             disk.crash(loss(&mut random));
             kills += 1;
         };
-        let Recovered { mut tree, last, epochs, .. } = state;
+        let Recovered {
+            mut tree,
+            last,
+            epochs,
+            ..
+        } = state;
         let found = last.0 as usize;
-        assert!(found >= acknowledged, "seed {seed}, kill {kills}: {found} transactions, {acknowledged} acknowledged");
-        assert!(found < digests.len(), "seed {seed}, kill {kills}: transaction {found} was never written");
-        assert_eq!(tree.digest(), digests[found], "seed {seed}, kill {kills}: another tree at {found}");
+        assert!(
+            found >= acknowledged,
+            "seed {seed}, kill {kills}: {found} transactions, {acknowledged} acknowledged"
+        );
+        assert!(
+            found < digests.len(),
+            "seed {seed}, kill {kills}: transaction {found} was never written"
+        );
+        assert_eq!(
+            tree.digest(),
+            digests[found],
+            "seed {seed}, kill {kills}: another tree at {found}"
+        );
         digests.truncate(found + 1);
         acknowledged = found;
 
-        let log = LogOptions { preallocate_bytes: 4096, ..LogOptions::default() };
+        let log = LogOptions {
+            preallocate_bytes: 4096,
+            ..LogOptions::default()
+        };
         let mut writer = LogWriter::new(shared.clone(), dirs.clone(), log, last);
-        let noted = epochs.map_or(Ok(()), |epochs| writer.keep_last_synced(epochs.accepted, epochs.current));
+        let noted = epochs.map_or(Ok(()), |epochs| {
+            writer.keep_last_synced(epochs.accepted, epochs.current)
+        });
         let mut persister = Persister::new(writer);
         if random.below(4) == 0 {
             disk.fail_call(1 + random.below(60) as u64, Fault::Once(ErrorKind::Other));
@@ -259,15 +344,21 @@ fn run_with_snapshots(seed: u64, runs: usize) -> usize {
             disk.fail_call(1 + random.below(60) as u64, Fault::Stop);
         }
         for _ in 0..if noted.is_ok() { 30 } else { 0 } {
-            let batch: Vec<Persist> = (0..1 + random.below(5)).map(|_| transact(&mut tree, &mut random)).collect();
+            let batch: Vec<Persist> = (0..1 + random.below(5))
+                .map(|_| transact(&mut tree, &mut random))
+                .collect();
             digests.extend(batch.iter().map(digest_of));
             if persister.persist(&batch).is_err() {
                 break;
             }
             acknowledged = digests.len() - 1;
             if random.below(4) == 0 {
-                let compression = [Compression::None, Compression::Gzip, Compression::Snappy][random.below(3)];
-                let options = SnapshotOptions { compression, ..SnapshotOptions::default() };
+                let compression =
+                    [Compression::None, Compression::Gzip, Compression::Snappy][random.below(3)];
+                let options = SnapshotOptions {
+                    compression,
+                    ..SnapshotOptions::default()
+                };
                 let roll = random.below(2) == 0;
                 // A failed snapshot is not fatal.
                 let _ = write_frozen(shared.clone(), &dirs, &mut tree, &options);
@@ -302,27 +393,63 @@ fn transact(tree: &mut Tree, random: &mut Random) -> Persist {
         (false, 0) => Txn::Error { code: -101 },
         (false, _) => {
             let (op, acl, ephemeral, parent_cversion) = (OpCode::Create, open_acl(), false, -1);
-            Txn::Create { op, path, data, acl, ephemeral, parent_cversion }
+            Txn::Create {
+                op,
+                path,
+                data,
+                acl,
+                ephemeral,
+                parent_cversion,
+            }
         }
-        (true, 0) => Txn::Delete { op: OpCode::Delete, path },
+        (true, 0) => Txn::Delete {
+            op: OpCode::Delete,
+            path,
+        },
         (true, _) => {
             let version = tree.node(&path).expect("contained").stat().version + 1;
-            Txn::SetData { op: OpCode::SetData, path, data, version }
+            Txn::SetData {
+                op: OpCode::SetData,
+                path,
+                data,
+                version,
+            }
         }
     };
-    let header = TxnHeader { session: SessionId(7), cxid: 0, zxid, time: 1_700_000_000_000 };
-    let mut entry = TxnEntry { header, txn, digest: None };
+    let header = TxnHeader {
+        session: SessionId(7),
+        cxid: 0,
+        zxid,
+        time: 1_700_000_000_000,
+    };
+    let mut entry = TxnEntry {
+        header,
+        txn,
+        digest: None,
+    };
     tree.apply(&entry, &mut Vec::new());
-    entry.digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: tree.digest() });
+    entry.digest = Some(TxnDigest {
+        version: DIGEST_VERSION,
+        tree_digest: tree.digest(),
+    });
     let mut bytes = Vec::new();
     entry.write(&mut bytes);
-    Persist::Append { zxid, txn: bytes.into() }
+    Persist::Append {
+        zxid,
+        txn: bytes.into(),
+    }
 }
 
 /// The digest that a transaction carries.
 fn digest_of(request: &Persist) -> u64 {
-    let Persist::Append { txn, .. } = request else { unreachable!("only appends are made") };
-    TxnEntry::read(&Bytes::copy_from_slice(txn)).expect("just written").digest.expect("just set").tree_digest
+    let Persist::Append { txn, .. } = request else {
+        unreachable!("only appends are made")
+    };
+    TxnEntry::read(&Bytes::copy_from_slice(txn))
+        .expect("just written")
+        .digest
+        .expect("just set")
+        .tree_digest
 }
 
 #[test]

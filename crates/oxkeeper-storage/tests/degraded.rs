@@ -34,13 +34,23 @@ fn start(server: &Server) -> StorageResult<Recovered> {
 
 /// The persister that a member would use after this recovery.
 fn persister(server: &Server, recovered: &Recovered) -> Persister {
-    let options = LogOptions { preallocate_bytes: 4096, ..LogOptions::default() };
+    let options = LogOptions {
+        preallocate_bytes: 4096,
+        ..LogOptions::default()
+    };
     let last = recovered.last;
-    let mut log = LogWriter::new(Arc::new(server.disk.clone()), server.dirs.clone(), options, last);
+    let mut log = LogWriter::new(
+        Arc::new(server.disk.clone()),
+        server.dirs.clone(),
+        options,
+        last,
+    );
     let epochs = recovered.epochs.expect("a member has epochs");
     match recovered.report.wound {
         Some(_) => log.preserve_last_synced(epochs.accepted).unwrap(),
-        None => log.keep_last_synced(epochs.accepted, epochs.current).unwrap(),
+        None => log
+            .keep_last_synced(epochs.accepted, epochs.current)
+            .unwrap(),
     }
     Persister::new(log)
 }
@@ -56,10 +66,20 @@ fn member_on(mut server: Server) -> Server {
     let mut recovered = start(&server).unwrap();
     let mut persister = persister(&server, &recovered);
     for (epoch, counters) in [(1, 3), (2, 6), (3, 3)] {
-        persister.persist(&[Persist::AcceptedEpoch(Epoch(epoch)), Persist::CurrentEpoch(Epoch(epoch))]).unwrap();
+        persister
+            .persist(&[
+                Persist::AcceptedEpoch(Epoch(epoch)),
+                Persist::CurrentEpoch(Epoch(epoch)),
+            ])
+            .unwrap();
         for counter in 1..=counters {
             let txn = apply(&mut recovered.tree, z(epoch, counter)).into();
-            persister.persist(&[Persist::Append { zxid: Zxid(z(epoch, counter)), txn }]).unwrap();
+            persister
+                .persist(&[Persist::Append {
+                    zxid: Zxid(z(epoch, counter)),
+                    txn,
+                }])
+                .unwrap();
             if (epoch, counter) == (2, 3) {
                 server.snapshot(&mut recovered.tree, Default::default());
                 persister.persist(&[Persist::RollLog]).unwrap();
@@ -67,18 +87,27 @@ fn member_on(mut server: Server) -> Server {
         }
         persister.persist(&[Persist::RollLog]).unwrap();
     }
-    persister.persist(&[Persist::AcceptedEpoch(Epoch(4))]).unwrap();
+    persister
+        .persist(&[Persist::AcceptedEpoch(Epoch(4))])
+        .unwrap();
     persister.close().unwrap();
     server
 }
 
 fn files(server: &Server) -> Vec<PathBuf> {
     let entries = server.disk.list(&server.dirs.snapshots).unwrap();
-    entries.into_iter().map(|entry| server.dirs.snapshots.join(entry.name)).collect()
+    entries
+        .into_iter()
+        .map(|entry| server.dirs.snapshots.join(entry.name))
+        .collect()
 }
 
 fn copy(server: &Server) -> Server {
-    Server { disk: server.disk.copy(), dirs: server.dirs.clone(), options: server.options.clone() }
+    Server {
+        disk: server.disk.copy(),
+        dirs: server.dirs.clone(),
+        options: server.options.clone(),
+    }
 }
 
 /// Starts the member and returns whether it is degraded. Asserts that it either has all synced data or claims no
@@ -90,12 +119,28 @@ fn starts_degraded(server: &Server, what: &str) -> bool {
         None => {
             assert_eq!(recovered.last, Zxid(z(3, 3)), "{what}");
             assert_eq!(recovered.tree.node_count(), 5 + 12, "{what}");
-            assert_eq!(epochs, Epochs { accepted: Epoch(4), current: Epoch(3) }, "{what}");
+            assert_eq!(
+                epochs,
+                Epochs {
+                    accepted: Epoch(4),
+                    current: Epoch(3)
+                },
+                "{what}"
+            );
             false
         }
         Some(why) => {
-            assert_eq!((recovered.last, epochs.accepted), (Zxid::NONE, Epoch(4)), "{what}: {why}");
-            assert!(server.disk.exists(&server.dirs.snapshots.join(DEGRADED_MARKER)), "{what}");
+            assert_eq!(
+                (recovered.last, epochs.accepted),
+                (Zxid::NONE, Epoch(4)),
+                "{what}: {why}"
+            );
+            assert!(
+                server
+                    .disk
+                    .exists(&server.dirs.snapshots.join(DEGRADED_MARKER)),
+                "{what}"
+            );
             true
         }
     }
@@ -124,19 +169,31 @@ fn any_flipped_bit_is_harmless_or_detected() {
     let mut degraded = 0;
     for path in files(&intact) {
         let bytes = intact.disk.bytes_of(&path).unwrap();
-        let written = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        let written = bytes
+            .iter()
+            .rposition(|byte| *byte != 0)
+            .map_or(0, |last| last + 1);
         for at in (0..written).flat_map(|at| [at * 8 + at % 8, at * 8 + (at + 3) % 8]) {
             let server = copy(&intact);
-            server.disk.damage(&path, |bytes| bytes[at / 8] ^= 1 << (at % 8));
+            server
+                .disk
+                .damage(&path, |bytes| bytes[at / 8] ^= 1 << (at % 8));
             let what = format!("bit {at} of {}", path.display());
             // A corrupted, higher `acceptedEpoch` only makes the server stricter.
-            let accepted = server.disk.bytes_of(&server.dirs.snapshots.join(ACCEPTED_EPOCH)).unwrap();
+            let accepted = server
+                .disk
+                .bytes_of(&server.dirs.snapshots.join(ACCEPTED_EPOCH))
+                .unwrap();
             let promised: i64 = String::from_utf8_lossy(&accepted).parse().unwrap_or(0);
             if promised <= 4 {
                 degraded += usize::from(starts_degraded(&server, &what));
             } else {
                 let recovered = start(&server).unwrap();
-                assert_eq!(recovered.epochs.unwrap().accepted, Epoch(promised), "{what}");
+                assert_eq!(
+                    recovered.epochs.unwrap().accepted,
+                    Epoch(promised),
+                    "{what}"
+                );
             }
         }
     }
@@ -150,10 +207,17 @@ fn log_lost_while_running_is_detected_at_the_next_start() {
     let recovered = start(&server).unwrap();
     let mut persister = persister(&server, &recovered);
     server.disk.lose(&server.dirs.log_path(Zxid(z(2, 4))));
-    persister.persist(&[Persist::AcceptedEpoch(Epoch(5))]).unwrap();
+    persister
+        .persist(&[Persist::AcceptedEpoch(Epoch(5))])
+        .unwrap();
     persister.close().unwrap();
     let wound = start(&server).unwrap().report.wound;
-    assert!(wound.as_ref().is_some_and(|why| why.contains("log.200000004")), "{wound:?}");
+    assert!(
+        wound
+            .as_ref()
+            .is_some_and(|why| why.contains("log.200000004")),
+        "{wound:?}"
+    );
 }
 
 #[test]
@@ -163,12 +227,22 @@ fn gap_beyond_last_synced_is_detected() {
     (server.options.epochs, server.options.heals) = (true, true);
     let mut recovered = start(&server).unwrap();
     let mut persister = persister(&server, &recovered);
-    persister.persist(&[Persist::AcceptedEpoch(Epoch(1)), Persist::CurrentEpoch(Epoch(1))]).unwrap();
+    persister
+        .persist(&[
+            Persist::AcceptedEpoch(Epoch(1)),
+            Persist::CurrentEpoch(Epoch(1)),
+        ])
+        .unwrap();
     let last_synced_path = server.dirs.snapshots.join(LAST_SYNCED);
     let mut noted = Vec::new();
     for counter in 1..=6 {
         let txn = apply(&mut recovered.tree, z(1, counter)).into();
-        persister.persist(&[Persist::Append { zxid: Zxid(z(1, counter)), txn }]).unwrap();
+        persister
+            .persist(&[Persist::Append {
+                zxid: Zxid(z(1, counter)),
+                txn,
+            }])
+            .unwrap();
         match counter {
             3 => {
                 server.snapshot(&mut recovered.tree, Default::default());
@@ -180,19 +254,40 @@ fn gap_beyond_last_synced_is_detected() {
     }
     drop(persister);
     server.put(&last_synced_path, &noted);
-    assert!(start(&copy(&server)).unwrap().report.wound.is_none(), "nothing is lost");
-    server.disk.remove(&server.dirs.log_path(Zxid(z(1, 1)))).unwrap();
+    assert!(
+        start(&copy(&server)).unwrap().report.wound.is_none(),
+        "nothing is lost"
+    );
+    server
+        .disk
+        .remove(&server.dirs.log_path(Zxid(z(1, 1))))
+        .unwrap();
     let report = start(&server).unwrap().report;
-    assert!(report.wound.is_some() || report.hole.is_some(), "{report:?}");
+    assert!(
+        report.wound.is_some() || report.hole.is_some(),
+        "{report:?}"
+    );
 }
 
 #[test]
 fn missing_epoch_file_is_restored_from_last_synced() {
     let server = member();
-    server.disk.remove(&server.dirs.snapshots.join(ACCEPTED_EPOCH)).unwrap();
+    server
+        .disk
+        .remove(&server.dirs.snapshots.join(ACCEPTED_EPOCH))
+        .unwrap();
     let recovered = start(&server).unwrap();
-    assert_eq!(recovered.report.epochs_derived, [(ACCEPTED_EPOCH, Epoch(4))]);
-    assert_eq!(server.disk.bytes_of(&server.dirs.snapshots.join(ACCEPTED_EPOCH)).unwrap(), b"4");
+    assert_eq!(
+        recovered.report.epochs_derived,
+        [(ACCEPTED_EPOCH, Epoch(4))]
+    );
+    assert_eq!(
+        server
+            .disk
+            .bytes_of(&server.dirs.snapshots.join(ACCEPTED_EPOCH))
+            .unwrap(),
+        b"4"
+    );
 }
 
 #[test]
@@ -200,15 +295,23 @@ fn later_changes_by_zookeeper_are_not_a_loss() {
     // ZooKeeper followed in epoch 5 and truncated the log, without updating `.lastSynced`.
     let server = member();
     server.put_epochs(5, 5);
-    server.disk.remove(&server.dirs.log_path(Zxid(z(3, 1)))).unwrap();
+    server
+        .disk
+        .remove(&server.dirs.log_path(Zxid(z(3, 1))))
+        .unwrap();
     let recovered = start(&server).unwrap();
-    assert_eq!((recovered.last, recovered.report.wound), (Zxid(z(2, 6)), None));
+    assert_eq!(
+        (recovered.last, recovered.report.wound),
+        (Zxid(z(2, 6)), None)
+    );
 }
 
 #[test]
 fn member_stays_degraded_until_fully_synchronised() {
     let server = member();
-    server.disk.damage(&server.dirs.log_path(Zxid(z(3, 1))), |bytes| bytes[40] ^= 1);
+    server
+        .disk
+        .damage(&server.dirs.log_path(Zxid(z(3, 1))), |bytes| bytes[40] ^= 1);
     let mut leader_tree = start(&member()).unwrap().tree;
     let degraded = start(&server).unwrap();
     assert!(degraded.report.wound.is_some() && degraded.report.hole.is_some());
@@ -218,16 +321,32 @@ fn member_stays_degraded_until_fully_synchronised() {
     assert!(start(&copy(&server)).unwrap().report.wound.is_some());
     let txn = apply(&mut leader_tree, z(3, 4)).into();
     let done = persister.persist(&[
-        Persist::Append { zxid: Zxid(z(3, 4)), txn },
+        Persist::Append {
+            zxid: Zxid(z(3, 4)),
+            txn,
+        },
         Persist::AcceptedEpoch(Epoch(5)),
         Persist::CurrentEpoch(Epoch(5)),
         Persist::Healed,
     ]);
     assert_eq!(done.unwrap().last(), Some(&Persisted::Healed));
     let healed = start(&server).unwrap();
-    assert_eq!((healed.last, healed.report.wound.as_deref()), (Zxid(z(3, 4)), None));
-    assert_eq!(healed.epochs, Some(Epochs { accepted: Epoch(5), current: Epoch(5) }));
-    assert!(!server.disk.exists(&server.dirs.snapshots.join(DEGRADED_MARKER)));
+    assert_eq!(
+        (healed.last, healed.report.wound.as_deref()),
+        (Zxid(z(3, 4)), None)
+    );
+    assert_eq!(
+        healed.epochs,
+        Some(Epochs {
+            accepted: Epoch(5),
+            current: Epoch(5)
+        })
+    );
+    assert!(
+        !server
+            .disk
+            .exists(&server.dirs.snapshots.join(DEGRADED_MARKER))
+    );
 }
 
 /// The transactions between two zxids, or `None` if this member's log does not connect them.
@@ -237,20 +356,30 @@ fn between(server: &Server, after: Zxid, before: Zxid) -> Option<Vec<Bytes>> {
         txns.push(txn);
         true
     };
-    txns_between(&server.disk, &server.dirs, after, before, &mut take).unwrap_or(false).then_some(txns)
+    txns_between(&server.disk, &server.dirs, after, before, &mut take)
+        .unwrap_or(false)
+        .then_some(txns)
 }
 
 /// Starts the member and refills its gaps from `donor`. Meanwhile it accepts an epoch, as a degraded member can.
 fn fill(server: &Server, donor: &Server) -> Recovered {
     let mut recovered = start(server).unwrap();
     while let Some(hole) = recovered.report.hole.take() {
-        let options = LogOptions { preallocate_bytes: 4096, ..LogOptions::default() };
+        let options = LogOptions {
+            preallocate_bytes: 4096,
+            ..LogOptions::default()
+        };
         let disk: Arc<dyn Disk> = Arc::new(server.disk.clone());
         let mut log = LogWriter::new(disk, server.dirs.clone(), options, Zxid::NONE);
         log.keep_evidence();
-        Persister::new(log).persist(&[Persist::AcceptedEpoch(Epoch(5))]).unwrap();
+        Persister::new(log)
+            .persist(&[Persist::AcceptedEpoch(Epoch(5))])
+            .unwrap();
         let donated = between(donor, hole.after, hole.before).expect("the donor is intact");
-        assert!(hole.fill(&server.disk, &server.dirs, &donated).unwrap(), "{hole:?}");
+        assert!(
+            hole.fill(&server.disk, &server.dirs, &donated).unwrap(),
+            "{hole:?}"
+        );
         recovered = start(server).unwrap();
     }
     recovered
@@ -259,15 +388,27 @@ fn fill(server: &Server, donor: &Server) -> Recovered {
 #[test]
 fn gap_is_refilled_from_another_member() {
     let (intact, mut filled, mut others) = (member(), 0, 0);
-    for path in files(&intact).into_iter().filter(|path| path.to_string_lossy().contains("log.")) {
+    for path in files(&intact)
+        .into_iter()
+        .filter(|path| path.to_string_lossy().contains("log."))
+    {
         let bytes = intact.disk.bytes_of(&path).unwrap();
-        let written = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        let written = bytes
+            .iter()
+            .rposition(|byte| *byte != 0)
+            .map_or(0, |last| last + 1);
         // Corrupt single bytes, then the first two transactions, then remove the whole file.
-        for offsets in (0..written).step_by(3).map(|at| vec![at]).chain([vec![60, 180], vec![]]) {
+        for offsets in (0..written)
+            .step_by(3)
+            .map(|at| vec![at])
+            .chain([vec![60, 180], vec![]])
+        {
             let server = copy(&intact);
             match offsets.is_empty() {
                 true => server.disk.lose(&path),
-                false => server.disk.damage(&path, |bytes| offsets.iter().for_each(|at| bytes[*at] ^= 4)),
+                false => server
+                    .disk
+                    .damage(&path, |bytes| offsets.iter().for_each(|at| bytes[*at] ^= 4)),
             }
             let had_hole = start(&copy(&server)).unwrap().report.hole.is_some();
             let recovered = fill(&server, &intact);
@@ -277,23 +418,41 @@ fn gap_is_refilled_from_another_member() {
                 continue;
             }
             filled += usize::from(had_hole);
-            assert_eq!((recovered.last, recovered.tree.node_count()), (Zxid(z(3, 3)), 5 + 12), "{what}");
-            assert!(!server.disk.exists(&server.dirs.snapshots.join(DEGRADED_MARKER)), "{what}");
+            assert_eq!(
+                (recovered.last, recovered.tree.node_count()),
+                (Zxid(z(3, 3)), 5 + 12),
+                "{what}"
+            );
+            assert!(
+                !server
+                    .disk
+                    .exists(&server.dirs.snapshots.join(DEGRADED_MARKER)),
+                "{what}"
+            );
             has_nodes(
                 &recovered,
-                [(1, 3), (2, 6), (3, 3)].into_iter().flat_map(|(e, n)| (1..=n).map(move |n| z(e, n))),
+                [(1, 3), (2, 6), (3, 3)]
+                    .into_iter()
+                    .flat_map(|(e, n)| (1..=n).map(move |n| z(e, n))),
             );
         }
     }
-    assert!(filled > 100 && others > 10, "{filled} gaps were filled, {others} tails were lost");
+    assert!(
+        filled > 100 && others > 10,
+        "{filled} gaps were filled, {others} tails were lost"
+    );
 }
 
 #[test]
 fn donor_with_other_corruption_can_fill_a_gap() {
     let (server, donor, log) = (member(), member(), Zxid(z(2, 4)));
     // Corrupt the third of three records here, and the first on the donor, which precedes the requested range.
-    server.disk.damage(&server.dirs.log_path(log), |bytes| bytes[260] ^= 1);
-    donor.disk.damage(&donor.dirs.log_path(log), |bytes| bytes[60] ^= 1);
+    server
+        .disk
+        .damage(&server.dirs.log_path(log), |bytes| bytes[260] ^= 1);
+    donor
+        .disk
+        .damage(&donor.dirs.log_path(log), |bytes| bytes[60] ^= 1);
     let hole = start(&server).unwrap().report.hole.unwrap();
     assert_eq!((hole.after, hole.before), (Zxid(z(2, 5)), Zxid(z(3, 1))));
     assert_eq!(fill(&server, &donor).last, Zxid(z(3, 3)));
@@ -322,19 +481,47 @@ fn crash_while_filling_a_gap_is_recoverable() {
 #[test]
 fn transactions_that_do_not_fit_the_gap_are_rejected() {
     let (intact, server) = (member(), member());
-    server.disk.damage(&server.dirs.log_path(Zxid(z(2, 4))), |bytes| bytes[60] ^= 1);
+    server
+        .disk
+        .damage(&server.dirs.log_path(Zxid(z(2, 4))), |bytes| bytes[60] ^= 1);
     let hole = start(&server).unwrap().report.hole.unwrap();
     let range = |after, before| between(&intact, Zxid(after), Zxid(before));
     let right = between(&intact, hole.after, hole.before).unwrap();
-    assert_eq!((hole.after, hole.before, right.len()), (Zxid(z(2, 3)), Zxid(z(2, 5)), 1));
-    let before = server.disk.bytes_of(&server.dirs.log_path(Zxid(z(2, 4)))).unwrap();
+    assert_eq!(
+        (hole.after, hole.before, right.len()),
+        (Zxid(z(2, 3)), Zxid(z(2, 5)), 1)
+    );
+    let before = server
+        .disk
+        .bytes_of(&server.dirs.log_path(Zxid(z(2, 4))))
+        .unwrap();
     let broken = vec![right[0].slice(..40)];
-    for wrong in [Vec::new(), range(z(2, 4), z(2, 6)).unwrap(), range(z(2, 3), z(2, 6)).unwrap(), broken] {
-        assert!(!hole.fill(&server.disk, &server.dirs, &wrong).unwrap(), "{wrong:?}");
+    for wrong in [
+        Vec::new(),
+        range(z(2, 4), z(2, 6)).unwrap(),
+        range(z(2, 3), z(2, 6)).unwrap(),
+        broken,
+    ] {
+        assert!(
+            !hole.fill(&server.disk, &server.dirs, &wrong).unwrap(),
+            "{wrong:?}"
+        );
     }
-    assert_eq!(server.disk.bytes_of(&server.dirs.log_path(Zxid(z(2, 4)))).unwrap(), before);
+    assert_eq!(
+        server
+            .disk
+            .bytes_of(&server.dirs.log_path(Zxid(z(2, 4))))
+            .unwrap(),
+        before
+    );
     // A member that lacks one side of the gap, or has the same gap, cannot supply it.
-    assert_eq!((range(z(3, 2), z(3, 4)), between(&server, hole.after, hole.before)), (None, None));
+    assert_eq!(
+        (
+            range(z(3, 2), z(3, 4)),
+            between(&server, hole.after, hole.before)
+        ),
+        (None, None)
+    );
 }
 
 #[test]
@@ -345,26 +532,49 @@ fn truncation_of_a_corrupt_log_is_refused_without_changes() {
     let log = server.dirs.log_path(Zxid(z(2, 4)));
     server.disk.damage(&log, |bytes| bytes[60] ^= 1);
     let before = server.disk.bytes_of(&log);
-    let done = persister.persist(&[Persist::TruncateLog { zxid: Zxid(z(2, 6)) }]).unwrap();
-    assert_eq!(done, [Persisted::CannotTruncate { last: Zxid(z(3, 3)) }]);
-    assert_eq!((server.disk.bytes_of(&log), server.snapshots()), (before, vec![z(2, 3), 0]));
+    let done = persister
+        .persist(&[Persist::TruncateLog {
+            zxid: Zxid(z(2, 6)),
+        }])
+        .unwrap();
+    assert_eq!(
+        done,
+        [Persisted::CannotTruncate {
+            last: Zxid(z(3, 3))
+        }]
+    );
+    assert_eq!(
+        (server.disk.bytes_of(&log), server.snapshots()),
+        (before, vec![z(2, 3), 0])
+    );
 }
 
 #[test]
 fn without_peers_the_operator_must_accept_the_loss() {
     let mut server = member();
-    server.disk.damage(&server.dirs.log_path(Zxid(z(3, 1))), |bytes| bytes[40] ^= 1);
+    server
+        .disk
+        .damage(&server.dirs.log_path(Zxid(z(3, 1))), |bytes| bytes[40] ^= 1);
     assert!(start(&server).unwrap().report.wound.is_some());
     server.options.heals = false;
     let refusal = start(&server).unwrap_err();
-    assert!(matches!(&refusal, StorageError::Damaged(damage) if damage.path.ends_with("log.300000001")), "{refusal}");
+    assert!(
+        matches!(&refusal, StorageError::Damaged(damage) if damage.path.ends_with("log.300000001")),
+        "{refusal}"
+    );
     let disk: Arc<dyn Disk> = Arc::new(server.disk.clone());
     accept_loss_after(disk, &server.dirs, &server.options, Zxid(z(2, 6))).unwrap();
     for heals in [false, true] {
         server.options.heals = heals;
         let state = start(&server).unwrap();
-        assert_eq!((state.last, state.report.wound.as_deref()), (Zxid(z(2, 6)), None));
-        has_nodes(&state, (1..=3).map(|n| z(1, n)).chain((1..=6).map(|n| z(2, n))));
+        assert_eq!(
+            (state.last, state.report.wound.as_deref()),
+            (Zxid(z(2, 6)), None)
+        );
+        has_nodes(
+            &state,
+            (1..=3).map(|n| z(1, n)).chain((1..=6).map(|n| z(2, n))),
+        );
     }
 }
 
@@ -373,7 +583,10 @@ fn corrupt_last_synced_is_ignored() {
     let server = member();
     let read = |disk: &FaultDisk| LastSynced::read(disk, &server.dirs);
     let noted = read(&server.disk).unwrap();
-    assert_eq!((noted.accepted, noted.current, noted.last), (Epoch(4), Epoch(3), Zxid(z(3, 3))));
+    assert_eq!(
+        (noted.accepted, noted.current, noted.last),
+        (Epoch(4), Epoch(3), Zxid(z(3, 3)))
+    );
     let path = server.dirs.snapshots.join(LAST_SYNCED);
     for at in 0..server.disk.bytes_of(&path).unwrap().len() {
         let disk = server.disk.copy();
@@ -381,20 +594,36 @@ fn corrupt_last_synced_is_ignored() {
         assert_eq!(read(&disk), None, "byte {at}");
     }
     assert_eq!(LastSynced::read(&FaultDisk::new(), &server.dirs), None);
-    assert!(server.disk.exists(Path::new(&server.dirs.snapshots.join(CURRENT_EPOCH))));
+    assert!(
+        server
+            .disk
+            .exists(Path::new(&server.dirs.snapshots.join(CURRENT_EPOCH)))
+    );
 }
 
 #[test]
 fn scrub_finds_corruption_and_whether_recovery_needs_the_file() {
     let server = member();
     let unthrottled: Pace = Arc::new(|_| Ok(()));
-    let run_scrub = |server: &Server| scrub(Arc::new(server.disk.clone()), &server.dirs, unthrottled.clone()).unwrap();
+    let run_scrub = |server: &Server| {
+        scrub(
+            Arc::new(server.disk.clone()),
+            &server.dirs,
+            unthrottled.clone(),
+        )
+        .unwrap()
+    };
     assert_eq!(run_scrub(&server), []);
     let found = |name: &str, at: usize| {
         let server = copy(&server);
-        server.disk.damage(&server.dirs.snapshots.join(name), |bytes| bytes[at] ^= 4);
+        server
+            .disk
+            .damage(&server.dirs.snapshots.join(name), |bytes| bytes[at] ^= 4);
         let found = run_scrub(&server);
-        assert!(found.len() <= 1 && found.iter().all(|file| file.path.ends_with(name)), "{found:?}");
+        assert!(
+            found.len() <= 1 && found.iter().all(|file| file.path.ends_with(name)),
+            "{found:?}"
+        );
         found.first().map(|file| file.is_needed)
     };
     assert_eq!(found("snapshot.200000003", 60), Some(true));
@@ -410,53 +639,107 @@ fn scrub_finds_corruption_and_whether_recovery_needs_the_file() {
 
 #[test]
 fn a_member_without_its_log_volume_is_degraded_until_that_returns() {
-    let server = member_on(Server::with_dirs(Dirs::new(Path::new("/data"), Some(Path::new("/logs")))));
+    let server = member_on(Server::with_dirs(Dirs::new(
+        Path::new("/data"),
+        Some(Path::new("/logs")),
+    )));
     let record = identity::reconcile(None, &start(&server).unwrap(), &server.dirs, &mut || 1);
     record.store(&server.disk, &server.dirs).unwrap();
     // As with forceSync=no.
-    server.disk.remove(&server.dirs.snapshots.join(LAST_SYNCED)).unwrap();
-    let (snapshots, unmounted) = (server.snapshots(), Dirs::new(Path::new("/data"), Some(Path::new("/empty"))));
+    server
+        .disk
+        .remove(&server.dirs.snapshots.join(LAST_SYNCED))
+        .unwrap();
+    let (snapshots, unmounted) = (
+        server.snapshots(),
+        Dirs::new(Path::new("/data"), Some(Path::new("/empty"))),
+    );
     for _ in 0..2 {
         let (recovered, state) =
-            recover_and_classify(Arc::new(server.disk.clone()), &unmounted, &server.options).unwrap();
-        assert!(recovered.report.wound.unwrap().contains("Mount that volume"));
-        assert_eq!((state, &server.snapshots()), (DataState::RolledBack(Zxid(z(2, 3))), &snapshots));
+            recover_and_classify(Arc::new(server.disk.clone()), &unmounted, &server.options)
+                .unwrap();
+        assert!(
+            recovered
+                .report
+                .wound
+                .unwrap()
+                .contains("Mount that volume")
+        );
+        assert_eq!(
+            (state, &server.snapshots()),
+            (DataState::RolledBack(Zxid(z(2, 3))), &snapshots)
+        );
         record.store(&server.disk, &unmounted).unwrap();
     }
     let recovered = start(&server).unwrap();
-    assert_eq!((recovered.last, recovered.report.wound), (Zxid(z(3, 3)), None));
+    assert_eq!(
+        (recovered.last, recovered.report.wound),
+        (Zxid(z(3, 3)), None)
+    );
 }
 
 #[test]
 fn keeping_a_history_ends_the_degraded_state_and_needs_its_last_zxid() {
     let server = member();
-    server.disk.remove(&server.dirs.log_path(Zxid(z(3, 1)))).unwrap();
+    server
+        .disk
+        .remove(&server.dirs.log_path(Zxid(z(3, 1))))
+        .unwrap();
     assert!(start(&server).unwrap().report.wound.is_some());
-    let keep = |last| Decision::Keep(Zxid(last)).apply(Arc::new(server.disk.clone()), &server.dirs, &server.options);
-    assert!(keep(z(3, 3)).unwrap_err().contains("ends at zxid 0x200000006"));
+    let keep = |last| {
+        Decision::Keep(Zxid(last)).apply(
+            Arc::new(server.disk.clone()),
+            &server.dirs,
+            &server.options,
+        )
+    };
+    assert!(
+        keep(z(3, 3))
+            .unwrap_err()
+            .contains("ends at zxid 0x200000006")
+    );
     keep(z(2, 6)).unwrap();
     assert_eq!(start(&server).unwrap().last, Zxid(z(2, 6)));
-    assert!(HistoryRecord::load(&server.disk, &server.dirs.snapshots).unwrap().unwrap().is_chosen);
+    assert!(
+        HistoryRecord::load(&server.disk, &server.dirs.snapshots)
+            .unwrap()
+            .unwrap()
+            .is_chosen
+    );
 }
 
 #[test]
 fn a_resolve_request_expires_and_is_taken_once() {
     let Server { disk, dirs, .. } = member();
-    let [request, other] = [100_000, 100_001].map(|time| Request::new(Decision::Keep(Zxid(26)), Millis(time), true));
+    let [request, other] =
+        [100_000, 100_001].map(|time| Request::new(Decision::Keep(Zxid(26)), Millis(time), true));
     request.submit(&disk, &dirs).unwrap();
     assert!(other.submit(&disk, &dirs).is_err());
-    assert_eq!(Request::find(&disk, &dirs, Millis(101_000)), Some(Ok(request)));
-    assert!([0, 200_000].iter().all(|now| Request::find(&disk, &dirs, Millis(*now)).unwrap().is_err()));
+    assert_eq!(
+        Request::find(&disk, &dirs, Millis(101_000)),
+        Some(Ok(request))
+    );
+    assert!(
+        [0, 200_000]
+            .iter()
+            .all(|now| Request::find(&disk, &dirs, Millis(*now)).unwrap().is_err())
+    );
     assert!(Request::take(&disk, &dirs).unwrap() && !Request::take(&disk, &dirs).unwrap());
     request.report(&disk, &dirs, &Err("no".into())).unwrap();
     assert_eq!(other.take_outcome(&disk, &dirs).unwrap(), None);
-    assert_eq!(request.take_outcome(&disk, &dirs).unwrap(), Some(Err("no".into())));
+    assert_eq!(
+        request.take_outcome(&disk, &dirs).unwrap(),
+        Some(Err("no".into()))
+    );
 }
 
 #[test]
 fn a_restored_identity_does_not_describe_files_from_before_the_restore() {
     let server = member();
-    let origin = Position { zxid: Zxid(z(104, 0)), digest: 1 };
+    let origin = Position {
+        zxid: Zxid(z(104, 0)),
+        digest: 1,
+    };
     let id = HistoryId::restored(Some(HistoryId::new(7)), origin);
     identity::write_restored(&server.disk, &server.dirs.snapshots, id, origin).unwrap();
     let matching = HistoryRecord::load_matching(&server.disk, &server.dirs).unwrap();

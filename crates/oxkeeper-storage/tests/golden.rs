@@ -19,7 +19,9 @@ const LAST: Zxid = Zxid(0x22);
 const KINDS: [&str; 3] = ["none", "gz", "snappy"];
 
 fn golden(kind: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/own-3.9.5").join(kind)
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/golden/own-3.9.5")
+        .join(kind)
 }
 
 /// Copies a golden directory to an in-memory disk, so that tests can change it.
@@ -30,7 +32,8 @@ fn loaded(kind: &str) -> (FaultDisk, Dirs) {
         let entry = entry.unwrap();
         if entry.file_name() != "expected.txt" {
             let file = disk.create(&dirs.logs.join(entry.file_name())).unwrap();
-            file.write_at(0, &std::fs::read(entry.path()).unwrap()).unwrap();
+            file.write_at(0, &std::fs::read(entry.path()).unwrap())
+                .unwrap();
             file.sync_data().unwrap();
         }
     }
@@ -39,17 +42,28 @@ fn loaded(kind: &str) -> (FaultDisk, Dirs) {
 }
 
 fn tree_options() -> TreeOptions {
-    TreeOptions { owner_rules: OwnerRules { extended_types: true, emulate_353_ttl: false }, ..Default::default() }
+    TreeOptions {
+        owner_rules: OwnerRules {
+            extended_types: true,
+            emulate_353_ttl: false,
+        },
+        ..Default::default()
+    }
 }
 
 fn recovered(disk: &FaultDisk, dirs: &Dirs) -> Recovered {
-    let options = RecoverOptions { tree: tree_options(), ..Default::default() };
+    let options = RecoverOptions {
+        tree: tree_options(),
+        ..Default::default()
+    };
     recover(Arc::new(disk.clone()), dirs, &options).unwrap_or_else(|e| panic!("{e}"))
 }
 
 /// `java.util.Arrays.hashCode` of bytes.
 fn java_hash(data: &[u8]) -> i32 {
-    data.iter().fold(1, |hash: i32, byte| hash.wrapping_mul(31).wrapping_add(i32::from(*byte as i8)))
+    data.iter().fold(1, |hash: i32, byte| {
+        hash.wrapping_mul(31).wrapping_add(i32::from(*byte as i8))
+    })
 }
 
 /// Compares every node with what ZooKeeper's client read.
@@ -59,8 +73,14 @@ fn check_nodes(kind: &str, state: &Recovered) {
     let mut actual = Vec::new();
     state.tree.visit_all(|node| {
         let path = node.path();
-        let path = if path.is_empty() { "/".to_string() } else { path };
-        let data = node.data().map_or("null".to_string(), |d| format!("{}:{}", d.len(), java_hash(d)));
+        let path = if path.is_empty() {
+            "/".to_string()
+        } else {
+            path
+        };
+        let data = node.data().map_or("null".to_string(), |d| {
+            format!("{}:{}", d.len(), java_hash(d))
+        });
         let s = node.stat();
         actual.push(format!(
             "{path} {data} {} {} {} {} {} {} {} {} {} {} {}",
@@ -81,7 +101,10 @@ fn check_nodes(kind: &str, state: &Recovered) {
     lines.sort();
     assert_eq!(actual, lines, "{kind}");
     assert_eq!((state.last, state.tree.sessions().len()), (LAST, 1));
-    assert_eq!((state.tree.digest_mismatches(), state.report.digest_mismatch), (0, None));
+    assert_eq!(
+        (state.tree.digest_mismatches(), state.report.digest_mismatch),
+        (0, None)
+    );
 }
 
 #[test]
@@ -122,10 +145,15 @@ fn log_records_match_zookeeper_byte_for_byte() {
         let (disk, dirs) = loaded(kind);
         let ours = Dirs::new(Path::new("/ours"), None);
         disk.create_dir_all(&ours.logs).unwrap();
-        let options = LogOptions { preallocate_bytes: 4096, ..Default::default() };
+        let options = LogOptions {
+            preallocate_bytes: 4096,
+            ..Default::default()
+        };
         let mut writer = LogWriter::new(Arc::new(disk.clone()), ours.clone(), options, Zxid::ZERO);
         for log in list_logs(&disk, &dirs.logs).unwrap() {
-            let Opened::Log(mut reader) = LogFileReader::open(&disk, &log.path).unwrap() else { panic!("no header") };
+            let Opened::Log(mut reader) = LogFileReader::open(&disk, &log.path).unwrap() else {
+                panic!("no header")
+            };
             while let Next::Record(record) = reader.read_next().unwrap() {
                 let entry = TxnEntry::read(&record.body).unwrap();
                 ops.insert(entry.txn.op());
@@ -136,9 +164,15 @@ fn log_records_match_zookeeper_byte_for_byte() {
             }
             let end = reader.offset() as usize;
             writer.sync().unwrap();
-            let (theirs, mine) = (disk.bytes_of(&log.path).unwrap(), disk.bytes_of(&ours.log_path(log.first)).unwrap());
+            let (theirs, mine) = (
+                disk.bytes_of(&log.path).unwrap(),
+                disk.bytes_of(&ours.log_path(log.first)).unwrap(),
+            );
             assert_eq!(theirs[..end], mine[..end]);
-            assert!(mine[end..].iter().all(|b| *b == 0) && mine.len() % 4096 == 16, "padding");
+            assert!(
+                mine[end..].iter().all(|b| *b == 0) && mine.len() % 4096 == 16,
+                "padding"
+            );
             writer.roll().unwrap();
         }
     }
@@ -155,7 +189,11 @@ fn log_records_match_zookeeper_byte_for_byte() {
         OpCode::CloseSession,
         OpCode::Error,
     ];
-    assert_eq!(ops, all.into_iter().collect(), "every kind of transaction is in the logs");
+    assert_eq!(
+        ops,
+        all.into_iter().collect(),
+        "every kind of transaction is in the logs"
+    );
 }
 
 /// The order of nodes is free, as long as parents come first.
@@ -165,10 +203,14 @@ fn rewritten_snapshot_has_the_same_records() {
         let (disk, dirs) = loaded(kind);
         for file in list_snapshots(&disk, &dirs.snapshots).unwrap() {
             let mut snapshot = load(&disk, &file, tree_options()).unwrap();
-            let options = SnapshotOptions { compression: file.compression, ..Default::default() };
+            let options = SnapshotOptions {
+                compression: file.compression,
+                ..Default::default()
+            };
             let ours = Dirs::new(Path::new("/ours"), None);
             disk.create_dir_all(&ours.snapshots).unwrap();
-            let written = write_frozen(Arc::new(disk.clone()), &ours, &mut snapshot.tree, &options).unwrap();
+            let written =
+                write_frozen(Arc::new(disk.clone()), &ours, &mut snapshot.tree, &options).unwrap();
             assert_eq!(written.path.file_name(), file.path.file_name());
             let [theirs, mine] = [&file, &written].map(|file| records(&disk, file));
             let differing: Vec<&String> = theirs.symmetric_difference(&mine).collect();
@@ -184,8 +226,13 @@ fn records(disk: &FaultDisk, file: &SnapshotFile) -> BTreeSet<String> {
             // ZooKeeper may list the open ACL like any other, while we use its reserved ID -1. ACL IDs need not match.
             Item::AclList { acl, .. } if is_open_acl(&acl) => return,
             Item::AclList { acl, .. } => format!("{acl:?}"),
-            Item::Node { path, data, stat, .. } => {
-                format!("{path} {:?} {stat:?}", data.map(|data| (data.len(), java_hash(data))))
+            Item::Node {
+                path, data, stat, ..
+            } => {
+                format!(
+                    "{path} {:?} {stat:?}",
+                    data.map(|data| (data.len(), java_hash(data)))
+                )
             }
             Item::Session { .. } => format!("{item:?}"),
         });
@@ -198,9 +245,19 @@ fn records(disk: &FaultDisk, file: &SnapshotFile) -> BTreeSet<String> {
 fn null_data_digest_matches_zookeeper() {
     let (disk, dirs) = loaded("null-data");
     let state = recovered(&disk, &dirs);
-    let data = |path: &str| state.tree.node(path).expect(path).data().map(<[u8]>::to_vec);
+    let data = |path: &str| {
+        state
+            .tree
+            .node(path)
+            .expect(path)
+            .data()
+            .map(<[u8]>::to_vec)
+    };
     assert_eq!([data("/null"), data("/some")], [None, None]);
     // The digest from the last transaction in the log.
     assert_eq!((state.last, state.tree.digest()), (Zxid(5), 0x2_224c_f159));
-    assert_eq!((state.tree.digest_mismatches(), state.report.digest_mismatch), (0, None));
+    assert_eq!(
+        (state.tree.digest_mismatches(), state.report.digest_mismatch),
+        (0, None)
+    );
 }

@@ -16,7 +16,13 @@ fn upload(server: &Server, snapshot: &[u8]) -> StorageResult<()> {
 }
 
 /// What a starting server does before recovery.
-fn finish(Server { disk, dirs, options }: &Server) -> StorageResult<()> {
+fn finish(
+    Server {
+        disk,
+        dirs,
+        options,
+    }: &Server,
+) -> StorageResult<()> {
     install(disk, dirs, options.epochs)?;
     if let Some(pending) = Pending::find(disk, dirs, options.tree)? {
         let highest = pending.epoch;
@@ -31,13 +37,22 @@ fn a_crash_leaves_the_old_tree_or_the_restored_one() {
     let mut original = Server::with_history(1..=9, &[3]);
     original.options.epochs = true;
     original.put_epochs(4, 4);
-    let snapshot = original.disk.bytes_of(&original.dirs.snapshot_path(Zxid(3), Compression::None)).unwrap();
+    let snapshot = original
+        .disk
+        .bytes_of(&original.dirs.snapshot_path(Zxid(3), Compression::None))
+        .unwrap();
     let nodes = original.recover().unwrap().tree.node_count();
     let (old, restored) = ((Zxid(9), nodes), (Zxid::new(Epoch(5), 0), nodes - 6));
-    let copy = || Server { disk: original.disk.copy(), dirs: original.dirs.clone(), options: original.options.clone() };
+    let copy = || Server {
+        disk: original.disk.copy(),
+        dirs: original.dirs.clone(),
+        options: original.options.clone(),
+    };
     let undisturbed = copy();
     let before = undisturbed.disk.calls();
-    upload(&undisturbed, &snapshot).and_then(|()| finish(&undisturbed)).unwrap();
+    upload(&undisturbed, &snapshot)
+        .and_then(|()| finish(&undisturbed))
+        .unwrap();
     let identity = |server: &Server| read_id(&server.disk.copy(), &server.dirs.snapshots).unwrap();
     assert!(identity(&undisturbed).is_some());
     let mut interrupted = 0;
@@ -49,14 +64,23 @@ fn a_crash_leaves_the_old_tree_or_the_restored_one() {
             interrupted += usize::from(acknowledged && finish(&server).is_err());
             server.disk.crash(loss);
             finish(&server).unwrap();
-            let state = server.recover().map(|state| (state.last, state.tree.node_count())).unwrap();
+            let state = server
+                .recover()
+                .map(|state| (state.last, state.tree.node_count()))
+                .unwrap();
             assert_eq!(
                 identity(&server),
                 identity(&undisturbed).filter(|_| state == restored),
                 "call {call}, {loss:?}"
             );
-            assert!(state == restored || (state == old && !acknowledged), "call {call}, {loss:?}: {state:?}");
+            assert!(
+                state == restored || (state == old && !acknowledged),
+                "call {call}, {loss:?}: {state:?}"
+            );
         }
     }
-    assert!(interrupted > 30, "only {interrupted} crashes hit the installation");
+    assert!(
+        interrupted > 30,
+        "only {interrupted} crashes hit the installation"
+    );
 }

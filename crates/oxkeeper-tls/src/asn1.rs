@@ -41,7 +41,10 @@ impl<'a> Elements<'a> {
         let (rest, any) = Any::from_der(self.0).ok()?;
         let der = &self.0[..self.0.len() - rest.len()];
         self.0 = rest;
-        Some(Element { der, content: any.data })
+        Some(Element {
+            der,
+            content: any.data,
+        })
     }
 
     pub fn is_empty(&self) -> bool {

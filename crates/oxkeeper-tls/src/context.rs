@@ -99,16 +99,33 @@ impl Context {
     /// nothing secret may be sent.
     pub fn for_probe(options: Options) -> Result<Context, TlsError> {
         let mut warnings = Vec::new();
-        let provider =
-            Arc::new(CryptoProvider { cipher_suites: suites(&options, &mut warnings)?, ..default_provider() });
+        let provider = Arc::new(CryptoProvider {
+            cipher_suites: suites(&options, &mut warnings)?,
+            ..default_provider()
+        });
         let versions = versions(&options, &mut warnings)?;
         let keys = keys(&options, &provider, &mut warnings)?;
-        let config = client(&options, &provider, &versions, keys, Arc::new(OfAnybody(provider.clone())))?;
-        Ok(Context { options, warnings, ..Context::of_client(Arc::new(config)) })
+        let config = client(
+            &options,
+            &provider,
+            &versions,
+            keys,
+            Arc::new(OfAnybody(provider.clone())),
+        )?;
+        Ok(Context {
+            options,
+            warnings,
+            ..Context::of_client(Arc::new(config))
+        })
     }
     /// For the dialling side, from an existing `rustls` configuration.
     pub fn of_client(config: Arc<ClientConfig>) -> Context {
-        let loaded = RwLock::new(Loaded { server: None, client: Some(config), keys: None, trust: None });
+        let loaded = RwLock::new(Loaded {
+            server: None,
+            client: Some(config),
+            keys: None,
+            trust: None,
+        });
         Context {
             options: Options::new(""),
             warnings: Vec::new(),
@@ -122,9 +139,18 @@ impl Context {
         }
     }
 
-    fn load(options: Options, reload: Reload, accepts: bool, dials: bool) -> Result<Context, TlsError> {
-        let watch = (reload == Reload::WhenChanged)
-            .then(|| Mutex::new(Watch { looked: Instant::now(), stamps: stamps(&options) }));
+    fn load(
+        options: Options,
+        reload: Reload,
+        accepts: bool,
+        dials: bool,
+    ) -> Result<Context, TlsError> {
+        let watch = (reload == Reload::WhenChanged).then(|| {
+            Mutex::new(Watch {
+                looked: Instant::now(),
+                stamps: stamps(&options),
+            })
+        });
         let mut warnings = Vec::new();
         let loaded = RwLock::new(Loaded::new(&options, None, accepts, dials, &mut warnings)?);
         Ok(Context {
@@ -143,18 +169,27 @@ impl Context {
     /// Makes each [`Stream`](crate::Stream) start a new TLS record for every length-prefixed frame that it sends, as ZooKeeper does.
     /// Clients such as kazoo poll the socket between frames, and miss one that their TLS library has already buffered.
     pub fn with_one_frame_per_record(self) -> Context {
-        Context { one_frame_per_record: true, ..self }
+        Context {
+            one_frame_per_record: true,
+            ..self
+        }
     }
 
     /// Lets a certificate for `localhost` pass client hostname verification from a loopback address, as on ZooKeeper's client port.
     pub fn with_localhost_clients(self) -> Context {
-        Context { localhost_clients: true, ..self }
+        Context {
+            localhost_clients: true,
+            ..self
+        }
     }
 
     /// Lets a certificate pass client hostname verification if one of its DNS names resolves to the client's address.
     #[doc(hidden)]
     pub fn with_name_lookup(self, is_enabled: bool) -> Context {
-        Context { name_lookup: is_enabled.then(NameLookup::default), ..self }
+        Context {
+            name_lookup: is_enabled.then(NameLookup::default),
+            ..self
+        }
     }
 
     /// Rejects a peer unless current revocation lists clear its chain. The lists come from `file` (PEM or DER) and from the
@@ -171,8 +206,15 @@ impl Context {
     /// The first handshake with a certificate starts its query, and fails or waits as it does for a list.
     pub fn with_ocsp(self, crl_file: Option<&Path>) -> Result<Context, TlsError> {
         let context = self.with_revocation(crl_file, true)?;
-        if let (Loaded { server: Some(_), keys: Some(keys), trust: Some(trust), .. }, Some(revocation)) =
-            (context.current(), &context.revocation)
+        if let (
+            Loaded {
+                server: Some(_),
+                keys: Some(keys),
+                trust: Some(trust),
+                ..
+            },
+            Some(revocation),
+        ) = (context.current(), &context.revocation)
         {
             // Health checks present the server's own chain. Each validation starts the query for one more of its certificates.
             let chain = &keys.default_for(Role::Server).certified.cert;
@@ -184,17 +226,31 @@ impl Context {
         Ok(context)
     }
 
-    fn with_revocation(mut self, file: Option<&Path>, uses_ocsp: bool) -> Result<Context, TlsError> {
+    fn with_revocation(
+        mut self,
+        file: Option<&Path>,
+        uses_ocsp: bool,
+    ) -> Result<Context, TlsError> {
         let (Loaded { server, keys, .. }, key) = (self.current(), self.options.key("crl.location"));
         let may_block = server.is_none() && self.watch.is_none();
-        let revocation = Revocation::new(key.clone(), file, uses_ocsp, may_block).map_err(TlsError::Settings)?;
-        let chain = keys.iter().flat_map(|keys| &keys.default_for(Role::Server).certified.cert);
+        let revocation =
+            Revocation::new(key.clone(), file, uses_ocsp, may_block).map_err(TlsError::Settings)?;
+        let chain = keys
+            .iter()
+            .flat_map(|keys| &keys.default_for(Role::Server).certified.cert);
         let chain: Vec<_> = chain.filter_map(|der| rules::parse(der).ok()).collect();
         let with_source = chain.iter().filter(|own| revocation.prefetch(own)).count();
         let algorithms = default_provider().signature_verification_algorithms;
-        chain.iter().skip(1).for_each(|ca| revocation.track(ca, &algorithms));
+        chain
+            .iter()
+            .skip(1)
+            .for_each(|ca| revocation.track(ca, &algorithms));
         if with_source == 0 && server.is_some() {
-            let responder = if uses_ocsp { "an OCSP responder or " } else { "" };
+            let responder = if uses_ocsp {
+                "an OCSP responder or "
+            } else {
+                ""
+            };
             self.warnings.push(format!(
                 "{key} is not set, so certificates without {responder}a CRL distribution point, like this server's, are rejected"
             ));
@@ -207,11 +263,22 @@ impl Context {
     /// One message for each presented certificate and each loaded CRL that has expired at `now` or soon will.
     pub fn expiry_warnings(&self, now: UnixTime) -> Vec<String> {
         let (keys, key) = (self.current().keys, self.options.key("keyStore"));
-        let presented = keys.iter().flat_map(|keys| [Role::Server, Role::Client].map(|role| keys.default_for(role)));
-        let certificates = presented.flat_map(|key| &key.certified.cert).filter_map(|der| rules::parse(der).ok());
-        let lifetimes = certificates.map(|certificate| Lifetime::of_certificate(&certificate, &key));
-        let lifetimes = lifetimes.chain(self.revocation.iter().flat_map(|revocation| revocation.lifetimes()));
-        let mut warnings: Vec<_> = lifetimes.filter_map(|lifetime| lifetime.warning(now)).collect();
+        let presented = keys
+            .iter()
+            .flat_map(|keys| [Role::Server, Role::Client].map(|role| keys.default_for(role)));
+        let certificates = presented
+            .flat_map(|key| &key.certified.cert)
+            .filter_map(|der| rules::parse(der).ok());
+        let lifetimes =
+            certificates.map(|certificate| Lifetime::of_certificate(&certificate, &key));
+        let lifetimes = lifetimes.chain(
+            self.revocation
+                .iter()
+                .flat_map(|revocation| revocation.lifetimes()),
+        );
+        let mut warnings: Vec<_> = lifetimes
+            .filter_map(|lifetime| lifetime.warning(now))
+            .collect();
         warnings.sort();
         warnings.dedup();
         warnings
@@ -219,7 +286,10 @@ impl Context {
 
     /// One message for each CA that has lists in `crl.location`, but no current one. Its certificates may all be refused.
     pub fn crl_problems(&self) -> Vec<String> {
-        self.revocation.iter().flat_map(|revocation| revocation.file_problems(UnixTime::now())).collect()
+        self.revocation
+            .iter()
+            .flat_map(|revocation| revocation.file_problems(UnixTime::now()))
+            .collect()
     }
 
     /// Starts a thread that logs [`Context::expiry_warnings`] for as long as the context lives.
@@ -231,11 +301,19 @@ impl Context {
 
     /// `None` without a key store.
     pub fn own_certificate(&self) -> Option<OwnCertificate> {
-        let Loaded { client, keys, trust, .. } = self.current();
+        let Loaded {
+            client,
+            keys,
+            trust,
+            ..
+        } = self.current();
         let (keys, now) = (keys?, UnixTime::now());
         let rejection = |role| {
             let chain = &keys.default_for(role).certified.cert;
-            let error = trust.as_ref()?.check(&chain[0], &chain[1..], role, now).err()?;
+            let error = trust
+                .as_ref()?
+                .check(&chain[0], &chain[1..], role, now)
+                .err()?;
             Some(describe(&error, self.options.prefix))
         };
         let is_client_too = client.is_some() && self.options.client_auth != ClientAuth::None;
@@ -246,30 +324,40 @@ impl Context {
                 .validity
                 .contains(&now)
                 .then(|| Duration::from_secs(key.validity.end().as_secs() - now.as_secs())),
-            rejection: rejection(Role::Server).or_else(|| rejection(Role::Client).filter(|_| is_client_too)),
+            rejection: rejection(Role::Server)
+                .or_else(|| rejection(Role::Client).filter(|_| is_client_too)),
         })
     }
 
     /// Checks that the certificate presented to connecting peers names `host`. Succeeds without a key store.
     pub fn check_own_name(&self, host: &str) -> Result<(), String> {
-        let Some(keys) = self.current().keys else { return Ok(()) };
+        let Some(keys) = self.current().keys else {
+            return Ok(());
+        };
         crate::names::check(&keys.default_for(Role::Server).certified.cert[0], host)
     }
 
     /// Whether `certificate` is the one that this context dials with, or shares a DNS name with it, as after a renewal.
     pub(crate) fn is_own_identity(&self, certificate: &CertificateDer<'_>) -> bool {
-        let Some(keys) = self.current().keys else { return false };
+        let Some(keys) = self.current().keys else {
+            return false;
+        };
         let own = &keys.default_for(Role::Client).certified.cert[0];
         let names = dns_names(own).unwrap_or_default();
 
-        own[..] == certificate[..] || names.iter().any(|name| crate::names::check(certificate, name).is_ok())
+        own[..] == certificate[..]
+            || names
+                .iter()
+                .any(|name| crate::names::check(certificate, name).is_ok())
     }
 
     /// When the first certificate of the presented chain expires, in seconds since 1970. `None` without a key store.
     pub fn certificate_expiry(&self) -> Option<i64> {
         let keys = self.current().keys?;
         let chain = keys.default_for(Role::Server).certified.cert.iter();
-        chain.filter_map(|der| Some(rules::parse(der).ok()?.validity().not_after.timestamp())).min()
+        chain
+            .filter_map(|der| Some(rules::parse(der).ok()?.validity().not_after.timestamp()))
+            .min()
     }
 
     /// For the next connection that is accepted.
@@ -282,10 +370,18 @@ impl Context {
     pub fn client(&self, address: Option<IpAddr>) -> Arc<ClientConfig> {
         let Loaded { client, trust, .. } = self.current();
         let config = client.expect("it was loaded for a client");
-        let Some(trust) = trust.filter(|_| address.is_some() && self.options.server_names) else { return config };
+        let Some(trust) = trust.filter(|_| address.is_some() && self.options.server_names) else {
+            return config;
+        };
         let named = address.is_some_and(|address| !address.is_unspecified());
         let mut config = (*config).clone();
-        config.dangerous().set_certificate_verifier(Arc::new(OfServer { trust, named, address }));
+        config
+            .dangerous()
+            .set_certificate_verifier(Arc::new(OfServer {
+                trust,
+                named,
+                address,
+            }));
         Arc::new(config)
     }
 
@@ -301,7 +397,10 @@ impl Context {
         {
             self.look(&mut watch);
         }
-        self.loaded.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.loaded
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     fn look(&self, watch: &mut Watch) {
@@ -312,7 +411,10 @@ impl Context {
         }
         watch.stamps = stamps;
         match self.reload() {
-            Ok(()) => tracing::info!("reloaded the {}* key store and trust store", self.options.prefix),
+            Ok(()) => tracing::info!(
+                "reloaded the {}* key store and trust store",
+                self.options.prefix
+            ),
             Err(error) => tracing::warn!("{error}; keeping the previous certificates"),
         }
     }
@@ -323,8 +425,17 @@ impl Context {
             (loaded.server.is_some(), loaded.client.is_some())
         };
         let mut warnings = Vec::new();
-        let loaded = Loaded::new(&self.options, self.revocation.clone(), accepts, dials, &mut warnings)?;
-        warnings.iter().filter(|new| !self.warnings.contains(new)).for_each(|warning| tracing::warn!("{warning}"));
+        let loaded = Loaded::new(
+            &self.options,
+            self.revocation.clone(),
+            accepts,
+            dials,
+            &mut warnings,
+        )?;
+        warnings
+            .iter()
+            .filter(|new| !self.warnings.contains(new))
+            .for_each(|warning| tracing::warn!("{warning}"));
         *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
         Ok(())
     }
@@ -333,7 +444,11 @@ impl Context {
 fn stamps(options: &Options) -> Vec<Stamp> {
     let files = options.key_store.iter().flat_map(StoreFile::key_files);
     let files = files.chain(options.trust_store.iter().flat_map(StoreFile::trust_files));
-    let passwords = options.key_store.iter().chain(&options.trust_store).filter_map(|file| file.password_path.clone());
+    let passwords = options
+        .key_store
+        .iter()
+        .chain(&options.trust_store)
+        .filter_map(|file| file.password_path.clone());
     files.chain(passwords).map(|path| stamp(&path)).collect()
 }
 
@@ -350,14 +465,23 @@ impl Loaded {
         dials: bool,
         warnings: &mut Vec<String>,
     ) -> Result<Loaded, TlsError> {
-        let provider = Arc::new(CryptoProvider { cipher_suites: suites(options, warnings)?, ..default_provider() });
+        let provider = Arc::new(CryptoProvider {
+            cipher_suites: suites(options, warnings)?,
+            ..default_provider()
+        });
         let versions = versions(options, warnings)?;
         let trust = match &options.trust_store {
             None if dials || options.client_auth == ClientAuth::Need => {
-                return Err(missing(options, "trustStore.location", "the CA certificates to trust"));
+                return Err(missing(
+                    options,
+                    "trustStore.location",
+                    "the CA certificates to trust",
+                ));
             }
             None => None,
-            Some(file) => Some(Arc::new(trust(options, file, provider.clone(), warnings)?.with_revocation(revocation))),
+            Some(file) => Some(Arc::new(
+                trust(options, file, provider.clone(), warnings)?.with_revocation(revocation),
+            )),
         };
         if trust.is_none() && options.client_auth == ClientAuth::Want {
             let key = options.key("trustStore.location");
@@ -365,17 +489,36 @@ impl Loaded {
                 .push(format!("{key} is not set, so clients are not asked for certificates and get no x509 identity"));
         }
         let keys = keys(options, &provider, warnings)?;
-        let server = accepts.then(|| server(options, &provider, &versions, keys.clone(), trust.as_ref()));
+        let server =
+            accepts.then(|| server(options, &provider, &versions, keys.clone(), trust.as_ref()));
         let client = trust.clone().filter(|_| dials).map(|trust| {
-            let verifier = OfServer { trust, named: options.server_names, address: None };
-            client(options, &provider, &versions, keys.clone(), Arc::new(verifier))
+            let verifier = OfServer {
+                trust,
+                named: options.server_names,
+                address: None,
+            };
+            client(
+                options,
+                &provider,
+                &versions,
+                keys.clone(),
+                Arc::new(verifier),
+            )
         });
-        Ok(Loaded { server: server.transpose()?.map(Arc::new), client: client.transpose()?.map(Arc::new), keys, trust })
+        Ok(Loaded {
+            server: server.transpose()?.map(Arc::new),
+            client: client.transpose()?.map(Arc::new),
+            keys,
+            trust,
+        })
     }
 }
 
 fn missing(options: &Options, key: &str, what: &str) -> TlsError {
-    TlsError::Settings(format!("{} is not set; set it to a file with {what}", options.key(key)))
+    TlsError::Settings(format!(
+        "{} is not set; set it to a file with {what}",
+        options.key(key)
+    ))
 }
 
 fn trust(
@@ -384,12 +527,29 @@ fn trust(
     provider: Arc<CryptoProvider>,
     warnings: &mut Vec<String>,
 ) -> Result<Trust, TlsError> {
-    let fault = |error| TlsError::Store { key: options.key("trustStore"), error };
+    let fault = |error| TlsError::Store {
+        key: options.key("trustStore"),
+        error,
+    };
     let certificates = store::trusted(file).map_err(fault)?;
-    let in_file = |why| fault(store::StoreError::Content { path: file.path.clone(), why });
-    for (index, _) in certificates.iter().enumerate().filter(|(_, der)| rules::parse(der).is_err()) {
-        warnings
-            .push(in_file(format!("ignoring certificate number {}, which is not valid X.509", index + 1)).to_string());
+    let in_file = |why| {
+        fault(store::StoreError::Content {
+            path: file.path.clone(),
+            why,
+        })
+    };
+    for (index, _) in certificates
+        .iter()
+        .enumerate()
+        .filter(|(_, der)| rules::parse(der).is_err())
+    {
+        warnings.push(
+            in_file(format!(
+                "ignoring certificate number {}, which is not valid X.509",
+                index + 1
+            ))
+            .to_string(),
+        );
     }
     Trust::new(certificates, provider).map_err(in_file)
 }
@@ -399,17 +559,33 @@ fn keys(
     provider: &CryptoProvider,
     warnings: &mut Vec<String>,
 ) -> Result<Option<Arc<Keys>>, TlsError> {
-    let Some(file) = &options.key_store else { return Ok(None) };
-    let fault = |error| TlsError::Store { key: options.key("keyStore"), error };
-    let in_file = |why| fault(store::StoreError::Content { path: file.path.clone(), why });
+    let Some(file) = &options.key_store else {
+        return Ok(None);
+    };
+    let fault = |error| TlsError::Store {
+        key: options.key("keyStore"),
+        error,
+    };
+    let in_file = |why| {
+        fault(store::StoreError::Content {
+            path: file.path.clone(),
+            why,
+        })
+    };
     let identities = store::identities(file).map_err(fault)?;
-    let keys = Keys::new(identities, provider, |why| warnings.push(in_file(why).to_string())).map_err(in_file)?;
+    let keys = Keys::new(identities, provider, |why| {
+        warnings.push(in_file(why).to_string())
+    })
+    .map_err(in_file)?;
     Ok(Some(Arc::new(keys)))
 }
 
 /// The error for a combination of settings that `rustls` rejects.
 fn unfit(options: &Options, error: &rustls::Error) -> TlsError {
-    TlsError::Settings(format!("{}: no configured cipher suite fits the enabled protocols: {error}", options.key("*")))
+    TlsError::Settings(format!(
+        "{}: no configured cipher suite fits the enabled protocols: {error}",
+        options.key("*")
+    ))
 }
 
 fn server(
@@ -419,14 +595,24 @@ fn server(
     keys: Option<Arc<Keys>>,
     trust: Option<&Arc<Trust>>,
 ) -> Result<ServerConfig, TlsError> {
-    let keys = keys.ok_or_else(|| missing(options, "keyStore.location", "this server's key and certificate"))?;
+    let keys = keys.ok_or_else(|| {
+        missing(
+            options,
+            "keyStore.location",
+            "this server's key and certificate",
+        )
+    })?;
     let unfit = |error| unfit(options, &error);
-    let builder =
-        ServerConfig::builder_with_provider(provider.clone()).with_protocol_versions(versions).map_err(unfit)?;
+    let builder = ServerConfig::builder_with_provider(provider.clone())
+        .with_protocol_versions(versions)
+        .map_err(unfit)?;
     let builder = match trust {
         Some(trust) if options.client_auth != ClientAuth::None => {
             let needed = options.client_auth == ClientAuth::Need;
-            builder.with_client_cert_verifier(Arc::new(OfClients { trust: trust.clone(), needed }))
+            builder.with_client_cert_verifier(Arc::new(OfClients {
+                trust: trust.clone(),
+                needed,
+            }))
         }
         _ => builder.with_client_cert_verifier(Arc::new(NoClientAuth)),
     };
@@ -444,9 +630,12 @@ fn client(
     verifier: Arc<dyn ServerCertVerifier>,
 ) -> Result<ClientConfig, TlsError> {
     let unfit = |error| unfit(options, &error);
-    let builder =
-        ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(versions).map_err(unfit)?;
-    let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
+    let builder = ClientConfig::builder_with_provider(provider.clone())
+        .with_protocol_versions(versions)
+        .map_err(unfit)?;
+    let builder = builder
+        .dangerous()
+        .with_custom_certificate_verifier(verifier);
     let mut config = match keys {
         Some(keys) => builder.with_client_cert_resolver(keys),
         None => builder.with_no_client_auth(),
@@ -455,7 +644,10 @@ fn client(
     Ok(config)
 }
 
-fn versions(options: &Options, warnings: &mut Vec<String>) -> Result<Vec<&'static SupportedProtocolVersion>, TlsError> {
+fn versions(
+    options: &Options,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<&'static SupportedProtocolVersion>, TlsError> {
     let mut versions: Vec<&'static SupportedProtocolVersion> = Vec::new();
     for name in &options.protocols {
         match name.trim() {
@@ -470,13 +662,18 @@ fn versions(options: &Options, warnings: &mut Vec<String>) -> Result<Vec<&'stati
     }
     if versions.is_empty() {
         let key = options.key("enabledProtocols");
-        return Err(TlsError::Settings(format!("{key}: none of these versions is supported; use TLSv1.3 or TLSv1.2")));
+        return Err(TlsError::Settings(format!(
+            "{key}: none of these versions is supported; use TLSv1.3 or TLSv1.2"
+        )));
     }
     Ok(versions)
 }
 
 /// The configured suites that are supported, in the configured order.
-fn suites(options: &Options, warnings: &mut Vec<String>) -> Result<Vec<SupportedCipherSuite>, TlsError> {
+fn suites(
+    options: &Options,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<SupportedCipherSuite>, TlsError> {
     let all = default_provider().cipher_suites;
     if options.cipher_suites.is_empty() {
         return Ok(all);
@@ -488,14 +685,20 @@ fn suites(options: &Options, warnings: &mut Vec<String>) -> Result<Vec<Supported
             None => unknown.push(name),
         }
     }
-    let (key, names) = (options.key("ciphersuites"), all.iter().map(iana_name).collect::<Vec<_>>().join(", "));
+    let (key, names) = (
+        options.key("ciphersuites"),
+        all.iter().map(iana_name).collect::<Vec<_>>().join(", "),
+    );
     if found.is_empty() {
         return Err(TlsError::Settings(format!(
             "{key}: none of these cipher suites is supported (CBC, DHE and static RSA suites never are); choose from {names}"
         )));
     }
     if !unknown.is_empty() {
-        warnings.push(format!("{key}: ignoring the unsupported {}; choose from {names}", unknown.join(", ")));
+        warnings.push(format!(
+            "{key}: ignoring the unsupported {}; choose from {names}",
+            unknown.join(", ")
+        ));
     }
     Ok(found)
 }

@@ -23,18 +23,33 @@ pub(crate) struct Lifetime {
 impl Lifetime {
     /// Automatic renewal usually happens with a third of the lifetime left.
     pub fn of_certificate(certificate: &X509Certificate<'_>, key: &str) -> Lifetime {
-        let (start, end) = (unix_time(certificate.validity().not_before), unix_time(certificate.validity().not_after));
-        let name = format!("{key}: certificate {:?}", subject::text(certificate.subject()));
-        Lifetime { name, end, notice_seconds: end.as_secs().saturating_sub(start.as_secs()) / 4 }
+        let (start, end) = (
+            unix_time(certificate.validity().not_before),
+            unix_time(certificate.validity().not_after),
+        );
+        let name = format!(
+            "{key}: certificate {:?}",
+            subject::text(certificate.subject())
+        );
+        Lifetime {
+            name,
+            end,
+            notice_seconds: end.as_secs().saturating_sub(start.as_secs()) / 4,
+        }
     }
 
     pub fn of_crl(location: impl Display, start: UnixTime, end: UnixTime) -> Lifetime {
         let notice_seconds = end.as_secs().saturating_sub(start.as_secs()) / 10;
-        Lifetime { name: format!("a CRL in {location}"), end, notice_seconds }
+        Lifetime {
+            name: format!("a CRL in {location}"),
+            end,
+            notice_seconds,
+        }
     }
 
     pub fn warning(&self, now: UnixTime) -> Option<String> {
-        let is_due = now.as_secs() + self.notice_seconds.min(NOTICE_SECONDS_MAX) >= self.end.as_secs();
+        let is_due =
+            now.as_secs() + self.notice_seconds.min(NOTICE_SECONDS_MAX) >= self.end.as_secs();
         let verb = if now > self.end { "expired" } else { "expires" };
         is_due.then(|| format!("{} {verb} on {}; renew it", self.name, date(self.end)))
     }
@@ -46,7 +61,9 @@ pub(crate) fn logger() -> impl FnMut(&Context) -> Duration {
     move |context| {
         let warnings = context.expiry_warnings(UnixTime::now());
         if warnings != logged || logged_at.elapsed() >= DAY {
-            warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+            warnings
+                .iter()
+                .for_each(|warning| tracing::warn!("{warning}"));
             (logged, logged_at) = (warnings, Instant::now());
         }
         CHECK_INTERVAL

@@ -13,19 +13,30 @@ pub fn is_revocation_pending(error: &Error) -> bool {
 
 /// Describes a failed handshake. `prefix` starts the names of the settings, as in [`Options`](crate::Options).
 pub fn describe(error: &Error, prefix: &str) -> String {
-    let negotiation = format!("compare {prefix}enabledProtocols and {prefix}ciphersuites on both sides");
+    let negotiation =
+        format!("compare {prefix}enabledProtocols and {prefix}ciphersuites on both sides");
     match error {
         Error::General(text) => text.clone(),
         Error::InvalidCertificate(error) => certificate(error),
         Error::NoCertificatesPresented => {
-            format!("the peer sent no certificates; give it a key store, or set {prefix}clientAuth=want")
+            format!(
+                "the peer sent no certificates; give it a key store, or set {prefix}clientAuth=want"
+            )
         }
-        Error::PeerIncompatible(what) => format!("no version or cipher suite in common ({what:?}); {negotiation}"),
+        Error::PeerIncompatible(what) => {
+            format!("no version or cipher suite in common ({what:?}); {negotiation}")
+        }
         Error::AlertReceived(alert) => {
             let advice = match alert {
-                AlertDescription::CertificateRequired => "the server requires a client certificate, so configure one",
-                AlertDescription::UnknownCA => "add the CA of our certificate to the peer's trust store",
-                AlertDescription::CertificateExpired => "check the dates of our certificate and both clocks",
+                AlertDescription::CertificateRequired => {
+                    "the server requires a client certificate, so configure one"
+                }
+                AlertDescription::UnknownCA => {
+                    "add the CA of our certificate to the peer's trust store"
+                }
+                AlertDescription::CertificateExpired => {
+                    "check the dates of our certificate and both clocks"
+                }
                 AlertDescription::ProtocolVersion => &negotiation,
                 _ => "the peer's log has the reason",
             };
@@ -58,6 +69,11 @@ fn certificate(error: &CertificateError) -> String {
 }
 
 pub(crate) fn date(time: UnixTime) -> String {
-    let date = i64::try_from(time.as_secs()).ok().and_then(|seconds| ASN1Time::from_timestamp(seconds).ok());
-    date.map_or_else(|| format!("Unix time {}", time.as_secs()), |date| date.to_string())
+    let date = i64::try_from(time.as_secs())
+        .ok()
+        .and_then(|seconds| ASN1Time::from_timestamp(seconds).ok());
+    date.map_or_else(
+        || format!("Unix time {}", time.as_secs()),
+        |date| date.to_string(),
+    )
 }

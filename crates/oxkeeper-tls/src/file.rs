@@ -7,8 +7,15 @@ pub(crate) const BYTES_MAX: usize = 32 << 20;
 
 pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    if std::fs::File::open(path)?.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)? > BYTES_MAX {
-        return Err(io::Error::other(format!("larger than the limit of {} MiB", BYTES_MAX >> 20)));
+    if std::fs::File::open(path)?
+        .take(BYTES_MAX as u64 + 1)
+        .read_to_end(&mut bytes)?
+        > BYTES_MAX
+    {
+        return Err(io::Error::other(format!(
+            "larger than the limit of {} MiB",
+            BYTES_MAX >> 20
+        )));
     }
     Ok(bytes)
 }

@@ -8,14 +8,19 @@ use crate::trust::rules;
 /// Parses `bytes` as CRLs, and looks up `certificate`, a self-signed one in DER, in each.
 pub fn crl(bytes: &[u8], certificate: &[u8]) -> Result<(), String> {
     let certificate = rules::parse(certificate).expect("a valid certificate");
-    crate::revocation::crl::fuzz(bytes, &certificate, &default_provider().signature_verification_algorithms)
+    crate::revocation::crl::fuzz(
+        bytes,
+        &certificate,
+        &default_provider().signature_verification_algorithms,
+    )
 }
 
 /// Validates `bytes` as the OCSP response for `certificate`, a self-signed one in DER.
 pub fn ocsp(bytes: &[u8], certificate: &[u8]) -> Result<(), String> {
     let certificate = rules::parse(certificate).expect("a valid certificate");
     let algorithms = default_provider().signature_verification_algorithms;
-    let query = crate::revocation::ocsp::Query::new(&certificate, &certificate, &algorithms).expect("a valid serial");
+    let query = crate::revocation::ocsp::Query::new(&certificate, &certificate, &algorithms)
+        .expect("a valid serial");
     query.fuzz(bytes).map_err(|error| error.to_string())
 }
 

@@ -1,7 +1,9 @@
 //! P-384 key exchange from aws-lc-rs. A rustls server prefers this group to X25519 and P-256 whatever the configured
 //! order, and ring's implementation would dominate the cost of a handshake.
 
-use aws_lc_rs::agreement::{ECDH_P384, EphemeralPrivateKey, PublicKey, UnparsedPublicKey, agree_ephemeral};
+use aws_lc_rs::agreement::{
+    ECDH_P384, EphemeralPrivateKey, PublicKey, UnparsedPublicKey, agree_ephemeral,
+};
 use aws_lc_rs::rand::SystemRandom;
 use rustls::crypto::{ActiveKeyExchange, SharedSecret, SupportedKxGroup};
 use rustls::{Error, NamedGroup, PeerMisbehaved};
@@ -20,7 +22,8 @@ struct Exchange {
 impl SupportedKxGroup for P384 {
     fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
         let failed = |_| Error::General("cannot generate a P-384 key".into());
-        let private = EphemeralPrivateKey::generate(&ECDH_P384, &SystemRandom::new()).map_err(failed)?;
+        let private =
+            EphemeralPrivateKey::generate(&ECDH_P384, &SystemRandom::new()).map_err(failed)?;
         let public = private.compute_public_key().map_err(failed)?;
         Ok(Box::new(Exchange { private, public }))
     }
@@ -36,7 +39,12 @@ impl ActiveKeyExchange for Exchange {
         if peer.first() != Some(&UNCOMPRESSED) {
             return Err(invalid);
         }
-        agree_ephemeral(self.private, UnparsedPublicKey::new(&ECDH_P384, peer), invalid, |secret| Ok(secret.into()))
+        agree_ephemeral(
+            self.private,
+            UnparsedPublicKey::new(&ECDH_P384, peer),
+            invalid,
+            |secret| Ok(secret.into()),
+        )
     }
 
     fn pub_key(&self) -> &[u8] {
@@ -55,16 +63,25 @@ mod tests {
     #[test]
     #[allow(deprecated, reason = "ring is the independent implementation")]
     fn agrees_with_ring() {
-        let (ours, theirs) = (P384.start().unwrap(), rustls::crypto::ring::kx_group::SECP384R1.start().unwrap());
+        let (ours, theirs) = (
+            P384.start().unwrap(),
+            rustls::crypto::ring::kx_group::SECP384R1.start().unwrap(),
+        );
         let public = ours.pub_key().to_vec();
         let secret = ours.complete(theirs.pub_key()).unwrap();
-        assert_eq!(secret.secret_bytes(), theirs.complete(&public).unwrap().secret_bytes());
+        assert_eq!(
+            secret.secret_bytes(),
+            theirs.complete(&public).unwrap().secret_bytes()
+        );
     }
 
     #[test]
     fn rejects_invalid_points() {
         let valid = P384.start().unwrap().pub_key().to_vec();
-        let (compressed, off_curve) = ([&[2], &valid[1..49]].concat(), [&valid[..96], &[valid[96] ^ 1]].concat());
+        let (compressed, off_curve) = (
+            [&[2], &valid[1..49]].concat(),
+            [&valid[..96], &[valid[96] ^ 1]].concat(),
+        );
         for point in [&[][..], &[0], &valid[..96], &compressed, &off_curve] {
             assert!(P384.start().unwrap().complete(point).is_err(), "{point:?}");
         }

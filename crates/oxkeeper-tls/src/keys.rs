@@ -42,11 +42,20 @@ impl Keys {
                 Err(error) => errors.push(error),
             }
         }
-        let last = keys.iter().max_by_key(|key| key.validity.end()).ok_or_else(|| errors.join("; "))?;
+        let last = keys
+            .iter()
+            .max_by_key(|key| key.validity.end())
+            .ok_or_else(|| errors.join("; "))?;
         if *last.validity.end() < UnixTime::now() {
-            warn(format!("certificate {:?} expired on {}; renew it", last.subject, date(*last.validity.end())));
+            warn(format!(
+                "certificate {:?} expired on {}; renew it",
+                last.subject,
+                date(*last.validity.end())
+            ));
         }
-        errors.iter().for_each(|error| warn(format!("skipping a key: {error}")));
+        errors
+            .iter()
+            .for_each(|error| warn(format!("skipping a key: {error}")));
         Ok(Keys(keys))
     }
 
@@ -59,7 +68,10 @@ impl Keys {
     fn best<R: Ord>(&self, defects: impl Fn(&Key) -> R) -> &Key {
         match self.0.as_slice() {
             [only] => only,
-            keys => keys.iter().min_by_key(|key| defects(key)).expect("a key store has a key"),
+            keys => keys
+                .iter()
+                .min_by_key(|key| defects(key))
+                .expect("a key store has a key"),
         }
     }
 }
@@ -67,7 +79,10 @@ impl Keys {
 impl Key {
     /// `CertifiedKey::from_der` would reject version 1 certificates.
     fn new(identity: Identity, provider: &CryptoProvider) -> Result<Key, String> {
-        let leaf = identity.chain.first().and_then(|der| rules::parse(der).ok());
+        let leaf = identity
+            .chain
+            .first()
+            .and_then(|der| rules::parse(der).ok());
         let leaf = leaf.ok_or("the key's certificate is not valid X.509")?;
         let subject = subject::text(leaf.subject());
         signature::check_key_size(&leaf).map_err(|error| describe(&error, ""))?;
@@ -76,25 +91,39 @@ impl Key {
                 "the key of {subject:?} is corrupt or unsupported; use RSA (2048 to 4096 bits), Ed25519, or EC on P-256, P-384 or P-521"
             )
         })?;
-        if key.public_key().is_some_and(|key| key.as_ref() != leaf.public_key().raw) {
-            return Err(format!("the private key does not match {subject:?}; its certificate must come first"));
+        if key
+            .public_key()
+            .is_some_and(|key| key.as_ref() != leaf.public_key().raw)
+        {
+            return Err(format!(
+                "the private key does not match {subject:?}; its certificate must come first"
+            ));
         }
-        let chain = identity.chain.iter().filter_map(|der| rules::parse(der).ok());
+        let chain = identity
+            .chain
+            .iter()
+            .filter_map(|der| rules::parse(der).ok());
         Ok(Key {
             subject,
-            validity: rules::unix_time(leaf.validity().not_before)..=rules::unix_time(leaf.validity().not_after),
+            validity: rules::unix_time(leaf.validity().not_before)
+                ..=rules::unix_time(leaf.validity().not_after),
             roles: [Role::Client, Role::Server]
                 .into_iter()
                 .filter(|role| rules::check_usage(&leaf, *role).is_ok())
                 .collect(),
-            issuers: chain.map(|certificate| certificate.issuer().as_raw().to_vec()).collect(),
+            issuers: chain
+                .map(|certificate| certificate.issuer().as_raw().to_vec())
+                .collect(),
             certified: Arc::new(CertifiedKey::new(identity.chain, key)),
         })
     }
 
     /// The more serious one first.
     fn defects(&self, role: Role) -> (bool, bool) {
-        (!self.roles.contains(&role), !self.validity.contains(&UnixTime::now()))
+        (
+            !self.roles.contains(&role),
+            !self.validity.contains(&UnixTime::now()),
+        )
     }
 
     fn can_sign(&self, schemes: &[SignatureScheme]) -> bool {
@@ -105,9 +134,14 @@ impl Key {
 impl ResolvesServerCert for Keys {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let key = self.best(|key| {
-            let other_host =
-                hello.server_name().is_some_and(|host| names::check(&key.certified.cert[0], host).is_err());
-            (!key.can_sign(hello.signature_schemes()), key.defects(Role::Server), other_host)
+            let other_host = hello
+                .server_name()
+                .is_some_and(|host| names::check(&key.certified.cert[0], host).is_err());
+            (
+                !key.can_sign(hello.signature_schemes()),
+                key.defects(Role::Server),
+                other_host,
+            )
         });
         Some(key.certified.clone())
     }
@@ -116,7 +150,10 @@ impl ResolvesServerCert for Keys {
 impl ResolvesClientCert for Keys {
     fn resolve(&self, trusted: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let key = self.best(|key| {
-            let other_ca = !key.issuers.iter().any(|issuer| trusted.contains(&issuer.as_slice()));
+            let other_ca = !key
+                .issuers
+                .iter()
+                .any(|issuer| trusted.contains(&issuer.as_slice()));
             (!key.can_sign(schemes), other_ca, key.defects(Role::Client))
         });
         Some(key.certified.clone())

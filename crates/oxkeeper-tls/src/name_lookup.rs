@@ -40,7 +40,9 @@ impl NameLookup {
     fn is_confirmed(&self, names: &[String], address: IpAddr) -> bool {
         let mut confirmed = lock(&self.confirmed);
         confirmed.retain(|_, since| since.elapsed() < LIFETIME);
-        confirmed.keys().any(|(name, found)| *found == address && names.contains(name))
+        confirmed
+            .keys()
+            .any(|(name, found)| *found == address && names.contains(name))
     }
 
     fn look_up(&self, names: Vec<String>, address: IpAddr) {
@@ -51,12 +53,14 @@ impl NameLookup {
 
         let confirmed = self.confirmed.clone();
         let (running, finished) = mpsc::channel::<()>();
-        let spawned = thread::Builder::new().name("tls-names".into()).spawn(move || {
-            if let Some(name) = names.into_iter().find(|name| resolves_to(name, address)) {
-                lock(&confirmed).insert((name, address), Instant::now());
-            }
-            drop(running);
-        });
+        let spawned = thread::Builder::new()
+            .name("tls-names".into())
+            .spawn(move || {
+                if let Some(name) = names.into_iter().find(|name| resolves_to(name, address)) {
+                    lock(&confirmed).insert((name, address), Instant::now());
+                }
+                drop(running);
+            });
 
         *worker = spawned.ok();
         let _ = finished.recv_timeout(WAIT_MAX);
@@ -68,5 +72,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 fn resolves_to(name: &str, address: IpAddr) -> bool {
-    (name, 0).to_socket_addrs().is_ok_and(|mut found| found.any(|found| found.ip().to_canonical() == address))
+    (name, 0)
+        .to_socket_addrs()
+        .is_ok_and(|mut found| found.any(|found| found.ip().to_canonical() == address))
 }

@@ -9,12 +9,17 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// `host` is a name or an IP address. The error lists the certificate's names.
 pub fn check(certificate: &CertificateDer<'_>, host: &str) -> Result<(), String> {
-    let (_, parsed) =
-        X509Certificate::from_der(certificate).map_err(|error| format!("the certificate cannot be read: {error}"))?;
+    let (_, parsed) = X509Certificate::from_der(certificate)
+        .map_err(|error| format!("the certificate cannot be read: {error}"))?;
     let address: Option<IpAddr> = host.trim_matches(['[', ']']).parse().ok();
     let mut others = Vec::new();
-    let extension = parsed.subject_alternative_name().map_err(|_| "the certificate has a malformed subjectAltName")?;
-    for name in extension.iter().flat_map(|extension| &extension.value.general_names) {
+    let extension = parsed
+        .subject_alternative_name()
+        .map_err(|_| "the certificate has a malformed subjectAltName")?;
+    for name in extension
+        .iter()
+        .flat_map(|extension| &extension.value.general_names)
+    {
         let is_same = match name {
             GeneralName::DNSName(name) => {
                 others.push((*name).to_owned());
@@ -33,14 +38,20 @@ pub fn check(certificate: &CertificateDer<'_>, host: &str) -> Result<(), String>
     }
     if others.is_empty() {
         match common_name(&parsed) {
-            Some(name) if address.map_or_else(|| is_host(&name, host), |_| name.parse().ok() == address) => {
+            Some(name)
+                if address
+                    .map_or_else(|| is_host(&name, host), |_| name.parse().ok() == address) =>
+            {
                 return Ok(());
             }
             Some(name) => others.push(name),
             None => return Err(format!("the certificate names no host, expected {host}")),
         }
     }
-    Err(format!("the certificate is for {}, not for {host}", others.join(", ").escape_debug()))
+    Err(format!(
+        "the certificate is for {}, not for {host}",
+        others.join(", ").escape_debug()
+    ))
 }
 
 /// The names that [`check`] accepts, without wildcards.
@@ -49,7 +60,10 @@ pub(crate) fn dns_names(certificate: &CertificateDer<'_>) -> Option<Vec<String>>
     let extension = parsed.subject_alternative_name().ok()?;
 
     let mut names = Vec::new();
-    for name in extension.iter().flat_map(|extension| &extension.value.general_names) {
+    for name in extension
+        .iter()
+        .flat_map(|extension| &extension.value.general_names)
+    {
         if let GeneralName::DNSName(name) = name {
             names.push((*name).to_owned());
         }
@@ -64,7 +78,11 @@ pub(crate) fn dns_names(certificate: &CertificateDer<'_>) -> Option<Vec<String>>
 
 /// The most specific one.
 pub(crate) fn common_name(certificate: &X509Certificate<'_>) -> Option<String> {
-    certificate.subject().iter_common_name().last().and_then(subject::value)
+    certificate
+        .subject()
+        .iter_common_name()
+        .last()
+        .and_then(subject::value)
 }
 
 pub(crate) fn ip(bytes: &[u8]) -> Option<IpAddr> {
@@ -79,8 +97,12 @@ pub(crate) fn ip(bytes: &[u8]) -> Option<IpAddr> {
 pub(crate) fn is_host(pattern: &str, host: &str) -> bool {
     // Unicode would fold the Kelvin sign into `k`, and let a name match that name constraints do not see as a host.
     let (pattern, host) = (pattern.to_ascii_lowercase(), host.to_ascii_lowercase());
-    let Some((before, behind)) = pattern.split_once('*') else { return pattern == host };
-    let rest = host.strip_prefix(before).and_then(|rest| rest.strip_suffix(behind));
+    let Some((before, behind)) = pattern.split_once('*') else {
+        return pattern == host;
+    };
+    let rest = host
+        .strip_prefix(before)
+        .and_then(|rest| rest.strip_suffix(behind));
     rest.is_some_and(|rest| !rest.contains('.'))
 }
 
@@ -107,21 +129,42 @@ mod tests {
     #[test]
     fn alternative_names_count_and_only_without_them_the_common_name() {
         let make = |names: &[&str], common: &str| {
-            let mut params =
-                rcgen::CertificateParams::new(names.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap();
+            let mut params = rcgen::CertificateParams::new(
+                names.iter().map(ToString::to_string).collect::<Vec<_>>(),
+            )
+            .unwrap();
             params.distinguished_name = rcgen::DistinguishedName::new();
-            params.distinguished_name.push(rcgen::DnType::CommonName, common);
-            params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().der().clone()
+            params
+                .distinguished_name
+                .push(rcgen::DnType::CommonName, common);
+            params
+                .self_signed(&rcgen::KeyPair::generate().unwrap())
+                .unwrap()
+                .der()
+                .clone()
         };
         let named = make(&["zk1", "10.0.0.1", "::1"], "zk9");
         for host in ["zk1", "10.0.0.1", "::1", "[::1]", "0:0:0:0:0:0:0:1"] {
             assert_eq!(check(&named, host), Ok(()), "{host}");
         }
-        assert_eq!(check(&named, "zk9"), Err("the certificate is for zk1, 10.0.0.1, ::1, not for zk9".into()));
+        assert_eq!(
+            check(&named, "zk9"),
+            Err("the certificate is for zk1, 10.0.0.1, ::1, not for zk9".into())
+        );
         assert_eq!(check(&make(&[], "zk9"), "zk9"), Ok(()));
-        assert_eq!(check(&make(&[], "zk9"), "zk1"), Err("the certificate is for zk9, not for zk1".into()));
+        assert_eq!(
+            check(&make(&[], "zk9"), "zk1"),
+            Err("the certificate is for zk9, not for zk1".into())
+        );
         assert_eq!(check(&make(&[], "192.0.2.1"), "192.0.2.1"), Ok(()));
-        assert!(check(&make(&[], "*.0.2.1"), "192.0.2.1").is_err(), "a wildcard would escape IP constraints");
-        assert!(check(&CertificateDer::from(vec![1, 2, 3]), "zk1").unwrap_err().contains("cannot be read"));
+        assert!(
+            check(&make(&[], "*.0.2.1"), "192.0.2.1").is_err(),
+            "a wildcard would escape IP constraints"
+        );
+        assert!(
+            check(&CertificateDer::from(vec![1, 2, 3]), "zk1")
+                .unwrap_err()
+                .contains("cannot be read")
+        );
     }
 }

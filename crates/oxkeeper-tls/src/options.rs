@@ -63,11 +63,20 @@ pub struct StoreFile {
 impl StoreFile {
     /// A store without a password, whose type follows from its extension.
     pub fn new(path: impl Into<PathBuf>) -> StoreFile {
-        StoreFile { path: path.into(), key_path: None, password: Password::default(), password_path: None, kind: None }
+        StoreFile {
+            path: path.into(),
+            key_path: None,
+            password: Password::default(),
+            password_path: None,
+            kind: None,
+        }
     }
     /// A PEM file, whatever its extension.
     pub fn pem(path: impl Into<PathBuf>) -> StoreFile {
-        StoreFile { kind: Some(StoreKind::Pem), ..StoreFile::new(path) }
+        StoreFile {
+            kind: Some(StoreKind::Pem),
+            ..StoreFile::new(path)
+        }
     }
     /// Its files as a key store.
     pub(crate) fn key_files(&self) -> Vec<PathBuf> {
@@ -79,9 +88,15 @@ impl StoreFile {
     }
     fn files(&self, of_directory: &[&str]) -> Vec<PathBuf> {
         if self.path.is_dir() {
-            return of_directory.iter().map(|name| self.path.join(name)).collect();
+            return of_directory
+                .iter()
+                .map(|name| self.path.join(name))
+                .collect();
         }
-        std::iter::once(&self.path).chain(&self.key_path).cloned().collect()
+        std::iter::once(&self.path)
+            .chain(&self.key_path)
+            .cloned()
+            .collect()
     }
 }
 

@@ -29,7 +29,9 @@ impl Periodic {
 
 impl Drop for Periodic {
     fn drop(&mut self) {
-        let Some((stop, thread)) = self.0.take() else { return };
+        let Some((stop, thread)) = self.0.take() else {
+            return;
+        };
         drop(stop);
         // The thread holds the owner during `work`, so it may be the one that drops it.
         if thread.thread().id() != thread::current().id() {

@@ -113,10 +113,20 @@ impl Stream {
         address: Option<IpAddr>,
     ) -> io::Result<Stream> {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
-            io::Error::new(ErrorKind::InvalidInput, format!("{host:?} is not a valid host name for TLS"))
+            io::Error::new(
+                ErrorKind::InvalidInput,
+                format!("{host:?} is not a valid host name for TLS"),
+            )
         })?;
-        let connection = ClientConnection::new(context.client(address), name).map_err(io::Error::other)?;
-        Ok(Stream::new(socket, context, false, Some(connection.into()), None))
+        let connection =
+            ClientConnection::new(context.client(address), name).map_err(io::Error::other)?;
+        Ok(Stream::new(
+            socket,
+            context,
+            false,
+            Some(connection.into()),
+            None,
+        ))
     }
 
     fn new(
@@ -126,14 +136,26 @@ impl Stream {
         mut connection: Option<Connection>,
         config: Option<Arc<ServerConfig>>,
     ) -> Stream {
-        let stage = if connection.is_some() { Stage::Handshake } else { Stage::Unknown };
+        let stage = if connection.is_some() {
+            Stage::Handshake
+        } else {
+            Stage::Unknown
+        };
         if let Some(connection) = &mut connection {
             connection.set_buffer_limit(None);
         }
         // Adopt the socket's blocking mode.
-        let nonblocking = rustix::fs::fcntl_getfl(&socket).is_ok_and(|flags| flags.contains(OFlags::NONBLOCK));
+        let nonblocking =
+            rustix::fs::fcntl_getfl(&socket).is_ok_and(|flags| flags.contains(OFlags::NONBLOCK));
         let frames = context.one_frame_per_record.then(Frames::default);
-        let session = Session { connection, config, record: Vec::new(), withheld: 0, frames, broken: None };
+        let session = Session {
+            connection,
+            config,
+            record: Vec::new(),
+            withheld: 0,
+            frames,
+            broken: None,
+        };
         Stream {
             socket,
             context: context.clone(),
@@ -181,11 +203,17 @@ impl Stream {
     }
     /// A read that waits longer fails with `WouldBlock`.
     pub fn set_read_timeout(&self, duration: Option<Duration>) {
-        self.read_timeout.store(duration.map_or(0, |duration| duration.as_micros() as u64), Ordering::Relaxed);
+        self.read_timeout.store(
+            duration.map_or(0, |duration| duration.as_micros() as u64),
+            Ordering::Relaxed,
+        );
     }
     /// A write that waits longer fails with `WouldBlock`.
     pub fn set_write_timeout(&self, duration: Option<Duration>) {
-        self.write_timeout.store(duration.map_or(0, |duration| duration.as_micros() as u64), Ordering::Relaxed);
+        self.write_timeout.store(
+            duration.map_or(0, |duration| duration.as_micros() as u64),
+            Ordering::Relaxed,
+        );
     }
 
     /// Advances the handshake without blocking. Returns whether it is complete.
@@ -198,17 +226,22 @@ impl Stream {
     }
     /// Waits up to `patience` for the handshake to complete.
     pub fn finish_handshake(&self, patience: Duration) -> io::Result<()> {
-        self.retry_blocking(true, patience, PollFlags::IN, || self.settle(&mut self.session()).map(|_| ())).map_err(
-            |error| match error.kind() {
-                ErrorKind::WouldBlock => io::Error::new(ErrorKind::TimedOut, "the TLS handshake timed out"),
-                _ => error,
-            },
-        )
+        self.retry_blocking(true, patience, PollFlags::IN, || {
+            self.settle(&mut self.session()).map(|_| ())
+        })
+        .map_err(|error| match error.kind() {
+            ErrorKind::WouldBlock => {
+                io::Error::new(ErrorKind::TimedOut, "the TLS handshake timed out")
+            }
+            _ => error,
+        })
     }
 
     /// Reads. Without input it blocks if `waits`, and otherwise fails with `WouldBlock`.
     pub fn receive(&self, into: &mut [u8], waits: bool) -> io::Result<usize> {
-        self.retry_blocking(waits, timeout(&self.read_timeout), PollFlags::IN, || self.read_now(into))
+        self.retry_blocking(waits, timeout(&self.read_timeout), PollFlags::IN, || {
+            self.read_now(into)
+        })
     }
     /// Writes as much as possible without blocking.
     pub fn send_now(&self, bytes: &[u8]) -> io::Result<usize> {
@@ -220,12 +253,19 @@ impl Stream {
             return Ok(());
         }
         let patience = timeout(&self.read_timeout);
-        let until = Instant::now().checked_add(patience).filter(|_| !patience.is_zero());
-        if self.wait(PollFlags::IN, until)? { Ok(()) } else { Err(ErrorKind::WouldBlock.into()) }
+        let until = Instant::now()
+            .checked_add(patience)
+            .filter(|_| !patience.is_zero());
+        if self.wait(PollFlags::IN, until)? {
+            Ok(())
+        } else {
+            Err(ErrorKind::WouldBlock.into())
+        }
     }
     /// The number of unread bytes. It includes record headers, so reads return fewer.
     pub fn arrived(&self) -> usize {
-        self.left.load(Ordering::Acquire) + rustix::io::ioctl_fionread(&self.socket).unwrap_or(0) as usize
+        self.left.load(Ordering::Acquire)
+            + rustix::io::ioctl_fionread(&self.socket).unwrap_or(0) as usize
     }
     /// Whether the last read consumed everything, so that new input will raise a socket event.
     pub fn is_emptied(&self) -> bool {
@@ -262,7 +302,11 @@ impl Stream {
             Stage::Handshake => {}
             Stage::Unknown => {
                 let mut first = [0];
-                let (n, _) = rustix::net::recv(&self.socket, &mut first, RecvFlags::DONTWAIT | RecvFlags::PEEK)?;
+                let (n, _) = rustix::net::recv(
+                    &self.socket,
+                    &mut first,
+                    RecvFlags::DONTWAIT | RecvFlags::PEEK,
+                )?;
                 // The TLS record types. No plaintext message of ours starts with one.
                 let is_tls = n > 0 && matches!(first[0], 20..=24);
                 if !is_tls && self.plain_too {
@@ -270,10 +314,13 @@ impl Stream {
                     return Ok(Stage::Plain);
                 }
                 if n == 0 {
-                    return Err(session.fail("the peer closed the connection before the TLS handshake".into()));
+                    return Err(session
+                        .fail("the peer closed the connection before the TLS handshake".into()));
                 }
                 if !is_tls {
-                    return Err(session.fail("plaintext connection to a TLS port; enable TLS on the peer".into()));
+                    return Err(session.fail(
+                        "plaintext connection to a TLS port; enable TLS on the peer".into(),
+                    ));
                 }
                 let config = session.config.take().expect("who is accepted has settings");
                 let mut connection = ServerConnection::new(config).map_err(io::Error::other)?;
@@ -284,7 +331,10 @@ impl Stream {
         }
         loop {
             session.check()?;
-            let connection = session.connection.as_mut().expect("a handshake has a connection");
+            let connection = session
+                .connection
+                .as_mut()
+                .expect("a handshake has a connection");
             flush(&self.socket, connection)?;
             if !connection.is_handshaking() {
                 self.check_name(session, &self.client_hosts)?;
@@ -308,22 +358,43 @@ impl Stream {
     /// The client's certificate must match its address or one of `hosts`.
     fn check_name(&self, session: &mut Session, hosts: &[String]) -> io::Result<()> {
         let (options, connection) = (&self.context.options, session.connection.as_ref());
-        let Some(Connection::Server(connection)) = connection.filter(|_| options.client_names) else { return Ok(()) };
-        let Some(certificate) = connection.peer_certificates().and_then(|chain| chain.first()) else { return Ok(()) };
+        let Some(Connection::Server(connection)) = connection.filter(|_| options.client_names)
+        else {
+            return Ok(());
+        };
+        let Some(certificate) = connection
+            .peer_certificates()
+            .and_then(|chain| chain.first())
+        else {
+            return Ok(());
+        };
         let address = self.socket.peer_addr()?.ip().to_canonical();
-        let Err(why) = self.context.check_client_address(certificate, address) else { return Ok(()) };
-        if hosts.iter().any(|host| names::check(certificate, host).is_ok()) {
+        let Err(why) = self.context.check_client_address(certificate, address) else {
+            return Ok(());
+        };
+        if hosts
+            .iter()
+            .any(|host| names::check(certificate, host).is_ok())
+        {
             return Ok(());
         }
 
         // A member that lists itself as 0.0.0.0 has no name among the hosts, but a local backup presents its certificate.
-        let is_wildcard = |host: &String| host.parse::<IpAddr>().is_ok_and(|host| host.is_unspecified());
+        let is_wildcard = |host: &String| {
+            host.parse::<IpAddr>()
+                .is_ok_and(|host| host.is_unspecified())
+        };
         let is_unnamed = hosts.iter().any(is_wildcard);
         if is_unnamed && address.is_loopback() && self.context.is_own_identity(certificate) {
             return Ok(());
         }
 
-        if self.context.name_lookup.as_ref().is_some_and(|lookup| lookup.confirms(certificate, address)) {
+        if self
+            .context
+            .name_lookup
+            .as_ref()
+            .is_some_and(|lookup| lookup.confirms(certificate, address))
+        {
             return Ok(());
         }
         Err(session.fail(why))
@@ -360,18 +431,32 @@ impl Stream {
                 found => found.and_then(|_| self.decrypt_into(&mut session, into, &mut filled)),
             };
             if let Err(error) = found {
-                self.emptied.store(error.kind() == ErrorKind::WouldBlock, Ordering::Relaxed);
+                self.emptied
+                    .store(error.kind() == ErrorKind::WouldBlock, Ordering::Relaxed);
                 break Err(error);
             }
         };
-        let left = session.connection.as_mut().and_then(|c| c.process_new_packets().ok());
-        self.left.store(left.map_or(0, |state| state.plaintext_bytes_to_read()), Ordering::Release);
+        let left = session
+            .connection
+            .as_mut()
+            .and_then(|c| c.process_new_packets().ok());
+        self.left.store(
+            left.map_or(0, |state| state.plaintext_bytes_to_read()),
+            Ordering::Release,
+        );
         // An error after some data was read recurs on the next read.
-        taken.map(|()| filled).or_else(|error| if filled > 0 { Ok(filled) } else { Err(error) })
+        taken
+            .map(|()| filled)
+            .or_else(|error| if filled > 0 { Ok(filled) } else { Err(error) })
     }
 
     /// Decrypts record by record, so that `rustls` buffers little.
-    fn decrypt_into(&self, session: &mut Session, into: &mut [u8], filled: &mut usize) -> io::Result<()> {
+    fn decrypt_into(
+        &self,
+        session: &mut Session,
+        into: &mut [u8],
+        filled: &mut usize,
+    ) -> io::Result<()> {
         while session.has_record() {
             self.decrypt(session)?;
             match session.take_plaintext(&mut into[*filled..]) {
@@ -403,7 +488,10 @@ impl Stream {
         let Some(why) = why else { return Ok(()) };
         // Send the alert; the peer may be gone.
         let _ = flush(&self.socket, connection);
-        Err(session.fail(format!("TLS: {}", describe(&why, self.context.options.prefix))))
+        Err(session.fail(format!(
+            "TLS: {}",
+            describe(&why, self.context.options.prefix)
+        )))
     }
 
     fn write_now(&self, bytes: &[u8]) -> io::Result<usize> {
@@ -413,7 +501,12 @@ impl Stream {
             return Ok(rustix::net::send(&self.socket, bytes, SEND_FLAGS)?);
         }
         session.check()?;
-        let Session { connection, withheld, frames, .. } = &mut *session;
+        let Session {
+            connection,
+            withheld,
+            frames,
+            ..
+        } = &mut *session;
         let connection = connection.as_mut().expect("it is secured");
         flush(&self.socket, connection)?;
         let mut taken = (*withheld).min(bytes.len());
@@ -423,7 +516,9 @@ impl Stream {
             // Each write starts a record; `flush` then sends them with vectored writes.
             let mut rest = piece;
             while !rest.is_empty() {
-                let length = frames.as_mut().map_or(rest.len(), |frames| frames.advance(rest));
+                let length = frames
+                    .as_mut()
+                    .map_or(rest.len(), |frames| frames.advance(rest));
                 connection.writer().write_all(&rest[..length])?;
                 rest = &rest[length..];
             }
@@ -447,7 +542,9 @@ impl Stream {
         wanted: PollFlags,
         mut call: impl FnMut() -> io::Result<T>,
     ) -> io::Result<T> {
-        let until = Instant::now().checked_add(patience).filter(|_| !patience.is_zero());
+        let until = Instant::now()
+            .checked_add(patience)
+            .filter(|_| !patience.is_zero());
         loop {
             match call() {
                 Err(error) if error.kind() == ErrorKind::WouldBlock && waits => {}
@@ -469,7 +566,9 @@ impl Stream {
             }
             let is_settled = matches!(self.stage(), Stage::Plain | Stage::Secured);
             let (wanted, pause) = match self.session().connection.as_ref().filter(|_| !is_settled) {
-                Some(connection) if connection.wants_write() => (PollFlags::OUT, Some(HANDSHAKE_PAUSE)),
+                Some(connection) if connection.wants_write() => {
+                    (PollFlags::OUT, Some(HANDSHAKE_PAUSE))
+                }
                 Some(_) => (PollFlags::IN, Some(HANDSHAKE_PAUSE)),
                 None if is_settled => (wanted, None),
                 None => (PollFlags::IN, None),
@@ -493,7 +592,9 @@ impl Read for &Stream {
 impl Write for &Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let waits = !self.nonblocking.load(Ordering::Relaxed);
-        self.retry_blocking(waits, timeout(&self.write_timeout), PollFlags::OUT, || self.write_now(bytes))
+        self.retry_blocking(waits, timeout(&self.write_timeout), PollFlags::OUT, || {
+            self.write_now(bytes)
+        })
     }
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
@@ -533,7 +634,8 @@ impl Session {
     /// `rustls` reports the error for an oversized record.
     fn has_record(&self) -> bool {
         let length = self.record_bytes();
-        self.record.len() >= HEADER_BYTES && (self.record.len() >= length || length > RECORD_BYTES_MAX)
+        self.record.len() >= HEADER_BYTES
+            && (self.record.len() >= length || length > RECORD_BYTES_MAX)
     }
     fn missing(&self) -> usize {
         self.record_bytes().saturating_sub(self.record.len()).max(1)
@@ -542,7 +644,11 @@ impl Session {
     /// Reads up to `bytes_max` from the socket.
     fn fill(&mut self, socket: &TcpStream, bytes_max: usize) -> io::Result<usize> {
         let mut taken = [0; TAKEN_BYTES_MAX];
-        let (n, _) = rustix::net::recv(socket, &mut taken[..bytes_max.min(TAKEN_BYTES_MAX)], RecvFlags::DONTWAIT)?;
+        let (n, _) = rustix::net::recv(
+            socket,
+            &mut taken[..bytes_max.min(TAKEN_BYTES_MAX)],
+            RecvFlags::DONTWAIT,
+        )?;
         self.record.extend_from_slice(&taken[..n]);
         Ok(n)
     }
@@ -550,7 +656,11 @@ impl Session {
     /// Returns 0 at EOF, and `WouldBlock` if there is no plaintext.
     fn take_plaintext(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.check()?;
-        self.connection.as_mut().expect("it is secured").reader().read(into)
+        self.connection
+            .as_mut()
+            .expect("it is secured")
+            .reader()
+            .read(into)
     }
 }
 
@@ -574,7 +684,12 @@ impl Write for Now<'_> {
         Ok(rustix::net::send(self.0, bytes, SEND_FLAGS)?)
     }
     fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        Ok(rustix::net::sendmsg(self.0, pieces, &mut Default::default(), SEND_FLAGS)?)
+        Ok(rustix::net::sendmsg(
+            self.0,
+            pieces,
+            &mut Default::default(),
+            SEND_FLAGS,
+        )?)
     }
     fn flush(&mut self) -> io::Result<()> {
         Ok(())

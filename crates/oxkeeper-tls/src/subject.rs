@@ -6,7 +6,9 @@
 use rustls::pki_types::CertificateDer;
 use std::fmt::Write;
 use x509_parser::der_parser::ber::Tag;
-use x509_parser::prelude::{AttributeTypeAndValue, FromDer, RelativeDistinguishedName, X509Certificate, X509Name};
+use x509_parser::prelude::{
+    AttributeTypeAndValue, FromDer, RelativeDistinguishedName, X509Certificate, X509Name,
+};
 
 /// The attributes with short names. The others are printed as OIDs.
 const NAMES: &[(&str, &str)] = &[
@@ -44,24 +46,35 @@ pub(crate) fn canonical_part(part: &RelativeDistinguishedName<'_>) -> Vec<String
 }
 
 fn fold(text: &str) -> String {
-    text.to_lowercase().split_whitespace().collect::<Vec<_>>().join(" ")
+    text.to_lowercase()
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 pub(crate) fn text(name: &X509Name<'_>) -> String {
-    let parts: Vec<Vec<String>> = name.iter().map(|part| part.iter().map(attribute).collect()).collect();
+    let parts: Vec<Vec<String>> = name
+        .iter()
+        .map(|part| part.iter().map(attribute).collect())
+        .collect();
     let parts: Vec<String> = parts.iter().rev().map(|values| values.join("+")).collect();
     parts.join(",")
 }
 
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     let number = attribute.attr_type().to_id_string();
-    let name = NAMES.iter().find(|(id, _)| *id == number).map(|(_, name)| *name);
+    let name = NAMES
+        .iter()
+        .find(|(id, _)| *id == number)
+        .map(|(_, name)| *name);
     match (name, java_value(attribute)) {
         (Some(name), Some(value)) => format!("{name}={}", escaped(&value)),
         (name, _) => {
             let mut text = format!("{}=#", name.unwrap_or(&number));
-            let der = x509_parser::asn1_rs::ToDer::to_der_vec(attribute.attr_value()).unwrap_or_default();
-            der.iter().for_each(|byte| write!(text, "{byte:02x}").expect("writing to a string"));
+            let der =
+                x509_parser::asn1_rs::ToDer::to_der_vec(attribute.attr_value()).unwrap_or_default();
+            der.iter()
+                .for_each(|byte| write!(text, "{byte:02x}").expect("writing to a string"));
             text
         }
     }
@@ -69,10 +82,18 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
 
 /// Java 17 decodes every string type as UTF-8, even T61String and BMPString, and existing ACLs hold the result.
 fn java_value(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
-    let strings =
-        [Tag::Utf8String, Tag::PrintableString, Tag::Ia5String, Tag::T61String, Tag::GeneralString, Tag::BmpString];
+    let strings = [
+        Tag::Utf8String,
+        Tag::PrintableString,
+        Tag::Ia5String,
+        Tag::T61String,
+        Tag::GeneralString,
+        Tag::BmpString,
+    ];
     let value = attribute.attr_value();
-    strings.contains(&value.tag()).then(|| String::from_utf8_lossy(value.data).into_owned())
+    strings
+        .contains(&value.tag())
+        .then(|| String::from_utf8_lossy(value.data).into_owned())
 }
 
 /// The value decoded according to its string type, for host names.
@@ -84,7 +105,9 @@ pub(crate) fn value(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
             Some(bytes.iter().copied().map(char::from).collect())
         }
         Tag::BmpString => {
-            let units = bytes.chunks_exact(2).map(|unit| u16::from_be_bytes([unit[0], unit[1]]));
+            let units = bytes
+                .chunks_exact(2)
+                .map(|unit| u16::from_be_bytes([unit[0], unit[1]]));
             String::from_utf16(&units.collect::<Vec<_>>()).ok()
         }
         _ => None,

@@ -12,7 +12,9 @@ use crate::revocation::Revocation;
 use crate::{names, subject};
 use rules::Role;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key,
+};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
@@ -36,17 +38,37 @@ pub struct Trust {
 
 impl Trust {
     /// Fails if none of the certificates can be parsed.
-    pub fn new(certificates: Vec<CertificateDer<'static>>, provider: Arc<CryptoProvider>) -> Result<Trust, String> {
-        let mut trust = Trust { certificates: Vec::new(), subjects: Vec::new(), provider, revocation: None };
+    pub fn new(
+        certificates: Vec<CertificateDer<'static>>,
+        provider: Arc<CryptoProvider>,
+    ) -> Result<Trust, String> {
+        let mut trust = Trust {
+            certificates: Vec::new(),
+            subjects: Vec::new(),
+            provider,
+            revocation: None,
+        };
         for der in certificates {
-            let Ok(certificate) = rules::parse(&der) else { continue };
-            trust.subjects.push(certificate.subject().as_raw().to_vec().into());
-            trust.certificates.push((subject::canonical(certificate.subject()), der));
+            let Ok(certificate) = rules::parse(&der) else {
+                continue;
+            };
+            trust
+                .subjects
+                .push(certificate.subject().as_raw().to_vec().into());
+            trust
+                .certificates
+                .push((subject::canonical(certificate.subject()), der));
         }
         if trust.certificates.is_empty() {
             return Err("none of its certificates is valid X.509".to_owned());
         }
-        if trust.subjects.iter().map(|subject| 2 + subject.as_ref().len()).sum::<usize>() > SUBJECTS_BYTES_MAX {
+        if trust
+            .subjects
+            .iter()
+            .map(|subject| 2 + subject.as_ref().len())
+            .sum::<usize>()
+            > SUBJECTS_BYTES_MAX
+        {
             trust.subjects = Vec::new();
         }
         Ok(trust)
@@ -54,7 +76,10 @@ impl Trust {
 
     pub(crate) fn with_revocation(self, revocation: Option<Arc<Revocation>>) -> Trust {
         if let Some(revocation) = &revocation {
-            let anchors = self.certificates.iter().filter_map(|(_, der)| rules::parse(der).ok());
+            let anchors = self
+                .certificates
+                .iter()
+                .filter_map(|(_, der)| rules::parse(der).ok());
             anchors.for_each(|anchor| revocation.track(&anchor, self.algorithms()));
         }
         Trust { revocation, ..self }
@@ -67,7 +92,11 @@ impl Trust {
         role: Role,
         now: UnixTime,
     ) -> Result<(), Error> {
-        if self.certificates.iter().any(|(_, pinned)| pinned == certificate) {
+        if self
+            .certificates
+            .iter()
+            .any(|(_, pinned)| pinned == certificate)
+        {
             return signature::check_key_size(&rules::parse(certificate)?);
         }
         path::check(self, certificate, others, role, now)
@@ -82,7 +111,12 @@ impl Trust {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        signature::check_tls12(rules::parse(certificate)?.public_key(), message, signed, self.algorithms())?;
+        signature::check_tls12(
+            rules::parse(certificate)?.public_key(),
+            message,
+            signed,
+            self.algorithms(),
+        )?;
         Ok(HandshakeSignatureValid::assertion())
     }
     fn tls13(
@@ -92,7 +126,12 @@ impl Trust {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let certificate = rules::parse(certificate)?;
-        verify_tls13_signature_with_raw_key(message, &certificate.public_key().raw.into(), signed, self.algorithms())
+        verify_tls13_signature_with_raw_key(
+            message,
+            &certificate.public_key().raw.into(),
+            signed,
+            self.algorithms(),
+        )
     }
     fn schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms().supported_schemes()
@@ -120,7 +159,9 @@ impl ClientCertVerifier for OfClients {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.check(certificate, others, Role::Client, now).map(|()| ClientCertVerified::assertion())
+        self.trust
+            .check(certificate, others, Role::Client, now)
+            .map(|()| ClientCertVerified::assertion())
     }
     fn verify_tls12_signature(
         &self,
@@ -165,7 +206,9 @@ impl ServerCertVerifier for OfServer {
         self.trust.check(certificate, others, Role::Server, now)?;
         if self.named
             && let Err(why) = names::check(certificate, &host.to_str())
-            && self.address.is_none_or(|address| names::check(certificate, &address.to_string()).is_err())
+            && self
+                .address
+                .is_none_or(|address| names::check(certificate, &address.to_string()).is_err())
         {
             return Err(Error::General(why));
         }

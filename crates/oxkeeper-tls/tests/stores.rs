@@ -7,8 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 fn file(name: &str) -> StoreFile {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/stores").join(name);
-    StoreFile { password: "secret".into(), ..StoreFile::new(path) }
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/stores")
+        .join(name);
+    StoreFile {
+        password: "secret".into(),
+        ..StoreFile::new(path)
+    }
 }
 
 #[test]
@@ -31,20 +36,30 @@ fn a_key_and_its_certificates_are_found_in_every_form() {
         (options.key_store, options.trust_store) = (Some(file(name)), Some(file("ca.pem")));
         Context::for_both(options, Reload::Never).unwrap();
     }
-    let as_jks = StoreFile { kind: Some(StoreKind::Jks), ..file("member.p12") };
-    assert_eq!(store::identity(&as_jks).unwrap().chain, expected.chain, "Java takes one for the other");
+    let as_jks = StoreFile {
+        kind: Some(StoreKind::Jks),
+        ..file("member.p12")
+    };
+    assert_eq!(
+        store::identity(&as_jks).unwrap().chain,
+        expected.chain,
+        "Java takes one for the other"
+    );
 }
 
 /// TLS 1.2 and 1.3 prove possession of the key in different ways.
 #[test]
 fn certificates_of_version_1_are_taken_from_a_known_issuer() {
     const TIMEOUT: Duration = Duration::from_secs(60);
-    for (version, issuer, is_taken) in
-        [("TLSv1.2", "ca.pem", true), ("TLSv1.3", "ca.pem", true), ("TLSv1.3", "subject-plain.pem", false)]
-    {
+    for (version, issuer, is_taken) in [
+        ("TLSv1.2", "ca.pem", true),
+        ("TLSv1.3", "ca.pem", true),
+        ("TLSv1.3", "subject-plain.pem", false),
+    ] {
         let mut options = Options::new("ssl.");
         options.protocols = vec![version.into()];
-        (options.key_store, options.trust_store) = (Some(file("version1.pem")), Some(file("ca.pem")));
+        (options.key_store, options.trust_store) =
+            (Some(file("version1.pem")), Some(file("ca.pem")));
         let client = Arc::new(Context::for_client(options.clone(), Reload::Never).unwrap());
         options.trust_store = Some(file(issuer));
         let server = Arc::new(Context::for_server(options, Reload::Never).unwrap());
@@ -66,23 +81,58 @@ fn trusted_certificates_are_found_in_every_form() {
     for name in ["trust.p12", "trust-legacy.p12", "trust.jks", "trust.bcfks"] {
         assert_eq!(store::trusted(&file(name)).unwrap(), expected, "{name}");
     }
-    let without = StoreFile { password: "".into(), ..file("trust.jks") };
-    assert_eq!(store::trusted(&without).unwrap(), expected, "certificates are no secret");
+    let without = StoreFile {
+        password: "".into(),
+        ..file("trust.jks")
+    };
+    assert_eq!(
+        store::trusted(&without).unwrap(),
+        expected,
+        "certificates are no secret"
+    );
 }
 
 #[test]
 fn a_store_that_cannot_be_used_says_why() {
-    let wrong = |name: &str| StoreFile { password: "wrong".into(), ..file(name) };
+    let wrong = |name: &str| StoreFile {
+        password: "wrong".into(),
+        ..file(name)
+    };
     for (found, why) in [
-        (store::identity(&wrong("member.p12")).err(), "member.p12: the password is wrong"),
-        (store::identity(&wrong("member.jks")).err(), "member.jks: the password is wrong"),
-        (store::identity(&wrong("member.bcfks")).err(), "member.bcfks: the password is wrong"),
-        (store::identity(&wrong("encrypted.pem")).err(), "the password is wrong"),
-        (store::identity(&StoreFile { password: "".into(), ..file("encrypted.pem") }).err(), "no password is set"),
+        (
+            store::identity(&wrong("member.p12")).err(),
+            "member.p12: the password is wrong",
+        ),
+        (
+            store::identity(&wrong("member.jks")).err(),
+            "member.jks: the password is wrong",
+        ),
+        (
+            store::identity(&wrong("member.bcfks")).err(),
+            "member.bcfks: the password is wrong",
+        ),
+        (
+            store::identity(&wrong("encrypted.pem")).err(),
+            "the password is wrong",
+        ),
+        (
+            store::identity(&StoreFile {
+                password: "".into(),
+                ..file("encrypted.pem")
+            })
+            .err(),
+            "no password is set",
+        ),
         (store::identity(&file("trust.jks")).err(), "no private key"),
         (store::identity(&file("ca.pem")).err(), "no private key"),
-        (store::trusted(&file("member.p12")).err(), "no trusted certificate"),
-        (store::trusted(&file("make")).err(), "unknown file extension"),
+        (
+            store::trusted(&file("member.p12")).err(),
+            "no trusted certificate",
+        ),
+        (
+            store::trusted(&file("make")).err(),
+            "unknown file extension",
+        ),
     ] {
         let error = found.expect(why).to_string();
         assert!(error.contains(why), "{why}: {error}");
@@ -110,12 +160,18 @@ fn damaged_stores_are_refused() {
     for name in ["member.jks", "trust.jks"] {
         let whole = std::fs::read(file(name).path).unwrap();
         for at in (0..whole.len()).step_by(7) {
-            for bytes in [whole[..at].to_vec(), [&whole[..at], &[!whole[at]], &whole[at + 1..]].concat()] {
+            for bytes in [
+                whole[..at].to_vec(),
+                [&whole[..at], &[!whole[at]], &whole[at + 1..]].concat(),
+            ] {
                 std::fs::write(&path, bytes).unwrap();
                 // Without a password there is no checksum either.
                 for password in ["secret", ""] {
-                    let store =
-                        StoreFile { password: password.into(), kind: Some(StoreKind::Jks), ..StoreFile::new(&path) };
+                    let store = StoreFile {
+                        password: password.into(),
+                        kind: Some(StoreKind::Jks),
+                        ..StoreFile::new(&path)
+                    };
                     let found = store::identity(&store);
                     assert!(found.is_err(), "{name}, byte {at}");
                     let _ = store::trusted(&store);
@@ -129,8 +185,14 @@ fn damaged_stores_are_refused() {
 #[test]
 fn subjects_are_printed_as_java_does() {
     for (name, expected) in [
-        ("plain", r"CN=client one,OU=Ops,O=Example\, Inc.,L=Munich,ST=Bavaria,C=DE"),
-        ("signs", r#"CN=a\+b\=c\<d\>\;e\"f\\g\#h,UID=u1,DC=example,DC=org"#),
+        (
+            "plain",
+            r"CN=client one,OU=Ops,O=Example\, Inc.,L=Munich,ST=Bavaria,C=DE",
+        ),
+        (
+            "signs",
+            r#"CN=a\+b\=c\<d\>\;e\"f\\g\#h,UID=u1,DC=example,DC=org"#,
+        ),
         (
             "numbers",
             "STREET=Main 1,2.5.4.4=#0c02446f,2.5.4.42=#0c024a6f,2.5.4.12=#0c024472,2.5.4.5=#13023432,\
@@ -141,7 +203,11 @@ fn subjects_are_printed_as_java_does() {
         ("spaces", r"O=\ \ a  b\ \ ,CN=\ "),
     ] {
         let found = store::trusted(&file(&format!("subject-{name}.pem"))).unwrap();
-        assert_eq!(subject::subject(&found[0]).as_deref(), Some(expected), "{name}");
+        assert_eq!(
+            subject::subject(&found[0]).as_deref(),
+            Some(expected),
+            "{name}"
+        );
     }
 }
 
@@ -156,7 +222,10 @@ fn reads_kubernetes_secrets_and_separate_key_files() {
     std::fs::write(dir.join("tls.crt"), certificates.trim_end()).unwrap();
     std::fs::copy(file("ca.pem").path, dir.join("ca.crt")).unwrap();
     let expected = store::identity(&file("member.pem")).unwrap().chain;
-    let apart = StoreFile { key_path: Some(dir.join("tls.key")), ..StoreFile::new(dir.join("tls.crt")) };
+    let apart = StoreFile {
+        key_path: Some(dir.join("tls.key")),
+        ..StoreFile::new(dir.join("tls.crt"))
+    };
     let found = [StoreFile::new(&dir), apart].map(|file| store::identity(&file).unwrap().chain);
     let trusted = store::trusted(&StoreFile::new(&dir)).unwrap();
     assert_eq!(found, [expected.clone(), expected]);
@@ -165,11 +234,28 @@ fn reads_kubernetes_secrets_and_separate_key_files() {
 
 #[test]
 fn bcfks_variants_are_read() {
-    let sha3 = StoreFile { password: "".into(), ..file("sha3-kwp.bcfks") };
-    assert_eq!(store::identity(&sha3).unwrap().key, store::identity(&file("member.bcfks")).unwrap().key);
-    let scrypt = StoreFile { password: "sécret".into(), ..file("scrypt-locked.bcfks") };
-    assert_eq!(store::trusted(&scrypt).unwrap(), store::trusted(&file("ca.pem")).unwrap());
-    assert!(store::identity(&scrypt).unwrap_err().to_string().contains("cannot decrypt the key \"member\""));
+    let sha3 = StoreFile {
+        password: "".into(),
+        ..file("sha3-kwp.bcfks")
+    };
+    assert_eq!(
+        store::identity(&sha3).unwrap().key,
+        store::identity(&file("member.bcfks")).unwrap().key
+    );
+    let scrypt = StoreFile {
+        password: "sécret".into(),
+        ..file("scrypt-locked.bcfks")
+    };
+    assert_eq!(
+        store::trusted(&scrypt).unwrap(),
+        store::trusted(&file("ca.pem")).unwrap()
+    );
+    assert!(
+        store::identity(&scrypt)
+            .unwrap_err()
+            .to_string()
+            .contains("cannot decrypt the key \"member\"")
+    );
 }
 
 #[test]
@@ -179,9 +265,14 @@ fn a_corrupt_bcfks_store_is_refused() {
     let whole = std::fs::read(file("sha3-kwp.bcfks").path).unwrap();
     // The integrity check at the end is parsed before anything is authenticated.
     for at in (0..whole.len()).filter(|at| at % 97 == 0 || at + 200 > whole.len() && at % 3 == 0) {
-        for bytes in [whole[..at].to_vec(), [&whole[..at], &[!whole[at]], &whole[at + 1..]].concat()] {
+        for bytes in [
+            whole[..at].to_vec(),
+            [&whole[..at], &[!whole[at]], &whole[at + 1..]].concat(),
+        ] {
             std::fs::write(&path, bytes).unwrap();
-            let error = store::trusted(&StoreFile::new(&path)).unwrap_err().to_string();
+            let error = store::trusted(&StoreFile::new(&path))
+                .unwrap_err()
+                .to_string();
             assert!(error.contains("the file is corrupt"), "byte {at}: {error}");
         }
     }

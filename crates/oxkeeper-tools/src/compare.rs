@@ -57,20 +57,29 @@ fn comparer(words: &[String], console: &mut Console<'_>) -> Outcome {
     let number = |option| -> Result<i64, Stopped> {
         let text = value(option);
         let parsed = text.parse::<i32>();
-        Ok(parsed.map_err(|_| Stopped::uncaught(format!("-{option} {text}: expected a whole number")))?.into())
+        Ok(parsed
+            .map_err(|_| Stopped::uncaught(format!("-{option} {text}: expected a whole number")))?
+            .into())
     };
     let (bytes, nodes) = (number('b')?, number('n')?);
     writeln!(console.out, "Successfully parsed options!")?;
     let (left, right) = (load(value('l'), console)?, load(value('r'), console)?);
     write!(console.out, "{}\n{}\n", left.overview(), right.overview())?;
     let is_interactive = given.has('i');
-    let comparison =
-        Comparison { left, right, bytes, nodes, is_detailed: given.has('d') || is_interactive, debug: given.has('d') };
+    let comparison = Comparison {
+        left,
+        right,
+        bytes,
+        nodes,
+        is_detailed: given.has('d') || is_interactive,
+        debug: given.has('d'),
+    };
     if is_interactive {
         comparison.run_interactive(console)?;
     } else {
         comparison.write_limits(console.out)?;
-        (0..comparison.depths()).try_for_each(|depth| comparison.write_depth(depth, console.out))?;
+        (0..comparison.depths())
+            .try_for_each(|depth| comparison.write_depth(depth, console.out))?;
     }
     writeln!(console.out, "All layers compared.")?;
     Ok(())
@@ -82,9 +91,16 @@ fn load(name: &str, console: &mut Console<'_>) -> Result<Sums, Stopped> {
     let snapshot = Snapshot::load(path, console)?;
     let (seconds, started) = (started.elapsed().as_secs_f64(), Instant::now());
     let file = path.file_name().unwrap_or_default().to_string_lossy();
-    writeln!(console.out, "Deserialized snapshot in {file} in {seconds:.6} seconds")?;
+    writeln!(
+        console.out,
+        "Deserialized snapshot in {file} in {seconds:.6} seconds"
+    )?;
     let sums = Sums::of(&snapshot.tree);
-    writeln!(console.out, "Processed data tree in {:.6} seconds", started.elapsed().as_secs_f64())?;
+    writeln!(
+        console.out,
+        "Processed data tree in {:.6} seconds",
+        started.elapsed().as_secs_f64()
+    )?;
     Ok(sums)
 }
 
@@ -111,44 +127,77 @@ impl Sums {
         let mut open: Vec<(i64, i64)> = Vec::new();
         for step in walk(tree.node("/").expect("every tree has a root")) {
             match step {
-                Step::Enter(node, _) => open.push((node.data().map_or(0, |data| data.len() as i64), 0)),
+                Step::Enter(node, _) => {
+                    open.push((node.data().map_or(0, |data| data.len() as i64), 0))
+                }
                 Step::Leave(node, depth) => {
                     let (bytes, nodes) = open.pop().expect("it was entered");
                     if let Some(parent) = open.last_mut() {
                         *parent = (parent.0 + bytes, parent.1 + nodes + 1);
                     }
-                    let label = if depth == 0 { String::new() } else { node.path() };
+                    let label = if depth == 0 {
+                        String::new()
+                    } else {
+                        node.path()
+                    };
                     by_depth.resize_with(by_depth.len().max(depth + 1), Vec::new);
-                    by_depth[depth].push(Sum { label, bytes, nodes });
+                    by_depth[depth].push(Sum {
+                        label,
+                        bytes,
+                        nodes,
+                    });
                 }
             }
         }
-        by_depth.iter_mut().for_each(|sums| sums.sort_by(|a, b| order(&a.label, &b.label)));
-        let positions = by_depth
-            .iter()
-            .enumerate()
-            .flat_map(|(depth, sums)| sums.iter().enumerate().map(move |(at, sum)| (sum.label.clone(), (depth, at))));
-        Sums { positions: positions.collect(), by_depth }
+        by_depth
+            .iter_mut()
+            .for_each(|sums| sums.sort_by(|a, b| order(&a.label, &b.label)));
+        let positions = by_depth.iter().enumerate().flat_map(|(depth, sums)| {
+            sums.iter()
+                .enumerate()
+                .map(move |(at, sum)| (sum.label.clone(), (depth, at)))
+        });
+        Sums {
+            positions: positions.collect(),
+            by_depth,
+        }
     }
 
     fn overview(&self) -> String {
         let (count, bytes) = (self.positions.len(), self.by_depth[0][0].bytes);
-        let mut text = format!("Node count: {count}\nTotal size: {bytes}\nMax depth: {}\n", self.by_depth.len());
+        let mut text = format!(
+            "Node count: {count}\nTotal size: {bytes}\nMax depth: {}\n",
+            self.by_depth.len()
+        );
         for (depth, sums) in self.by_depth.iter().enumerate() {
-            text.push_str(&format!("Count of nodes at depth {depth}: {}\n", sums.len()));
+            text.push_str(&format!(
+                "Count of nodes at depth {depth}: {}\n",
+                sums.len()
+            ));
         }
         text
     }
 
     fn at_depth(&self, depth: usize) -> Vec<&Sum> {
-        self.by_depth.get(depth).map_or_else(Vec::new, |sums| sums.iter().collect())
+        self.by_depth
+            .get(depth)
+            .map_or_else(Vec::new, |sums| sums.iter().collect())
     }
 
     /// The children of a node, or `None` if it does not exist.
     fn children(&self, path: &str) -> Option<Vec<&Sum>> {
         let (depth, _) = self.positions.get(path)?;
-        let is_child = |sum: &&Sum| sum.label.rsplit_once('/').is_some_and(|(parent, _)| parent == path);
-        Some(self.at_depth(depth + 1).into_iter().filter(is_child).collect())
+        let is_child = |sum: &&Sum| {
+            sum.label
+                .rsplit_once('/')
+                .is_some_and(|(parent, _)| parent == path)
+        };
+        Some(
+            self.at_depth(depth + 1)
+                .into_iter()
+                .filter(is_child)
+                .collect(),
+        )
     }
 }
 
@@ -193,8 +242,15 @@ impl Comparison {
             write!(console.out, "Current depth is {depth}\n{PROMPT}")?;
             console.out.flush()?;
             let mut line = String::new();
-            if console.input.read_line(&mut line).map_err(Stopped::uncaught)? == 0 {
-                return Err(Stopped::uncaught("the input ended before all depths were shown"));
+            if console
+                .input
+                .read_line(&mut line)
+                .map_err(Stopped::uncaught)?
+                == 0
+            {
+                return Err(Stopped::uncaught(
+                    "the input ended before all depths were shown",
+                ));
             }
             let input = line.trim_end_matches(['\n', '\r']);
             self.write_limits(console.out)?;
@@ -204,7 +260,10 @@ impl Comparison {
             } else if input.starts_with('/') {
                 self.write_children(input, console.out)?;
             } else if let Ok(wanted) = input.parse::<i32>() {
-                let Some(wanted) = usize::try_from(wanted).ok().filter(|wanted| *wanted <= last) else {
+                let Some(wanted) = usize::try_from(wanted)
+                    .ok()
+                    .filter(|wanted| *wanted <= last)
+                else {
                     writeln!(console.out, "Depth must be in range [0, {last}]")?;
                     continue;
                 };
@@ -225,8 +284,13 @@ impl Comparison {
     fn write_children(&self, path: &str, out: &mut dyn Write) -> io::Result<()> {
         writeln!(out, "Analysis for node {path}")?;
         match (self.left.children(path), self.right.children(path)) {
-            (None, None) => writeln!(out, "Path {path} is neither found in left tree nor right tree."),
-            (left, right) => self.write_pairs(&left.unwrap_or_default(), &right.unwrap_or_default(), out),
+            (None, None) => writeln!(
+                out,
+                "Path {path} is neither found in left tree nor right tree."
+            ),
+            (left, right) => {
+                self.write_pairs(&left.unwrap_or_default(), &right.unwrap_or_default(), out)
+            }
         }
     }
 
@@ -241,7 +305,8 @@ impl Comparison {
                 (Some(a), Some(b)) => {
                     let order = order(&a.label, &b.label);
                     if self.debug {
-                        let which = ["left is less", "same", "right is less"][(order as i8 + 1) as usize];
+                        let which =
+                            ["left is less", "same", "right is less"][(order as i8 + 1) as usize];
                         writeln!(out, "Comparing {} to {}\n{which}", a.label, b.label)?;
                     }
                     order
@@ -259,22 +324,43 @@ impl Comparison {
     }
 
     fn write_single(&self, side: &str, sum: &Sum, out: &mut dyn Write) -> io::Result<()> {
-        let Sum { label, bytes, nodes } = sum;
+        let Sum {
+            label,
+            bytes,
+            nodes,
+        } = sum;
         if *bytes > self.bytes || *nodes > self.nodes {
             let found = format!("Node {label} found only in {side} tree.");
-            return writeln!(out, "{found} Descendant size: {bytes}. Descendant count: {nodes}");
+            return writeln!(
+                out,
+                "{found} Descendant size: {bytes}. Descendant count: {nodes}"
+            );
         }
-        if self.is_detailed { writeln!(out, "Filtered {side} node {label} of size {bytes}") } else { Ok(()) }
+        if self.is_detailed {
+            writeln!(out, "Filtered {side} node {label} of size {bytes}")
+        } else {
+            Ok(())
+        }
     }
 
     fn write_both(&self, left: &Sum, right: &Sum, out: &mut dyn Write) -> io::Result<()> {
-        let (label, bytes, nodes) = (&left.label, right.bytes - left.bytes, right.nodes - left.nodes);
+        let (label, bytes, nodes) = (
+            &left.label,
+            right.bytes - left.bytes,
+            right.nodes - left.nodes,
+        );
         if bytes.abs() > self.bytes || nodes.abs() > self.nodes {
-            return writeln!(out, "Node {label} found in both trees. Delta: {bytes} bytes, {nodes} descendants");
+            return writeln!(
+                out,
+                "Node {label} found in both trees. Delta: {bytes} bytes, {nodes} descendants"
+            );
         }
         if self.is_detailed {
             let (left, right) = (left.bytes, right.bytes);
-            writeln!(out, "Filtered node {label} of left size {left}, right size {right}")
+            writeln!(
+                out,
+                "Filtered node {label} of left size {left}, right size {right}"
+            )
         } else {
             Ok(())
         }

@@ -21,7 +21,10 @@ pub type Outcome = Result<(), Stopped>;
 
 impl Stopped {
     pub fn new(code: u8, text: impl Into<String>) -> Stopped {
-        Stopped { text: text.into(), code }
+        Stopped {
+            text: text.into(),
+            code,
+        }
     }
     /// Exits with 1, like a Java program after an uncaught exception, but prints one line instead of a stack trace.
     pub fn uncaught(why: impl std::fmt::Display) -> Stopped {
@@ -43,13 +46,22 @@ impl From<io::Error> for Stopped {
 pub fn run(tool: impl FnOnce(&mut Console<'_>) -> Outcome) -> ExitCode {
     let (mut input, mut err) = (io::stdin().lock(), io::stderr().lock());
     let mut out = BufWriter::new(io::stdout().lock());
-    ExitCode::from(finish(tool, &mut Console { input: &mut input, out: &mut out, err: &mut err }))
+    ExitCode::from(finish(
+        tool,
+        &mut Console {
+            input: &mut input,
+            out: &mut out,
+            err: &mut err,
+        },
+    ))
 }
 
 /// Runs a tool and returns its exit code.
 pub fn finish(tool: impl FnOnce(&mut Console<'_>) -> Outcome, console: &mut Console<'_>) -> u8 {
     let outcome = tool(console).and_then(|()| Ok(console.out.flush()?));
-    let Err(Stopped { text, code }) = outcome else { return 0 };
+    let Err(Stopped { text, code }) = outcome else {
+        return 0;
+    };
     // Flush the output before the error message. A failure to write either cannot be reported.
     let _ = console.out.flush();
     if !text.is_empty() {
@@ -60,8 +72,22 @@ pub fn finish(tool: impl FnOnce(&mut Console<'_>) -> Outcome, console: &mut Cons
 
 /// Runs a tool on `input`, and returns its exit code, output and error output.
 #[cfg(test)]
-pub fn run_captured(input: &str, tool: impl FnOnce(&mut Console<'_>) -> Outcome) -> (u8, String, String) {
+pub fn run_captured(
+    input: &str,
+    tool: impl FnOnce(&mut Console<'_>) -> Outcome,
+) -> (u8, String, String) {
     let (mut input, mut out, mut err) = (input.as_bytes(), Vec::new(), Vec::new());
-    let code = finish(tool, &mut Console { input: &mut input, out: &mut out, err: &mut err });
-    (code, String::from_utf8(out).unwrap(), String::from_utf8(err).unwrap())
+    let code = finish(
+        tool,
+        &mut Console {
+            input: &mut input,
+            out: &mut out,
+            err: &mut err,
+        },
+    );
+    (
+        code,
+        String::from_utf8(out).unwrap(),
+        String::from_utf8(err).unwrap(),
+    )
 }

@@ -41,16 +41,27 @@ enum Source {
     Files(Box<Place>, Zxid),
 }
 
-fn hash(words: &[String], read_config: ReadConfig<'_>, query: Ask<'_>, console: &mut Console<'_>) -> Outcome {
+fn hash(
+    words: &[String],
+    read_config: ReadConfig<'_>,
+    query: Ask<'_>,
+    console: &mut Console<'_>,
+) -> Outcome {
     let (mut at, mut log_dir, mut names) = (None, None, Vec::new());
     let mut words = words.iter().map(String::as_str);
     while let Some(word) = words.next() {
-        let mut value = || words.next().ok_or_else(|| cannot(format!("{word} needs a value\n{USAGE}")));
+        let mut value = || {
+            words
+                .next()
+                .ok_or_else(|| cannot(format!("{word} needs a value\n{USAGE}")))
+        };
         match word {
             "--help" | "-h" => return Ok(writeln!(console.out, "{USAGE}")?),
             "--at" => at = Some(zxid(value()?)?),
             "--log-dir" => log_dir = Some(value()?),
-            word if word.starts_with('-') => return Err(cannot(format!("unexpected argument {word}\n{USAGE}"))),
+            word if word.starts_with('-') => {
+                return Err(cannot(format!("unexpected argument {word}\n{USAGE}")));
+            }
             word => names.push(word),
         }
     }
@@ -63,34 +74,61 @@ fn hash(words: &[String], read_config: ReadConfig<'_>, query: Ask<'_>, console: 
         .collect::<Result<Vec<Source>, Stopped>>()?;
     let at = match at {
         Some(at) => at,
-        None => {
-            common(&sources).ok_or_else(|| cannot("the sources have no zxid in common; retry after 128 more writes"))?
-        }
+        None => common(&sources).ok_or_else(|| {
+            cannot("the sources have no zxid in common; retry after 128 more writes")
+        })?,
     };
     let mut hashes = Vec::new();
     for (name, source) in names.iter().zip(&sources) {
-        let hash = source.at(at).map_err(|why| cannot(format!("{name}: {why}")))?;
+        let hash = source
+            .at(at)
+            .map_err(|why| cannot(format!("{name}: {why}")))?;
         // The format of the four-letter word, followed by the source's name if there are several.
-        let suffix = if names.len() > 1 { format!("  {name}") } else { String::new() };
+        let suffix = if names.len() > 1 {
+            format!("  {name}")
+        } else {
+            String::new()
+        };
         writeln!(console.out, "{:x}: {}{suffix}", at.0, hash as i64)?;
         hashes.push(hash);
     }
-    if hashes.iter().all(|hash| *hash == hashes[0]) { Ok(()) } else { Err(Stopped::new(1, "the hashes differ")) }
+    if hashes.iter().all(|hash| *hash == hashes[0]) {
+        Ok(())
+    } else {
+        Err(Stopped::new(1, "the hashes differ"))
+    }
 }
 
 /// The latest zxid that all sources have a hash for. Files can supply any zxid, so the servers determine it.
 fn common(sources: &[Source]) -> Option<Zxid> {
     let last = sources.iter().map(Source::last).min()??;
-    let servers: Vec<&Vec<(Zxid, u64)>> =
-        sources.iter().filter_map(|source| if let Source::Server(all) = source { Some(all) } else { None }).collect();
-    let Some((first, others)) = servers.split_first() else { return Some(last) };
+    let servers: Vec<&Vec<(Zxid, u64)>> = sources
+        .iter()
+        .filter_map(|source| {
+            if let Source::Server(all) = source {
+                Some(all)
+            } else {
+                None
+            }
+        })
+        .collect();
+    let Some((first, others)) = servers.split_first() else {
+        return Some(last);
+    };
     let has_hash = |all: &Vec<(Zxid, u64)>, at: Zxid| all.iter().any(|(zxid, _)| *zxid == at);
     let known = first.iter().rev().map(|(zxid, _)| *zxid);
-    known.into_iter().find(|at| *at <= last && others.iter().all(|all| has_hash(all, *at)))
+    known
+        .into_iter()
+        .find(|at| *at <= last && others.iter().all(|all| has_hash(all, *at)))
 }
 
 impl Source {
-    fn open(name: &str, log_dir: Option<&str>, read_config: ReadConfig<'_>, query: Ask<'_>) -> Result<Source, Stopped> {
+    fn open(
+        name: &str,
+        log_dir: Option<&str>,
+        read_config: ReadConfig<'_>,
+        query: Ask<'_>,
+    ) -> Result<Source, Stopped> {
         let named = |why: Stopped| cannot(format!("{name}: {}", why.text));
         if !std::path::Path::new(name).exists()
             && let Some((host, port)) = name.rsplit_once(':')
@@ -102,12 +140,18 @@ impl Source {
         Source::of_files(name, log_dir, read_config).map_err(named)
     }
 
-    fn of_files(name: &str, log_dir: Option<&str>, read_config: ReadConfig<'_>) -> Result<Source, Stopped> {
+    fn of_files(
+        name: &str,
+        log_dir: Option<&str>,
+        read_config: ReadConfig<'_>,
+    ) -> Result<Source, Stopped> {
         let mut place = Place::find(name, log_dir, read_config)?;
         place.recover.tree.digest_enabled = true;
         (place.recover.epochs, place.recover.in_service) = (false, true);
         let disk = Arc::new(OverlayDisk::new(Arc::new(RealDisk)));
-        let last = recover(disk, &place.dirs, &place.recover).map_err(|error| cannot(error.to_string()))?.last;
+        let last = recover(disk, &place.dirs, &place.recover)
+            .map_err(|error| cannot(error.to_string()))?
+            .last;
         Ok(Source::Files(Box::new(place), last))
     }
 
@@ -135,14 +179,17 @@ impl Source {
 fn hash_of_files(place: &Place, at: Zxid) -> Result<u64, String> {
     let disk = Arc::new(OverlayDisk::new(Arc::new(RealDisk)));
     let truncated = truncate_history(&*disk, &place.dirs, at).map_err(|error| error.to_string())?;
-    let recovered = recover(disk, &place.dirs, &place.recover).map_err(|error| error.to_string())?;
+    let recovered =
+        recover(disk, &place.dirs, &place.recover).map_err(|error| error.to_string())?;
     if truncated.is_none() || recovered.last != at {
         return Err(format!(
             "cannot rebuild the state at zxid {at}: there is no earlier snapshot, or no such transaction"
         ));
     }
     if recovered.tree.is_awaiting_snapshot_digest() {
-        return Err(format!("the snapshot is fuzzy and includes changes after zxid {at}: choose a later zxid"));
+        return Err(format!(
+            "the snapshot is fuzzy and includes changes after zxid {at}: choose a later zxid"
+        ));
     }
     Ok(recovered.tree.digest())
 }
@@ -151,14 +198,19 @@ fn hash_of_files(place: &Place, at: Zxid) -> Result<u64, String> {
 fn parse(text: &str) -> Result<Vec<(Zxid, u64)>, Stopped> {
     let line = |line: &str| {
         let (zxid, hash) = line.split_once(": ")?;
-        Some((Zxid(i64::from_str_radix(zxid, 16).ok()?), hash.trim().parse::<i64>().ok()? as u64))
+        Some((
+            Zxid(i64::from_str_radix(zxid, 16).ok()?),
+            hash.trim().parse::<i64>().ok()? as u64,
+        ))
     };
-    let all = text
-        .lines()
-        .map(|response| line(response).ok_or_else(|| cannot(format!("unexpected response: {}", text.trim()))));
+    let all = text.lines().map(|response| {
+        line(response).ok_or_else(|| cannot(format!("unexpected response: {}", text.trim())))
+    });
     let all: Vec<(Zxid, u64)> = all.collect::<Result<_, _>>()?;
     if all.is_empty() {
-        return Err(cannot("no hash yet: a server records one for every 128th zxid after it starts"));
+        return Err(cannot(
+            "no hash yet: a server records one for every 128th zxid after it starts",
+        ));
     }
     Ok(all)
 }
@@ -169,20 +221,33 @@ mod tests {
 
     #[test]
     fn common_zxid_is_the_latest_that_all_sources_have() {
-        let server = |zxids: &[i64]| Source::Server(zxids.iter().map(|zxid| (Zxid(*zxid), 0)).collect());
+        let server =
+            |zxids: &[i64]| Source::Server(zxids.iter().map(|zxid| (Zxid(*zxid), 0)).collect());
         let files = |last| {
-            let place = Place { dirs: oxkeeper_storage::Dirs::new("/d".as_ref(), None), recover: Default::default() };
+            let place = Place {
+                dirs: oxkeeper_storage::Dirs::new("/d".as_ref(), None),
+                recover: Default::default(),
+            };
             Source::Files(Box::new(place), Zxid(last))
         };
-        assert_eq!(common(&[server(&[128, 256, 384]), server(&[256, 384, 512])]), Some(Zxid(384)));
-        assert_eq!(common(&[files(300), server(&[128, 256, 384])]), Some(Zxid(256)));
+        assert_eq!(
+            common(&[server(&[128, 256, 384]), server(&[256, 384, 512])]),
+            Some(Zxid(384))
+        );
+        assert_eq!(
+            common(&[files(300), server(&[128, 256, 384])]),
+            Some(Zxid(256))
+        );
         assert_eq!(common(&[files(300), files(200)]), Some(Zxid(200)));
         assert_eq!(common(&[server(&[128]), server(&[256])]), None);
     }
 
     #[test]
     fn server_responses_are_parsed_or_reported() {
-        assert_eq!(parse("80: 5\n100: -1\n").unwrap(), [(Zxid(128), 5), (Zxid(256), u64::MAX)]);
+        assert_eq!(
+            parse("80: 5\n100: -1\n").unwrap(),
+            [(Zxid(128), 5), (Zxid(256), u64::MAX)]
+        );
         let refusal = "hash is not executed because it is not in the whitelist.";
         assert!(parse(refusal).unwrap_err().text.contains(refusal));
         assert!(parse("").unwrap_err().text.contains("no hash yet"));

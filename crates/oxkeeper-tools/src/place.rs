@@ -1,7 +1,9 @@
 //! Finds a server's directories and recovery options, from a data directory or a configuration file.
 
 use crate::console::Stopped;
-use oxkeeper_storage::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER, LAST_SYNCED, VERSION_DIR};
+use oxkeeper_storage::names::{
+    ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER, LAST_SYNCED, VERSION_DIR,
+};
 use oxkeeper_storage::recovery::replaced;
 use oxkeeper_storage::{DirLock, Dirs, RecoverOptions, check_access};
 use std::path::{Path, PathBuf};
@@ -18,17 +20,30 @@ pub type ReadConfig<'a> = &'a dyn Fn(&Path) -> Result<Place, String>;
 
 impl Place {
     /// `word` is a dataDir, a `replaced-*` directory or a configuration file. `log_dir` is where the first two have their logs.
-    pub fn find(word: &str, log_dir: Option<&str>, read_config: ReadConfig<'_>) -> Result<Place, Stopped> {
+    pub fn find(
+        word: &str,
+        log_dir: Option<&str>,
+        read_config: ReadConfig<'_>,
+    ) -> Result<Place, Stopped> {
         let path = Path::new(word);
         check_access(path).map_err(cannot)?;
         if path.is_file() {
             return read_config(path).map_err(|why| cannot(format!("{word}: {why}")));
         }
-        let data_dir = if path.ends_with(VERSION_DIR) { parent(path) } else { path.to_path_buf() };
-        let is_copy = path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(replaced::PREFIX));
+        let data_dir = if path.ends_with(VERSION_DIR) {
+            parent(path)
+        } else {
+            path.to_path_buf()
+        };
+        let is_copy = path
+            .file_name()
+            .is_some_and(|name| name.to_string_lossy().starts_with(replaced::PREFIX));
         let dirs = match log_dir {
             _ if !is_copy => Dirs::new(&data_dir, log_dir.map(Path::new)),
-            logs => Dirs { snapshots: path.into(), logs: logs.unwrap_or(word).into() },
+            logs => Dirs {
+                snapshots: path.into(),
+                logs: logs.unwrap_or(word).into(),
+            },
         };
         for dir in [&dirs.snapshots, &dirs.logs] {
             check_access(dir).map_err(cannot)?;
@@ -40,10 +55,21 @@ impl Place {
             }
         }
         // Only an ensemble member has epoch files.
-        let epochs = [CURRENT_EPOCH, ACCEPTED_EPOCH].iter().any(|name| dirs.snapshots.join(name).exists());
+        let epochs = [CURRENT_EPOCH, ACCEPTED_EPOCH]
+            .iter()
+            .any(|name| dirs.snapshots.join(name).exists());
         // A server writes these only if its peers can repair it.
-        let heals = [LAST_SYNCED, DEGRADED_MARKER].iter().any(|name| dirs.snapshots.join(name).exists());
-        Ok(Place { dirs, recover: RecoverOptions { epochs: epochs || heals, heals, ..RecoverOptions::default() } })
+        let heals = [LAST_SYNCED, DEGRADED_MARKER]
+            .iter()
+            .any(|name| dirs.snapshots.join(name).exists());
+        Ok(Place {
+            dirs,
+            recover: RecoverOptions {
+                epochs: epochs || heals,
+                heals,
+                ..RecoverOptions::default()
+            },
+        })
     }
 
     pub fn data_dir(&self) -> PathBuf {
@@ -57,7 +83,10 @@ impl Place {
 
 /// The parent directory, or the current one for a bare name.
 fn parent(path: &Path) -> PathBuf {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")).to_path_buf()
+    path.parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .unwrap_or(Path::new("."))
+        .to_path_buf()
 }
 
 /// Exits with status 3: the check could not be run.

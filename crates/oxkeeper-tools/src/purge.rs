@@ -35,9 +35,16 @@ fn purge(words: &[String], console: &mut Console<'_>) -> Outcome {
     for dir in [logs, snapshots] {
         check_access(&Path::new(dir).join(VERSION_DIR)).map_err(|why| Stopped::new(1, why))?;
         if dir.is_empty() || !Path::new(dir).exists() {
-            let path = if dir.is_empty() { std::env::current_dir() } else { std::path::absolute(dir) };
+            let path = if dir.is_empty() {
+                std::env::current_dir()
+            } else {
+                std::path::absolute(dir)
+            };
             let path = path.unwrap_or_else(|_| dir.into());
-            return usage(&format!("Path '{}' does not exist. ", path.display()), console);
+            return usage(
+                &format!("Path '{}' does not exist. ", path.display()),
+                console,
+            );
         } else if !Path::new(dir).is_dir() {
             return Err(Stopped::new(
                 1,
@@ -50,12 +57,19 @@ fn purge(words: &[String], console: &mut Console<'_>) -> Outcome {
         Ok(count) => usize::try_from(count).unwrap_or(0),
     };
     if keep < KEEP_MIN {
-        return usage(&format!("count should be greater than or equal to {KEEP_MIN}"), console);
+        return usage(
+            &format!("count should be greater than or equal to {KEEP_MIN}"),
+            console,
+        );
     }
     if option != "-n" {
         return usage("", console);
     }
-    remove_surplus(&Dirs::new(Path::new(snapshots), Some(Path::new(logs))), keep, console)
+    remove_surplus(
+        &Dirs::new(Path::new(snapshots), Some(Path::new(logs))),
+        keep,
+        console,
+    )
 }
 
 fn usage(why: &str, console: &mut Console<'_>) -> Outcome {
@@ -65,18 +79,29 @@ fn usage(why: &str, console: &mut Console<'_>) -> Outcome {
 
 fn remove_surplus(dirs: &Dirs, keep: usize, console: &mut Console<'_>) -> Outcome {
     // ZooKeeper succeeds here too, and cron jobs may run before a server's first start.
-    if let Some(missing) = [&dirs.snapshots, &dirs.logs].into_iter().find(|dir| !dir.is_dir()) {
-        writeln!(console.err, "warning: nothing was removed, because there is no directory {}", missing.display())?;
+    if let Some(missing) = [&dirs.snapshots, &dirs.logs]
+        .into_iter()
+        .find(|dir| !dir.is_dir())
+    {
+        writeln!(
+            console.err,
+            "warning: nothing was removed, because there is no directory {}",
+            missing.display()
+        )?;
         return Ok(());
     }
     refuse_mixed_dirs(&RealDisk, dirs).map_err(Stopped::uncaught)?;
     let surplus = surplus(&RealDisk, dirs, keep).map_err(Stopped::uncaught)?;
     let dates = Dates::here();
     // The output may go to the full disk too, which must not stop the work.
-    let report = &mut |line: &str| drop(writeln!(console.out, "{line}").and_then(|()| console.out.flush()));
+    let report =
+        &mut |line: &str| drop(writeln!(console.out, "{line}").and_then(|()| console.out.flush()));
     for path in surplus.logs.iter().chain(&surplus.snapshots) {
         let shown = path.display();
-        report(&format!("Removing file: {}\t{shown}", dates.medium(modified_ms(path))));
+        report(&format!(
+            "Removing file: {}\t{shown}",
+            dates.medium(modified_ms(path))
+        ));
         if let Err(error) = RealDisk.remove(path) {
             writeln!(console.err, "Failed to remove {shown}: {error}")?;
         }
@@ -85,7 +110,9 @@ fn remove_surplus(dirs: &Dirs, keep: usize, console: &mut Console<'_>) -> Outcom
 }
 
 fn modified_ms(path: &Path) -> i64 {
-    let modified = std::fs::metadata(path).and_then(|data| data.modified()).ok();
+    let modified = std::fs::metadata(path)
+        .and_then(|data| data.modified())
+        .ok();
     let since = modified.and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
     since.map_or(0, |since| since.as_millis() as i64)
 }
@@ -103,22 +130,47 @@ mod tests {
     #[test]
     fn a_path_that_is_no_data_directory_is_named() {
         let (code, _, error) = run(&["Cargo.toml", "-n", "3"]);
-        assert!(code == 1 && error.contains("Cargo.toml is not a directory"), "{error}");
+        assert!(
+            code == 1 && error.contains("Cargo.toml is not a directory"),
+            "{error}"
+        );
         let (code, _, error) = run(&["src", "-n", "3"]);
-        assert!(code == 0 && error.contains("there is no directory src/version-2"), "{error}");
+        assert!(
+            code == 0 && error.contains("there is no directory src/version-2"),
+            "{error}"
+        );
     }
 
     #[test]
     fn bad_arguments_print_the_usage_and_exit_with_1() {
-        for words in [&[][..], &["."], &["/", "-x", "3"], &["/", "/", "/", "-n", "3"]] {
-            assert_eq!(run(words), (1, USAGE.to_owned(), String::new()), "{words:?}");
+        for words in [
+            &[][..],
+            &["."],
+            &["/", "-x", "3"],
+            &["/", "/", "/", "-n", "3"],
+        ] {
+            assert_eq!(
+                run(words),
+                (1, USAGE.to_owned(), String::new()),
+                "{words:?}"
+            );
         }
         for (words, why) in [
-            (["/nowhere", "-n", "3"], "Path '/nowhere' does not exist. \n"),
-            (["/", "-n", "2"], "count should be greater than or equal to 3\n"),
+            (
+                ["/nowhere", "-n", "3"],
+                "Path '/nowhere' does not exist. \n",
+            ),
+            (
+                ["/", "-n", "2"],
+                "count should be greater than or equal to 3\n",
+            ),
             (["/", "-n", "x"], "'x' can not be parsed to integer.\n"),
         ] {
-            assert_eq!(run(&words), (1, USAGE.to_owned(), why.to_owned()), "{words:?}");
+            assert_eq!(
+                run(&words),
+                (1, USAGE.to_owned(), why.to_owned()),
+                "{words:?}"
+            );
         }
     }
 }

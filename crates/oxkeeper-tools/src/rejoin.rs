@@ -21,7 +21,14 @@ fn rejoin(Place { dirs, recover }: &Place, console: &mut Console<'_>) -> Outcome
     let _lock = DirLock::for_dirs(dirs, false).map_err(failed)?;
     match move_all(&RealDisk, dirs).map_err(failed)? {
         Some(replaced) => writeln!(console.out, "moved this server's data to {replaced}")?,
-        None => writeln!(console.out, "{} holds no data to move", dirs.snapshots.display())?,
+        None => writeln!(
+            console.out,
+            "{} holds no data to move",
+            dirs.snapshots.display()
+        )?,
     }
-    Ok(writeln!(console.out, "start the server: it copies the leader's data")?)
+    Ok(writeln!(
+        console.out,
+        "start the server: it copies the leader's data"
+    )?)
 }

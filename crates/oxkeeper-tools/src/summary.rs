@@ -29,14 +29,28 @@ pub fn run(words: Vec<String>) -> ExitCode {
 
 fn summary(words: &[String], console: &mut Console<'_>) -> Outcome {
     let usage = || Stopped::new(2, USAGE);
-    let [file, start, depth] = words else { return Err(usage()) };
+    let [file, start, depth] = words else {
+        return Err(usage());
+    };
     let depth_max: i32 = depth.parse().map_err(|_| usage())?;
     let snapshot = Snapshot::load(Path::new(file), console)?;
-    let node = snapshot.tree.node(start).ok_or_else(|| Stopped::uncaught(format!("{file} has no node {start}")))?;
-    for Sum { depth, path, nodes, bytes } in sums(node) {
+    let node = snapshot
+        .tree
+        .node(start)
+        .ok_or_else(|| Stopped::uncaught(format!("{file} has no node {start}")))?;
+    for Sum {
+        depth,
+        path,
+        nodes,
+        bytes,
+    } in sums(node)
+    {
         if depth_max == 0 || i64::from(depth_max) >= depth as i64 {
             let (dashes, path) = ("--".repeat(depth), if depth == 0 { start } else { &path });
-            writeln!(console.out, "{dashes} {path}\n{dashes}   children: {nodes}\n{dashes}   data: {bytes}")?;
+            writeln!(
+                console.out,
+                "{dashes} {path}\n{dashes}   children: {nodes}\n{dashes}   data: {bytes}"
+            )?;
         }
     }
     writeln!(console.out)?;
@@ -61,7 +75,12 @@ fn sums(start: Node<'_>) -> Vec<Sum> {
             Step::Enter(node, depth) => {
                 let index = (node.num_children() > 0).then_some(sums.len());
                 if index.is_some() {
-                    sums.push(Sum { depth, path: node.path(), nodes: 0, bytes: 0 });
+                    sums.push(Sum {
+                        depth,
+                        path: node.path(),
+                        nodes: 0,
+                        bytes: 0,
+                    });
                 }
                 open.push((index, 0, node.data().map_or(0, |data| data.len() as u64)));
             }

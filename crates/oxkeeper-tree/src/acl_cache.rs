@@ -33,7 +33,10 @@ pub(crate) struct AclCache {
 impl AclCache {
     pub(crate) fn new(seed: u64) -> AclCache {
         AclCache {
-            entries: vec![Entry { list: Some(open_acl().into()), users: 0 }],
+            entries: vec![Entry {
+                list: Some(open_acl().into()),
+                users: 0,
+            }],
             free: Vec::new(),
             by_list: HashTable::new(),
             state: FixedState::with_seed(seed),
@@ -43,9 +46,16 @@ impl AclCache {
     }
 
     pub(crate) fn list(&self, index: AclIndex) -> &AclList {
-        match self.entries.get(index.0 as usize).and_then(|e| e.list.as_ref()) {
+        match self
+            .entries
+            .get(index.0 as usize)
+            .and_then(|e| e.list.as_ref())
+        {
             Some(list) => list,
-            None => panic!("ACL {index:?} is not in the cache of {} entries", self.entries.len()),
+            None => panic!(
+                "ACL {index:?} is not in the cache of {} entries",
+                self.entries.len()
+            ),
         }
     }
 
@@ -61,12 +71,18 @@ impl AclCache {
         }
         let hash = self.state.hash_one(acl);
         let entries = &mut self.entries;
-        let found = self.by_list.find(hash, |i| entries[*i as usize].list.as_deref() == Some(acl)).copied();
+        let found = self
+            .by_list
+            .find(hash, |i| entries[*i as usize].list.as_deref() == Some(acl))
+            .copied();
         let index = match found {
             Some(index) => index,
             None => {
                 self.bytes += acl_bytes(acl);
-                let entry = Entry { list: Some(acl.into()), users: 0 };
+                let entry = Entry {
+                    list: Some(acl.into()),
+                    users: 0,
+                };
                 let index = match self.free.pop() {
                     Some(index) => {
                         entries[index as usize] = entry;
@@ -79,7 +95,12 @@ impl AclCache {
                 };
                 let state = &self.state;
                 self.by_list.insert_unique(hash, index, |i| {
-                    state.hash_one(entries[*i as usize].list.as_deref().expect("listed ACLs are in use"))
+                    state.hash_one(
+                        entries[*i as usize]
+                            .list
+                            .as_deref()
+                            .expect("listed ACLs are in use"),
+                    )
                 });
                 index
             }
@@ -158,7 +179,13 @@ mod tests {
         cache.release(a);
         assert_eq!(cache.list(a)[..], acl("a")[..]);
         cache.release(a);
-        assert_eq!((cache.len(), cache.iter().map(|(i, _)| i).collect::<Vec<_>>()), (1, vec![b]));
+        assert_eq!(
+            (
+                cache.len(),
+                cache.iter().map(|(i, _)| i).collect::<Vec<_>>()
+            ),
+            (1, vec![b])
+        );
         assert_eq!(cache.intern(&acl("c")), a, "a free index is used again");
         assert_eq!(cache.list(a)[..], acl("c")[..]);
     }

@@ -9,7 +9,9 @@ use crate::node::{Extension, NodeId};
 use crate::tree::{NewNode, Tree};
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader, is_node_write};
 use oxkeeper_types::node::{CONTAINER_OWNER, TTL_MS_MAX};
-use oxkeeper_types::{Acl, AclList, ErrorCode, Millis, OpCode, Owner, SessionId, Stat, StatPersisted, Zxid, path};
+use oxkeeper_types::{
+    Acl, AclList, ErrorCode, Millis, OpCode, Owner, SessionId, Stat, StatPersisted, Zxid, path,
+};
 
 /// The state for applying one transaction.
 pub(crate) struct Context<'a> {
@@ -45,18 +47,37 @@ impl Tree {
 
     /// As [`Tree::apply`]; `hints` are the CRCs of path and data ([`crate::content_crc`]) of the creates and setDatas in the
     /// transaction, in order, as far as they are known.
-    pub fn apply_hinted(&mut self, entry: &TxnEntry, hints: &[ContentCrc], changes: &mut Vec<Change>) -> Applied {
+    pub fn apply_hinted(
+        &mut self,
+        entry: &TxnEntry,
+        hints: &[ContentCrc],
+        changes: &mut Vec<Change>,
+    ) -> Applied {
         let zxid = entry.header.zxid;
-        self.apply_with(entry, hints, &mut |kind, path, acl| changes.push(Change::new(kind, path, zxid, acl)))
+        self.apply_with(entry, hints, &mut |kind, path, acl| {
+            changes.push(Change::new(kind, path, zxid, acl))
+        })
     }
 
     /// As [`Tree::apply_hinted`], for a caller that needs only some of the changes.
     #[doc(hidden)]
-    pub fn apply_with(&mut self, entry: &TxnEntry, hints: &[ContentCrc], on_change: OnChange<'_>) -> Applied {
+    pub fn apply_with(
+        &mut self,
+        entry: &TxnEntry,
+        hints: &[ContentCrc],
+        on_change: OnChange<'_>,
+    ) -> Applied {
         assert!(!self.is_outline, "a transaction was applied to an outline");
         self.garbage.pop();
-        let (zxid, mut applied) = (entry.header.zxid, Applied::new(entry.header.zxid, entry.txn.op()));
-        let mut context = Context { header: &entry.header, hints: hints.iter(), on_change };
+        let (zxid, mut applied) = (
+            entry.header.zxid,
+            Applied::new(entry.header.zxid, entry.txn.op()),
+        );
+        let mut context = Context {
+            header: &entry.header,
+            hints: hints.iter(),
+            on_change,
+        };
         self.apply_txn(&entry.txn, &mut context, &mut applied);
         if is_node_write(applied.op) {
             self.last_write_time = Some(Millis(entry.header.time));
@@ -68,48 +89,104 @@ impl Tree {
     }
 
     fn report(&self, context: &mut Context<'_>, kind: ChangeKind, path: &str, id: NodeId) {
-        (context.on_change)(kind, if path.is_empty() { "/" } else { path }, self.acls.list(self.record(id).acl));
+        (context.on_change)(
+            kind,
+            if path.is_empty() { "/" } else { path },
+            self.acls.list(self.record(id).acl),
+        );
     }
 
     fn apply_txn(&mut self, txn: &Txn, context: &mut Context<'_>, applied: &mut Applied) {
         match txn {
             Txn::Multi(txns) => self.apply_multi(txns, context, applied),
-            Txn::CloseSession { paths } => applied.deleted_ephemerals = self.close_session(paths.as_deref(), context),
+            Txn::CloseSession { paths } => {
+                applied.deleted_ephemerals = self.close_session(paths.as_deref(), context)
+            }
             Txn::CreateSession { timeout_ms } => {
-                self.sessions.open(context.header.session, Millis(*timeout_ms as i64));
+                self.sessions
+                    .open(context.header.session, Millis(*timeout_ms as i64));
             }
             // A code from another release shows only that the operation failed.
-            Txn::Error { code } => applied.error = ErrorCode::from_number(*code).unwrap_or(ErrorCode::SystemError),
+            Txn::Error { code } => {
+                applied.error = ErrorCode::from_number(*code).unwrap_or(ErrorCode::SystemError)
+            }
             Txn::Check { path, .. } => applied.path = Some(path.clone()),
             Txn::Delete { path, .. } => {
                 applied.path = Some(path.clone());
                 applied.error = self.delete(path, context).err().unwrap_or(ErrorCode::Ok);
             }
-            Txn::SetData { path, data, version, .. } => {
-                let result = self.set_data(path, data.as_deref(), *version, context).map(|id| self.stat(id));
+            Txn::SetData {
+                path,
+                data,
+                version,
+                ..
+            } => {
+                let result = self
+                    .set_data(path, data.as_deref(), *version, context)
+                    .map(|id| self.stat(id));
                 Self::finish(path, result, true, applied);
             }
             Txn::SetAcl { path, acl, version } => {
                 let result = self.set_acl(path, acl, *version).map(|id| self.stat(id));
                 Self::finish(path, result, true, applied);
             }
-            Txn::Create { path, data, acl, ephemeral, parent_cversion, op } => {
-                let owner = if *ephemeral { context.header.session.0 } else { 0 };
+            Txn::Create {
+                path,
+                data,
+                acl,
+                ephemeral,
+                parent_cversion,
+                op,
+            } => {
+                let owner = if *ephemeral {
+                    context.header.session.0
+                } else {
+                    0
+                };
                 let data = data.as_deref();
-                let create = Create { path, data, acl, owner, parent_cversion: *parent_cversion };
+                let create = Create {
+                    path,
+                    data,
+                    acl,
+                    owner,
+                    parent_cversion: *parent_cversion,
+                };
                 let result = self.create(&create, context);
                 Self::finish(path, result, *op == OpCode::Create2, applied);
             }
-            Txn::CreateContainer { path, data, acl, parent_cversion } => {
+            Txn::CreateContainer {
+                path,
+                data,
+                acl,
+                parent_cversion,
+            } => {
                 let data = data.as_deref();
-                let create = Create { path, data, acl, owner: CONTAINER_OWNER, parent_cversion: *parent_cversion };
+                let create = Create {
+                    path,
+                    data,
+                    acl,
+                    owner: CONTAINER_OWNER,
+                    parent_cversion: *parent_cversion,
+                };
                 let result = self.create(&create, context);
                 Self::finish(path, result, true, applied);
             }
-            Txn::CreateTtl { path, data, acl, parent_cversion, ttl_ms } => {
+            Txn::CreateTtl {
+                path,
+                data,
+                acl,
+                parent_cversion,
+                ttl_ms,
+            } => {
                 let result = if (1..=TTL_MS_MAX).contains(ttl_ms) {
                     let (data, owner) = (data.as_deref(), Owner::Ttl { ttl_ms: *ttl_ms }.raw());
-                    let create = Create { path, data, acl, owner, parent_cversion: *parent_cversion };
+                    let create = Create {
+                        path,
+                        data,
+                        acl,
+                        owner,
+                        parent_cversion: *parent_cversion,
+                    };
                     self.create(&create, context)
                 } else {
                     Err(ErrorCode::BadArguments)
@@ -137,7 +214,11 @@ impl Tree {
             let mut part = Applied::new(context.header.zxid, txn.op());
             if failed && !matches!(txn, Txn::Error { .. }) {
                 part.op = OpCode::Error;
-                part.error = if error_seen { ErrorCode::RuntimeInconsistency } else { ErrorCode::Ok };
+                part.error = if error_seen {
+                    ErrorCode::RuntimeInconsistency
+                } else {
+                    ErrorCode::Ok
+                };
             } else {
                 self.apply_txn(txn, context, &mut part);
             }
@@ -174,7 +255,16 @@ impl Tree {
             ephemeral_owner: new.owner,
             ..StatPersisted::default()
         };
-        let id = self.insert(NewNode { parent, path: new.path, name, hash, data: new.data, acl, stat, crc: hint });
+        let id = self.insert(NewNode {
+            parent,
+            path: new.path,
+            name,
+            hash,
+            data: new.data,
+            acl,
+            stat,
+            crc: hint,
+        });
         let created = self.stat(id);
         self.quota_after_create(new.path, new.data.map_or(0, <[u8]>::len));
         self.report(context, ChangeKind::Created, new.path, id);
@@ -184,10 +274,20 @@ impl Tree {
 
     /// Advances a parent's create counter and pzxid. They never decrease, because a snapshot may be ahead of the
     /// transaction.
-    fn count_created_child(&mut self, parent: NodeId, parent_path: &str, cversion: i32, zxid: Zxid) {
+    fn count_created_child(
+        &mut self,
+        parent: NodeId,
+        parent_path: &str,
+        cversion: i32,
+        zxid: Zxid,
+    ) {
         let now = self.extension(parent).map_or(0, |e| e.cversion);
         // Transactions from before 3.4 do not carry the counter. It wraps, so that the sequence can.
-        let cversion = if cversion == -1 { now.wrapping_add(1) } else { cversion };
+        let cversion = if cversion == -1 {
+            now.wrapping_add(1)
+        } else {
+            cversion
+        };
         if cversion > now {
             self.change_extension(parent, parent_path, |e| {
                 e.cversion = cversion;
@@ -253,7 +353,15 @@ impl Tree {
         let hint = context.hints.next().copied();
         let id = self.lookup(path).ok_or(ErrorCode::NoNode)?;
         let before = self.record(id).content.data_len();
-        self.write_data(id, path, data, hint, version, context.header.zxid, context.header.time);
+        self.write_data(
+            id,
+            path,
+            data,
+            hint,
+            version,
+            context.header.zxid,
+            context.header.time,
+        );
         let grown = data.map_or(0, <[u8]>::len) as i64 - before as i64;
         self.add_usage(path, grown, 0);
         self.report(context, ChangeKind::DataChanged, path, id);
@@ -272,7 +380,15 @@ impl Tree {
             self.insert_config_node();
         }
         let id = self.lookup(path::CONFIG).expect("it was made");
-        self.write_data(id, path::CONFIG, Some(text.as_bytes()), None, -1, version, wall.0);
+        self.write_data(
+            id,
+            path::CONFIG,
+            Some(text.as_bytes()),
+            None,
+            -1,
+            version,
+            wall.0,
+        );
     }
 
     #[allow(clippy::too_many_arguments)]
@@ -287,7 +403,16 @@ impl Tree {
         mtime: i64,
     ) {
         self.change(id, path, |tree| {
-            tree.replace_data(id, path, data, hint, Some(Modified { zxid: mzxid, time: mtime }));
+            tree.replace_data(
+                id,
+                path,
+                data,
+                hint,
+                Some(Modified {
+                    zxid: mzxid,
+                    time: mtime,
+                }),
+            );
             tree.record_mut(id).version = version;
         });
     }
@@ -300,26 +425,49 @@ impl Tree {
 
     /// The ephemerals that the transaction names go first, in its order; then whatever the session still owns.
     /// Returns the paths that were deleted.
-    fn close_session(&mut self, paths: Option<&[String]>, context: &mut Context<'_>) -> Vec<String> {
+    fn close_session(
+        &mut self,
+        paths: Option<&[String]>,
+        context: &mut Context<'_>,
+    ) -> Vec<String> {
         let session = context.header.session;
         self.sessions.close(session);
         // A node may be gone already, if its delete was prepared just before.
-        let named = paths.unwrap_or_default().iter().filter(|path| self.delete(path, context).is_ok());
+        let named = paths
+            .unwrap_or_default()
+            .iter()
+            .filter(|path| self.delete(path, context).is_ok());
         let mut deleted: Vec<String> = named.cloned().collect();
         let first_owned = deleted.len();
         deleted.extend(self.ephemerals_of(session));
-        deleted.extract_if(first_owned.., |path| self.delete(path, context).is_err()).for_each(drop);
+        deleted
+            .extract_if(first_owned.., |path| self.delete(path, context).is_err())
+            .for_each(drop);
         deleted
     }
 
     /// After recovery, deletes the ephemeral nodes of unknown sessions (ZooKeeper's `ZooKeeperServer.loadData`).
     /// Returns those sessions.
     pub fn remove_stale_ephemerals(&mut self) -> Vec<SessionId> {
-        let stale = self.sessions_with_ephemerals().filter(|id| !self.sessions.contains(*id));
+        let stale = self
+            .sessions_with_ephemerals()
+            .filter(|id| !self.sessions.contains(*id));
         let stale: Vec<SessionId> = stale.collect();
         for &session in &stale {
-            let header = TxnHeader { session, cxid: 0, zxid: self.last_processed, time: 0 };
-            self.close_session(None, &mut Context { header: &header, hints: [].iter(), on_change: &mut |_, _, _| {} });
+            let header = TxnHeader {
+                session,
+                cxid: 0,
+                zxid: self.last_processed,
+                time: 0,
+            };
+            self.close_session(
+                None,
+                &mut Context {
+                    header: &header,
+                    hints: [].iter(),
+                    on_change: &mut |_, _, _| {},
+                },
+            );
         }
         stale
     }

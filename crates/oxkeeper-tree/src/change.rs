@@ -28,7 +28,12 @@ pub struct Change {
 impl Change {
     #[doc(hidden)]
     pub fn new(kind: ChangeKind, path: &str, zxid: Zxid, acl: &AclList) -> Change {
-        Change { kind, path: path.to_owned(), zxid, acl: (!acl.is_empty()).then(|| acl.clone()) }
+        Change {
+            kind,
+            path: path.to_owned(),
+            zxid,
+            acl: (!acl.is_empty()).then(|| acl.clone()),
+        }
     }
 }
 

@@ -83,7 +83,13 @@ impl Tree {
 
         let stat = self.stat_persisted(id);
         let node = self.nodes.get(id.0);
-        for (offset, highest) in self.digest.charset_offsets.iter_mut().flatten().zip(CHARSETS) {
+        for (offset, highest) in self
+            .digest
+            .charset_offsets
+            .iter_mut()
+            .flatten()
+            .zip(CHARSETS)
+        {
             let mut hasher = crc32fast::Hasher::new();
             hasher.update(&encode(path, highest));
             hasher.update(node.content.data().unwrap_or_default());
@@ -95,6 +101,11 @@ impl Tree {
 }
 
 fn encode(path: &str, highest: u8) -> Vec<u8> {
-    let to_byte = |character| u8::try_from(character).ok().filter(|byte| *byte <= highest).unwrap_or(b'?');
+    let to_byte = |character| {
+        u8::try_from(character)
+            .ok()
+            .filter(|byte| *byte <= highest)
+            .unwrap_or(b'?')
+    };
     path.chars().map(to_byte).collect()
 }

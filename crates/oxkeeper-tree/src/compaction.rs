@@ -60,7 +60,8 @@ impl Tree {
 
             match pass.phase {
                 Phase::ShrinkTables if at < tables => {
-                    relocation.work += self.nodes.pack(at) + self.extensions.pack(at) + self.index.shrink(at);
+                    relocation.work +=
+                        self.nodes.pack(at) + self.extensions.pack(at) + self.index.shrink(at);
                 }
                 Phase::CountTables | Phase::MoveTables if at < tables => {
                     self.nodes.relocate(at, relocation);

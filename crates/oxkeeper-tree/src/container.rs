@@ -23,12 +23,18 @@ impl Tree {
         let elapsed = |node: &Node<'_>| now.0.saturating_sub(node.stat_persisted().mtime);
         let containers = self.containers().filter(|node| {
             let used = node.stat_persisted().cversion > 0;
-            node.num_children() == 0 && (used || (never_used_max != Millis(0) && elapsed(node) > never_used_max.0))
+            node.num_children() == 0
+                && (used || (never_used_max != Millis(0) && elapsed(node) > never_used_max.0))
         });
         let ttl_nodes = self.ttl_nodes().filter(|node| match node.owner() {
-            Owner::Ttl { ttl_ms } => node.num_children() == 0 && ttl_ms != 0 && elapsed(node) > ttl_ms,
+            Owner::Ttl { ttl_ms } => {
+                node.num_children() == 0 && ttl_ms != 0 && elapsed(node) > ttl_ms
+            }
             _ => false,
         });
-        containers.chain(ttl_nodes).map(|node| node.path()).collect()
+        containers
+            .chain(ttl_nodes)
+            .map(|node| node.path())
+            .collect()
     }
 }

@@ -54,7 +54,8 @@ fn capacity(used: usize) -> usize {
 }
 
 fn layout(capacity: usize) -> Layout {
-    Layout::from_size_align(capacity, 1).expect("name and data together stay far below the address space")
+    Layout::from_size_align(capacity, 1)
+        .expect("name and data together stay far below the address space")
 }
 
 fn allocate(capacity: usize) -> NonNull<u8> {
@@ -65,12 +66,19 @@ fn allocate(capacity: usize) -> NonNull<u8> {
 }
 
 fn length(n: usize, what: &str) -> u32 {
-    u32::try_from(n).ok().filter(|n| *n < IS_MODIFIED).unwrap_or_else(|| panic!("{what} of {n} bytes in one znode"))
+    u32::try_from(n)
+        .ok()
+        .filter(|n| *n < IS_MODIFIED)
+        .unwrap_or_else(|| panic!("{what} of {n} bytes in one znode"))
 }
 
 /// The room that data takes in the node's own allocation.
 fn inline_len(data_len: usize) -> usize {
-    if data_len < SEPARATE_BYTES_MIN { data_len } else { size_of::<SharedPtr>() }
+    if data_len < SEPARATE_BYTES_MIN {
+        data_len
+    } else {
+        size_of::<SharedPtr>()
+    }
 }
 
 fn used(name_len: usize, modified: Option<Modified>, data: Option<&[u8]>) -> usize {
@@ -83,7 +91,11 @@ impl Content {
     pub(crate) fn new(name: &str, modified: Option<Modified>, data: Option<&[u8]>) -> Content {
         let name_word = length(name.len(), "name");
         let ptr = allocate(capacity(used(name.len(), modified, data)));
-        let mut content = Content { ptr, name_word, data_len: 0 };
+        let mut content = Content {
+            ptr,
+            name_word,
+            data_len: 0,
+        };
         // SAFETY: the new allocation has the capacity for all three, and overlaps none.
         unsafe {
             copy_nonoverlapping(name.as_ptr(), ptr.as_ptr(), name.len());
@@ -97,7 +109,12 @@ impl Content {
     }
 
     fn data_offset(&self) -> usize {
-        self.name_len() + if self.name_word & IS_MODIFIED == 0 { 0 } else { size_of::<Modified>() }
+        self.name_len()
+            + if self.name_word & IS_MODIFIED == 0 {
+                0
+            } else {
+                size_of::<Modified>()
+            }
     }
 
     fn capacity(&self) -> usize {
@@ -125,12 +142,18 @@ impl Content {
 
     pub(crate) fn name(&self) -> &str {
         // SAFETY: the first `name_len` bytes were copied from a `&str` and are never changed.
-        unsafe { std::str::from_utf8_unchecked(std::slice::from_raw_parts(self.ptr.as_ptr(), self.name_len())) }
+        unsafe {
+            std::str::from_utf8_unchecked(std::slice::from_raw_parts(
+                self.ptr.as_ptr(),
+                self.name_len(),
+            ))
+        }
     }
 
     pub(crate) fn modified(&self) -> Option<Modified> {
         // SAFETY: the flag says that one was written after the name.
-        (self.name_word & IS_MODIFIED != 0).then(|| unsafe { self.ptr.add(self.name_len()).cast().read_unaligned() })
+        (self.name_word & IS_MODIFIED != 0)
+            .then(|| unsafe { self.ptr.add(self.name_len()).cast().read_unaligned() })
     }
 
     pub(crate) fn data(&self) -> Option<&[u8]> {
@@ -142,12 +165,21 @@ impl Content {
             return Some(unsafe { &*shared });
         }
         // SAFETY: `data_len` initialized bytes start at this offset.
-        Some(unsafe { std::slice::from_raw_parts(self.ptr.as_ptr().add(self.data_offset()), self.data_len as usize) })
+        Some(unsafe {
+            std::slice::from_raw_parts(
+                self.ptr.as_ptr().add(self.data_offset()),
+                self.data_len as usize,
+            )
+        })
     }
 
     /// Bytes of data; 0 for null data.
     pub(crate) fn data_len(&self) -> usize {
-        if self.data_len == NULL_DATA { 0 } else { self.data_len as usize }
+        if self.data_len == NULL_DATA {
+            0
+        } else {
+            self.data_len as usize
+        }
     }
 
     /// Replaces all but the name: in place where the allocation's size stays the same.
@@ -166,7 +198,9 @@ impl Content {
             self.ptr.addr().get()
         });
 
-        let Some(shared) = self.shared_ptr() else { return };
+        let Some(shared) = self.shared_ptr() else {
+            return;
+        };
         // SAFETY: the pointer owns a reference, which `ManuallyDrop` leaves to it.
         let mut own = ManuallyDrop::new(unsafe { SharedBytes::from_raw(shared) });
         // Data that a response or an image also holds stays in place.
@@ -186,7 +220,10 @@ impl Content {
         // SAFETY: both fit, and `bytes` cannot overlap what `&mut self` owns. The replaced pointer is not read again.
         unsafe {
             if let Some(modified) = modified {
-                self.ptr.add(self.name_len()).cast().write_unaligned(modified);
+                self.ptr
+                    .add(self.name_len())
+                    .cast()
+                    .write_unaligned(modified);
             }
             if let Some(replaced) = replaced {
                 SharedBytes::decrement_strong_count(replaced);
@@ -196,7 +233,9 @@ impl Content {
             if bytes.len() < SEPARATE_BYTES_MIN {
                 copy_nonoverlapping(bytes.as_ptr(), target.as_ptr(), bytes.len());
             } else {
-                target.cast::<SharedPtr>().write_unaligned(SharedBytes::into_raw(SharedBytes::new(bytes.to_vec())));
+                target
+                    .cast::<SharedPtr>()
+                    .write_unaligned(SharedBytes::into_raw(SharedBytes::new(bytes.to_vec())));
             }
         }
     }
@@ -235,9 +274,15 @@ mod tests {
     #[test]
     fn null_and_empty_data_stay_apart() {
         let mut content = Content::new("n", None, None);
-        assert_eq!((content.name(), content.data(), content.data_len()), ("n", None, 0));
+        assert_eq!(
+            (content.name(), content.data(), content.data_len()),
+            ("n", None, 0)
+        );
         content.set(None, Some(b""));
-        assert_eq!((content.name(), content.data(), content.data_len()), ("n", Some(&b""[..]), 0));
+        assert_eq!(
+            (content.name(), content.data(), content.data_len()),
+            ("n", Some(&b""[..]), 0)
+        );
         content.set(None, None);
         assert_eq!(content.data(), None);
     }
@@ -245,7 +290,10 @@ mod tests {
     #[test]
     fn shared_data_outlives_its_replacement() {
         let old = vec![1; SHARED_BYTES_MIN];
-        let modified = Some(Modified { zxid: Zxid(3), time: 4 });
+        let modified = Some(Modified {
+            zxid: Zxid(3),
+            time: 4,
+        });
         for length in [
             0,
             size_of::<SharedPtr>(),
@@ -262,7 +310,10 @@ mod tests {
 
                 let new = vec![2; length];
                 content.set(modified, Some(&new));
-                assert_eq!((content.name(), content.modified(), content.data()), ("odd", modified, Some(&new[..])));
+                assert_eq!(
+                    (content.name(), content.modified(), content.data()),
+                    ("odd", modified, Some(&new[..]))
+                );
                 assert_eq!(content.shared().is_some(), length >= SHARED_BYTES_MIN);
 
                 content.set(before, Some(&old));
@@ -279,7 +330,12 @@ mod tests {
         let bytes: Vec<u8> = (0..200u8).collect();
         for name in ["", "a", "a name of some length"] {
             for from in [0, 1, 6, 7, 8, 9, 100, 200] {
-                let modified = |flag: usize| (flag != 0).then_some(Modified { zxid: Zxid(flag as i64), time: -7 });
+                let modified = |flag: usize| {
+                    (flag != 0).then_some(Modified {
+                        zxid: Zxid(flag as i64),
+                        time: -7,
+                    })
+                };
                 for (to, flags) in (0..4 * bytes.len()).map(|n| (n / 4, n % 4)) {
                     let mut content = Content::new(name, modified(flags & 1), Some(&bytes[..from]));
                     content.set(modified(flags & 2), Some(&bytes[..to]));

@@ -7,19 +7,29 @@ pub(crate) const TOP_LEVEL_MAX: usize = 4096;
 
 /// The top-level nodes. Every notification needs them, so a very wide root is not searched.
 fn top_level(tree: &Tree) -> impl Iterator<Item = Node<'_>> {
-    let root = tree.node("/").filter(|root| root.num_children() <= TOP_LEVEL_MAX);
-    root.into_iter().flat_map(|root| root.children().nodes()).filter(|node| node.stat_persisted().czxid > Zxid::ZERO)
+    let root = tree
+        .node("/")
+        .filter(|root| root.num_children() <= TOP_LEVEL_MAX);
+    root.into_iter()
+        .flat_map(|root| root.children().nodes())
+        .filter(|node| node.stat_persisted().czxid > Zxid::ZERO)
 }
 
 /// The zxid and time at which the oldest top-level node was created.
 pub fn oldest_node(tree: &Tree) -> Option<(Zxid, i64)> {
-    top_level(tree).map(|node| node.stat_persisted()).map(|stat| (stat.czxid, stat.ctime)).min()
+    top_level(tree)
+        .map(|node| node.stat_persisted())
+        .map(|stat| (stat.czxid, stat.ctime))
+        .min()
 }
 
 /// Whether `new` has a top-level node that `old` would have too if it were an earlier state of the same history.
 pub fn contradicts(old: &Tree, new: &Tree) -> bool {
     let created = |node: &Node| (node.stat_persisted().czxid, node.stat_persisted().ctime);
-    let is_missing = |node: &Node| old.node(&node.path()).is_none_or(|old| created(&old) != created(node));
+    let is_missing = |node: &Node| {
+        old.node(&node.path())
+            .is_none_or(|old| created(&old) != created(node))
+    };
     top_level(new).any(|node| created(&node).0 <= old.last_processed() && is_missing(&node))
 }
 
@@ -43,20 +53,35 @@ pub struct Comparison<'a> {
 
 impl Comparison<'_> {
     pub fn new(old: &Tree, has_same_leader: bool) -> Comparison<'_> {
-        Comparison { old, shared: Zxid::NONE, is_contradicted: false, has_all: has_same_leader }
+        Comparison {
+            old,
+            shared: Zxid::NONE,
+            is_contradicted: false,
+            has_all: has_same_leader,
+        }
     }
 
     /// Takes a node of the snapshot.
     pub fn add(&mut self, path: &str, stat: &StatPersisted) {
         let last = self.old.last_processed();
-        self.has_all |=
-            [stat.czxid, stat.mzxid, stat.pzxid].iter().any(|zxid| *zxid >= last && zxid.epoch() == last.epoch());
+        self.has_all |= [stat.czxid, stat.mzxid, stat.pzxid]
+            .iter()
+            .any(|zxid| *zxid >= last && zxid.epoch() == last.epoch());
 
         if stat.czxid > Zxid::ZERO && stat.czxid <= last {
-            let is_same = self.old.node(path).map(|old| old.stat_persisted()).is_some_and(|old| {
-                (old.czxid, old.ctime) == (stat.czxid, stat.ctime) && (stat.mzxid > last || old.mtime == stat.mtime)
+            let is_same = self
+                .old
+                .node(path)
+                .map(|old| old.stat_persisted())
+                .is_some_and(|old| {
+                    (old.czxid, old.ctime) == (stat.czxid, stat.ctime)
+                        && (stat.mzxid > last || old.mtime == stat.mtime)
+                });
+            self.shared = self.shared.max(if stat.mzxid <= last {
+                stat.mzxid
+            } else {
+                stat.czxid
             });
-            self.shared = self.shared.max(if stat.mzxid <= last { stat.mzxid } else { stat.czxid });
             self.is_contradicted |= !is_same;
         }
     }
@@ -75,6 +100,9 @@ impl Comparison<'_> {
 pub fn is_pristine(tree: &Tree) -> bool {
     tree.node("/").is_none_or(|root| {
         let stat = root.stat_persisted();
-        stat.pzxid <= Zxid::ZERO && stat.version == 0 && stat.aversion == 0 && root.num_children() <= 1
+        stat.pzxid <= Zxid::ZERO
+            && stat.version == 0
+            && stat.aversion == 0
+            && root.num_children() <= 1
     })
 }

@@ -14,7 +14,9 @@ impl Tree {
     /// A node keeps its slot for life, so a pass over all slots sees each node that outlasts the pass exactly once.
     pub fn node_in_slot(&self, slot: usize) -> Option<Node<'_>> {
         let slot = u32::try_from(slot).ok()?;
-        self.nodes.try_get(slot).map(|_| Node::new(self, NodeId(slot)))
+        self.nodes
+            .try_get(slot)
+            .map(|_| Node::new(self, NodeId(slot)))
     }
 }
 
@@ -27,13 +29,18 @@ impl<'a> Node<'a> {
     }
 
     pub fn child(self, name: &str) -> Option<Node<'a>> {
-        self.tree.child(self.id, name).map(|id| Node::new(self.tree, id))
+        self.tree
+            .child(self.id, name)
+            .map(|id| Node::new(self.tree, id))
     }
 
     /// This node and the siblings that follow it in the order of [`Node::children`].
     pub fn and_later_siblings(self) -> impl Iterator<Item = Node<'a>> {
         let tree = self.tree;
-        let first = self.ancestors().next().and_then(|parent| parent.children().nodes().next());
+        let first = self
+            .ancestors()
+            .next()
+            .and_then(|parent| parent.children().nodes().next());
         let next = move |id: &NodeId| {
             let next = tree.record(*id).next;
             (next != first?.id).then_some(next)
@@ -56,18 +63,46 @@ mod tests {
     use oxkeeper_types::{OpCode, SessionId, Zxid};
 
     fn apply(tree: &mut Tree, txn: Txn) {
-        let header = TxnHeader { session: SessionId(7), cxid: 0, zxid: Zxid(tree.last_processed().0 + 1), time: 0 };
-        assert!(!tree.apply(&TxnEntry { header, txn, digest: None }, &mut Vec::new()).is_refused());
+        let header = TxnHeader {
+            session: SessionId(7),
+            cxid: 0,
+            zxid: Zxid(tree.last_processed().0 + 1),
+            time: 0,
+        };
+        assert!(
+            !tree
+                .apply(
+                    &TxnEntry {
+                        header,
+                        txn,
+                        digest: None
+                    },
+                    &mut Vec::new()
+                )
+                .is_refused()
+        );
     }
 
     fn create(tree: &mut Tree, path: &str) {
         let (op, path, acl) = (OpCode::Create2, path.into(), open_acl());
-        apply(tree, Txn::Create { op, path, data: None, acl, ephemeral: false, parent_cversion: -1 });
+        apply(
+            tree,
+            Txn::Create {
+                op,
+                path,
+                data: None,
+                acl,
+                ephemeral: false,
+                parent_cversion: -1,
+            },
+        );
     }
 
     fn sample() -> Tree {
         let mut tree = Tree::new(TreeOptions::default());
-        ["/a", "/a/z", "/a/y", "/a/x"].iter().for_each(|path| create(&mut tree, path));
+        ["/a", "/a/z", "/a/y", "/a/x"]
+            .iter()
+            .for_each(|path| create(&mut tree, path));
         tree
     }
 
@@ -90,11 +125,23 @@ mod tests {
         for pause in 0..sample().slot_count() {
             let mut tree = sample();
             let mut seen = paths((0..pause).filter_map(|slot| tree.node_in_slot(slot)));
-            apply(&mut tree, Txn::Delete { op: OpCode::Delete, path: "/a/z".into() });
+            apply(
+                &mut tree,
+                Txn::Delete {
+                    op: OpCode::Delete,
+                    path: "/a/z".into(),
+                },
+            );
             create(&mut tree, "/new");
-            seen.extend(paths((pause..=tree.slot_count()).filter_map(|slot| tree.node_in_slot(slot))));
+            seen.extend(paths(
+                (pause..=tree.slot_count()).filter_map(|slot| tree.node_in_slot(slot)),
+            ));
             for survivor in ["/", "/a", "/a/y", "/a/x"] {
-                assert_eq!(seen.iter().filter(|path| *path == survivor).count(), 1, "{survivor} at {pause}");
+                assert_eq!(
+                    seen.iter().filter(|path| *path == survivor).count(),
+                    1,
+                    "{survivor} at {pause}"
+                );
             }
         }
     }

@@ -53,7 +53,11 @@ pub fn node_digest_of(crc: ContentCrc, stat: &StatPersisted) -> u64 {
 
 /// The digest of one node, 0 where the digest leaves it out.
 pub fn node_digest(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> u64 {
-    if is_digested(path) { node_digest_of(content_crc(path, data), stat) } else { 0 }
+    if is_digested(path) {
+        node_digest_of(content_crc(path, data), stat)
+    } else {
+        0
+    }
 }
 
 /// The result of comparing a transaction's digest with the tree's.
@@ -114,7 +118,8 @@ impl DigestState {
 
     /// Suspends checks until the transaction `zxid` is applied. A zxid before the snapshot's own is ignored.
     pub(crate) fn await_snapshot(&mut self, zxid: Zxid, version: i32, digest: u64, snapshot: Zxid) {
-        self.awaited = (self.enabled && zxid > Zxid::ZERO && zxid >= snapshot).then_some((zxid, version, digest));
+        self.awaited = (self.enabled && zxid > Zxid::ZERO && zxid >= snapshot)
+            .then_some((zxid, version, digest));
     }
 
     fn remember(&mut self, zxid: Zxid) {
@@ -154,7 +159,10 @@ impl Tree {
                     return DigestCheck::Match;
                 }
                 self.digest.mismatches += 1;
-                DigestCheck::Mismatch { expected, actual: self.digest.value }
+                DigestCheck::Mismatch {
+                    expected,
+                    actual: self.digest.value,
+                }
             }
             _ => DigestCheck::Unchecked,
         }

@@ -18,7 +18,11 @@ pub(crate) struct OwnerList {
 
 impl Default for OwnerList {
     fn default() -> OwnerList {
-        OwnerList { first: NodeId::NONE, last: NodeId::NONE, len: 0 }
+        OwnerList {
+            first: NodeId::NONE,
+            last: NodeId::NONE,
+            len: 0,
+        }
     }
 }
 
@@ -46,7 +50,9 @@ impl Owned {
 impl Tree {
     /// Appends a node to its owner's list. It has an extension, since it has an owner.
     pub(crate) fn link_owner(&mut self, id: NodeId, owner: Owner) {
-        let Some(list) = self.owned.list_mut(owner) else { return };
+        let Some(list) = self.owned.list_mut(owner) else {
+            return;
+        };
         let last = list.last;
         list.last = id;
         list.len += 1;
@@ -95,13 +101,22 @@ impl Tree {
         let mut at = list.first;
         (0..list.len).map(move |_| {
             let id = at;
-            at = self.extension(id).expect("owned nodes have an extension").owner_next;
+            at = self
+                .extension(id)
+                .expect("owned nodes have an extension")
+                .owner_next;
             id
         })
     }
 
     pub(crate) fn ephemeral_ids(&self, session: SessionId) -> impl Iterator<Item = NodeId> + '_ {
-        self.walk(self.owned.sessions.get(&session).copied().unwrap_or_default())
+        self.walk(
+            self.owned
+                .sessions
+                .get(&session)
+                .copied()
+                .unwrap_or_default(),
+        )
     }
     pub(crate) fn container_ids(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.walk(self.owned.containers)

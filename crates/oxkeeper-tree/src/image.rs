@@ -95,7 +95,11 @@ impl ImageCursor {
             Position::Slot(slot) => slot,
             Position::Done => u32::MAX,
         };
-        ImageMark { image: self.image, next_slot, next_saved: self.next_saved }
+        ImageMark {
+            image: self.image,
+            next_slot,
+            next_saved: self.next_saved,
+        }
     }
 }
 
@@ -128,7 +132,11 @@ impl Tree {
             zxid: self.last_processed,
             digest: self.digest.value,
             sessions: self.sessions.iter().collect(),
-            acls: self.acls.iter().map(|(index, list)| (index, list.clone())).collect(),
+            acls: self
+                .acls
+                .iter()
+                .map(|(index, list)| (index, list.clone()))
+                .collect(),
             slots,
             nodes: self.nodes.len(),
             saved: SavedNodes::new(slots),
@@ -140,21 +148,29 @@ impl Tree {
 
     /// Drops an image. Later transactions and [`Tree::free_thawed`] free its pre-images.
     pub fn thaw(&mut self, id: ImageId) {
-        let at = self.images.iter().position(|image| image.id == id).unwrap_or_else(|| panic!("{id:?} is not frozen"));
-        self.garbage.extend(self.images.remove(at).saved.into_tables());
+        let at = self
+            .images
+            .iter()
+            .position(|image| image.id == id)
+            .unwrap_or_else(|| panic!("{id:?} is not frozen"));
+        self.garbage
+            .extend(self.images.remove(at).saved.into_tables());
     }
 
     /// Frees a few thousand pre-images of thawed images. Returns whether more are left.
     pub fn free_thawed(&mut self) -> bool {
         const TABLES: usize = 16;
-        self.garbage.truncate(self.garbage.len().saturating_sub(TABLES));
+        self.garbage
+            .truncate(self.garbage.len().saturating_sub(TABLES));
         !self.garbage.is_empty()
     }
 
     /// Frees the pre-images that a cursor has written, and saves no more for the nodes that it has passed. No other cursor may
     /// read the image afterwards. It does nothing if the image is gone.
     pub fn free_written(&mut self, mark: ImageMark) {
-        let Some(image) = self.images.iter_mut().find(|image| image.id == mark.image) else { return };
+        let Some(image) = self.images.iter_mut().find(|image| image.id == mark.image) else {
+            return;
+        };
 
         image.written_below = image.written_below.max(mark.next_slot);
         while let Some(slot) = image.saved.dequeue_before(mark.next_saved) {
@@ -164,7 +180,12 @@ impl Tree {
 
     /// Drops the image or view with the most saved bytes. Its reader notices through [`Tree::has_image`] or [`Tree::view`].
     pub fn abandon_largest_reader(&mut self) {
-        let image = self.images.iter().map(|image| image.saved.bytes).zip(0..).max();
+        let image = self
+            .images
+            .iter()
+            .map(|image| image.saved.bytes)
+            .zip(0..)
+            .max();
         let view = self.views.iter().map(|(_, undo)| undo.bytes).zip(0..).max();
 
         match image.max(view) {
@@ -181,13 +202,19 @@ impl Tree {
 
     /// Records that this tree replaces `predecessor`, so that their images are never confused.
     pub fn succeed(&mut self, predecessor: &Tree) {
-        assert!(self.images.is_empty(), "images of a tree that nobody serves");
+        assert!(
+            self.images.is_empty(),
+            "images of a tree that nobody serves"
+        );
         self.images_made = predecessor.images_made;
         self.generation = self.generation.max(predecessor.generation + 1);
     }
 
     fn image(&self, id: ImageId) -> &Image {
-        self.images.iter().find(|image| image.id == id).unwrap_or_else(|| panic!("{id:?} is not frozen"))
+        self.images
+            .iter()
+            .find(|image| image.id == id)
+            .unwrap_or_else(|| panic!("{id:?} is not frozen"))
     }
 
     /// About the size of an uncompressed snapshot.
@@ -196,7 +223,8 @@ impl Tree {
         const NODE_OVERHEAD_BYTES: u64 = 76;
         const SESSION_BYTES: u64 = 12;
         let data = u64::try_from(self.data_size).unwrap_or(0);
-        data + NODE_OVERHEAD_BYTES * self.node_count() as u64 + SESSION_BYTES * self.sessions.len() as u64
+        data + NODE_OVERHEAD_BYTES * self.node_count() as u64
+            + SESSION_BYTES * self.sessions.len() as u64
     }
 
     /// The last transaction that the image holds.
@@ -219,7 +247,14 @@ impl Tree {
     pub fn image_cursor(&self, id: ImageId) -> ImageCursor {
         let written = SlotSet::new(self.image(id).slots);
         let (parent, parent_path) = (NodeId::ROOT, String::new());
-        ImageCursor { image: id, at: Position::Sessions(0), written, next_saved: 0, parent, parent_path }
+        ImageCursor {
+            image: id,
+            at: Position::Sessions(0),
+            written,
+            next_saved: 0,
+            parent,
+            parent_path,
+        }
     }
 
     /// Saves the pre-image of a node that is about to change or be deleted, for each image that lacks it.
@@ -240,9 +275,17 @@ impl Tree {
             let is_needed = image.needs(id.0);
             if is_needed || keeps_name {
                 image.saved.save(id.0, is_deleted, || {
-                    let content =
-                        if is_needed { node.content.clone() } else { Content::new(node.content.name(), None, None) };
-                    Some(Box::new(PreImage { parent: node.parent, content, stat, acl: node.acl }))
+                    let content = if is_needed {
+                        node.content.clone()
+                    } else {
+                        Content::new(node.content.name(), None, None)
+                    };
+                    Some(Box::new(PreImage {
+                        parent: node.parent,
+                        content,
+                        stat,
+                        acl: node.acl,
+                    }))
                 });
             }
         }
@@ -260,7 +303,12 @@ impl Tree {
         match image.saved.get(slot) {
             Some(saved) => {
                 let pre = saved.node.as_ref()?;
-                Some(Frozen { parent: pre.parent, content: &pre.content, acl: pre.acl, stat: pre.stat })
+                Some(Frozen {
+                    parent: pre.parent,
+                    content: &pre.content,
+                    acl: pre.acl,
+                    stat: pre.stat,
+                })
             }
             None => self.nodes.try_get(slot).map(|node| Frozen {
                 parent: node.parent,
@@ -273,7 +321,12 @@ impl Tree {
 
     /// Appends whole records of the image to `out` until at least `bytes_wanted` bytes were added or the end is reached.
     /// The tree may change between calls.
-    pub fn image_next(&self, cursor: &mut ImageCursor, out: &mut Vec<u8>, bytes_wanted: usize) -> ImageProgress {
+    pub fn image_next(
+        &self,
+        cursor: &mut ImageCursor,
+        out: &mut Vec<u8>,
+        bytes_wanted: usize,
+    ) -> ImageProgress {
         let image = self.image(cursor.image);
         let end = out.len().saturating_add(bytes_wanted.max(1));
         let mut w = Writer::new(out);
@@ -292,7 +345,11 @@ impl Tree {
                 Position::Done => break,
             }
         }
-        if cursor.at == Position::Done { ImageProgress::Done } else { ImageProgress::More }
+        if cursor.at == Position::Done {
+            ImageProgress::Done
+        } else {
+            ImageProgress::More
+        }
     }
 
     /// Like [`Tree::image_next`], but begins with the nodes that have changed, so that [`Tree::free_written`] can free them.
@@ -310,7 +367,10 @@ impl Tree {
 
         // The sessions, the ACLs and the root come first.
         if matches!(cursor.at, Position::Slot(1..)) {
-            for slot in (cursor.next_saved..).map_while(|position| image.saved.queued(position)).take(SLOTS_MAX) {
+            for slot in (cursor.next_saved..)
+                .map_while(|position| image.saved.queued(position))
+                .take(SLOTS_MAX)
+            {
                 self.write_slot(image, cursor, slot, &mut Writer::new(out));
                 cursor.next_saved += 1;
                 if out.len() >= end {
@@ -338,20 +398,36 @@ impl Tree {
         }
         let mut chain = vec![(slot, frozen)];
         loop {
-            let parent = chain.last().expect("the chain starts with the node itself").1.parent.0;
+            let parent = chain
+                .last()
+                .expect("the chain starts with the node itself")
+                .1
+                .parent
+                .0;
             if cursor.written.contains(parent) {
                 break;
             }
             let frozen = self.frozen(image, parent);
-            chain
-                .push((parent, frozen.unwrap_or_else(|| panic!("slot {slot}: ancestor {parent} is not in the image"))));
+            chain.push((
+                parent,
+                frozen.unwrap_or_else(|| {
+                    panic!("slot {slot}: ancestor {parent} is not in the image")
+                }),
+            ));
         }
         for (slot, frozen) in chain.iter().rev() {
             self.write_node(image, cursor, *slot, frozen, w);
         }
     }
 
-    fn write_node(&self, image: &Image, cursor: &mut ImageCursor, slot: u32, node: &Frozen<'_>, w: &mut Writer<'_>) {
+    fn write_node(
+        &self,
+        image: &Image,
+        cursor: &mut ImageCursor,
+        slot: u32,
+        node: &Frozen<'_>,
+        w: &mut Writer<'_>,
+    ) {
         cursor.written.insert(slot);
         if slot == NodeId::ROOT.0 {
             w.string("");
@@ -376,7 +452,9 @@ impl Tree {
         let mut names = Vec::new();
         let mut at = id;
         while at != NodeId::ROOT {
-            let node = self.frozen(image, at.0).unwrap_or_else(|| panic!("ancestor {at:?} is not in the image"));
+            let node = self
+                .frozen(image, at.0)
+                .unwrap_or_else(|| panic!("ancestor {at:?} is not in the image"));
             names.push(node.content.name());
             at = node.parent;
         }
@@ -396,7 +474,9 @@ fn write_session(image: &Image, n: usize, w: &mut Writer<'_>) -> Position {
     if n == 0 {
         w.count(image.sessions.len());
     }
-    let Some((session, timeout)) = image.sessions.get(n) else { return Position::Acls(0) };
+    let Some((session, timeout)) = image.sessions.get(n) else {
+        return Position::Acls(0);
+    };
     w.long(session.0);
     w.int(timeout.0.clamp(i32::MIN as i64, i32::MAX as i64) as i32);
     Position::Sessions(n + 1)
@@ -406,7 +486,9 @@ fn write_acl(image: &Image, n: usize, w: &mut Writer<'_>) -> Position {
     if n == 0 {
         w.count(image.acls.len());
     }
-    let Some((index, list)) = image.acls.get(n) else { return Position::Slot(0) };
+    let Some((index, list)) = image.acls.get(n) else {
+        return Position::Slot(0);
+    };
     w.long(acl_number(*index));
     w.acl_list(list);
     Position::Acls(n + 1)

@@ -24,7 +24,10 @@ struct Entry {
     id: NodeId,
 }
 
-const EMPTY: Entry = Entry { hash: 0, id: NodeId::NONE };
+const EMPTY: Entry = Entry {
+    hash: 0,
+    id: NodeId::NONE,
+};
 
 /// A linear probing table with a power-of-two size, at most three quarters full.
 #[derive(Default)]
@@ -106,7 +109,10 @@ impl Index {
     }
 
     pub(crate) fn new(seed: u64) -> Index {
-        Index { shards: Box::new([Shard::default()]), state: FixedState::with_seed(seed) }
+        Index {
+            shards: Box::new([Shard::default()]),
+            state: FixedState::with_seed(seed),
+        }
     }
 
     pub(crate) fn hash(&self, parent: NodeId, name: &str) -> u32 {
@@ -117,7 +123,13 @@ impl Index {
         (hash ^ (hash >> 32)) as u32
     }
 
-    pub(crate) fn find(&self, nodes: &Slab<Record>, parent: NodeId, name: &str, hash: u32) -> Option<NodeId> {
+    pub(crate) fn find(
+        &self,
+        nodes: &Slab<Record>,
+        parent: NodeId,
+        name: &str,
+        hash: u32,
+    ) -> Option<NodeId> {
         let shard = &self.shards[self.shard_of(hash)];
         if shard.used == 0 {
             return None;
@@ -145,13 +157,19 @@ impl Index {
         {
             let entries = std::mem::take(&mut only.slots);
             self.shards = (0..SHARDS).map(|_| Shard::default()).collect();
-            entries.iter().filter(|entry| entry.id != NodeId::NONE).for_each(|entry| self.insert(entry.hash, entry.id));
+            entries
+                .iter()
+                .filter(|entry| entry.id != NodeId::NONE)
+                .for_each(|entry| self.insert(entry.hash, entry.id));
         }
         self.shards[self.shard_of(hash)].insert(Entry { hash, id });
     }
 
     pub(crate) fn remove(&mut self, hash: u32, id: NodeId) {
-        assert!(self.shards[self.shard_of(hash)].remove(hash, id), "node {id:?} is not in the index under {hash:x}");
+        assert!(
+            self.shards[self.shard_of(hash)].remove(hash, id),
+            "node {id:?} is not in the index under {hash:x}"
+        );
     }
 
     pub(crate) fn shard_count(&self) -> usize {
@@ -160,7 +178,9 @@ impl Index {
 
     /// Shrinks a table, if it exists, so that it is at most two thirds full. Returns the work, in bytes.
     pub(crate) fn shrink(&mut self, shard: usize) -> usize {
-        let Some(shard) = self.shards.get_mut(shard) else { return 0 };
+        let Some(shard) = self.shards.get_mut(shard) else {
+            return 0;
+        };
         let slots = (shard.used * 3 / 2).next_power_of_two().max(SLOTS_MIN);
         if slots >= shard.slots.len() {
             return 0;
@@ -172,7 +192,9 @@ impl Index {
     }
 
     pub(crate) fn relocate(&mut self, shard: usize, relocation: &mut Relocation) {
-        let Some(Shard { slots, .. }) = self.shards.get_mut(shard) else { return };
+        let Some(Shard { slots, .. }) = self.shards.get_mut(shard) else {
+            return;
+        };
         relocation.visit(slots.as_ptr().addr(), size_of_val(&**slots), || {
             *slots = slots.clone();
             slots.as_ptr().addr()
@@ -189,7 +211,8 @@ mod tests {
     fn every_entry_survives_the_split_into_shards() {
         let mut index = Index::new(1);
         let ids = (0..2 * SHARDED_NODES_MIN as u32).map(NodeId);
-        ids.clone().for_each(|id| index.insert(index.hash(id, "n"), id));
+        ids.clone()
+            .for_each(|id| index.insert(index.hash(id, "n"), id));
         assert_eq!(index.shards.len(), SHARDS);
         ids.for_each(|id| index.remove(index.hash(id, "n"), id));
         assert!(index.shards.iter().all(|shard| shard.used == 0));
@@ -200,7 +223,9 @@ mod tests {
         // Few hash values, so that runs collide and wrap around; a simple generator for the choices.
         let (mut shard, mut twin, mut random) = (Shard::default(), BTreeMap::new(), 1u64);
         for n in 0..20_000u32 {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            random = random
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
             let choice = (random >> 33) as u32;
             let fewer = (n / 2000) % 2 == 1;
             if !twin.is_empty() && choice % 8 < if fewer { 5 } else { 3 } {
@@ -208,14 +233,21 @@ mod tests {
                 assert!(shard.remove(twin.remove(&key).unwrap(), NodeId(key)));
             } else {
                 let hash = (choice % 5) * 61 + choice % 3;
-                shard.insert(Entry { hash, id: NodeId(n) });
+                shard.insert(Entry {
+                    hash,
+                    id: NodeId(n),
+                });
                 twin.insert(n, hash);
             }
             assert_eq!(shard.used, twin.len());
             for (key, hash) in twin.iter().take(20) {
                 let mut at = *hash as usize & shard.mask();
                 while shard.slots[at].id != NodeId(*key) {
-                    assert_ne!(shard.slots[at].id, NodeId::NONE, "{key} under {hash} is lost after step {n}");
+                    assert_ne!(
+                        shard.slots[at].id,
+                        NodeId::NONE,
+                        "{key} under {hash} is lost after step {n}"
+                    );
                     at = (at + 1) & shard.mask();
                 }
             }
@@ -226,13 +258,19 @@ mod tests {
     #[test]
     fn a_shrunk_table_keeps_its_entries() {
         let mut index = Index::new(1);
-        (0..1000).map(NodeId).for_each(|id| index.insert(index.hash(id, "n"), id));
-        (10..1000).map(NodeId).for_each(|id| index.remove(index.hash(id, "n"), id));
+        (0..1000)
+            .map(NodeId)
+            .for_each(|id| index.insert(index.hash(id, "n"), id));
+        (10..1000)
+            .map(NodeId)
+            .for_each(|id| index.remove(index.hash(id, "n"), id));
 
         index.shrink(0);
         assert_eq!(index.shards[0].slots.len(), 16);
 
-        (0..10).map(NodeId).for_each(|id| index.remove(index.hash(id, "n"), id));
+        (0..10)
+            .map(NodeId)
+            .for_each(|id| index.remove(index.hash(id, "n"), id));
         assert_eq!(index.shards[0].used, 0);
     }
 }

@@ -13,7 +13,10 @@ use oxkeeper_types::{Acl, Id, Millis, Owner, Perms, SessionId, StatPersisted, Zx
 
 /// A snapshot that cannot be loaded: where, and why.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("snapshot body, byte {at}, after {} nodes (last {last_path:?}): {kind}", nodes)]
+#[error(
+    "snapshot body, byte {at}, after {} nodes (last {last_path:?}): {kind}",
+    nodes
+)]
 pub struct LoadError {
     /// Where the bad record starts, counted from the first byte of the body.
     pub at: u64,
@@ -36,7 +39,9 @@ pub enum LoadErrorKind {
     Duplicate { path: String },
     #[error("{path} is not a path")]
     BadPath { path: String },
-    #[error("{path} has owner 0x{raw:x}, an unknown kind of extended node; is extendedTypesEnabled right?")]
+    #[error(
+        "{path} has owner 0x{raw:x}, an unknown kind of extended node; is extendedTypesEnabled right?"
+    )]
     UnknownOwner { path: String, raw: i64 },
     #[error("there is no root node")]
     MissingRoot,
@@ -188,7 +193,12 @@ impl ImageLoader {
     }
 
     fn error(&self, kind: LoadErrorKind) -> LoadError {
-        LoadError { at: self.at, nodes: self.tree.nodes.len(), last_path: self.last_path.clone(), kind }
+        LoadError {
+            at: self.at,
+            nodes: self.tree.nodes.len(),
+            last_path: self.last_path.clone(),
+            kind,
+        }
     }
 
     /// Reads one record. Nothing is changed before the record is known to be whole.
@@ -231,7 +241,10 @@ impl ImageLoader {
         let acl = r.long()?;
         let stat = read_stat_persisted(r)?;
         if Owner::from_raw(stat.ephemeral_owner, self.tree.options.owner_rules).is_err() {
-            return Err(LoadErrorKind::UnknownOwner { path: path.into_owned(), raw: stat.ephemeral_owner });
+            return Err(LoadErrorKind::UnknownOwner {
+                path: path.into_owned(),
+                raw: stat.ephemeral_owner,
+            });
         }
         if self.tree.is_outline {
             self.skip(&path, data, stat);
@@ -254,7 +267,9 @@ impl ImageLoader {
 
     fn skip(&mut self, path: &str, data: Option<&[u8]>, stat: StatPersisted) {
         if self.tree.covers(path) {
-            self.tree.digest.replace(0, node_digest(path, data, &stat) as u32);
+            self.tree
+                .digest
+                .replace(0, node_digest(path, data, &stat) as u32);
         }
         if self.tree.outline_needs(path) {
             self.tree.add_to_outline(path, None, &nobody_acl(), stat);
@@ -265,7 +280,9 @@ impl ImageLoader {
         let named = |path: &str| path.to_owned();
         if path.is_empty() {
             if self.tree.nodes.len() != 0 {
-                return Err(LoadErrorKind::Duplicate { path: "/".to_owned() });
+                return Err(LoadErrorKind::Duplicate {
+                    path: "/".to_owned(),
+                });
             }
             let acl = self.acl_index(acl);
             self.tree.insert_root(data, acl, stat);
@@ -273,7 +290,9 @@ impl ImageLoader {
             return Ok(());
         }
         // "/" is another name of the root for lookups, so "//a" would pass for "/a" under the wrong digest.
-        let split = path.rsplit_once('/').filter(|(parent, name)| !name.is_empty() && !parent.ends_with('/'));
+        let split = path
+            .rsplit_once('/')
+            .filter(|(parent, name)| !name.is_empty() && !parent.ends_with('/'));
         let Some((parent_path, name)) = split else {
             return Err(LoadErrorKind::BadPath { path: named(path) });
         };
@@ -282,17 +301,32 @@ impl ImageLoader {
         }
         if parent_path != self.parent_path {
             let parent = self.tree.lookup(parent_path);
-            self.parent = parent.ok_or_else(|| LoadErrorKind::MissingParent { path: named(path) })?;
+            self.parent =
+                parent.ok_or_else(|| LoadErrorKind::MissingParent { path: named(path) })?;
             self.parent_path.clear();
             self.parent_path.push_str(parent_path);
         }
         let parent = self.parent;
         let hash = self.tree.index.hash(parent, name);
-        if self.tree.index.find(&self.tree.nodes, parent, name, hash).is_some() {
+        if self
+            .tree
+            .index
+            .find(&self.tree.nodes, parent, name, hash)
+            .is_some()
+        {
             return Err(LoadErrorKind::Duplicate { path: named(path) });
         }
         let acl = self.acl_index(acl);
-        self.tree.insert(NewNode { parent, path, name, hash, data, acl, stat, crc: None });
+        self.tree.insert(NewNode {
+            parent,
+            path,
+            name,
+            hash,
+            data,
+            acl,
+            stat,
+            crc: None,
+        });
         Ok(())
     }
 
@@ -325,11 +359,19 @@ impl ImageLoader {
             self.tree.acls.release(index);
         }
         self.tree.recompute_quota_usage();
-        Ok(Loaded { tree: self.tree, acls_missing: self.acls_missing, longest: self.longest })
+        Ok(Loaded {
+            tree: self.tree,
+            acls_missing: self.acls_missing,
+            longest: self.longest,
+        })
     }
 }
 
 fn read_count(r: &mut Reader<'_>, what: &'static str) -> Result<i32, LoadErrorKind> {
     let count = r.int()?;
-    if count < 0 { Err(LoadErrorKind::NegativeCount { what, count }) } else { Ok(count) }
+    if count < 0 {
+        Err(LoadErrorKind::NegativeCount { what, count })
+    } else {
+        Ok(count)
+    }
 }

@@ -49,13 +49,19 @@ pub(crate) fn content_bytes(content: &Content) -> usize {
     match content.data_len() {
         data @ ..SEPARATE_BYTES_MIN => block_bytes(head + data),
         // The rest of a large block is never written, so it does not become resident.
-        data => block_bytes(head) + SHARING_BYTES + block_bytes(data).min(data.next_multiple_of(OS_PAGE_BYTES)),
+        data => {
+            block_bytes(head)
+                + SHARING_BYTES
+                + block_bytes(data).min(data.next_multiple_of(OS_PAGE_BYTES))
+        }
     }
 }
 
 pub(crate) fn acl_bytes(acl: &[Acl]) -> usize {
     const CACHE_ENTRY_BYTES: usize = 96;
-    let texts = acl.iter().map(|entry| block_bytes(entry.id.scheme.len()) + block_bytes(entry.id.id.len()));
+    let texts = acl
+        .iter()
+        .map(|entry| block_bytes(entry.id.scheme.len()) + block_bytes(entry.id.id.len()));
     CACHE_ENTRY_BYTES + block_bytes(size_of_val(acl)) + texts.sum::<usize>()
 }
 
@@ -63,7 +69,8 @@ impl Tree {
     pub fn memory(&self) -> Memory {
         let (nodes, extensions) = (self.nodes.len(), self.extensions.len());
         let extension_bytes = Slab::<Extension>::SLOT_BYTES;
-        let slots = nodes * SLOT_BYTES + extensions * extension_bytes + self.sessions.len() * SESSION_BYTES;
+        let slots =
+            nodes * SLOT_BYTES + extensions * extension_bytes + self.sessions.len() * SESSION_BYTES;
         let vacant = self.nodes.vacant() * SLOT_BYTES + self.extensions.vacant() * extension_bytes;
         let segments = self.segments.slab.len() * Slab::<Segment>::SLOT_BYTES;
         let for_images: usize = self.images.iter().map(|image| image.saved.bytes).sum();
@@ -90,36 +97,105 @@ mod tests {
     use oxkeeper_types::{Id, OpCode, Perms, SessionId, Zxid};
 
     fn apply(tree: &mut Tree, txn: Txn) {
-        let header = TxnHeader { session: SessionId(1), cxid: 1, zxid: Zxid(tree.last_processed().0 + 1), time: 1 };
-        assert!(!tree.apply_hinted(&TxnEntry { header, txn, digest: None }, &[], &mut Vec::new()).is_refused());
+        let header = TxnHeader {
+            session: SessionId(1),
+            cxid: 1,
+            zxid: Zxid(tree.last_processed().0 + 1),
+            time: 1,
+        };
+        assert!(
+            !tree
+                .apply_hinted(
+                    &TxnEntry {
+                        header,
+                        txn,
+                        digest: None
+                    },
+                    &[],
+                    &mut Vec::new()
+                )
+                .is_refused()
+        );
     }
 
     #[test]
     fn data_acls_and_pre_images_count_until_they_are_gone() {
         let (mut tree, path) = (Tree::new(TreeOptions::default()), "/a".to_owned());
         let (empty, data) = (tree.memory(), Some(vec![0; 32 << 10].into()));
-        let acl = vec![Acl::new(Perms::READ, Id::new("digest", "x".repeat(100_000)))];
+        let acl = vec![Acl::new(
+            Perms::READ,
+            Id::new("digest", "x".repeat(100_000)),
+        )];
         let (op, ephemeral, parent_cversion) = (OpCode::Create, false, 1);
         assert!(!tree.shares_acl(&acl));
-        let create =
-            Txn::Create { op, path: path.clone(), data: data.clone(), acl: acl.clone(), ephemeral, parent_cversion };
+        let create = Txn::Create {
+            op,
+            path: path.clone(),
+            data: data.clone(),
+            acl: acl.clone(),
+            ephemeral,
+            parent_cversion,
+        };
         apply(&mut tree, create);
         let full = tree.memory();
-        assert!(tree.shares_acl(&acl) && (140_960..160_000).contains(&(full.live - empty.live)), "{full:?}");
+        assert!(
+            tree.shares_acl(&acl) && (140_960..160_000).contains(&(full.live - empty.live)),
+            "{full:?}"
+        );
 
         let image = tree.freeze();
-        apply(&mut tree, Txn::SetData { op: OpCode::SetData, path: path.clone(), data, version: 1 });
-        assert_eq!(tree.memory(), Memory { saved: ((32 << 10) + 32 + SHARING_BYTES + PRE_IMAGE_BYTES) as u64, ..full });
+        apply(
+            &mut tree,
+            Txn::SetData {
+                op: OpCode::SetData,
+                path: path.clone(),
+                data,
+                version: 1,
+            },
+        );
+        assert_eq!(
+            tree.memory(),
+            Memory {
+                saved: ((32 << 10) + 32 + SHARING_BYTES + PRE_IMAGE_BYTES) as u64,
+                ..full
+            }
+        );
         tree.thaw(image);
-        apply(&mut tree, Txn::Delete { op: OpCode::Delete, path });
-        assert_eq!(tree.memory(), Memory { vacant: SLOT_BYTES as u64, ..empty });
+        apply(
+            &mut tree,
+            Txn::Delete {
+                op: OpCode::Delete,
+                path,
+            },
+        );
+        assert_eq!(
+            tree.memory(),
+            Memory {
+                vacant: SLOT_BYTES as u64,
+                ..empty
+            }
+        );
     }
 
     #[test]
     fn common_sizes_lose_little_to_rounding() {
-        for size in [2 << 10, 4000, 4 << 10, 8 << 10, 10_000, 32_000, 32 << 10, 100_000, 300_000, 1_000_000] {
+        for size in [
+            2 << 10,
+            4000,
+            4 << 10,
+            8 << 10,
+            10_000,
+            32_000,
+            32 << 10,
+            100_000,
+            300_000,
+            1_000_000,
+        ] {
             let bytes = content_bytes(&Content::new("node-0000000001", None, Some(&vec![0; size])));
-            assert!((size..size + size / 20).contains(&bytes), "{size} bytes take {bytes}");
+            assert!(
+                (size..size + size / 20).contains(&bytes),
+                "{size} bytes take {bytes}"
+            );
         }
     }
 }

@@ -56,7 +56,10 @@ impl Link {
     }
 
     pub(crate) fn to_segment(slot: u32) -> Link {
-        assert!(slot < Link::NONE.0 - Link::FIRST_SEGMENT, "{slot} segments in one tree");
+        assert!(
+            slot < Link::NONE.0 - Link::FIRST_SEGMENT,
+            "{slot} segments in one tree"
+        );
         Link(Link::FIRST_SEGMENT + slot)
     }
 
@@ -65,11 +68,16 @@ impl Link {
     }
 
     fn segment(self) -> Option<u32> {
-        self.0.checked_sub(Link::FIRST_SEGMENT).filter(|_| self.0 != Link::NONE.0)
+        self.0
+            .checked_sub(Link::FIRST_SEGMENT)
+            .filter(|_| self.0 != Link::NONE.0)
     }
 }
 
-const _: () = assert!(Slab::<Record>::SLOT_BYTES == 64, "every byte here is a megabyte per million znodes");
+const _: () = assert!(
+    Slab::<Record>::SLOT_BYTES == 64,
+    "every byte here is a megabyte per million znodes"
+);
 
 /// The fields of a node that has ever had children, an owner or a changed ACL.
 #[derive(Clone)]
@@ -93,7 +101,10 @@ pub(crate) struct Extension {
     pub(crate) link: Link,
 }
 
-const _: () = assert!(Slab::<Extension>::SLOT_BYTES == 56, "every ephemeral znode has one");
+const _: () = assert!(
+    Slab::<Extension>::SLOT_BYTES == 56,
+    "every ephemeral znode has one"
+);
 
 impl Record {
     pub(crate) fn segment(&self, extension: Option<&Extension>) -> Option<u32> {
@@ -105,7 +116,10 @@ impl Record {
             Some(e) => (e.pzxid, e.owner, e.cversion, e.aversion),
             None => (self.czxid, 0, 0, 0),
         };
-        let modified = self.content.modified().unwrap_or(Modified { zxid: self.czxid, time: self.ctime });
+        let modified = self.content.modified().unwrap_or(Modified {
+            zxid: self.czxid,
+            time: self.ctime,
+        });
         StatPersisted {
             czxid: self.czxid,
             mzxid: modified.zxid,
@@ -140,6 +154,9 @@ impl Extension {
 
     /// Whether a node with this stat needs an extension even without children.
     pub(crate) fn is_needed(stat: &StatPersisted) -> bool {
-        stat.pzxid != stat.czxid || stat.ephemeral_owner != 0 || stat.cversion != 0 || stat.aversion != 0
+        stat.pzxid != stat.czxid
+            || stat.ephemeral_owner != 0
+            || stat.cversion != 0
+            || stat.aversion != 0
     }
 }

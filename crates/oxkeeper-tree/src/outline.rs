@@ -28,8 +28,16 @@ impl Tree {
         {
             outline.add_to_outline("", None, root.acl(), root.stat_persisted());
 
-            for node in [path::SYSTEM, path::CONFIG].into_iter().filter_map(|path| self.node(path)) {
-                outline.add_to_outline(&node.path(), node.data(), node.acl(), node.stat_persisted());
+            for node in [path::SYSTEM, path::CONFIG]
+                .into_iter()
+                .filter_map(|path| self.node(path))
+            {
+                outline.add_to_outline(
+                    &node.path(),
+                    node.data(),
+                    node.acl(),
+                    node.stat_persisted(),
+                );
             }
             for node in root.children().nodes().take(TOP_LEVEL_MAX + 1) {
                 outline.add_to_outline(&node.path(), None, &nobody_acl(), node.stat_persisted());
@@ -49,13 +57,21 @@ impl Tree {
     pub(crate) fn outline_needs(&self, path: &str) -> bool {
         match path.rfind('/') {
             None => self.nodes.len() == 0,
-            Some(0) => self.nodes.len() > 0 && self.num_children(NodeId::ROOT) as usize <= TOP_LEVEL_MAX,
+            Some(0) => {
+                self.nodes.len() > 0 && self.num_children(NodeId::ROOT) as usize <= TOP_LEVEL_MAX
+            }
             Some(_) => false,
         }
     }
 
     /// Leaves the digest as it is. Ignores a duplicate.
-    pub(crate) fn add_to_outline(&mut self, path: &str, data: Option<&[u8]>, acl: &[Acl], stat: StatPersisted) {
+    pub(crate) fn add_to_outline(
+        &mut self,
+        path: &str,
+        data: Option<&[u8]>,
+        acl: &[Acl],
+        stat: StatPersisted,
+    ) {
         let digest = self.digest.value;
         let acl = self.acls.intern(acl);
 
@@ -63,9 +79,20 @@ impl Tree {
             None => self.insert_root(data, acl, stat),
             Some(_) if self.contains(path) => self.acls.release(acl),
             Some((parent_path, name)) => {
-                let parent = self.lookup(parent_path).expect("an outline is built parents first");
+                let parent = self
+                    .lookup(parent_path)
+                    .expect("an outline is built parents first");
                 let hash = self.index.hash(parent, name);
-                self.insert(NewNode { parent, path, name, hash, data, acl, stat, crc: None });
+                self.insert(NewNode {
+                    parent,
+                    path,
+                    name,
+                    hash,
+                    data,
+                    acl,
+                    stat,
+                    crc: None,
+                });
             }
         }
         self.digest.value = digest;

@@ -33,11 +33,21 @@ impl StatsTrack {
         let mut values = BTreeMap::new();
         // Java's split drops trailing empty pieces, and treats consecutive separators as one.
         let pairs = text.trim_end_matches([',', ';']);
-        let pieces = pairs.split([',', ';']).enumerate().filter(|(at, pair)| *at == 0 || !pair.is_empty());
+        let pieces = pairs
+            .split([',', ';'])
+            .enumerate()
+            .filter(|(at, pair)| *at == 0 || !pair.is_empty());
         for (_, pair) in pieces.take_while(|_| !pairs.is_empty()) {
             let mut parts = pair.trim_end_matches('=').split('=');
             let (key, value) = (parts.next()?, parts.next()?);
-            values.insert(key.to_owned(), if value.is_empty() { -1 } else { value.parse().ok()? });
+            values.insert(
+                key.to_owned(),
+                if value.is_empty() {
+                    -1
+                } else {
+                    value.parse().ok()?
+                },
+            );
         }
         Some(StatsTrack { values })
     }
@@ -49,8 +59,14 @@ impl StatsTrack {
         let mut values = BTreeMap::new();
         for pair in text.split([',', ';']) {
             let mut parts = pair.split('=');
-            let (Some(key), Some(value)) = (parts.next(), parts.next()) else { continue };
-            let value = if value.is_empty() { Ok(-1) } else { value.parse() };
+            let (Some(key), Some(value)) = (parts.next(), parts.next()) else {
+                continue;
+            };
+            let value = if value.is_empty() {
+                Ok(-1)
+            } else {
+                value.parse()
+            };
             if let (false, Ok(value)) = (key.is_empty(), value) {
                 values.insert(key.to_owned(), value);
             }
@@ -94,7 +110,11 @@ impl StatsTrack {
 impl std::fmt::Display for StatsTrack {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{COUNT}={},{BYTES}={}", self.count(), self.bytes())?;
-        let mut others = self.values.iter().filter(|(key, _)| *key != COUNT && *key != BYTES).peekable();
+        let mut others = self
+            .values
+            .iter()
+            .filter(|(key, _)| *key != COUNT && *key != BYTES)
+            .peekable();
         if others.peek().is_some() {
             f.write_str("=")?;
         }
@@ -145,12 +165,15 @@ impl Quotas {
 }
 
 fn is_system(path: &str) -> bool {
-    path.strip_prefix(path::SYSTEM).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    path.strip_prefix(path::SYSTEM)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// The path that a node under `/zookeeper/quota` refers to. `None` elsewhere, and for the quota node itself.
 fn target_of(quota_path: &str) -> Option<&str> {
-    quota_path.strip_prefix(path::QUOTA).filter(|target| target.starts_with('/'))
+    quota_path
+        .strip_prefix(path::QUOTA)
+        .filter(|target| target.starts_with('/'))
 }
 
 fn limits_path(prefix: &str) -> String {
@@ -166,10 +189,18 @@ impl Tree {
     /// `ZooKeeperServer.checkQuota`).
     pub fn quota_for(&self, path: &str) -> Option<QuotaUsage> {
         let prefix = self.quotas.deepest(path)?;
-        let data = |path: String| self.lookup(&path).map(|node| self.record(node).content.data());
+        let data = |path: String| {
+            self.lookup(&path)
+                .map(|node| self.record(node).content.data())
+        };
         let limits = data(limits_path(prefix))?.and_then(StatsTrack::parse_strictly);
-        let usage = data(stats_path(prefix)).map(|text| StatsTrack::parse(text.unwrap_or_default()));
-        Some(QuotaUsage { prefix: prefix.to_owned(), limits, usage })
+        let usage =
+            data(stats_path(prefix)).map(|text| StatsTrack::parse(text.unwrap_or_default()));
+        Some(QuotaUsage {
+            prefix: prefix.to_owned(),
+            limits,
+            usage,
+        })
     }
 
     /// The paths that carry a quota, sorted.
@@ -181,7 +212,9 @@ impl Tree {
     /// statistics node without children counts.
     pub fn quota_totals(&self) -> BTreeMap<String, QuotaTotals> {
         let mut totals: BTreeMap<String, QuotaTotals> = BTreeMap::new();
-        let Some(top) = self.lookup(path::QUOTA) else { return totals };
+        let Some(top) = self.lookup(path::QUOTA) else {
+            return totals;
+        };
         self.visit_below(top, |id| {
             let node = self.record(id);
             let is_limits = node.content.name() == path::QUOTA_LIMITS_NODE;
@@ -191,13 +224,19 @@ impl Tree {
             }
             let at = self.path_of(id);
             let namespace = target_of(&at).and_then(path::top_namespace);
-            let (Some(namespace), Some(data)) = (namespace, node.content.data()) else { return };
+            let (Some(namespace), Some(data)) = (namespace, node.content.data()) else {
+                return;
+            };
             let track = StatsTrack::parse(data);
             let of = |hard: i64, soft: i64| if hard > -1 { hard } else { soft };
             let totals = totals.entry(namespace.to_owned()).or_default();
             let (sum, count, bytes) = if is_limits {
                 let count = of(track.count_hard_limit(), track.count());
-                (&mut totals.limits, count, of(track.bytes_hard_limit(), track.bytes()))
+                (
+                    &mut totals.limits,
+                    count,
+                    of(track.bytes_hard_limit(), track.bytes()),
+                )
             } else {
                 (&mut totals.usage, track.count(), track.bytes())
             };
@@ -233,10 +272,14 @@ impl Tree {
 
     /// Adds to the usage of the quota that `path` falls under, if there is one.
     pub(crate) fn add_usage(&mut self, path: &str, bytes: i64, count: i64) {
-        let Some(prefix) = self.quotas.deepest(path) else { return };
+        let Some(prefix) = self.quotas.deepest(path) else {
+            return;
+        };
         let stats_path = stats_path(prefix);
         // The quota's statistics node is missing. ZooKeeper logs that and continues.
-        let Some(id) = self.lookup(&stats_path) else { return };
+        let Some(id) = self.lookup(&stats_path) else {
+            return;
+        };
         let mut usage = StatsTrack::parse(self.record(id).content.data().unwrap_or_default());
         usage.set_count(usage.count().wrapping_add(count));
         usage.set_bytes(usage.bytes().wrapping_add(bytes));
@@ -246,8 +289,12 @@ impl Tree {
     /// Recounts the nodes and bytes of a subtree, and writes them to its statistics node.
     fn count_usage(&mut self, target: &str) {
         let stats_path = stats_path(target);
-        let Some(stats) = self.lookup(&stats_path) else { return };
-        let (count, bytes) = self.node(target).map_or((0, 0), |top| (top.subtree_nodes(), top.subtree_bytes()));
+        let Some(stats) = self.lookup(&stats_path) else {
+            return;
+        };
+        let (count, bytes) = self
+            .node(target)
+            .map_or((0, 0), |top| (top.subtree_nodes(), top.subtree_bytes()));
         let mut usage = StatsTrack::default();
         usage.set_count(count as i64);
         usage.set_bytes(bytes as i64);
@@ -256,13 +303,17 @@ impl Tree {
 
     fn write_usage(&mut self, id: NodeId, stats_path: &str, usage: &StatsTrack) {
         let text = usage.to_string();
-        self.change(id, stats_path, |tree| tree.replace_data(id, stats_path, Some(text.as_bytes()), None, None));
+        self.change(id, stats_path, |tree| {
+            tree.replace_data(id, stats_path, Some(text.as_bytes()), None, None)
+        });
     }
 
     /// After loading, finds the quotas and recounts their usage (ZooKeeper's `setupQuota`).
     pub fn recompute_quota_usage(&mut self) {
         self.quotas.prefixes.clear();
-        let Some(top) = self.lookup(path::QUOTA) else { return };
+        let Some(top) = self.lookup(path::QUOTA) else {
+            return;
+        };
         let mut limits = Vec::new();
         self.visit_below(top, |id| {
             if self.record(id).content.name() == path::QUOTA_LIMITS_NODE {
@@ -298,24 +349,41 @@ mod tests {
         assert_eq!(rewritten("count==1,,;bytes=7"), "count=-1,bytes=7");
         assert_eq!(rewritten(""), "count=-1,bytes=-1");
         assert_eq!(rewritten("nonsense;count=x;bytes=1"), "count=-1,bytes=1");
-        assert_eq!(rewritten("count=1,bytes=2=;other=3"), "count=1,bytes=2=;other=3");
+        assert_eq!(
+            rewritten("count=1,bytes=2=;other=3"),
+            "count=1,bytes=2=;other=3"
+        );
     }
 
     #[test]
     fn texts_that_zookeeper_rejects_do_not_parse() {
-        let strict = |text: &str| StatsTrack::parse_strictly(text.as_bytes()).map(|track| track.to_string());
+        let strict =
+            |text: &str| StatsTrack::parse_strictly(text.as_bytes()).map(|track| track.to_string());
         for (text, same) in [
             ("", "count=-1,bytes=-1"),
             (",;,", "count=-1,bytes=-1"),
             ("count=4,bytes=5", "count=4,bytes=5"),
             ("bytes=5;,;count=+4,,", "count=4,bytes=5"),
-            ("count=4,bytes=5=;countHardLimit=10", "count=4,bytes=5=;countHardLimit=10"),
+            (
+                "count=4,bytes=5=;countHardLimit=10",
+                "count=4,bytes=5=;countHardLimit=10",
+            ),
             ("count==1", "count=-1,bytes=-1"),
             ("=3", "count=-1,bytes=-1=;=3"),
         ] {
             assert_eq!(strict(text).as_deref(), Some(same), "{text}");
         }
-        for text in ["nonsense", ",count=1", "count=", "count", "=", "count=x", "count= 1", "count=1,=", "count=1.5"] {
+        for text in [
+            "nonsense",
+            ",count=1",
+            "count=",
+            "count",
+            "=",
+            "count=x",
+            "count= 1",
+            "count=1,=",
+            "count=1.5",
+        ] {
             assert_eq!(strict(text), None, "{text}");
         }
     }
@@ -331,7 +399,9 @@ mod tests {
     fn only_the_deepest_prefix_counts_and_none_in_the_system_subtree() {
         let mut quotas = Quotas::default();
         assert_eq!(quotas.deepest("/a"), None);
-        quotas.prefixes.extend(["/a", "/a/b", "/zookeeper"].map(String::from));
+        quotas
+            .prefixes
+            .extend(["/a", "/a/b", "/zookeeper"].map(String::from));
         for (path, expected) in [
             ("/a", Some("/a")),
             ("/a/b", Some("/a/b")),

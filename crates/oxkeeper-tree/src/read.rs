@@ -41,11 +41,14 @@ impl<'a> Node<'a> {
     }
     /// The number of nodes in the subtree, including this one. Takes constant time.
     pub fn subtree_nodes(&self) -> usize {
-        self.tree.extension(self.id).map_or(1, |e| e.subtree_nodes.get() as usize)
+        self.tree
+            .extension(self.id)
+            .map_or(1, |e| e.subtree_nodes.get() as usize)
     }
     /// The size of their data. Takes constant time.
     pub fn subtree_bytes(&self) -> u64 {
-        self.data().map_or(0, <[u8]>::len) as u64 + self.tree.extension(self.id).map_or(0, |e| e.bytes_below)
+        self.data().map_or(0, <[u8]>::len) as u64
+            + self.tree.extension(self.id).map_or(0, |e| e.bytes_below)
     }
     /// The names of the children, in order of creation (of loading, after a restart).
     pub fn children(&self) -> Children<'a> {
@@ -223,7 +226,11 @@ impl Tree {
     pub(crate) fn path_of(&self, id: NodeId) -> String {
         let mut path = String::new();
         self.push_path(id, &mut path);
-        if path.is_empty() { "/".to_owned() } else { path }
+        if path.is_empty() {
+            "/".to_owned()
+        } else {
+            path
+        }
     }
 
     /// The stat that clients see. Its cversion counts creates and deletes: each child that is gone was created too.

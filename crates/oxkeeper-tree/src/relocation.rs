@@ -29,7 +29,11 @@ impl Page {
             _ => return None,
         };
 
-        Some(Page { block_bytes: block_bytes(size), bytes, number: address / bytes })
+        Some(Page {
+            block_bytes: block_bytes(size),
+            bytes,
+            number: address / bytes,
+        })
     }
 }
 
@@ -45,30 +49,40 @@ pub(crate) struct Relocation {
 impl Relocation {
     /// mimalloc reuses the holes of a page only once they exceed an eighth of it.
     pub fn end_census(&mut self) {
-        self.pages.retain(|page, blocks| *blocks * page.block_bytes < page.bytes / 8 * 7);
+        self.pages
+            .retain(|page, blocks| *blocks * page.block_bytes < page.bytes / 8 * 7);
         self.is_moving = true;
     }
 
     /// Counts or moves one allocation. `reallocate` returns the new address.
     pub fn visit(&mut self, address: usize, size: usize, reallocate: impl FnOnce() -> usize) {
         self.work += VISIT_WORK;
-        let Some(page) = Page::of(address, size) else { return };
+        let Some(page) = Page::of(address, size) else {
+            return;
+        };
 
         if !self.is_moving {
             *self.pages.entry(page).or_default() += 1;
         } else if self.pages.contains_key(&page) {
             self.work += VISIT_WORK + size;
-            self.pages.remove(&Page { number: reallocate() / page.bytes, ..page });
+            self.pages.remove(&Page {
+                number: reallocate() / page.bytes,
+                ..page
+            });
         }
     }
 
     pub fn visit_vec<T>(&mut self, values: &mut Vec<T>) {
-        self.visit(values.as_ptr().addr(), values.capacity() * size_of::<T>(), || {
-            let mut moved = Vec::with_capacity(values.capacity());
-            moved.append(values);
-            *values = moved;
-            values.as_ptr().addr()
-        });
+        self.visit(
+            values.as_ptr().addr(),
+            values.capacity() * size_of::<T>(),
+            || {
+                let mut moved = Vec::with_capacity(values.capacity());
+                moved.append(values);
+                *values = moved;
+                values.as_ptr().addr()
+            },
+        );
     }
 }
 

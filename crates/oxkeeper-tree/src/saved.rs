@@ -31,7 +31,9 @@ pub(crate) struct Saved {
 
 impl Saved {
     fn bytes(&self) -> usize {
-        self.node.as_ref().map_or(2 * size_of::<Saved>(), |node| PRE_IMAGE_BYTES + content_bytes(&node.content))
+        self.node.as_ref().map_or(2 * size_of::<Saved>(), |node| {
+            PRE_IMAGE_BYTES + content_bytes(&node.content)
+        })
     }
 }
 
@@ -53,8 +55,16 @@ fn search(table: &SavedTable, slot: u32) -> Result<usize, usize> {
 
 impl SavedNodes {
     pub fn new(slots: u32) -> SavedNodes {
-        let tables = (0..(slots as usize).div_ceil(TABLE)).map(|_| Vec::new()).collect();
-        SavedNodes { tables, queue: VecDeque::new(), dequeued: 0, count: 0, bytes: 0 }
+        let tables = (0..(slots as usize).div_ceil(TABLE))
+            .map(|_| Vec::new())
+            .collect();
+        SavedNodes {
+            tables,
+            queue: VecDeque::new(),
+            dequeued: 0,
+            count: 0,
+            bytes: 0,
+        }
     }
 
     pub fn get(&self, slot: u32) -> Option<&Saved> {
@@ -67,7 +77,15 @@ impl SavedNodes {
         let table = &mut self.tables[slot as usize / TABLE];
         match search(table, slot) {
             Err(at) => {
-                table.insert(at, Saved { slot, queued: 1, is_gone, node: node() });
+                table.insert(
+                    at,
+                    Saved {
+                        slot,
+                        queued: 1,
+                        is_gone,
+                        node: node(),
+                    },
+                );
                 self.count += 1;
                 self.bytes += table[at].bytes();
             }

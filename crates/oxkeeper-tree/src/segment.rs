@@ -122,8 +122,13 @@ impl Tree {
                 id = node.next;
             }
 
-            self.segments.cached_bytes.fetch_add(bytes.capacity(), Relaxed);
-            EncodedNames { bytes: SharedBytes::new(bytes), utf16_length: length }
+            self.segments
+                .cached_bytes
+                .fetch_add(bytes.capacity(), Relaxed);
+            EncodedNames {
+                bytes: SharedBytes::new(bytes),
+                utf16_length: length,
+            }
         }))
     }
 
@@ -135,8 +140,14 @@ impl Tree {
             Some(slot) if self.segments.slab.get(slot).has_room(1, bytes) => slot,
             _ if num_children <= FEW_NAMES => return,
             _ => {
-                let empty =
-                    Segment { first: id, last: id, count: 0, bytes: 0, generation: 0, encoded: OnceLock::new() };
+                let empty = Segment {
+                    first: id,
+                    last: id,
+                    count: 0,
+                    bytes: 0,
+                    generation: 0,
+                    encoded: OnceLock::new(),
+                };
                 self.segments.slab.insert(empty)
             }
         };
@@ -150,7 +161,9 @@ impl Tree {
 
     /// Call this after a node has left the ring, while its record still names its neighbours.
     pub(crate) fn leave_segment(&mut self, id: NodeId) {
-        let Some(slot) = self.segment_of(id) else { return };
+        let Some(slot) = self.segment_of(id) else {
+            return;
+        };
         let node = self.record(id);
         let next = node.next;
         let prev = node.prev;
@@ -175,11 +188,23 @@ impl Tree {
 
     /// Moves a segment's nodes to a neighbour that has room, so that deletes do not leave many tiny segments.
     fn merge_segment(&mut self, slot: u32) {
-        let Segment { first, last, count, bytes, .. } = *self.segments.slab.get(slot);
-        let head = self.extension(self.record(first).parent).expect("a parent has an extension").first_child;
+        let Segment {
+            first,
+            last,
+            count,
+            bytes,
+            ..
+        } = *self.segments.slab.get(slot);
+        let head = self
+            .extension(self.record(first).parent)
+            .expect("a parent has an extension")
+            .first_child;
         let before = self.record(first).prev;
         let after = self.record(last).next;
-        let with_room = |id| self.segment_of(id).filter(|slot| self.segments.slab.get(*slot).has_room(count, bytes));
+        let with_room = |id| {
+            self.segment_of(id)
+                .filter(|slot| self.segments.slab.get(*slot).has_room(count, bytes))
+        };
 
         // No segment spans the end of the ring.
         let target = if first != head

@@ -33,9 +33,13 @@ impl Offsets {
 
     /// The position of a member among the members.
     fn rank(&self, offset: usize) -> Option<usize> {
-        let in_earlier_words: u32 = self.0[..offset / 64].iter().map(|word| word.count_ones()).sum();
+        let in_earlier_words: u32 = self.0[..offset / 64]
+            .iter()
+            .map(|word| word.count_ones())
+            .sum();
         let in_word = (self.0[offset / 64] & ((1 << (offset % 64)) - 1)).count_ones();
-        self.contains(offset).then_some((in_earlier_words + in_word) as usize)
+        self.contains(offset)
+            .then_some((in_earlier_words + in_word) as usize)
     }
 }
 
@@ -72,7 +76,13 @@ impl<T> Slab<T> {
     pub(crate) const SLOT_BYTES: usize = size_of::<Slot<T>>();
 
     pub(crate) fn new() -> Slab<T> {
-        Slab { chunks: Vec::new(), occupancy: Vec::new(), open: Vec::new(), used: 0, vacant: 0 }
+        Slab {
+            chunks: Vec::new(),
+            occupancy: Vec::new(),
+            open: Vec::new(),
+            used: 0,
+            vacant: 0,
+        }
     }
 
     /// How many values there are.
@@ -99,7 +109,9 @@ impl<T> Slab<T> {
 
     pub(crate) fn insert(&mut self, value: T) -> u32 {
         self.used += 1;
-        let Some(&chunk) = self.open.last() else { return self.append(value) };
+        let Some(&chunk) = self.open.last() else {
+            return self.append(value);
+        };
         if self.chunks[chunk].is_empty() {
             self.unpack(chunk);
         }
@@ -107,7 +119,9 @@ impl<T> Slab<T> {
         let occupancy = &mut self.occupancy[chunk];
         let id = occupancy.free;
         let slot = &mut self.chunks[chunk][offset_of(id)];
-        let Slot::Free(next) = *slot else { panic!("slot {id} is on the free list and in use") };
+        let Slot::Free(next) = *slot else {
+            panic!("slot {id} is on the free list and in use")
+        };
         *slot = Slot::Used(value);
 
         occupancy.free = next;
@@ -162,7 +176,12 @@ impl<T> Slab<T> {
     }
 
     pub(crate) fn try_get(&self, id: u32) -> Option<&T> {
-        match self.chunks.get(chunk_of(id))?.get(offset_of(id)).or_else(|| self.packed_slot(id))? {
+        match self
+            .chunks
+            .get(chunk_of(id))?
+            .get(offset_of(id))
+            .or_else(|| self.packed_slot(id))?
+        {
             Slot::Used(value) => Some(value),
             Slot::Free(_) => None,
         }
@@ -200,7 +219,10 @@ impl<T> Slab<T> {
     #[inline(never)]
     fn packed_slot_mut(occupancy: &mut [Occupancy<T>], id: u32) -> &mut Slot<T> {
         let chunk = &mut occupancy[chunk_of(id)];
-        let rank = chunk.packed_offsets.rank(offset_of(id)).unwrap_or_else(|| panic_on_free(id));
+        let rank = chunk
+            .packed_offsets
+            .rank(offset_of(id))
+            .unwrap_or_else(|| panic_on_free(id));
         &mut chunk.packed[rank]
     }
 
@@ -240,9 +262,14 @@ impl<T> Slab<T> {
         self.vacant += CHUNK - packed.len();
         occupancy.free = NONE;
 
-        let slots = (0..CHUNK).map(|offset| match offsets.contains(offset).then(|| packed.next()).flatten() {
-            Some(Slot::Used(value)) => Slot::Used(value),
-            _ => Slot::Free(replace(&mut occupancy.free, (chunk * CHUNK + offset) as u32)),
+        let slots = (0..CHUNK).map(|offset| {
+            match offsets.contains(offset).then(|| packed.next()).flatten() {
+                Some(Slot::Used(value)) => Slot::Used(value),
+                _ => Slot::Free(replace(
+                    &mut occupancy.free,
+                    (chunk * CHUNK + offset) as u32,
+                )),
+            }
         });
         self.chunks[chunk] = slots.collect();
     }
@@ -272,8 +299,14 @@ mod tests {
         let ids: Vec<u32> = (0..3000).map(|n| slab.insert(n)).collect();
         assert_eq!((slab.len(), slab.slots(), ids[2999]), (3000, 3000, 2999));
         assert_eq!((slab.remove(5), slab.remove(2000)), (5, 2000));
-        assert_eq!((slab.try_get(5), slab.try_get(6), slab.try_get(3000)), (None, Some(&6), None));
-        assert_eq!((slab.insert(-1), slab.insert(-2), slab.insert(-3)), (2000, 5, 3000));
+        assert_eq!(
+            (slab.try_get(5), slab.try_get(6), slab.try_get(3000)),
+            (None, Some(&6), None)
+        );
+        assert_eq!(
+            (slab.insert(-1), slab.insert(-2), slab.insert(-3)),
+            (2000, 5, 3000)
+        );
         assert_eq!((*slab.get(2000), *slab.get(5), slab.len()), (-1, -2, 3001));
     }
 
@@ -295,7 +328,11 @@ mod tests {
             }
 
             assert!(slab.vacant() <= CHUNK);
-            assert!((0..3000).filter_map(|id| slab.try_get(id).copied()).eq((0..3000).step_by(stride as usize)));
+            assert!(
+                (0..3000)
+                    .filter_map(|id| slab.try_get(id).copied())
+                    .eq((0..3000).step_by(stride as usize))
+            );
         }
 
         while slab.len() < 3000 {

@@ -33,7 +33,11 @@ pub struct TreeOptions {
 
 impl Default for TreeOptions {
     fn default() -> TreeOptions {
-        TreeOptions { digest_enabled: true, owner_rules: OwnerRules::default(), hash_seed: 0 }
+        TreeOptions {
+            digest_enabled: true,
+            owner_rules: OwnerRules::default(),
+            hash_seed: 0,
+        }
     }
 }
 
@@ -68,7 +72,11 @@ pub struct Tree {
 impl std::fmt::Debug for Tree {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (nodes, sessions, digest) = (self.nodes.len(), self.sessions.len(), self.digest.value);
-        write!(f, "Tree(at {}, {nodes} nodes, {sessions} sessions, digest {digest:x})", self.last_processed)
+        write!(
+            f,
+            "Tree(at {}, {nodes} nodes, {sessions} sessions, digest {digest:x})",
+            self.last_processed
+        )
     }
 }
 
@@ -132,7 +140,16 @@ impl Tree {
     pub(crate) fn insert_root(&mut self, data: Option<&[u8]>, acl: AclIndex, stat: StatPersisted) {
         assert_eq!(self.nodes.len(), 0, "the root is the first node");
         let hash = self.index.hash(NodeId::NONE, "");
-        let new = NewNode { parent: NodeId::NONE, path: "", name: "", hash, data, acl, stat, crc: None };
+        let new = NewNode {
+            parent: NodeId::NONE,
+            path: "",
+            name: "",
+            hash,
+            data,
+            acl,
+            stat,
+            crc: None,
+        };
         let root = self.insert(new);
         assert_eq!(root, NodeId::ROOT);
         // ZooKeeper counts the root twice, as "" and as "/".
@@ -142,15 +159,33 @@ impl Tree {
     /// Inserts a system node without changing its parent's stat.
     fn insert_own(&mut self, path: &str, acl: AclIndex, stat: StatPersisted) {
         let (parent_path, name) = path.rsplit_once('/').expect("own paths have a slash");
-        let parent = self.lookup(parent_path).expect("own nodes are made parents first");
+        let parent = self
+            .lookup(parent_path)
+            .expect("own nodes are made parents first");
         let hash = self.index.hash(parent, name);
-        self.insert(NewNode { parent, path, name, hash, data: Some(b""), acl, stat, crc: None });
+        self.insert(NewNode {
+            parent,
+            path,
+            name,
+            hash,
+            data: Some(b""),
+            acl,
+            stat,
+            crc: None,
+        });
     }
 
     /// Its ACL version is -1, since ZooKeeper sets its ACL without a check (`addConfigNode`).
     pub(crate) fn insert_config_node(&mut self) {
         let acl = self.acls.intern(&read_only_acl());
-        self.insert_own(path::CONFIG, acl, StatPersisted { aversion: -1, ..StatPersisted::default() });
+        self.insert_own(
+            path::CONFIG,
+            acl,
+            StatPersisted {
+                aversion: -1,
+                ..StatPersisted::default()
+            },
+        );
     }
 
     // Lookup.
@@ -179,11 +214,15 @@ impl Tree {
     }
 
     pub(crate) fn child(&self, parent: NodeId, name: &str) -> Option<NodeId> {
-        self.index.find(&self.nodes, parent, name, self.index.hash(parent, name))
+        self.index
+            .find(&self.nodes, parent, name, self.index.hash(parent, name))
     }
 
     pub(crate) fn extension(&self, id: NodeId) -> Option<&Extension> {
-        self.record(id).link.extension().map(|slot| self.extensions.get(slot))
+        self.record(id)
+            .link
+            .extension()
+            .map(|slot| self.extensions.get(slot))
     }
 
     pub(crate) fn num_children(&self, id: NodeId) -> u32 {
@@ -195,7 +234,8 @@ impl Tree {
     }
 
     pub(crate) fn owner(&self, id: NodeId) -> Owner {
-        self.extension(id).map_or(Owner::None, |e| self.owner_of_raw(e.owner))
+        self.extension(id)
+            .map_or(Owner::None, |e| self.owner_of_raw(e.owner))
     }
 
     /// A raw owner with reserved bits set is a session to us; the loader refuses such nodes.
@@ -225,7 +265,9 @@ impl Tree {
         self.save_for_views(id);
         let node = self.nodes.get_mut(id.0);
         let slot = node.link.extension().unwrap_or_else(|| {
-            let slot = self.extensions.insert(Extension::absent(node.czxid, node.link));
+            let slot = self
+                .extensions
+                .insert(Extension::absent(node.czxid, node.link));
             node.link = Link::to_extension(slot);
             slot
         });
@@ -239,7 +281,10 @@ impl Tree {
     /// Replaces the node's share of the digest after a change.
     fn rehash(&mut self, id: NodeId, path: &str) {
         if self.covers(path) {
-            let new = digest::node_digest_of(ContentCrc(self.record(id).content_crc), &self.stat_persisted(id));
+            let new = digest::node_digest_of(
+                ContentCrc(self.record(id).content_crc),
+                &self.stat_persisted(id),
+            );
             let old = std::mem::replace(&mut self.nodes.get_mut(id.0).digest, new as u32);
             self.digest.replace(old, new as u32);
             self.add_to_charset_offsets(id, path);
@@ -268,9 +313,17 @@ impl Tree {
         let node = self.nodes.get_mut(id.0);
         let before = node.content.data_len();
         let is_resized = data.map_or(0, <[u8]>::len) != before;
-        self.content_bytes -= if is_resized { content_bytes(&node.content) } else { 0 };
+        self.content_bytes -= if is_resized {
+            content_bytes(&node.content)
+        } else {
+            0
+        };
         node.content.set(modified.or(node.content.modified()), data);
-        self.content_bytes += if is_resized { content_bytes(&node.content) } else { 0 };
+        self.content_bytes += if is_resized {
+            content_bytes(&node.content)
+        } else {
+            0
+        };
         if covered {
             node.content_crc = known_or_computed(crc, path, data).0;
         }
@@ -286,7 +339,12 @@ impl Tree {
         let mut at = self.record(id).parent;
         while at != NodeId::NONE {
             let ancestor = self.nodes.get(at.0);
-            let totals = self.extensions.get_mut(ancestor.link.extension().expect("a parent has an extension"));
+            let totals = self.extensions.get_mut(
+                ancestor
+                    .link
+                    .extension()
+                    .expect("a parent has an extension"),
+            );
             let count = totals.subtree_nodes.get().wrapping_add_signed(nodes);
             totals.subtree_nodes = NonZeroU32::new(count).expect("a subtree contains its root");
             totals.bytes_below = totals.bytes_below.wrapping_add_signed(bytes);
@@ -296,10 +354,16 @@ impl Tree {
 
     pub(crate) fn insert(&mut self, new: NewNode<'_>) -> NodeId {
         let stat = &new.stat;
-        let content_crc =
-            if self.covers(new.path) { known_or_computed(new.crc, new.path, new.data) } else { ContentCrc(0) };
-        let modified = Some(Modified { zxid: stat.mzxid, time: stat.mtime })
-            .filter(|m| (m.zxid, m.time) != (stat.czxid, stat.ctime));
+        let content_crc = if self.covers(new.path) {
+            known_or_computed(new.crc, new.path, new.data)
+        } else {
+            ContentCrc(0)
+        };
+        let modified = Some(Modified {
+            zxid: stat.mzxid,
+            time: stat.mtime,
+        })
+        .filter(|m| (m.zxid, m.time) != (stat.czxid, stat.ctime));
         let id = NodeId(self.nodes.insert(Record {
             czxid: stat.czxid,
             ctime: stat.ctime,
@@ -329,7 +393,8 @@ impl Tree {
             self.grow_ancestors(id, 1, new.data.map_or(0, <[u8]>::len) as i64);
         }
         self.link_owner(id, self.owner_of_raw(stat.ephemeral_owner));
-        self.data_size += (path::utf16_length(new.path) + self.record(id).content.data_len()) as i64;
+        self.data_size +=
+            (path::utf16_length(new.path) + self.record(id).content.data_len()) as i64;
         self.rehash(id, new.path);
         id
     }
@@ -337,7 +402,11 @@ impl Tree {
     /// Removes a childless node and releases its ACL.
     pub(crate) fn unlink(&mut self, id: NodeId, path: &str) -> Record {
         assert_ne!(id, NodeId::ROOT, "the root cannot be removed");
-        assert_eq!(self.num_children(id), 0, "{path} is removed while it has children");
+        assert_eq!(
+            self.num_children(id),
+            0,
+            "{path} is removed while it has children"
+        );
         self.save_for_images(id, true);
         self.note_deleted_for_views(id);
         self.grow_ancestors(id, -1, -(self.record(id).content.data_len() as i64));
@@ -348,7 +417,8 @@ impl Tree {
         self.unlink_child(id);
         let record = self.nodes.remove(id.0);
         self.content_bytes -= content_bytes(&record.content);
-        self.index.remove(self.index.hash(record.parent, record.content.name()), id);
+        self.index
+            .remove(self.index.hash(record.parent, record.content.name()), id);
         if let Some(slot) = record.link.extension() {
             self.extensions.remove(slot);
         }
@@ -392,7 +462,11 @@ impl Tree {
 fn known_or_computed(known: Option<ContentCrc>, path: &str, data: Option<&[u8]>) -> ContentCrc {
     match known {
         Some(crc) => {
-            debug_assert_eq!(crc, digest::content_crc(path, data), "the CRC handed in for {path} is of other content");
+            debug_assert_eq!(
+                crc,
+                digest::content_crc(path, data),
+                "the CRC handed in for {path} is of other content"
+            );
             crc
         }
         None => digest::content_crc(path, data),

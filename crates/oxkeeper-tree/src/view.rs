@@ -32,7 +32,11 @@ static UNCHANGED: Undo = Undo::new();
 
 impl Undo {
     const fn new() -> Undo {
-        Undo { nodes: BTreeMap::new(), deleted: BTreeMap::new(), bytes: 0 }
+        Undo {
+            nodes: BTreeMap::new(),
+            deleted: BTreeMap::new(),
+            bytes: 0,
+        }
     }
 }
 
@@ -101,7 +105,11 @@ impl Tree {
 
     /// The current state.
     pub fn current_view(&self) -> View<'_> {
-        View { tree: self, undo: &UNCHANGED, id: self.view_id() }
+        View {
+            tree: self,
+            undo: &UNCHANGED,
+            id: self.view_id(),
+        }
     }
 
     /// `None` if the view was not kept, or belongs to a tree that this one has replaced.
@@ -109,13 +117,24 @@ impl Tree {
         if id == self.view_id() {
             return Some(self.current_view());
         }
-        self.views.iter().find(|(kept, _)| *kept == id).map(|(_, undo)| View { tree: self, undo, id })
+        self.views
+            .iter()
+            .find(|(kept, _)| *kept == id)
+            .map(|(_, undo)| View {
+                tree: self,
+                undo,
+                id,
+            })
     }
 
     /// A session's ephemeral nodes in order of creation, for the view of the current state.
     pub fn ephemerals_cursor(&self, session: SessionId) -> ListCursor {
         let next = self.ephemeral_ids(session).next().unwrap_or(NodeId::NONE);
-        ListCursor { next, left: self.ephemerals_count_of(session), follows_owner: true }
+        ListCursor {
+            next,
+            left: self.ephemerals_count_of(session),
+            follows_owner: true,
+        }
     }
 
     /// Call this before a node or its links change.
@@ -131,12 +150,20 @@ impl Tree {
         let extension = self.extension(id).cloned();
         let record = self.nodes.get(id.0);
         let acl = self.acls.list(record.acl);
-        let sharers = if record.content.shared().is_some() { self.views.len() } else { 1 };
+        let sharers = if record.content.shared().is_some() {
+            self.views.len()
+        } else {
+            1
+        };
 
         for (_, undo) in &mut self.views {
             undo.nodes.entry(id.0).or_insert_with(|| {
                 undo.bytes += ENTRY_BYTES + content_bytes(&record.content) / sharers;
-                Some(SavedNode { record: record.clone(), extension: extension.clone(), acl: acl.clone() })
+                Some(SavedNode {
+                    record: record.clone(),
+                    extension: extension.clone(),
+                    acl: acl.clone(),
+                })
             });
         }
     }
@@ -154,7 +181,10 @@ impl Tree {
         self.save_for_views(id);
         for (_, undo) in &mut self.views {
             if let Some(SavedNode { record, .. }) = &undo.nodes[&id.0] {
-                undo.deleted.entry(record.parent.0).or_default().insert(record.content.name().into(), id);
+                undo.deleted
+                    .entry(record.parent.0)
+                    .or_default()
+                    .insert(record.content.name().into(), id);
             }
         }
     }
@@ -167,11 +197,18 @@ impl<'a> View<'a> {
             return self.tree.lookup(path).map(|id| self.existing(id));
         }
         let mut names = path.strip_prefix('/')?.split('/');
-        names.try_fold(self.existing(NodeId::ROOT), |parent, name| self.child(parent.id, name))
+        names.try_fold(self.existing(NodeId::ROOT), |parent, name| {
+            self.child(parent.id, name)
+        })
     }
 
     fn child(self, parent: NodeId, name: &str) -> Option<ViewNode<'a>> {
-        let deleted = self.undo.deleted.get(&parent.0).and_then(|names| names.get(name)).copied();
+        let deleted = self
+            .undo
+            .deleted
+            .get(&parent.0)
+            .and_then(|names| names.get(name))
+            .copied();
         let node = self.in_slot(deleted.or_else(|| self.tree.child(parent, name))?)?;
         // A new node may have taken the slot of an unrelated one.
         (node.record().parent == parent && node.name() == name).then_some(node)
@@ -180,12 +217,17 @@ impl<'a> View<'a> {
     fn in_slot(self, id: NodeId) -> Option<ViewNode<'a>> {
         match self.undo.nodes.get(&id.0) {
             Some(None) => None,
-            saved => Some(ViewNode { tree: self.tree, id, saved: saved.and_then(Option::as_ref) }),
+            saved => Some(ViewNode {
+                tree: self.tree,
+                id,
+                saved: saved.and_then(Option::as_ref),
+            }),
         }
     }
 
     fn existing(self, id: NodeId) -> ViewNode<'a> {
-        self.in_slot(id).unwrap_or_else(|| panic!("{id:?} is not in the view"))
+        self.in_slot(id)
+            .unwrap_or_else(|| panic!("{id:?} is not in the view"))
     }
 
     /// Returns the node at the cursor, and moves the cursor on.
@@ -194,7 +236,11 @@ impl<'a> View<'a> {
         cursor.left = cursor.left.checked_sub(1)?;
         let node = self.existing(cursor.next);
         cursor.next = match cursor.follows_owner {
-            true => node.extension().expect("owned nodes have an extension").owner_next,
+            true => {
+                node.extension()
+                    .expect("owned nodes have an extension")
+                    .owner_next
+            }
             false => node.record().next,
         };
         Some(node)
@@ -208,19 +254,32 @@ impl<'a> View<'a> {
             return Some(Names::One(node.name()));
         }
 
-        Some(self.take_segment(node, cursor).unwrap_or_else(|| Names::One(node.name())))
+        Some(
+            self.take_segment(node, cursor)
+                .unwrap_or_else(|| Names::One(node.name())),
+        )
     }
 
     /// Moves the cursor past the rest of the segment that starts with `first`.
     fn take_segment(self, first: ViewNode<'a>, cursor: &mut ListCursor) -> Option<Names<'a>> {
-        let segment = self.tree.segments.slab.try_get(first.record().segment(first.extension())?)?;
+        let segment = self
+            .tree
+            .segments
+            .slab
+            .try_get(first.record().segment(first.extension())?)?;
         if segment.first != first.id || segment.generation > self.id.0 {
             return None;
         }
 
         let names = match segment.encoded.get() {
-            Some(encoded) => Names::Many { encoded, visited: 1 },
-            None => Names::Many { encoded: self.tree.encode_segment(segment)?, visited: segment.count as usize },
+            Some(encoded) => Names::Many {
+                encoded,
+                visited: 1,
+            },
+            None => Names::Many {
+                encoded: self.tree.encode_segment(segment)?,
+                visited: segment.count as usize,
+            },
         };
         cursor.next = self.existing(segment.last).record().next;
         cursor.left -= segment.count as usize - 1;
@@ -241,11 +300,15 @@ impl<'a> View<'a> {
 
 impl<'a> ViewNode<'a> {
     fn record(self) -> &'a Record {
-        self.saved.map_or_else(|| self.tree.record(self.id), |saved| &saved.record)
+        self.saved
+            .map_or_else(|| self.tree.record(self.id), |saved| &saved.record)
     }
 
     fn extension(self) -> Option<&'a Extension> {
-        self.saved.map_or_else(|| self.tree.extension(self.id), |saved| saved.extension.as_ref())
+        self.saved.map_or_else(
+            || self.tree.extension(self.id),
+            |saved| saved.extension.as_ref(),
+        )
     }
 
     /// Unique within the view.
@@ -272,13 +335,22 @@ impl<'a> ViewNode<'a> {
 
     /// Like [`Tree::acl_of`].
     pub fn acl(self) -> Option<&'a AclList> {
-        let acl = self.saved.map_or_else(|| self.tree.acls.list(self.record().acl), |saved| &saved.acl);
+        let acl = self.saved.map_or_else(
+            || self.tree.acls.list(self.record().acl),
+            |saved| &saved.acl,
+        );
         Some(acl).filter(|acl| !acl.is_empty())
     }
 
     /// In the order of [`crate::Node::children`].
     pub fn children(self) -> ListCursor {
-        let (next, left) = self.extension().map_or((NodeId::NONE, 0), |e| (e.first_child, e.num_children as usize));
-        ListCursor { next, left, follows_owner: false }
+        let (next, left) = self.extension().map_or((NodeId::NONE, 0), |e| {
+            (e.first_child, e.num_children as usize)
+        });
+        ListCursor {
+            next,
+            left,
+            follows_owner: false,
+        }
     }
 }

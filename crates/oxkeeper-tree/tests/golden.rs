@@ -15,8 +15,14 @@ const SNAPSHOT: &[u8] = include_bytes!("golden/snapshot-3.9.5.bin");
 const FILE_HEADER: usize = 16;
 
 fn options() -> TreeOptions {
-    let owner_rules = OwnerRules { extended_types: true, emulate_353_ttl: false };
-    TreeOptions { owner_rules, ..TreeOptions::default() }
+    let owner_rules = OwnerRules {
+        extended_types: true,
+        emulate_353_ttl: false,
+    };
+    TreeOptions {
+        owner_rules,
+        ..TreeOptions::default()
+    }
 }
 
 fn entries() -> Vec<TxnEntry> {
@@ -35,7 +41,12 @@ fn snapshot() -> (Loaded, Zxid, i32, u64) {
     let trailer = &SNAPSHOT[FILE_HEADER + taken + 13..];
     let zxid = Zxid(i64::from_be_bytes(trailer[..8].try_into().unwrap()));
     let version = i32::from_be_bytes(trailer[8..12].try_into().unwrap());
-    (loaded, zxid, version, u64::from_be_bytes(trailer[12..20].try_into().unwrap()))
+    (
+        loaded,
+        zxid,
+        version,
+        u64::from_be_bytes(trailer[12..20].try_into().unwrap()),
+    )
 }
 
 type Seen = BTreeMap<String, (Option<Vec<u8>>, String, String)>;
@@ -46,7 +57,14 @@ fn seen(tree: &Tree) -> Seen {
         // The server fills the config node at startup, with the current time.
         if node.path() != path::CONFIG {
             let stat = format!("{:?}", node.stat_persisted());
-            nodes.insert(node.path(), (node.data().map(<[u8]>::to_vec), stat, format!("{:?}", node.acl())));
+            nodes.insert(
+                node.path(),
+                (
+                    node.data().map(<[u8]>::to_vec),
+                    stat,
+                    format!("{:?}", node.acl()),
+                ),
+            );
         }
     });
     nodes
@@ -55,7 +73,10 @@ fn seen(tree: &Tree) -> Seen {
 #[test]
 fn zookeepers_snapshot_has_its_digest() {
     let (loaded, zxid, version, digest) = snapshot();
-    assert_eq!((version, loaded.tree.digest(), loaded.acls_missing), (2, digest, 0));
+    assert_eq!(
+        (version, loaded.tree.digest(), loaded.acls_missing),
+        (2, digest, 0)
+    );
     assert_eq!(zxid, entries().last().unwrap().header.zxid);
 }
 
@@ -69,18 +90,35 @@ fn each_zookeeper_transaction_yields_its_digest() {
     for entry in &entries {
         let applied = tree.apply(entry, &mut changes);
         // A write that is refused on its own (no multi) is logged without a digest.
-        let expected = if entry.digest.is_some() { DigestCheck::Match } else { DigestCheck::Unchecked };
+        let expected = if entry.digest.is_some() {
+            DigestCheck::Match
+        } else {
+            DigestCheck::Unchecked
+        };
         assert_eq!(applied.digest, expected, "{entry:?}");
-        assert_eq!(entry.digest.is_none(), applied.op == OpCode::Error, "{entry:?}");
+        assert_eq!(
+            entry.digest.is_none(),
+            applied.op == OpCode::Error,
+            "{entry:?}"
+        );
         assert!(!applied.is_refused(), "{applied:?}");
     }
     let (loaded, ..) = snapshot();
     assert_eq!(seen(&tree), seen(&loaded.tree));
     assert_eq!(tree.sessions(), loaded.tree.sessions());
     assert_eq!(tree.digest(), loaded.tree.digest());
-    assert_eq!(tree.containers().map(|n| n.path()).collect::<Vec<_>>(), ["/cont"]);
-    assert_eq!(tree.ttl_nodes().map(|n| n.path()).collect::<Vec<_>>(), ["/ttl"]);
-    assert_eq!(tree.quota_for("/q/c").unwrap().usage.unwrap().to_string(), "count=2,bytes=8");
+    assert_eq!(
+        tree.containers().map(|n| n.path()).collect::<Vec<_>>(),
+        ["/cont"]
+    );
+    assert_eq!(
+        tree.ttl_nodes().map(|n| n.path()).collect::<Vec<_>>(),
+        ["/ttl"]
+    );
+    assert_eq!(
+        tree.quota_for("/q/c").unwrap().usage.unwrap().to_string(),
+        "count=2,bytes=8"
+    );
 }
 
 #[test]
@@ -93,7 +131,9 @@ fn our_image_of_the_loaded_state_has_the_same_records() {
     assert_eq!(taken, bytes.len());
     assert_eq!(seen(&again.tree), seen(&tree));
     // Same layout, other order and ACL ids: only an explicit open list, which we fold into -1, is not listed again.
-    let theirs = ImageLoader::load(options(), &SNAPSHOT[FILE_HEADER..]).unwrap().1;
+    let theirs = ImageLoader::load(options(), &SNAPSHOT[FILE_HEADER..])
+        .unwrap()
+        .1;
     let open_list = 8 + 4 + 4 + (4 + 5) + (4 + 6);
     assert_eq!(bytes.len() + open_list, theirs);
 }
@@ -107,6 +147,9 @@ fn replaying_the_log_over_its_own_snapshot_changes_nothing() {
     for entry in &entries() {
         tree.replay(entry);
     }
-    assert_eq!((tree.digest_mismatches(), tree.is_awaiting_snapshot_digest()), (0, false));
+    assert_eq!(
+        (tree.digest_mismatches(), tree.is_awaiting_snapshot_digest()),
+        (0, false)
+    );
     assert_eq!(seen(&tree), before);
 }

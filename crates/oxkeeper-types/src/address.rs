@@ -18,7 +18,11 @@ pub fn socket_text(address: SocketAddr) -> String {
         _ => String::new(),
     };
     let port = address.port();
-    if host.contains(':') { format!("[{host}{scope}]:{port}") } else { format!("{host}:{port}") }
+    if host.contains(':') {
+        format!("[{host}{scope}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    }
 }
 
 /// A bound address as in ZooKeeper's "binding to port" line. Java prints the dual-stack wildcard as IPv4.
@@ -31,7 +35,10 @@ pub fn listener_text(address: SocketAddr) -> String {
 }
 
 fn groups(address: Ipv6Addr) -> String {
-    address.segments().map(|group| format!("{group:x}")).join(":")
+    address
+        .segments()
+        .map(|group| format!("{group:x}"))
+        .join(":")
 }
 
 #[cfg(test)]
@@ -40,8 +47,16 @@ mod tests {
 
     #[test]
     fn listeners_read_as_in_zookeepers_log() {
-        let texts = ["0.0.0.0:2181", "[::]:2181", "127.0.0.1:2181"].map(|text| listener_text(text.parse().unwrap()));
-        assert_eq!(texts, ["0.0.0.0/0.0.0.0:2181", "0.0.0.0/0.0.0.0:2181", "/127.0.0.1:2181"]);
+        let texts = ["0.0.0.0:2181", "[::]:2181", "127.0.0.1:2181"]
+            .map(|text| listener_text(text.parse().unwrap()));
+        assert_eq!(
+            texts,
+            [
+                "0.0.0.0/0.0.0.0:2181",
+                "0.0.0.0/0.0.0.0:2181",
+                "/127.0.0.1:2181"
+            ]
+        );
     }
 
     #[test]
@@ -49,12 +64,26 @@ mod tests {
         for (address, host, socket) in [
             ("127.0.0.1:5", "127.0.0.1", "127.0.0.1:5"),
             ("[::1]:5", "0:0:0:0:0:0:0:1", "[0:0:0:0:0:0:0:1]:5"),
-            ("[2001:db8::ff:0]:2181", "2001:db8:0:0:0:0:ff:0", "[2001:db8:0:0:0:0:ff:0]:2181"),
+            (
+                "[2001:db8::ff:0]:2181",
+                "2001:db8:0:0:0:0:ff:0",
+                "[2001:db8:0:0:0:0:ff:0]:2181",
+            ),
             ("[::ffff:10.0.0.1]:7", "10.0.0.1", "10.0.0.1:7"),
-            ("[fe80::1%3]:7", "fe80:0:0:0:0:0:0:1", "[fe80:0:0:0:0:0:0:1%3]:7"),
+            (
+                "[fe80::1%3]:7",
+                "fe80:0:0:0:0:0:0:1",
+                "[fe80:0:0:0:0:0:0:1%3]:7",
+            ),
         ] {
             let address: SocketAddr = address.parse().expect("a good address");
-            assert_eq!((host_text(address.ip()).as_str(), socket_text(address).as_str()), (host, socket));
+            assert_eq!(
+                (
+                    host_text(address.ip()).as_str(),
+                    socket_text(address).as_str()
+                ),
+                (host, socket)
+            );
         }
     }
 }

@@ -33,14 +33,23 @@ mod tests {
     fn later_copies_leave_earlier_ones_intact() {
         let mut arena = Arena::default();
         let lengths = (0..2 * SHARED_BYTES_MAX).step_by(7);
-        let copies: Vec<_> = lengths.clone().map(|length| arena.copy(&vec![length as u8; length])).collect();
-        lengths.zip(copies).for_each(|(length, copy)| assert_eq!(copy, vec![length as u8; length]));
+        let copies: Vec<_> = lengths
+            .clone()
+            .map(|length| arena.copy(&vec![length as u8; length]))
+            .collect();
+        lengths
+            .zip(copies)
+            .for_each(|(length, copy)| assert_eq!(copy, vec![length as u8; length]));
     }
 
     #[test]
     fn only_small_copies_share_a_chunk() {
         let mut arena = Arena::default();
-        let (first, large, second) = (arena.copy(b"a"), arena.copy(&[0; SHARED_BYTES_MAX + 1]), arena.copy(b"b"));
+        let (first, large, second) = (
+            arena.copy(b"a"),
+            arena.copy(&[0; SHARED_BYTES_MAX + 1]),
+            arena.copy(b"b"),
+        );
         assert_eq!(first.as_ptr_range().end, second.as_ptr());
         assert!(large.is_unique());
     }

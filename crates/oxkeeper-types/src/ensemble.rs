@@ -47,7 +47,11 @@ pub enum EnsembleError {
     /// The text after the dot of `server.`, `group.` or `weight.` is not a whole number from 0.
     Number { key: String },
     /// A member line that cannot be read.
-    Member { key: String, value: String, error: MemberError },
+    Member {
+        key: String,
+        value: String,
+        error: MemberError,
+    },
     /// A group's value is not a colon-separated list of server numbers.
     GroupList { key: String, value: String },
     /// A weight that is not a whole number from 0.
@@ -78,20 +82,25 @@ impl Ensemble {
             let value = value.trim();
             if let Some(number) = key.strip_prefix("server.") {
                 let id = ServerId(number_of(key, number)?);
-                let member = Member::parse(id, value, rules).map_err(|error| EnsembleError::Member {
-                    key: key.to_string(),
-                    value: value.to_string(),
-                    error,
-                })?;
+                let member =
+                    Member::parse(id, value, rules).map_err(|error| EnsembleError::Member {
+                        key: key.to_string(),
+                        value: value.to_string(),
+                        error,
+                    })?;
                 ensemble.members.insert(id, member);
             } else if let Some(number) = key.strip_prefix("group.") {
                 groups.insert(GroupId(number_of(key, number)?), group_list(key, value)?);
             } else if let Some(number) = key.strip_prefix("weight.") {
                 let id = ServerId(number_of(key, number)?);
-                let weight = value
-                    .parse()
-                    .map(Weight)
-                    .map_err(|_| EnsembleError::WeightNumber { key: key.to_string(), value: value.to_string() })?;
+                let weight =
+                    value
+                        .parse()
+                        .map(Weight)
+                        .map_err(|_| EnsembleError::WeightNumber {
+                            key: key.to_string(),
+                            value: value.to_string(),
+                        })?;
                 weights.insert(id, weight);
             } else if key == "version" {
                 ensemble.version = parse_version(value)?;
@@ -107,13 +116,21 @@ impl Ensemble {
     /// announces a leader); files of an operator go through the configuration parser, which knows escapes.
     pub fn from_text(text: &str, rules: MemberRules) -> Result<Ensemble, EnsembleError> {
         let mut entries = Vec::new();
-        for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(['#', '!'])) {
+        for line in text
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.is_empty() && !line.starts_with(['#', '!']))
+        {
             let (key, value) = line.split_once('=').unwrap_or((line, ""));
             let key = key.trim();
-            let known =
-                ["server.", "group.", "weight."].iter().any(|prefix| key.starts_with(prefix)) || key == "version";
+            let known = ["server.", "group.", "weight."]
+                .iter()
+                .any(|prefix| key.starts_with(prefix))
+                || key == "version";
             if !known {
-                return Err(EnsembleError::UnknownKey { key: key.to_string() });
+                return Err(EnsembleError::UnknownKey {
+                    key: key.to_string(),
+                });
             }
             entries.push((key, value));
         }
@@ -122,7 +139,11 @@ impl Ensemble {
 
     /// An ensemble where every voter counts the same, as an incremental reconfiguration makes it.
     pub fn of_majority(members: impl IntoIterator<Item = Member>, version: Zxid) -> Ensemble {
-        Ensemble { members: members.into_iter().map(|m| (m.id, m)).collect(), hierarchy: None, version }
+        Ensemble {
+            members: members.into_iter().map(|m| (m.id, m)).collect(),
+            hierarchy: None,
+            version,
+        }
     }
 
     /// All members by id.
@@ -138,7 +159,9 @@ impl Ensemble {
     }
     /// Members that vote, by id.
     pub fn voters(&self) -> impl Iterator<Item = &Member> {
-        self.members.values().filter(|m| m.role == Role::Participant)
+        self.members
+            .values()
+            .filter(|m| m.role == Role::Participant)
     }
     /// Members that do not vote, by id.
     pub fn observers(&self) -> impl Iterator<Item = &Member> {
@@ -176,9 +199,15 @@ impl Ensemble {
             }
             weight_of.entry(voter.id).or_insert(Weight(1));
         }
-        match group_of.keys().find(|server| !weight_of.contains_key(server)) {
+        match group_of
+            .keys()
+            .find(|server| !weight_of.contains_key(server))
+        {
             Some(&server) => Err(EnsembleError::GroupOfStrangers { server }),
-            None => Ok(Hierarchy { group_of, weight_of }),
+            None => Ok(Hierarchy {
+                group_of,
+                weight_of,
+            }),
         }
     }
 }
@@ -190,7 +219,8 @@ impl fmt::Display for Ensemble {
         // How many properties the text is: members, the version, groups and weights.
         let mut lines = self.members.len() + 1;
         if let Some(hierarchy) = &self.hierarchy {
-            lines += hierarchy.weight_of.len() + hierarchy.group_of.values().collect::<BTreeSet<_>>().len();
+            lines += hierarchy.weight_of.len()
+                + hierarchy.group_of.values().collect::<BTreeSet<_>>().len();
         }
         for id in order::of_ids(self.members.keys().map(|id| id.0), "server.", lines) {
             writeln!(f, "server.{id}={}", self.members[&ServerId(id)])?;
@@ -198,7 +228,9 @@ impl fmt::Display for Ensemble {
         if let Some(hierarchy) = &self.hierarchy {
             let mut lists: BTreeMap<i64, String> = BTreeMap::new();
             for id in order::of_ids(hierarchy.group_of.keys().map(|id| id.0), "server.", lines) {
-                let list = lists.entry(hierarchy.group_of[&ServerId(id)].0).or_default();
+                let list = lists
+                    .entry(hierarchy.group_of[&ServerId(id)].0)
+                    .or_default();
                 let colon = if list.is_empty() { "" } else { ":" };
                 write!(list, "{colon}{id}")?;
             }
@@ -216,7 +248,9 @@ impl fmt::Display for Ensemble {
 fn number_of(key: &str, number: &str) -> Result<i64, EnsembleError> {
     match number.trim().parse() {
         Ok(number) if number >= 0 => Ok(number),
-        _ => Err(EnsembleError::Number { key: key.to_string() }),
+        _ => Err(EnsembleError::Number {
+            key: key.to_string(),
+        }),
     }
 }
 
@@ -225,32 +259,54 @@ fn group_list(key: &str, value: &str) -> Result<Vec<ServerId>, EnsembleError> {
         .split(':')
         .map(|id| id.trim().parse().ok().filter(|id| *id >= 0).map(ServerId))
         .collect::<Option<Vec<_>>>()
-        .ok_or_else(|| EnsembleError::GroupList { key: key.to_string(), value: value.to_string() })
+        .ok_or_else(|| EnsembleError::GroupList {
+            key: key.to_string(),
+            value: value.to_string(),
+        })
 }
 
 fn parse_version(value: &str) -> Result<Zxid, EnsembleError> {
-    i64::from_str_radix(value, 16).map(Zxid).map_err(|_| EnsembleError::Version { value: value.to_string() })
+    i64::from_str_radix(value, 16)
+        .map(Zxid)
+        .map_err(|_| EnsembleError::Version {
+            value: value.to_string(),
+        })
 }
 
 impl fmt::Display for EnsembleError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             EnsembleError::Number { key } => {
-                write!(f, "{key}: expected a whole number from 0 after the dot, as in {}N", &key[..dot(key)])
+                write!(
+                    f,
+                    "{key}: expected a whole number from 0 after the dot, as in {}N",
+                    &key[..dot(key)]
+                )
             }
             EnsembleError::Member { key, value, error } => write!(f, "{key}={value}: {error}"),
             EnsembleError::GroupList { key, value } => {
-                write!(f, "{key}={value}: expected server numbers separated by colons, as in 1:2:3")
+                write!(
+                    f,
+                    "{key}={value}: expected server numbers separated by colons, as in 1:2:3"
+                )
             }
-            EnsembleError::WeightNumber { key, value } => write!(f, "{key}={value}: expected a whole number from 0"),
-            EnsembleError::Version { value } => write!(f, "version={value}: expected a hexadecimal number"),
+            EnsembleError::WeightNumber { key, value } => {
+                write!(f, "{key}={value}: expected a whole number from 0")
+            }
+            EnsembleError::Version { value } => {
+                write!(f, "version={value}: expected a hexadecimal number")
+            }
             EnsembleError::NotInGroup { server } => write!(
                 f,
                 "server.{} is in no group: with group.N or weight.N lines, every voter stands in exactly one group.N line",
                 server.0
             ),
             EnsembleError::InManyGroups { server } => {
-                write!(f, "server {} is in more than one group; leave it in one group.N line", server.0)
+                write!(
+                    f,
+                    "server {} is in more than one group; leave it in one group.N line",
+                    server.0
+                )
             }
             EnsembleError::GroupOfStrangers { server } => write!(
                 f,
@@ -259,7 +315,10 @@ impl fmt::Display for EnsembleError {
                 server.0
             ),
             EnsembleError::UnknownKey { key } => {
-                write!(f, "{key}: only server.N, group.N, weight.N and version belong in a list of members")
+                write!(
+                    f,
+                    "{key}: only server.N, group.N, weight.N and version belong in a list of members"
+                )
             }
         }
     }

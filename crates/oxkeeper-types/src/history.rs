@@ -21,19 +21,29 @@ pub struct HistoryId {
 
 impl HistoryId {
     pub const fn new(cluster: u64) -> HistoryId {
-        HistoryId { cluster, generation: 0, branch: 0 }
+        HistoryId {
+            cluster,
+            generation: 0,
+            branch: 0,
+        }
     }
 
     /// Members that pass the same `cause` get the same result without talking to each other.
     pub fn descendant(self, cause: impl IntoIterator<Item = u64>) -> HistoryId {
         let branch = cause.into_iter().fold(self.branch.into(), mix) as u32;
-        HistoryId { cluster: self.cluster, generation: self.generation.saturating_add(1), branch }
+        HistoryId {
+            cluster: self.cluster,
+            generation: self.generation.saturating_add(1),
+            branch,
+        }
     }
 
     /// The history that restoring `state` starts. Without a parent, as for ZooKeeper's data, the state names the cluster.
     pub fn restored(parent: Option<HistoryId>, state: Position) -> HistoryId {
         let cause = [state.zxid.0 as u64, state.digest];
-        parent.unwrap_or(HistoryId::new(cause.into_iter().fold(0, mix))).descendant(cause)
+        parent
+            .unwrap_or(HistoryId::new(cause.into_iter().fold(0, mix)))
+            .descendant(cause)
     }
 
     pub fn descends_from(self, other: HistoryId) -> bool {
@@ -60,7 +70,11 @@ pub fn split_mix(state: &mut u64) -> u64 {
 
 impl fmt::Display for HistoryId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}-{}-{:08x}", self.cluster, self.generation, self.branch)
+        write!(
+            f,
+            "{:016x}-{}-{:08x}",
+            self.cluster, self.generation, self.branch
+        )
     }
 }
 
@@ -77,7 +91,9 @@ impl FromStr for HistoryId {
                 branch: u32::from_str_radix(branch, 16).ok()?,
             })
         };
-        parse().ok_or_else(|| format!("{text:?} is not a history ID: expected CLUSTER-GENERATION-BRANCH"))
+        parse().ok_or_else(|| {
+            format!("{text:?} is not a history ID: expected CLUSTER-GENERATION-BRANCH")
+        })
     }
 }
 
@@ -130,7 +146,9 @@ pub enum TermKind {
 impl TermKind {
     pub fn from_number(number: i64) -> Option<TermKind> {
         use TermKind::{Failover, Restart, Standalone, Unverified};
-        [Failover, Restart, Standalone, Unverified].into_iter().find(|kind| *kind as i64 == number)
+        [Failover, Restart, Standalone, Unverified]
+            .into_iter()
+            .find(|kind| *kind as i64 == number)
     }
 }
 
@@ -221,7 +239,10 @@ impl MemberStatus {
 
     /// This status as it is sent to `peer`.
     pub fn for_peer(&self, peer: ServerId) -> MemberStatus {
-        MemberStatus { remembered: self.directories.get(&peer).copied(), ..self.clone() }
+        MemberStatus {
+            remembered: self.directories.get(&peer).copied(),
+            ..self.clone()
+        }
     }
 
     pub fn confirmed(&self) -> Option<Identity> {
@@ -235,7 +256,13 @@ mod tests {
 
     #[test]
     fn restoring_the_same_state_gives_the_same_descendant() {
-        let (parent, state) = (HistoryId::new(7), Position { zxid: Zxid(9), digest: 5 });
+        let (parent, state) = (
+            HistoryId::new(7),
+            Position {
+                zxid: Zxid(9),
+                digest: 5,
+            },
+        );
         let child = HistoryId::restored(Some(parent), state);
         assert!(child.descends_from(parent) && !parent.descends_from(child));
         assert_eq!(child, HistoryId::restored(Some(parent), state));
@@ -246,7 +273,11 @@ mod tests {
 
     #[test]
     fn an_id_survives_its_text() {
-        let id = HistoryId { cluster: 0xab, generation: 12, branch: 0xcd };
+        let id = HistoryId {
+            cluster: 0xab,
+            generation: 12,
+            branch: 0xcd,
+        };
         assert_eq!(id.to_string(), "00000000000000ab-12-000000cd");
         assert_eq!(id.to_string().parse(), Ok(id));
         assert!("ab-12".parse::<HistoryId>().is_err());

@@ -25,7 +25,11 @@ impl Zxid {
     /// The zxid after this one in the same epoch, or `None` where the counter would reach its last value (ZooKeeper
     /// starts a new epoch there: `XidRolloverException`).
     pub const fn next(self) -> Option<Zxid> {
-        if self.counter() >= 0xffff_fffe { None } else { Some(Zxid(self.0 + 1)) }
+        if self.counter() >= 0xffff_fffe {
+            None
+        } else {
+            Some(Zxid(self.0 + 1))
+        }
     }
     /// Whether `self` may directly follow `previous`: the next counter, or the first zxids of a later epoch.
     pub const fn follows(self, previous: Zxid) -> bool {
@@ -109,7 +113,10 @@ mod tests {
 
     #[test]
     fn counter_never_reaches_its_last_value() {
-        assert_eq!(Zxid::new(Epoch(1), 0xffff_fffd).next(), Some(Zxid::new(Epoch(1), 0xffff_fffe)));
+        assert_eq!(
+            Zxid::new(Epoch(1), 0xffff_fffd).next(),
+            Some(Zxid::new(Epoch(1), 0xffff_fffe))
+        );
         assert_eq!(Zxid::new(Epoch(1), 0xffff_fffe).next(), None);
     }
 

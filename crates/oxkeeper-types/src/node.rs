@@ -84,13 +84,17 @@ impl Owner {
         let bits = raw as u64;
         if rules.extended_types {
             if rules.emulate_353_ttl && raw < 0 && raw != CONTAINER_OWNER {
-                return Ok(Owner::Ttl { ttl_ms: (bits & TTL_MS_MAX as u64) as i64 });
+                return Ok(Owner::Ttl {
+                    ttl_ms: (bits & TTL_MS_MAX as u64) as i64,
+                });
             }
             if bits & TTL_MARK == TTL_MARK {
                 if bits & TTL_RESERVED_BITS != 0 {
                     return Err(UnknownOwner(raw));
                 }
-                return Ok(Owner::Ttl { ttl_ms: (bits & TTL_MS_MAX as u64) as i64 });
+                return Ok(Owner::Ttl {
+                    ttl_ms: (bits & TTL_MS_MAX as u64) as i64,
+                });
             }
         }
         Ok(match raw {
@@ -106,7 +110,10 @@ impl Owner {
             Owner::Session(session) => session.0,
             Owner::Container => CONTAINER_OWNER,
             Owner::Ttl { ttl_ms } => {
-                assert!((1..=TTL_MS_MAX).contains(&ttl_ms), "TTL {ttl_ms} ms out of 1..={TTL_MS_MAX}");
+                assert!(
+                    (1..=TTL_MS_MAX).contains(&ttl_ms),
+                    "TTL {ttl_ms} ms out of 1..={TTL_MS_MAX}"
+                );
                 (TTL_MARK | ttl_ms as u64) as i64
             }
         }
@@ -151,7 +158,10 @@ impl CreateMode {
         self as i32
     }
     pub const fn is_ephemeral(self) -> bool {
-        matches!(self, CreateMode::Ephemeral | CreateMode::EphemeralSequential)
+        matches!(
+            self,
+            CreateMode::Ephemeral | CreateMode::EphemeralSequential
+        )
     }
     pub const fn is_sequential(self) -> bool {
         matches!(
@@ -162,38 +172,70 @@ impl CreateMode {
         )
     }
     pub const fn is_ttl(self) -> bool {
-        matches!(self, CreateMode::PersistentWithTtl | CreateMode::PersistentSequentialWithTtl)
+        matches!(
+            self,
+            CreateMode::PersistentWithTtl | CreateMode::PersistentSequentialWithTtl
+        )
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    const EXTENDED: OwnerRules = OwnerRules { extended_types: true, emulate_353_ttl: false };
+    const EXTENDED: OwnerRules = OwnerRules {
+        extended_types: true,
+        emulate_353_ttl: false,
+    };
 
     #[test]
     fn owners_survive_the_raw_form() {
-        for owner in [Owner::None, Owner::Session(SessionId(0x1_0000)), Owner::Container, Owner::Ttl { ttl_ms: 1 }] {
+        for owner in [
+            Owner::None,
+            Owner::Session(SessionId(0x1_0000)),
+            Owner::Container,
+            Owner::Ttl { ttl_ms: 1 },
+        ] {
             assert_eq!(Owner::from_raw(owner.raw(), EXTENDED), Ok(owner));
         }
-        assert_eq!(Owner::Ttl { ttl_ms: TTL_MS_MAX }.raw() as u64, 0xff00_00ff_ffff_ffff);
+        assert_eq!(
+            Owner::Ttl { ttl_ms: TTL_MS_MAX }.raw() as u64,
+            0xff00_00ff_ffff_ffff
+        );
         assert_eq!(Owner::Container.raw() as u64, 0x8000_0000_0000_0000);
     }
 
     #[test]
     fn without_extended_types_a_ttl_mark_is_a_session() {
         let raw = Owner::Ttl { ttl_ms: 5 }.raw();
-        assert_eq!(Owner::from_raw(raw, OwnerRules::default()), Ok(Owner::Session(SessionId(raw))));
+        assert_eq!(
+            Owner::from_raw(raw, OwnerRules::default()),
+            Ok(Owner::Session(SessionId(raw)))
+        );
     }
 
     #[test]
     fn ttl_nodes_of_release_353_are_read_when_enabled() {
         let raw = 0x8000_0000_0000_0005_u64 as i64;
-        let emulating = OwnerRules { emulate_353_ttl: true, ..EXTENDED };
-        assert_eq!(Owner::from_raw(raw, emulating), Ok(Owner::Ttl { ttl_ms: 5 }));
-        assert_eq!(Owner::from_raw(Owner::Ttl { ttl_ms: 5 }.raw(), emulating), Ok(Owner::Ttl { ttl_ms: 5 }));
-        assert_eq!(Owner::from_raw(CONTAINER_OWNER, emulating), Ok(Owner::Container));
-        assert_eq!(Owner::from_raw(raw, EXTENDED), Ok(Owner::Session(SessionId(raw))));
+        let emulating = OwnerRules {
+            emulate_353_ttl: true,
+            ..EXTENDED
+        };
+        assert_eq!(
+            Owner::from_raw(raw, emulating),
+            Ok(Owner::Ttl { ttl_ms: 5 })
+        );
+        assert_eq!(
+            Owner::from_raw(Owner::Ttl { ttl_ms: 5 }.raw(), emulating),
+            Ok(Owner::Ttl { ttl_ms: 5 })
+        );
+        assert_eq!(
+            Owner::from_raw(CONTAINER_OWNER, emulating),
+            Ok(Owner::Container)
+        );
+        assert_eq!(
+            Owner::from_raw(raw, EXTENDED),
+            Ok(Owner::Session(SessionId(raw)))
+        );
     }
 
     #[test]

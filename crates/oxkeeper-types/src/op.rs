@@ -112,7 +112,10 @@ mod tests {
     fn op_codes_round_trip() {
         for &op in OpCode::ALL {
             assert_eq!(OpCode::from_number(op.number()), Some(op));
-            assert!(!(op.is_read() && op.is_write()), "{op:?} is both a read and a write");
+            assert!(
+                !(op.is_read() && op.is_write()),
+                "{op:?} is both a read and a write"
+            );
         }
         assert_eq!(OpCode::from_number(10), None);
     }

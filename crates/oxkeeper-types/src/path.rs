@@ -33,7 +33,11 @@ impl fmt::Display for PathError {
             PathError::EmptyName(at) => write!(f, "empty node name at byte {at}"),
             PathError::RelativeName(at) => write!(f, "relative name (. or ..) at byte {at}"),
             PathError::ForbiddenCharacter(c, at) => {
-                write!(f, "character U+{:04X} at byte {at} is not allowed", *c as u32)
+                write!(
+                    f,
+                    "character U+{:04X} at byte {at} is not allowed",
+                    *c as u32
+                )
             }
         }
     }
@@ -75,14 +79,20 @@ pub fn validate(path: &str, sequential: bool) -> Result<(), PathError> {
         }
     }
     let last = &path[name_start..];
-    if sequential { Ok(()) } else { check_name(last, path.len()) }
+    if sequential {
+        Ok(())
+    } else {
+        check_name(last, path.len())
+    }
 }
 
 /// The common case: printable ASCII, and no name is empty or starts with a dot. Has no branches, so that it vectorises.
 fn is_plain(path: &[u8]) -> bool {
-    path.iter().zip(&path[1..]).fold(true, |plain, (&before, &byte)| {
-        plain & matches!(byte, b' '..=b'~') & !((before == b'/') & matches!(byte, b'.' | b'/'))
-    })
+    path.iter()
+        .zip(&path[1..])
+        .fold(true, |plain, (&before, &byte)| {
+            plain & matches!(byte, b' '..=b'~') & !((before == b'/') & matches!(byte, b'.' | b'/'))
+        })
 }
 
 fn check_name(name: &str, end: usize) -> Result<(), PathError> {
@@ -109,19 +119,30 @@ pub fn name(path: &str) -> &str {
 
 /// `parent` and `name` joined by one slash.
 pub fn join(parent: &str, name: &str) -> String {
-    if parent == "/" { format!("/{name}") } else { format!("{parent}/{name}") }
+    if parent == "/" {
+        format!("/{name}")
+    } else {
+        format!("{parent}/{name}")
+    }
 }
 
 /// The first component, which metrics group by: `/zookeeper` and the root stay what they are.
 pub fn top_namespace(path: &str) -> Option<&str> {
     let rest = path.strip_prefix('/')?;
-    let end = rest.bytes().position(|byte| byte == b'/').unwrap_or(rest.len());
+    let end = rest
+        .bytes()
+        .position(|byte| byte == b'/')
+        .unwrap_or(rest.len());
     (end > 0).then(|| &rest[..end])
 }
 
 /// The length of a text as Java counts it, in units of UTF-16.
 pub fn utf16_length(text: &str) -> usize {
-    if text.is_ascii() { text.len() } else { text.encode_utf16().count() }
+    if text.is_ascii() {
+        text.len()
+    } else {
+        text.encode_utf16().count()
+    }
 }
 
 /// Nodes that cannot be deleted (ZooKeeper's `DataTree.isSpecialPath`).
@@ -139,7 +160,9 @@ mod tests {
 
     #[test]
     fn valid_paths() {
-        for path in ["/", "/a", "/a/b.c", "/..x", "/.h", "/a b", "/ü", "/a/...", "/-", "/\u{a0}"] {
+        for path in [
+            "/", "/a", "/a/b.c", "/..x", "/.h", "/a b", "/ü", "/a/...", "/-", "/\u{a0}",
+        ] {
             check(path, Ok(()));
         }
     }
@@ -153,8 +176,14 @@ mod tests {
         check("/a/../b", Err(PathError::RelativeName(5)));
         check("/.", Err(PathError::RelativeName(2)));
         check("/a\0", Err(PathError::ForbiddenCharacter('\0', 2)));
-        check("/\u{1f600}", Err(PathError::ForbiddenCharacter('\u{1f600}', 1)));
-        check("/\u{fffd}", Err(PathError::ForbiddenCharacter('\u{fffd}', 1)));
+        check(
+            "/\u{1f600}",
+            Err(PathError::ForbiddenCharacter('\u{1f600}', 1)),
+        );
+        check(
+            "/\u{fffd}",
+            Err(PathError::ForbiddenCharacter('\u{fffd}', 1)),
+        );
         check("/\u{1f}", Err(PathError::ForbiddenCharacter('\u{1f}', 1)));
         check("/a//b", Err(PathError::EmptyName(3)));
         check("/\u{7f}", Err(PathError::ForbiddenCharacter('\u{7f}', 1)));
@@ -169,10 +198,22 @@ mod tests {
 
     #[test]
     fn splits_and_joins_paths() {
-        assert_eq!((parent("/a"), parent("/a/b"), parent("/")), (Some("/"), Some("/a"), None));
+        assert_eq!(
+            (parent("/a"), parent("/a/b"), parent("/")),
+            (Some("/"), Some("/a"), None)
+        );
         assert_eq!((name("/a/b"), name("/")), ("b", ""));
-        assert_eq!((join("/", "a"), join("/a", "b")), ("/a".into(), "/a/b".into()));
-        assert_eq!((top_namespace("/a/b"), top_namespace("/")), (Some("a"), None));
-        assert_eq!((utf16_length("/a"), utf16_length("/\u{fc}\u{1f600}")), (2, 4));
+        assert_eq!(
+            (join("/", "a"), join("/a", "b")),
+            ("/a".into(), "/a/b".into())
+        );
+        assert_eq!(
+            (top_namespace("/a/b"), top_namespace("/")),
+            (Some("a"), None)
+        );
+        assert_eq!(
+            (utf16_length("/a"), utf16_length("/\u{fc}\u{1f600}")),
+            (2, 4)
+        );
     }
 }

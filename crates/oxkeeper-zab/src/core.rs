@@ -106,11 +106,18 @@ impl Core {
     }
     /// How long `learner` may take to store a snapshot.
     pub fn snapshot_time(&self, learner: ServerId) -> Millis {
-        Millis(self.init_time().0.saturating_mul(self.snapshot_limits.factor(learner)))
+        Millis(
+            self.init_time()
+                .0
+                .saturating_mul(self.snapshot_limits.factor(learner)),
+        )
     }
     /// The other voter, if this server is one of two and has an oracle.
     pub fn oracle_partner(&self) -> Option<ServerId> {
-        let pair = self.quorums().oracle_pair().filter(|pair| pair.contains(&self.me()))?;
+        let pair = self
+            .quorums()
+            .oracle_pair()
+            .filter(|pair| pair.contains(&self.me()))?;
         pair.iter().copied().find(|voter| *voter != self.me())
     }
     /// How long a server in broadcast may be silent.
@@ -121,7 +128,9 @@ impl Core {
     /// How long a leader may be silent before its learners probe the voters: a quarter of `syncLimit`, but at least two
     /// missed PINGs.
     pub fn suspicion_time(&self) -> Millis {
-        Millis(self.sync_time().0 / 4).max(Millis(self.options.tick.0 * 5 / 4)).max(SUSPICION_MIN)
+        Millis(self.sync_time().0 / 4)
+            .max(Millis(self.options.tick.0 * 5 / 4))
+            .max(SUSPICION_MIN)
     }
 
     /// The interval between probes of a voter.
@@ -133,7 +142,11 @@ impl Core {
     /// (EL058, ZooKeeper's `Observer.waitForObserverElectionDelay`).
     pub fn observer_pause(&self) -> Millis {
         let delay = self.options.observer_election_delay.0.max(0) as u64;
-        Millis(mixed(self.options.seed ^ self.generation.0).checked_rem(delay).unwrap_or(0) as i64)
+        Millis(
+            mixed(self.options.seed ^ self.generation.0)
+                .checked_rem(delay)
+                .unwrap_or(0) as i64,
+        )
     }
 
     /// When the local disk counts as hung: after `syncLimit` without a completion.
@@ -149,8 +162,13 @@ impl Core {
     /// The last zxid to report in ACKEPOCH. [`Zxid::NONE`], which makes any leader send SNAP, if the history needs a
     /// snapshot or has lost data.
     pub fn usable_last(&self) -> Zxid {
-        let is_usable = !self.needs_snapshot && self.expected_snapshot.is_none() && !self.health.is_degraded();
-        if is_usable { self.history.last_logged() } else { Zxid::NONE }
+        let is_usable =
+            !self.needs_snapshot && self.expected_snapshot.is_none() && !self.health.is_degraded();
+        if is_usable {
+            self.history.last_logged()
+        } else {
+            Zxid::NONE
+        }
     }
 
     /// The current epoch to report in ACKEPOCH. `None` keeps the leader from counting this server.
@@ -166,7 +184,8 @@ impl Core {
     pub fn unusable_last(&self) -> Option<Zxid> {
         match self.expected_snapshot {
             Some(true) => Some(Zxid::ZERO),
-            _ => (self.usable_last() == Zxid::NONE && !self.health.is_degraded()).then(|| self.history.last_logged()),
+            _ => (self.usable_last() == Zxid::NONE && !self.health.is_degraded())
+                .then(|| self.history.last_logged()),
         }
     }
 
@@ -185,7 +204,11 @@ impl Core {
 
     /// Commits the log up to and including `through`.
     pub fn deliver(&mut self, through: Zxid, out: &mut Vec<Output>) {
-        assert!(through >= self.committed, "delivering {through} again: {} was committed before", self.committed);
+        assert!(
+            through >= self.committed,
+            "delivering {through} again: {} was committed before",
+            self.committed
+        );
         self.history.offer(through);
         self.committed = through;
         if through.counter() != 0 {
@@ -195,7 +218,11 @@ impl Core {
     }
 
     pub fn truncate(&mut self, zxid: Zxid, out: &mut Vec<Output>) {
-        assert!(zxid >= self.committed, "truncating at {zxid} takes back {}, which is committed", self.committed);
+        assert!(
+            zxid >= self.committed,
+            "truncating at {zxid} takes back {}, which is committed",
+            self.committed
+        );
         self.history.truncate(zxid);
         self.disk.replace(self.generation, zxid);
         out.push(Output::Persist(Persist::TruncateLog { zxid }));
@@ -238,7 +265,10 @@ impl Core {
 
     /// The versions of the active and the proposed membership.
     pub fn member_versions(&self) -> (Zxid, Option<Zxid>) {
-        (self.election.ensemble().version(), self.election.proposed().map(Ensemble::version))
+        (
+            self.election.ensemble().version(),
+            self.election.proposed().map(Ensemble::version),
+        )
     }
 
     /// From the proposal of a reconfiguration on, a quorum must satisfy both memberships (QP088).
@@ -255,7 +285,10 @@ impl Core {
         if !self.options.reconfig_enabled {
             return;
         }
-        let known = self.election.last_seen().map_or(self.election.ensemble().version(), Ensemble::version);
+        let known = self
+            .election
+            .last_seen()
+            .map_or(self.election.ensemble().version(), Ensemble::version);
         if ensemble.version() > known {
             let active = self.election.ensemble().clone();
             self.election.reconfigure(active, Some(ensemble));
@@ -265,7 +298,9 @@ impl Core {
     /// Adopts the membership in NEWLEADER. It replaces a proposed one that the leader's history lacks, which can never
     /// commit. Unparsable text is ignored, as in ZooKeeper.
     pub fn accept_configuration(&mut self, text: &str) {
-        let Some(ensemble) = members_of_text(text).filter(|_| self.options.reconfig_enabled) else { return };
+        let Some(ensemble) = members_of_text(text).filter(|_| self.options.reconfig_enabled) else {
+            return;
+        };
         let active = self.election.ensemble().clone();
         let newer = (ensemble.version() > active.version()).then_some(ensemble);
         self.election.reconfigure(active, newer);
@@ -274,7 +309,11 @@ impl Core {
     /// Activates the proposed membership if it is committed by `settled`. Without `reconfigEnabled` versions never change;
     /// otherwise a ZooKeeper leader would refuse this learner for being ahead (QP028).
     pub fn activate_configuration(&mut self, settled: Zxid) {
-        if let Some(proposed) = self.election.proposed().filter(|proposed| proposed.version() <= settled) {
+        if let Some(proposed) = self
+            .election
+            .proposed()
+            .filter(|proposed| proposed.version() <= settled)
+        {
             let proposed = proposed.clone();
             self.election.reconfigure(proposed, None);
         }
@@ -282,7 +321,13 @@ impl Core {
 }
 
 fn members_of_text(text: &str) -> Option<Ensemble> {
-    Ensemble::from_text(text, MemberRules { multi_address: true }).ok()
+    Ensemble::from_text(
+        text,
+        MemberRules {
+            multi_address: true,
+        },
+    )
+    .ok()
 }
 
 /// The splitmix64 mixing function.

@@ -18,7 +18,11 @@ pub(crate) enum Health {
 
 impl Health {
     pub fn found(is_degraded: bool) -> Health {
-        if is_degraded { Health::Degraded } else { Health::Intact }
+        if is_degraded {
+            Health::Degraded
+        } else {
+            Health::Intact
+        }
     }
 
     /// Whether this server must not count towards a quorum.
@@ -40,7 +44,11 @@ impl Health {
     }
 
     pub fn finish_repair(&mut self) {
-        assert_eq!(*self, Health::Repairing, "the degraded marker was removed without a request");
+        assert_eq!(
+            *self,
+            Health::Repairing,
+            "the degraded marker was removed without a request"
+        );
         *self = Health::Intact;
     }
 }
@@ -69,11 +77,27 @@ mod tests {
     fn with_snapshot() -> Bench {
         let mut f = Bench::new(1, durable());
         f.find_leader(3);
-        assert_eq!(f.step(Input::LeaderConnected { link: LinkId(9) }), ["9 FOLLOWERINFO 1"]);
-        f.packet(9, Packet::LeaderInfo { epoch: Epoch(2), protocol_version: LEARNER_PROTOCOL });
-        assert_eq!(f.disk(), ["9 ACKEPOCH -1 -1"], "neither an epoch nor a history");
+        assert_eq!(
+            f.step(Input::LeaderConnected { link: LinkId(9) }),
+            ["9 FOLLOWERINFO 1"]
+        );
+        f.packet(
+            9,
+            Packet::LeaderInfo {
+                epoch: Epoch(2),
+                protocol_version: LEARNER_PROTOCOL,
+            },
+        );
+        assert_eq!(
+            f.disk(),
+            ["9 ACKEPOCH -1 -1"],
+            "neither an epoch nor a history"
+        );
         f.packet(9, Packet::Snap { zxid: z(1, 5) });
-        assert_eq!(f.step(Input::SnapshotReceived { link: LinkId(9) }), ["install 1.5"]);
+        assert_eq!(
+            f.step(Input::SnapshotReceived { link: LinkId(9) }),
+            ["install 1.5"]
+        );
         f.disk();
         f
     }
@@ -95,7 +119,12 @@ mod tests {
         assert_eq!(f.packet(9, new_leader(2)), ["current 2"]);
         assert_eq!(f.disk(), ["9 ACK 2.0"]);
         let lines = f.packet(9, up_to_date());
-        let at = |wanted: &str| lines.iter().position(|line| line == wanted).unwrap_or_else(|| panic!("{lines:?}"));
+        let at = |wanted: &str| {
+            lines
+                .iter()
+                .position(|line| line == wanted)
+                .unwrap_or_else(|| panic!("{lines:?}"))
+        };
         assert!(at("append 2.1") < at("healed"));
     }
 
@@ -106,13 +135,23 @@ mod tests {
         assert!(f.zab.report().is_wounded);
         f.find_leader(3);
         f.step(Input::LeaderConnected { link: LinkId(10) });
-        f.packet(10, Packet::LeaderInfo { epoch: Epoch(3), protocol_version: LEARNER_PROTOCOL });
+        f.packet(
+            10,
+            Packet::LeaderInfo {
+                epoch: Epoch(3),
+                protocol_version: LEARNER_PROTOCOL,
+            },
+        );
         assert_eq!(f.disk(), ["10 ACKEPOCH -1 -1"]);
     }
 
     #[test]
     fn degraded_server_neither_votes_nor_leads() {
-        let mut zab = crate::Zab::new(ZabOptions::new(ServerId(1), ensemble()), durable(), Millis(0));
+        let mut zab = crate::Zab::new(
+            ZabOptions::new(ServerId(1), ensemble()),
+            durable(),
+            Millis(0),
+        );
         let mut out = Outputs::default();
         zab.handle(Millis(0), Event::Start, &mut out);
         for (round, state, leader) in [
@@ -132,7 +171,14 @@ mod tests {
                     version: 2,
                     config: None,
                 };
-                zab.handle(Millis(1), Input::Notification { from: ServerId(from), notification }, &mut out);
+                zab.handle(
+                    Millis(1),
+                    Input::Notification {
+                        from: ServerId(from),
+                        notification,
+                    },
+                    &mut out,
+                );
             }
             zab.handle(Millis(60_000), Input::Tick, &mut out);
         }

@@ -40,17 +40,21 @@ pub(crate) struct Disk {
 
 impl Disk {
     pub fn append(&mut self, generation: RoleGeneration, zxid: Zxid) {
-        self.outstanding.push_back((generation, Request::Append(zxid)));
+        self.outstanding
+            .push_back((generation, Request::Append(zxid)));
     }
     pub fn replace(&mut self, generation: RoleGeneration, zxid: Zxid) {
         self.replacements += 1;
-        self.outstanding.push_back((generation, Request::Replace(zxid)));
+        self.outstanding
+            .push_back((generation, Request::Replace(zxid)));
     }
     pub fn accepted_epoch(&mut self, generation: RoleGeneration, epoch: Epoch) {
-        self.outstanding.push_back((generation, Request::AcceptedEpoch(epoch)));
+        self.outstanding
+            .push_back((generation, Request::AcceptedEpoch(epoch)));
     }
     pub fn current_epoch(&mut self, generation: RoleGeneration, epoch: Epoch) {
-        self.outstanding.push_back((generation, Request::CurrentEpoch(epoch)));
+        self.outstanding
+            .push_back((generation, Request::CurrentEpoch(epoch)));
     }
 
     pub fn healed(&mut self, generation: RoleGeneration) {
@@ -70,7 +74,9 @@ impl Disk {
     /// When the disk will have been silent for `limit`. `None` if it is idle or already hung, and during a truncation or
     /// snapshot installation, which the requesting role times itself.
     pub fn silent_at(&self, limit: Millis) -> Option<Millis> {
-        let since = self.waiting_since.filter(|_| !self.is_silent && !self.is_replacing());
+        let since = self
+            .waiting_since
+            .filter(|_| !self.is_silent && !self.is_replacing());
         since.map(|since| since + limit)
     }
 
@@ -98,10 +104,17 @@ impl Disk {
     }
 
     /// Completes the appends up to `through`, and calls `each` for those of `generation`, in order.
-    pub fn logged(&mut self, through: Zxid, generation: RoleGeneration, mut each: impl FnMut(Zxid)) {
+    pub fn logged(
+        &mut self,
+        through: Zxid,
+        generation: RoleGeneration,
+        mut each: impl FnMut(Zxid),
+    ) {
         loop {
             let Some((requested_by, Request::Append(zxid))) = self.complete() else {
-                panic!("the log is on disk through {through}, which was not appended, or not in this order");
+                panic!(
+                    "the log is on disk through {through}, which was not appended, or not in this order"
+                );
             };
             if requested_by == generation {
                 each(zxid);
@@ -118,13 +131,17 @@ impl Disk {
             Persisted::AcceptedEpoch(epoch) => Request::AcceptedEpoch(epoch),
             Persisted::CurrentEpoch(epoch) => Request::CurrentEpoch(epoch),
             Persisted::Healed => Request::Healed,
-            Persisted::Log { .. } | Persisted::Truncated { .. } | Persisted::CannotTruncate { .. } => {
+            Persisted::Log { .. }
+            | Persisted::Truncated { .. }
+            | Persisted::CannotTruncate { .. } => {
                 unreachable!("not about a mark: {completion:?}")
             }
         };
         match self.complete() {
             Some((generation, request)) if request == expected => generation,
-            other => panic!("the disk completed {completion:?} where the oldest request is {other:?}"),
+            other => {
+                panic!("the disk completed {completion:?} where the oldest request is {other:?}")
+            }
         }
     }
 
@@ -136,7 +153,9 @@ impl Disk {
                 self.replacements -= 1;
                 (generation, zxid)
             }
-            other => panic!("the state was replaced by one through {last} where the oldest request is {other:?}"),
+            other => panic!(
+                "the state was replaced by one through {last} where the oldest request is {other:?}"
+            ),
         }
     }
 
@@ -165,7 +184,10 @@ mod tests {
         let mut seen = Vec::new();
         disk.logged(Zxid(0x1_0000_0001), RoleGeneration(2), |z| seen.push(z));
         assert_eq!(seen, []);
-        assert_eq!(disk.mark_done(Persisted::AcceptedEpoch(Epoch(2))), RoleGeneration(2));
+        assert_eq!(
+            disk.mark_done(Persisted::AcceptedEpoch(Epoch(2))),
+            RoleGeneration(2)
+        );
         disk.logged(Zxid(0x2_0000_0001), RoleGeneration(2), |z| seen.push(z));
         assert_eq!(seen, [Zxid(0x2_0000_0001)]);
     }

@@ -22,14 +22,25 @@ struct OnDisk {
 
 impl OnDisk {
     fn found(epoch: Epoch) -> OnDisk {
-        OnDisk { requested: epoch, durable: epoch }
+        OnDisk {
+            requested: epoch,
+            durable: epoch,
+        }
     }
     fn request(&mut self, epoch: Epoch) {
-        assert!(epoch >= self.requested, "an epoch does not go back: {:?} after {:?}", epoch, self.requested);
+        assert!(
+            epoch >= self.requested,
+            "an epoch does not go back: {:?} after {:?}",
+            epoch,
+            self.requested
+        );
         self.requested = epoch;
     }
     fn done(&mut self, epoch: Epoch) {
-        assert!(self.durable <= epoch && epoch <= self.requested, "{epoch:?} on disk was not requested: {self:?}");
+        assert!(
+            self.durable <= epoch && epoch <= self.requested,
+            "{epoch:?} on disk was not requested: {self:?}"
+        );
         self.durable = epoch;
     }
 }
@@ -44,7 +55,10 @@ pub(crate) struct Epochs {
 
 impl Epochs {
     pub fn found(accepted: Epoch, current: Epoch) -> Epochs {
-        Epochs { accepted: OnDisk::found(accepted), current: OnDisk::found(current) }
+        Epochs {
+            accepted: OnDisk::found(accepted),
+            current: OnDisk::found(current),
+        }
     }
 
     /// Binds this server at once, although it may not be durable yet.
@@ -105,7 +119,9 @@ mod tests {
 
     #[test]
     fn epoch_near_maximum_needs_small_leap() {
-        let may = |accepted: i64, epoch: i64| Epochs::found(Epoch(accepted), Epoch(0)).may_be_offered(Epoch(epoch));
+        let may = |accepted: i64, epoch: i64| {
+            Epochs::found(Epoch(accepted), Epoch(0)).may_be_offered(Epoch(epoch))
+        };
         assert!(may(1, 0x7ffe_ffff) && !may(1, 0x7fff_0000) && !may(1, 0x7fff_ffff));
         assert!(may(0x7fff_fffe, 0x7fff_ffff));
     }

@@ -30,7 +30,10 @@ impl FailedLeaders {
 
     /// The role ended before `leader`, which may be this server, proposed an epoch.
     pub fn on_failure(&mut self, now: Millis, leader: ServerId) {
-        let known = self.failures.iter().position(|(server, _)| *server == leader);
+        let known = self
+            .failures
+            .iter()
+            .position(|(server, _)| *server == leader);
         let count = known.map_or(0, |at| self.failures.remove(at).1);
         self.failures.push((leader, count.saturating_add(1)));
         self.last_attempt = now - self.elected_at;
@@ -46,8 +49,15 @@ impl FailedLeaders {
         if !core.quorums().is_voter(core.me()) || core.health.is_degraded() {
             return excluded;
         }
-        for (server, _) in self.failures.iter().rev().filter(|(_, count)| *count >= FAILURES_TO_EXCLUDE) {
-            let remains = |voter| voter != *server && !excluded.contains(&voter) && core.election.is_connected(voter);
+        for (server, _) in self
+            .failures
+            .iter()
+            .rev()
+            .filter(|(_, count)| *count >= FAILURES_TO_EXCLUDE)
+        {
+            let remains = |voter| {
+                voter != *server && !excluded.contains(&voter) && core.election.is_connected(voter)
+            };
             if core.quorums().elects_where(remains) {
                 excluded.insert(*server);
             }
@@ -73,14 +83,19 @@ mod tests {
     fn connected(me: i64, peers: &[i64]) -> Bench {
         let mut bench = Bench::new(me, durable(1));
         for peer in peers {
-            bench.step(Input::ElectionLink { peer: ServerId(*peer), up: true });
+            bench.step(Input::ElectionLink {
+                peer: ServerId(*peer),
+                up: true,
+            });
         }
         bench
     }
 
     fn fail_to_follow_3(bench: &mut Bench) {
         bench.elect(3);
-        bench.step(Input::LeaderUnreachable { leader: ServerId(3) });
+        bench.step(Input::LeaderUnreachable {
+            leader: ServerId(3),
+        });
     }
 
     /// Delivers each `(voter, candidate)` and returns the winner.
@@ -95,7 +110,10 @@ mod tests {
                 version: 2,
                 config: None,
             };
-            bench.step(Input::Notification { from: ServerId(from), notification });
+            bench.step(Input::Notification {
+                from: ServerId(from),
+                notification,
+            });
         }
         bench.pass(200);
         bench.zab.report().leader.map(|leader| leader.0)
@@ -106,7 +124,11 @@ mod tests {
         for (failures, peers, expected) in [(1, &[2, 3][..], 3), (2, &[2, 3], 2), (2, &[3], 3)] {
             let mut bench = connected(1, peers);
             (0..failures).for_each(|_| fail_to_follow_3(&mut bench));
-            assert_eq!(winner(&mut bench, &[(3, 3), (2, 2)]), Some(expected), "{failures} failures, {peers:?}");
+            assert_eq!(
+                winner(&mut bench, &[(3, 3), (2, 2)]),
+                Some(expected),
+                "{failures} failures, {peers:?}"
+            );
         }
     }
 
@@ -125,10 +147,15 @@ mod tests {
         let mut next_vote = || {
             bench.elect(3);
             bench.now += 20_000;
-            bench.outputs(Input::Tick).into_iter().find_map(|output| match output {
-                Output::Notify { notification, .. } => Some(notification.zxid != oxkeeper_types::Zxid::NONE),
-                _ => None,
-            })
+            bench
+                .outputs(Input::Tick)
+                .into_iter()
+                .find_map(|output| match output {
+                    Output::Notify { notification, .. } => {
+                        Some(notification.zxid != oxkeeper_types::Zxid::NONE)
+                    }
+                    _ => None,
+                })
         };
         assert_eq!([next_vote(), next_vote()], [Some(true), Some(false)]);
     }

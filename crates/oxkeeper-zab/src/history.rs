@@ -30,13 +30,24 @@ pub(crate) struct History {
 }
 
 impl History {
-    pub fn found(last_logged: Zxid, after: Zxid, recent: Vec<(Zxid, TxnBytes)>, offered_max: usize) -> History {
+    pub fn found(
+        last_logged: Zxid,
+        after: Zxid,
+        recent: Vec<(Zxid, TxnBytes)>,
+        offered_max: usize,
+    ) -> History {
         let mut last = after;
         for (zxid, _) in &recent {
-            assert!(zxid.follows(last), "the log on disk goes from {last} to {zxid}");
+            assert!(
+                zxid.follows(last),
+                "the log on disk goes from {last} to {zxid}"
+            );
             last = *zxid;
         }
-        assert_eq!(last, last_logged, "the end of the log in memory and the last zxid logged");
+        assert_eq!(
+            last, last_logged,
+            "the end of the log in memory and the last zxid logged"
+        );
         let bytes = recent.iter().map(|(_, txn)| txn.len()).sum();
         let entries = recent.into();
         History {
@@ -71,7 +82,10 @@ impl History {
 
     pub fn append(&mut self, zxid: Zxid, txn: TxnBytes) {
         let last = self.last_logged();
-        assert!(zxid.follows(last), "appending {zxid} after {last} leaves a gap");
+        assert!(
+            zxid.follows(last),
+            "appending {zxid} after {last} leaves a gap"
+        );
         self.bytes += txn.len();
         self.entries.push_back((zxid, txn));
     }
@@ -89,9 +103,15 @@ impl History {
 
     /// Drops old entries that exceed the limits. Runs at the end of a step.
     pub fn trim(&mut self, limits_count: bool) {
-        let count_max = if limits_count { self.offered_max } else { usize::MAX };
+        let count_max = if limits_count {
+            self.offered_max
+        } else {
+            usize::MAX
+        };
         let settled = std::mem::replace(&mut self.settled, self.offered);
-        while (self.entries.len() > count_max || self.bytes > self.bytes_max) && self.entries[0].0 <= settled {
+        while (self.entries.len() > count_max || self.bytes > self.bytes_max)
+            && self.entries[0].0 <= settled
+        {
             if self.bytes < self.retained_bytes {
                 break;
             }
@@ -109,17 +129,28 @@ impl History {
 
     /// Entries that are offered as committed.
     pub fn offered_entries(&self) -> impl DoubleEndedIterator<Item = &(Zxid, TxnBytes)> {
-        self.entries.range(..self.entries.partition_point(|(zxid, _)| *zxid <= self.offered))
+        self.entries.range(
+            ..self
+                .entries
+                .partition_point(|(zxid, _)| *zxid <= self.offered),
+        )
     }
 
     pub fn outstanding(&self) -> usize {
-        self.entries.len() - self.entries.partition_point(|(zxid, _)| *zxid <= self.offered)
+        self.entries.len()
+            - self
+                .entries
+                .partition_point(|(zxid, _)| *zxid <= self.offered)
     }
 
     /// TRUNC: removes everything after `last`.
     pub fn truncate(&mut self, last: Zxid) {
-        self.bytes -= self.entries_after(last).map(|(_, txn)| txn.len()).sum::<usize>();
-        self.entries.truncate(self.entries.partition_point(|(zxid, _)| *zxid <= last));
+        self.bytes -= self
+            .entries_after(last)
+            .map(|(_, txn)| txn.len())
+            .sum::<usize>();
+        self.entries
+            .truncate(self.entries.partition_point(|(zxid, _)| *zxid <= last));
         if self.last_logged() != last {
             self.reset(last);
         }
@@ -143,7 +174,9 @@ mod tests {
     use bytes::Bytes;
 
     fn history(n: i64, max: usize) -> History {
-        let recent = (1..=n).map(|i| (Zxid(0x1_0000_0000 + i), Bytes::new())).collect();
+        let recent = (1..=n)
+            .map(|i| (Zxid(0x1_0000_0000 + i), Bytes::new()))
+            .collect();
         History::found(Zxid(0x1_0000_0000 + n), Zxid(0), recent, max)
     }
 
@@ -152,19 +185,37 @@ mod tests {
         let mut h = history(5, 2);
         h.offer(Zxid(0x1_0000_0004));
         h.trim(true);
-        assert_eq!(h.entries_after(Zxid(0)).count(), 5, "perhaps not applied yet");
+        assert_eq!(
+            h.entries_after(Zxid(0)).count(),
+            5,
+            "perhaps not applied yet"
+        );
         h.trim(true);
-        assert_eq!((h.after(), h.entries_after(Zxid(0)).count()), (Zxid(0x1_0000_0003), 2));
+        assert_eq!(
+            (h.after(), h.entries_after(Zxid(0)).count()),
+            (Zxid(0x1_0000_0003), 2)
+        );
     }
 
     #[test]
     fn truncation_inside_and_before_the_window() {
         let mut h = history(5, 2);
         h.truncate(Zxid(0x1_0000_0003));
-        assert_eq!((h.last_logged(), h.entries_after(Zxid(0)).count()), (Zxid(0x1_0000_0003), 3));
-        let mut h = History::found(Zxid(9), Zxid(7), vec![(Zxid(8), Bytes::new()), (Zxid(9), Bytes::new())], 9);
+        assert_eq!(
+            (h.last_logged(), h.entries_after(Zxid(0)).count()),
+            (Zxid(0x1_0000_0003), 3)
+        );
+        let mut h = History::found(
+            Zxid(9),
+            Zxid(7),
+            vec![(Zxid(8), Bytes::new()), (Zxid(9), Bytes::new())],
+            9,
+        );
         h.truncate(Zxid(5));
-        assert_eq!((h.last_logged(), h.after(), h.outstanding()), (Zxid(5), Zxid(5), 0));
+        assert_eq!(
+            (h.last_logged(), h.after(), h.outstanding()),
+            (Zxid(5), Zxid(5), 0)
+        );
     }
 
     #[test]

@@ -70,7 +70,10 @@ impl Zab {
     }
 
     fn handle_into(&mut self, now: Millis, event: Event, out: &mut Vec<Output>) {
-        let mut outputs = Outputs { ordered: std::mem::take(out), ..Outputs::default() };
+        let mut outputs = Outputs {
+            ordered: std::mem::take(out),
+            ..Outputs::default()
+        };
         self.handle(now, event, &mut outputs);
         *out = outputs.ordered;
     }
@@ -121,10 +124,22 @@ mod tests {
         zab.retire(Millis(1200), &mut out);
         zab.switch_leader(Millis(1200), ServerId(2), &mut out);
         zab.abandon_switch(Millis(1200), &mut out);
-        let roles = out.iter().filter_map(|output| if let Output::Role(role) = output { Some(*role) } else { None });
-        let following = RoleChange::Following { leader: ServerId(2), serving: false };
+        let roles = out.iter().filter_map(|output| {
+            if let Output::Role(role) = output {
+                Some(*role)
+            } else {
+                None
+            }
+        });
+        let following = RoleChange::Following {
+            leader: ServerId(2),
+            serving: false,
+        };
         let (looking, preparing) = (RoleChange::Looking, RoleChange::Preparing { epoch: None });
-        assert_eq!(roles.collect::<Vec<_>>(), [looking, preparing, looking, looking, following, looking]);
+        assert_eq!(
+            roles.collect::<Vec<_>>(),
+            [looking, preparing, looking, looking, following, looking]
+        );
     }
 
     #[test]

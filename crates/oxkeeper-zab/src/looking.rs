@@ -34,7 +34,14 @@ pub(crate) struct Early {
 impl Looking {
     pub fn new(since: Millis, begins: Millis) -> Looking {
         let (early, strays, leaders) = Default::default();
-        Looking { since, begins: Some(begins), exclusion_ends: None, early, strays, leaders }
+        Looking {
+            since,
+            begins: Some(begins),
+            exclusion_ends: None,
+            early,
+            strays,
+            leaders,
+        }
     }
 
     /// Records whether `from` follows this server from another round. If so, closes its link so that it rejoins the
@@ -46,10 +53,18 @@ impl Looking {
         }
         self.strays.insert(from);
         let says_so = |early: &Early| early.hello.as_ref().and_then(introduced_as) == Some(from);
-        let links: Vec<LinkId> = self.early.iter().filter(|(_, early)| says_so(early)).map(|(link, _)| *link).collect();
+        let links: Vec<LinkId> = self
+            .early
+            .iter()
+            .filter(|(_, early)| says_so(early))
+            .map(|(link, _)| *link)
+            .collect();
         for link in links {
             self.early.remove(&link);
-            out.push(Output::CloseLink { link, why: LinkEnd::RoleOver });
+            out.push(Output::CloseLink {
+                link,
+                why: LinkEnd::RoleOver,
+            });
         }
     }
 }

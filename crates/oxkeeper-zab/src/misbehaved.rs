@@ -10,7 +10,10 @@ use oxkeeper_types::{Epoch, ServerId, Zxid};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Misbehaved {
     /// A packet that is invalid in the current phase, from either side.
-    Unexpected { expected: &'static str, got: &'static str },
+    Unexpected {
+        expected: &'static str,
+        got: &'static str,
+    },
     /// A protocol older than 0x10000 (Zab before ZooKeeper 3.4). Either side.
     OldProtocol { got: i32 },
 
@@ -58,10 +61,17 @@ impl fmt::Display for Misbehaved {
         match self {
             Misbehaved::Unexpected { expected, got } => write!(f, "expected {expected}, got {got}"),
             Misbehaved::OldProtocol { got } => {
-                write!(f, "expected protocol 0x10000 or later, got 0x{got:x}: servers before 3.4 are not supported")
+                write!(
+                    f,
+                    "expected protocol 0x10000 or later, got 0x{got:x}: servers before 3.4 are not supported"
+                )
             }
             Misbehaved::EpochBehind { accepted, got } => {
-                write!(f, "expected an epoch of at least {} in LEADERINFO, got {}", accepted.0, got.0)
+                write!(
+                    f,
+                    "expected an epoch of at least {} in LEADERINFO, got {}",
+                    accepted.0, got.0
+                )
             }
             Misbehaved::EpochNearEnd { accepted, got } => write!(
                 f,
@@ -81,13 +91,24 @@ impl fmt::Display for Misbehaved {
                 accepted.0
             ),
             Misbehaved::HistoryAhead { promised, got } => {
-                write!(f, "expected a history from before the new epoch {}, got one of epoch {}", promised.0, got.0)
+                write!(
+                    f,
+                    "expected a history from before the new epoch {}, got one of epoch {}",
+                    promised.0, got.0
+                )
             }
             Misbehaved::OtherEpoch { agreed, got } => {
-                write!(f, "expected NEWLEADER of epoch {}, got epoch {}", agreed.0, got.0)
+                write!(
+                    f,
+                    "expected NEWLEADER of epoch {}, got epoch {}",
+                    agreed.0, got.0
+                )
             }
             Misbehaved::TruncAhead { last_logged, got } => {
-                write!(f, "expected TRUNC to a zxid below the last one in the log, {last_logged}, got {got}")
+                write!(
+                    f,
+                    "expected TRUNC to a zxid below the last one in the log, {last_logged}, got {got}"
+                )
             }
             Misbehaved::Uncommit { committed, got } => {
                 write!(
@@ -96,19 +117,41 @@ impl fmt::Display for Misbehaved {
                 )
             }
             Misbehaved::TruncAway { wanted, got } => {
-                write!(f, "expected TRUNC to a transaction of our log, got {wanted}; the log ends at {got} now")
+                write!(
+                    f,
+                    "expected TRUNC to a transaction of our log, got {wanted}; the log ends at {got} now"
+                )
             }
-            Misbehaved::Gap { last, got } => write!(f, "expected a proposal that follows {last}, got {got}"),
+            Misbehaved::Gap { last, got } => {
+                write!(f, "expected a proposal that follows {last}, got {got}")
+            }
             Misbehaved::LaterEpoch { agreed, got } => {
-                write!(f, "expected transactions up to the leader's epoch {}, got {got}", agreed.0)
+                write!(
+                    f,
+                    "expected transactions up to the leader's epoch {}, got {got}",
+                    agreed.0
+                )
             }
-            Misbehaved::CommitMismatch { oldest: Some(oldest), got } => {
-                write!(f, "expected COMMIT of the oldest proposal, {oldest}, got COMMIT of {got}")
+            Misbehaved::CommitMismatch {
+                oldest: Some(oldest),
+                got,
+            } => {
+                write!(
+                    f,
+                    "expected COMMIT of the oldest proposal, {oldest}, got COMMIT of {got}"
+                )
             }
             Misbehaved::CommitMismatch { oldest: None, got } => {
-                write!(f, "expected no COMMIT without a proposal, got COMMIT of {got}")
+                write!(
+                    f,
+                    "expected no COMMIT without a proposal, got COMMIT of {got}"
+                )
             }
-            Misbehaved::OurId { id } => write!(f, "expected another server, got one that also has myid {}", id.0),
+            Misbehaved::OurId { id } => write!(
+                f,
+                "expected another server, got one that also has myid {}",
+                id.0
+            ),
             Misbehaved::ConfigAhead { ours, got } => write!(
                 f,
                 "expected a configuration of at most version {:x}, got version {:x}: the learner is ahead of the leader",
@@ -116,7 +159,10 @@ impl fmt::Display for Misbehaved {
             ),
             Misbehaved::BadEpoch { got } => write!(f, "expected an epoch from 0, got {}", got.0),
             Misbehaved::AckAhead { proposed, got } => {
-                write!(f, "expected ACK of at most {proposed}, the last proposal, got {got}")
+                write!(
+                    f,
+                    "expected ACK of at most {proposed}, the last proposal, got {got}"
+                )
             }
             Misbehaved::PingUnasked => f.write_str("expected no unsolicited PING, got one"),
         }
@@ -124,5 +170,8 @@ impl fmt::Display for Misbehaved {
 }
 
 pub(crate) fn unexpected(expected: &'static str, got: &Packet) -> Misbehaved {
-    Misbehaved::Unexpected { expected, got: got.name() }
+    Misbehaved::Unexpected {
+        expected,
+        got: got.name(),
+    }
 }

@@ -67,9 +67,15 @@ impl ZabReport {
     }
     /// `mntr`: followers that are synced, and observers that are.
     pub fn synced_followers(&self) -> usize {
-        self.learners.iter().filter(|l| l.synced && !l.observer).count()
+        self.learners
+            .iter()
+            .filter(|l| l.synced && !l.observer)
+            .count()
     }
     pub fn synced_observers(&self) -> usize {
-        self.learners.iter().filter(|l| l.synced && l.observer).count()
+        self.learners
+            .iter()
+            .filter(|l| l.synced && l.observer)
+            .count()
     }
 }

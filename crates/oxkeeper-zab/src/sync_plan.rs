@@ -44,7 +44,9 @@ pub(crate) fn choose(history: &History, learner_last: Zxid, means: Means) -> Syn
         return SyncPlan::Snap;
     }
     if learner_last == offered {
-        return SyncPlan::Diff { after: learner_last };
+        return SyncPlan::Diff {
+            after: learner_last,
+        };
     }
     if learner_last == Zxid::ZERO {
         // An empty history may lack initial state that did not come from transactions (ZOOKEEPER-4352, BG018).
@@ -54,12 +56,20 @@ pub(crate) fn choose(history: &History, learner_last: Zxid, means: Means) -> Syn
     // zxid.
     let is_epoch_start = learner_last.counter() == 0;
     if learner_last > offered {
-        return if is_epoch_start || !is_in_logs(offered) { SyncPlan::Snap } else { SyncPlan::Trunc { to: offered } };
+        return if is_epoch_start || !is_in_logs(offered) {
+            SyncPlan::Snap
+        } else {
+            SyncPlan::Trunc { to: offered }
+        };
     }
     if learner_last >= history.after() {
         return inside(history, learner_last, means);
     }
-    if means.log { SyncPlan::ReadLog } else { SyncPlan::Snap }
+    if means.log {
+        SyncPlan::ReadLog
+    } else {
+        SyncPlan::Snap
+    }
 }
 
 /// The learner's last zxid falls into the span of what is in memory.
@@ -71,9 +81,14 @@ fn inside(history: &History, learner_last: Zxid, means: Means) -> SyncPlan {
         }
         previous = *zxid;
     }
-    let next = history.entries_after(learner_last).next().map(|(zxid, _)| *zxid);
+    let next = history
+        .entries_after(learner_last)
+        .next()
+        .map(|(zxid, _)| *zxid);
     if previous == learner_last || learner_last.counter() == 0 {
-        return SyncPlan::Diff { after: learner_last };
+        return SyncPlan::Diff {
+            after: learner_last,
+        };
     }
     // The learner has a transaction that was never committed.
     // It has all earlier ones of its epoch, so it has `previous` if that is one. ZooKeeper does not use this (QP071).
@@ -100,7 +115,15 @@ pub(crate) fn choose_with_log(
     older: Option<&[(Zxid, TxnBytes)]>,
     force_snapshot: bool,
 ) -> SyncPlan {
-    let plan = choose(history, learner_last, Means { force_snapshot, log: true, across_epochs: false });
+    let plan = choose(
+        history,
+        learner_last,
+        Means {
+            force_snapshot,
+            log: true,
+            across_epochs: false,
+        },
+    );
     if plan != SyncPlan::ReadLog {
         return plan;
     }
@@ -111,7 +134,9 @@ pub(crate) fn choose_with_log(
         }
         last = *zxid;
         if last >= history.after() {
-            return SyncPlan::Diff { after: learner_last };
+            return SyncPlan::Diff {
+                after: learner_last,
+            };
         }
     }
     SyncPlan::Snap

@@ -12,13 +12,19 @@ use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{Epoch, Millis, OpCode, ServerId, SessionId, Zxid, path};
 
-use crate::{Durable, Event, Features, Input, LinkId, Output, Outputs, RoleChange, Zab, ZabOptions};
+use crate::{
+    Durable, Event, Features, Input, LinkId, Output, Outputs, RoleChange, Zab, ZabOptions,
+};
 
 pub(crate) const fn z(epoch: i64, counter: i64) -> Zxid {
     Zxid((epoch << 32) | counter)
 }
 fn short(zxid: Zxid) -> String {
-    if zxid == Zxid::NONE { "-1".into() } else { format!("{}.{}", zxid.epoch().0, zxid.counter()) }
+    if zxid == Zxid::NONE {
+        "-1".into()
+    } else {
+        format!("{}.{}", zxid.epoch().0, zxid.counter())
+    }
 }
 pub(crate) fn txn() -> Bytes {
     Bytes::from_static(b"txn")
@@ -35,7 +41,13 @@ pub(crate) fn ensemble() -> Ensemble {
     members(&[1, 2, 3], &[4], Zxid::ZERO)
 }
 pub(crate) fn members(voters: &[i64], observers: &[i64], version: Zxid) -> Ensemble {
-    let member = |id: &i64, role| Member::parse(ServerId(*id), &format!("h{id}:1:2:{role}"), MemberRules::default());
+    let member = |id: &i64, role| {
+        Member::parse(
+            ServerId(*id),
+            &format!("h{id}:1:2:{role}"),
+            MemberRules::default(),
+        )
+    };
     let voters = voters.iter().map(|id| member(id, "participant"));
     let all = voters.chain(observers.iter().map(|id| member(id, "observer")));
     Ensemble::of_majority(all.map(|member| member.expect("a member")), version)
@@ -43,10 +55,25 @@ pub(crate) fn members(voters: &[i64], observers: &[i64], version: Zxid) -> Ensem
 /// A reconfiguration.
 pub(crate) fn members_txn(members: &Ensemble) -> Bytes {
     let data = Some(members.to_string().into());
-    let txn = Txn::SetData { op: OpCode::Reconfig, path: path::CONFIG.into(), data, version: -1 };
-    let header = TxnHeader { session: SessionId(1), cxid: 1, zxid: members.version(), time: 0 };
+    let txn = Txn::SetData {
+        op: OpCode::Reconfig,
+        path: path::CONFIG.into(),
+        data,
+        version: -1,
+    };
+    let header = TxnHeader {
+        session: SessionId(1),
+        cxid: 1,
+        zxid: members.version(),
+        time: 0,
+    };
     let mut bytes = Vec::new();
-    TxnEntry { header, txn, digest: None }.write(&mut bytes);
+    TxnEntry {
+        header,
+        txn,
+        digest: None,
+    }
+    .write(&mut bytes);
     bytes.into()
 }
 
@@ -79,7 +106,12 @@ impl Bench {
     }
     pub fn with_features(options: ZabOptions, features: Features, durable: Durable) -> Bench {
         let zab = Zab::with_features(options, features, durable, Millis(0));
-        let mut bench = Bench { zab, now: 0, queries_oracle: false, disk: VecDeque::new() };
+        let mut bench = Bench {
+            zab,
+            now: 0,
+            queries_oracle: false,
+            disk: VecDeque::new(),
+        };
         bench.step(Event::Start);
         bench
     }
@@ -93,10 +125,11 @@ impl Bench {
     }
 
     fn take(&mut self, out: Vec<Output>) -> Vec<String> {
-        self.disk.extend(out.iter().filter_map(|output| match output {
-            Output::Persist(persist) => Some(persist.clone()),
-            _ => None,
-        }));
+        self.disk
+            .extend(out.iter().filter_map(|output| match output {
+                Output::Persist(persist) => Some(persist.clone()),
+                _ => None,
+            }));
         out.iter().filter_map(describe).collect()
     }
 
@@ -108,7 +141,10 @@ impl Bench {
         self.step(Event::Oracle { is_granted })
     }
     pub fn packet(&mut self, link: u64, packet: Packet) -> Vec<String> {
-        self.step(Input::Packet { link: LinkId(link), packet })
+        self.step(Input::Packet {
+            link: LinkId(link),
+            packet,
+        })
     }
     pub fn closed(&mut self, link: u64) -> Vec<String> {
         self.step(Input::LinkClosed { link: LinkId(link) })
@@ -122,7 +158,13 @@ impl Bench {
     pub fn probes(&mut self, ms: i64) -> Vec<i64> {
         self.now += ms;
         let out = self.outputs(Input::Tick);
-        let asked = out.iter().filter_map(|output| if let Output::Ask { to, .. } = output { Some(to.0) } else { None });
+        let asked = out.iter().filter_map(|output| {
+            if let Output::Ask { to, .. } = output {
+                Some(to.0)
+            } else {
+                None
+            }
+        });
         asked.collect()
     }
 
@@ -137,9 +179,14 @@ impl Bench {
             version: 2,
             config: None,
         };
-        let out = self.outputs(Input::Notification { from: ServerId(voter), notification });
+        let out = self.outputs(Input::Notification {
+            from: ServerId(voter),
+            notification,
+        });
         let states = out.iter().filter_map(|output| match output {
-            Output::Notify { to, notification } if *to == ServerId(voter) => Some(notification.state),
+            Output::Notify { to, notification } if *to == ServerId(voter) => {
+                Some(notification.state)
+            }
             _ => None,
         });
         states.collect()
@@ -147,13 +194,23 @@ impl Bench {
 
     /// Completes the oldest disk request.
     pub fn disk_once(&mut self) -> Vec<String> {
-        match self.disk.pop_front().expect("something was asked of the disk") {
-            Persist::Append { zxid, .. } => self.step(Input::Persisted(Persisted::Log { through: zxid })),
+        match self
+            .disk
+            .pop_front()
+            .expect("something was asked of the disk")
+        {
+            Persist::Append { zxid, .. } => {
+                self.step(Input::Persisted(Persisted::Log { through: zxid }))
+            }
             Persist::TruncateLog { zxid } | Persist::InstallSnapshot { zxid } => {
                 self.step(Input::StateReplaced { last: zxid })
             }
-            Persist::AcceptedEpoch(epoch) => self.step(Input::Persisted(Persisted::AcceptedEpoch(epoch))),
-            Persist::CurrentEpoch(epoch) => self.step(Input::Persisted(Persisted::CurrentEpoch(epoch))),
+            Persist::AcceptedEpoch(epoch) => {
+                self.step(Input::Persisted(Persisted::AcceptedEpoch(epoch)))
+            }
+            Persist::CurrentEpoch(epoch) => {
+                self.step(Input::Persisted(Persisted::CurrentEpoch(epoch)))
+            }
             Persist::Healed => self.step(Input::Persisted(Persisted::Healed)),
             Persist::RollLog => Vec::new(),
         }
@@ -179,23 +236,42 @@ impl Bench {
         let report = self.zab.report();
         let is_us = report.me == ServerId(leader);
         let mut lines = Vec::new();
-        for voter in report.voters.into_iter().filter(|voter| *voter != report.me) {
+        for voter in report
+            .voters
+            .into_iter()
+            .filter(|voter| *voter != report.me)
+        {
             let notification = Notification {
                 state: PeerState::Looking,
                 leader: ServerId(leader),
-                zxid: if is_us { report.last_logged } else { z(1 << 20, 0) },
+                zxid: if is_us {
+                    report.last_logged
+                } else {
+                    z(1 << 20, 0)
+                },
                 round: report.election_round,
-                peer_epoch: if is_us { report.current_epoch } else { Epoch(1 << 20) },
+                peer_epoch: if is_us {
+                    report.current_epoch
+                } else {
+                    Epoch(1 << 20)
+                },
                 version: 2,
                 config: None,
             };
-            lines.extend(self.step(Input::Notification { from: voter, notification }));
+            lines.extend(self.step(Input::Notification {
+                from: voter,
+                notification,
+            }));
         }
         self.now += 200;
         if self.zab.report().leader.is_none() {
             lines.extend(self.step(Input::Tick));
         }
-        assert_eq!(self.zab.report().leader, Some(ServerId(leader)), "the election is over");
+        assert_eq!(
+            self.zab.report().leader,
+            Some(ServerId(leader)),
+            "the election is over"
+        );
         lines
     }
 
@@ -208,18 +284,40 @@ impl Bench {
         lines
     }
     pub fn ack_epoch(&mut self, link: u64, current: Option<i64>, last_zxid: Zxid) -> Vec<String> {
-        self.packet(link, Packet::AckEpoch(AckEpoch { current_epoch: current.map(Epoch), last_zxid, kept: None }))
+        self.packet(
+            link,
+            Packet::AckEpoch(AckEpoch {
+                current_epoch: current.map(Epoch),
+                last_zxid,
+                kept: None,
+            }),
+        )
     }
     /// An ACKEPOCH that requests a snapshot. `kept` is the learner's real last zxid.
-    pub fn ack_epoch_for_snapshot(&mut self, link: u64, current: i64, kept: Option<Zxid>) -> Vec<String> {
-        let ack = AckEpoch { current_epoch: Some(Epoch(current)), last_zxid: Zxid::NONE, kept };
+    pub fn ack_epoch_for_snapshot(
+        &mut self,
+        link: u64,
+        current: i64,
+        kept: Option<Zxid>,
+    ) -> Vec<String> {
+        let ack = AckEpoch {
+            current_epoch: Some(Epoch(current)),
+            last_zxid: Zxid::NONE,
+            kept,
+        };
         self.packet(link, Packet::AckEpoch(ack))
     }
     pub fn ack(&mut self, link: u64, zxid: Zxid) -> Vec<String> {
         self.packet(link, Packet::Ack { zxid })
     }
     pub fn pong(&mut self, link: u64) -> Vec<String> {
-        self.packet(link, Packet::Ping { zxid: Zxid::ZERO, touched: Some(Vec::new()) })
+        self.packet(
+            link,
+            Packet::Ping {
+                zxid: Zxid::ZERO,
+                touched: Some(Vec::new()),
+            },
+        )
     }
     pub fn propose(&mut self) -> Vec<String> {
         let zxid = self.zab.next_zxid().expect("an established leader");
@@ -269,13 +367,23 @@ impl Bench {
             bench.elect(3);
         }
         bench.step(Input::LeaderConnected { link: LinkId(9) });
-        bench.packet(9, Packet::LeaderInfo { epoch: Epoch(2), protocol_version: LEARNER_PROTOCOL });
+        bench.packet(
+            9,
+            Packet::LeaderInfo {
+                epoch: Epoch(2),
+                protocol_version: LEARNER_PROTOCOL,
+            },
+        );
         bench.disk();
         bench
     }
     /// Finds an established leader as a late joiner.
     pub fn find_leader(&mut self, leader: i64) {
-        for (voter, state) in [(3, PeerState::Leading), (2, PeerState::Following), (1, PeerState::Following)] {
+        for (voter, state) in [
+            (3, PeerState::Leading),
+            (2, PeerState::Following),
+            (1, PeerState::Following),
+        ] {
             let notification = Notification {
                 state,
                 leader: ServerId(leader),
@@ -285,9 +393,16 @@ impl Bench {
                 version: 2,
                 config: None,
             };
-            self.step(Input::Notification { from: ServerId(voter), notification });
+            self.step(Input::Notification {
+                from: ServerId(voter),
+                notification,
+            });
         }
-        assert_eq!(self.zab.report().leader, Some(ServerId(leader)), "the observer has found the leader");
+        assert_eq!(
+            self.zab.report().leader,
+            Some(ServerId(leader)),
+            "the observer has found the leader"
+        );
     }
     /// As `discovered`, then in broadcast after an empty DIFF.
     pub fn following(me: i64, n: i64) -> Bench {
@@ -304,26 +419,43 @@ impl Bench {
 }
 
 pub(crate) fn hello(server: i64, accepted: i64) -> Packet {
-    let info =
-        LearnerInfo { server: Some(ServerId(server)), protocol_version: LEARNER_PROTOCOL, config_version: Zxid::ZERO };
+    let info = LearnerInfo {
+        server: Some(ServerId(server)),
+        protocol_version: LEARNER_PROTOCOL,
+        config_version: Zxid::ZERO,
+    };
     let accepted_epoch = Epoch(accepted);
     if server > 3 {
-        Packet::ObserverInfo { accepted_epoch, info }
+        Packet::ObserverInfo {
+            accepted_epoch,
+            info,
+        }
     } else {
-        Packet::FollowerInfo { accepted_epoch, info }
+        Packet::FollowerInfo {
+            accepted_epoch,
+            info,
+        }
     }
 }
 pub(crate) fn new_leader(epoch: i64) -> Packet {
-    Packet::NewLeader { epoch: Epoch(epoch), config: None }
+    Packet::NewLeader {
+        epoch: Epoch(epoch),
+        config: None,
+    }
 }
 pub(crate) fn up_to_date() -> Packet {
     Packet::UpToDate { zxid: Zxid::NONE }
 }
 pub(crate) fn proposal(epoch: i64, counter: i64) -> Packet {
-    Packet::Proposal { zxid: z(epoch, counter), txn: txn() }
+    Packet::Proposal {
+        zxid: z(epoch, counter),
+        txn: txn(),
+    }
 }
 pub(crate) fn commit(epoch: i64, counter: i64) -> Packet {
-    Packet::Commit { zxid: z(epoch, counter) }
+    Packet::Commit {
+        zxid: z(epoch, counter),
+    }
 }
 
 fn describe(output: &Output) -> Option<String> {
@@ -342,17 +474,31 @@ fn describe(output: &Output) -> Option<String> {
         Output::Proposed { zxid, .. } => format!("proposed {}", short(*zxid)),
         Output::Commit { through } => format!("commit {}", short(*through)),
         Output::FreezeImage { link } => format!("freeze for {}", link.0),
-        Output::ReadHistory { link, after } => format!("read behind {} for {}", short(*after), link.0),
+        Output::ReadHistory { link, after } => {
+            format!("read behind {} for {}", short(*after), link.0)
+        }
         Output::Role(RoleChange::Looking) => "looking".into(),
         Output::Role(RoleChange::Preparing { epoch: None }) => "preparing".into(),
-        Output::Role(RoleChange::Preparing { epoch: Some(epoch) }) => format!("preparing {}", epoch.0),
+        Output::Role(RoleChange::Preparing { epoch: Some(epoch) }) => {
+            format!("preparing {}", epoch.0)
+        }
         Output::Role(RoleChange::Leading { epoch }) => format!("leading {}", epoch.0),
-        Output::Role(RoleChange::Following { leader, serving }) => format!("following {} {serving}", leader.0),
-        Output::Role(RoleChange::Observing { leader, serving }) => format!("observing {} {serving}", leader.0),
+        Output::Role(RoleChange::Following { leader, serving }) => {
+            format!("following {} {serving}", leader.0)
+        }
+        Output::Role(RoleChange::Observing { leader, serving }) => {
+            format!("observing {} {serving}", leader.0)
+        }
         Output::Members(members) => {
-            let proposed =
-                members.proposed.as_ref().map(|proposed| format!(", proposed {}", short(proposed.version())));
-            format!("members {}{}", short(members.active.version()), proposed.unwrap_or_default())
+            let proposed = members
+                .proposed
+                .as_ref()
+                .map(|proposed| format!(", proposed {}", short(proposed.version())));
+            format!(
+                "members {}{}",
+                short(members.active.version()),
+                proposed.unwrap_or_default()
+            )
         }
         Output::Tell(notice) => format!("tell {notice:?}"),
         Output::LeadershipConfirmed { number } => format!("confirmed {number}"),
@@ -362,13 +508,24 @@ fn describe(output: &Output) -> Option<String> {
 fn describe_packet(packet: &Packet) -> String {
     let name = packet.name();
     match packet {
-        Packet::FollowerInfo { accepted_epoch, .. } | Packet::ObserverInfo { accepted_epoch, .. } => {
+        Packet::FollowerInfo { accepted_epoch, .. }
+        | Packet::ObserverInfo { accepted_epoch, .. } => {
             format!("{name} {}", accepted_epoch.0)
         }
-        Packet::LeaderInfo { epoch, .. } | Packet::NewLeader { epoch, .. } => format!("{name} {}", epoch.0),
-        Packet::AckEpoch(AckEpoch { current_epoch, last_zxid, kept }) => {
+        Packet::LeaderInfo { epoch, .. } | Packet::NewLeader { epoch, .. } => {
+            format!("{name} {}", epoch.0)
+        }
+        Packet::AckEpoch(AckEpoch {
+            current_epoch,
+            last_zxid,
+            kept,
+        }) => {
             let kept = kept.map_or(String::new(), |kept| format!(" kept {}", short(kept)));
-            format!("{name} {} {}{kept}", current_epoch.map_or(-1, |e| e.0), short(*last_zxid))
+            format!(
+                "{name} {} {}{kept}",
+                current_epoch.map_or(-1, |e| e.0),
+                short(*last_zxid)
+            )
         }
         Packet::UpToDate { .. } => name.into(),
         Packet::Proposal { zxid, .. }
@@ -379,7 +536,8 @@ fn describe_packet(packet: &Packet) -> String {
         | Packet::Diff { zxid }
         | Packet::Trunc { zxid }
         | Packet::Snap { zxid } => format!("{name} {}", short(*zxid)),
-        Packet::CommitAndActivate { zxid, leader } | Packet::InformAndActivate { zxid, leader, .. } => {
+        Packet::CommitAndActivate { zxid, leader }
+        | Packet::InformAndActivate { zxid, leader, .. } => {
             format!("{name} {} {}", short(*zxid), leader.0)
         }
         other => format!("{other:?}"),

@@ -80,13 +80,21 @@ impl Zab {
     }
 
     /// A server that is idle until [`Event::Start`].
-    pub fn with_features(options: ZabOptions, features: Features, durable: Durable, now: Millis) -> Zab {
+    pub fn with_features(
+        options: ZabOptions,
+        features: Features,
+        durable: Durable,
+        now: Millis,
+    ) -> Zab {
         let role = Role::Looking(Looking::new(now, now));
         let mut core = Core::new(options, durable);
         if features.oracle {
             core.election.quorums_mut().enable_oracle();
         }
-        features.history_bytes_max.into_iter().for_each(|bytes| core.history.limit(bytes));
+        features
+            .history_bytes_max
+            .into_iter()
+            .for_each(|bytes| core.history.limit(bytes));
         let members_reported = core.member_versions();
         let failed_leaders = FailedLeaders::default();
         Zab {
@@ -124,7 +132,9 @@ impl Zab {
             Event::Participate(participation) => self.participate(now, participation, ordered),
             Event::ExpectSnapshot { disown } => self.expect_snapshot(disown),
             Event::Retire => self.on_retire(now, ordered),
-            Event::RequestSnapshot { abstain } => out.repair_started |= self.start_repair(now, abstain, ordered),
+            Event::RequestSnapshot { abstain } => {
+                out.repair_started |= self.start_repair(now, abstain, ordered)
+            }
         }
         out.query_oracle |= self.depends_on_oracle();
         self.invariants();
@@ -133,11 +143,16 @@ impl Zab {
     fn on_input(&mut self, now: Millis, input: Input, out: &mut Vec<Output>) {
         match input {
             Input::Tick => self.on_tick(now, out),
-            Input::Notification { from, notification } => self.on_notification(now, from, notification, out),
+            Input::Notification { from, notification } => {
+                self.on_notification(now, from, notification, out)
+            }
             Input::ElectionLink { peer, up } => self.on_election_link(now, peer, up, out),
             Input::LeaderConnected { link } => match &mut self.role {
                 Role::Following(follower) => follower.on_connected(&self.core, now, link, out),
-                _ => out.push(Output::CloseLink { link, why: LinkEnd::RoleOver }),
+                _ => out.push(Output::CloseLink {
+                    link,
+                    why: LinkEnd::RoleOver,
+                }),
             },
             Input::LeaderUnreachable { leader } => {
                 if let Role::Following(follower) = &self.role
@@ -151,8 +166,12 @@ impl Zab {
             Input::Packet { link, packet } => self.on_packet(now, link, packet, out),
             Input::SnapshotReceived { link } => self.on_snapshot_received(now, link, out),
             Input::LinkClosed { link } => self.on_link_closed(now, link, out),
-            Input::Persisted(Persisted::Truncated { zxid }) => self.on_state_replaced(now, zxid, out),
-            Input::Persisted(Persisted::CannotTruncate { last }) => self.on_cannot_truncate(now, last, out),
+            Input::Persisted(Persisted::Truncated { zxid }) => {
+                self.on_state_replaced(now, zxid, out)
+            }
+            Input::Persisted(Persisted::CannotTruncate { last }) => {
+                self.on_cannot_truncate(now, last, out)
+            }
             Input::Persisted(persisted) => {
                 let was_silent = self.core.disk.is_silent();
                 self.on_persisted(now, persisted, out);
@@ -160,12 +179,18 @@ impl Zab {
             }
             Input::StateReplaced { last } => self.on_state_replaced(now, last, out),
             Input::HistoryRead { link, txns, .. } => match (&mut self.role, &mut self.master) {
-                (Role::Leading(leader), _) => leader.on_history_read(&self.core, now, link, txns.as_deref(), out),
-                (_, Some(master)) => master.on_history_read(&self.core, now, link, txns.as_deref(), out),
+                (Role::Leading(leader), _) => {
+                    leader.on_history_read(&self.core, now, link, txns.as_deref(), out)
+                }
+                (_, Some(master)) => {
+                    master.on_history_read(&self.core, now, link, txns.as_deref(), out)
+                }
                 _ => {}
             },
             Input::ImageFrozen { link, zxid } => match (&mut self.role, &mut self.master) {
-                (Role::Leading(leader), _) => leader.on_image_frozen(&self.core, now, link, zxid, out),
+                (Role::Leading(leader), _) => {
+                    leader.on_image_frozen(&self.core, now, link, zxid, out)
+                }
                 (_, Some(master)) => master.on_image_frozen(&self.core, now, link, zxid, out),
                 _ => {}
             },
@@ -193,7 +218,9 @@ impl Zab {
         }
         self.report_members(out);
         self.core.disk.keep_time(now);
-        self.core.history.trim(self.keeps_history_until.is_none_or(|until| now >= until));
+        self.core
+            .history
+            .trim(self.keeps_history_until.is_none_or(|until| now >= until));
     }
 
     fn report_members(&mut self, out: &mut Vec<Output>) {
@@ -208,18 +235,32 @@ impl Zab {
     /// When the next [`Input::Tick`] is due.
     pub fn next_deadline(&self) -> Millis {
         let role = self.role_deadline();
-        let others =
-            [self.master.as_ref().and_then(Master::next_deadline), self.oracle_deadline(), self.redial_deadline()];
+        let others = [
+            self.master.as_ref().and_then(Master::next_deadline),
+            self.oracle_deadline(),
+            self.redial_deadline(),
+        ];
         let role = others.into_iter().flatten().fold(role, Millis::min);
-        self.core.disk_silent_at().map_or(role, |silent| silent.min(role))
+        self.core
+            .disk_silent_at()
+            .map_or(role, |silent| silent.min(role))
     }
 
     fn role_deadline(&self) -> Millis {
         match &self.role {
             Role::Looking(looking) => {
-                let early = looking.early.values().map(|early| early.since + self.core.init_time()).min();
+                let early = looking
+                    .early
+                    .values()
+                    .map(|early| early.since + self.core.init_time())
+                    .min();
                 let begins = looking.begins.filter(|_| self.is_ready_to_look());
-                let next = [begins, early, looking.exclusion_ends, self.core.election.next_deadline()];
+                let next = [
+                    begins,
+                    early,
+                    looking.exclusion_ends,
+                    self.core.election.next_deadline(),
+                ];
                 next.into_iter().flatten().min().unwrap_or(Millis(i64::MAX))
             }
             Role::Leading(leader) => leader.next_deadline(&self.core),
@@ -253,9 +294,10 @@ impl Zab {
     pub fn epoch_began(&self) -> Option<Zxid> {
         match &self.role {
             Role::Looking(_) => None,
-            Role::Leading(leader) => {
-                leader.epoch().filter(|_| leader.is_established()).map(|epoch| Zxid::new(epoch, 0))
-            }
+            Role::Leading(leader) => leader
+                .epoch()
+                .filter(|_| leader.is_established())
+                .map(|epoch| Zxid::new(epoch, 0)),
             Role::Following(follower) => follower.epoch_began(),
         }
     }
@@ -297,8 +339,18 @@ impl Zab {
         let core = &self.core;
         let (standing, epoch, leader, learners) = match &self.role {
             Role::Looking(_) => (Standing::Looking, None, None, Vec::new()),
-            Role::Leading(leader) => (leader.standing(), leader.epoch(), Some(core.me()), leader.learners()),
-            Role::Following(follower) => (follower.standing(), follower.epoch(), Some(follower.leader()), Vec::new()),
+            Role::Leading(leader) => (
+                leader.standing(),
+                leader.epoch(),
+                Some(core.me()),
+                leader.learners(),
+            ),
+            Role::Following(follower) => (
+                follower.standing(),
+                follower.epoch(),
+                Some(follower.leader()),
+                Vec::new(),
+            ),
         };
         let is_established = matches!(&self.role, Role::Leading(leader) if leader.is_established());
         ZabReport {
@@ -315,7 +367,11 @@ impl Zab {
             election_round: core.election.round(),
             election_time: self.election_time,
             is_wounded: core.health.is_degraded(),
-            outstanding: if is_established { core.history.outstanding() } else { 0 },
+            outstanding: if is_established {
+                core.history.outstanding()
+            } else {
+                0
+            },
         }
     }
 
@@ -356,7 +412,10 @@ impl Zab {
             Role::Leading(leader) => leader.links().collect(),
             Role::Following(follower) => follower.link().into_iter().collect(),
         };
-        out.extend(links.into_iter().map(|link| Output::CloseLink { link, why: why.clone() }));
+        out.extend(links.into_iter().map(|link| Output::CloseLink {
+            link,
+            why: why.clone(),
+        }));
     }
 
     fn look(&mut self, now: Millis, out: &mut Vec<Output>) {
@@ -384,9 +443,13 @@ impl Zab {
         let failed = &mut self.failed_leaders;
         match &self.role {
             Role::Leading(leader) if leader.is_established() => failed.on_success(),
-            Role::Leading(leader) if leader.epoch().is_none() => failed.on_failure(now, self.core.me()),
+            Role::Leading(leader) if leader.epoch().is_none() => {
+                failed.on_failure(now, self.core.me())
+            }
             Role::Following(follower) if follower.serves() => failed.on_success(),
-            Role::Following(follower) if follower.epoch().is_none() => failed.on_failure(now, follower.leader()),
+            Role::Following(follower) if follower.epoch().is_none() => {
+                failed.on_failure(now, follower.leader())
+            }
             _ => {}
         }
         let has_served = match &self.role {
@@ -394,7 +457,11 @@ impl Zab {
             Role::Leading(_) => true,
             Role::Following(follower) => follower.serves(),
         };
-        self.failed_attempts = if has_served { 0 } else { self.failed_attempts.saturating_add(1) };
+        self.failed_attempts = if has_served {
+            0
+        } else {
+            self.failed_attempts.saturating_add(1)
+        };
         let pause = match self.core.election.observes() {
             // A leader that cannot be followed, such as one below our accepted epoch, is found again at once. Avoid a busy
             // loop.
@@ -409,24 +476,33 @@ impl Zab {
     /// The vote is unknown while the history is being replaced or the degraded marker removed. A server with a hung disk
     /// can neither lead nor follow.
     fn is_ready_to_look(&self) -> bool {
-        !self.core.disk.is_replacing() && !self.core.disk.is_silent() && !self.core.health.is_repairing()
+        !self.core.disk.is_replacing()
+            && !self.core.disk.is_silent()
+            && !self.core.health.is_repairing()
     }
 
     /// Starts the election if it is due and this server is ready.
     fn begin_election(&mut self, now: Millis, out: &mut Vec<Output>) {
         let is_ready = self.is_ready_to_look();
-        let Role::Looking(looking) = &mut self.role else { return };
+        let Role::Looking(looking) = &mut self.role else {
+            return;
+        };
         if looking.begins.is_some_and(|begins| begins <= now) && is_ready {
             looking.begins = None;
             let is_retry = looking.exclusion_ends.is_some();
-            let excluded = if is_retry { BTreeSet::new() } else { self.failed_leaders.excluded(&self.core) };
+            let excluded = if is_retry {
+                BTreeSet::new()
+            } else {
+                self.failed_leaders.excluded(&self.core)
+            };
             let ends = now + self.failed_leaders.exclusion_time(&self.core);
             looking.exclusion_ends = (!excluded.is_empty()).then_some(ends);
             let abstains = excluded.contains(&self.core.me());
             self.core.election.exclude(excluded);
             match self.core.participation {
                 Participation::Candidate if !self.core.health.is_degraded() && !abstains => {
-                    let (last, epoch) = (self.core.history.last_logged(), self.core.epochs.current());
+                    let (last, epoch) =
+                        (self.core.history.last_logged(), self.core.epochs.current());
                     self.core.election.look(now, last, epoch, out);
                 }
                 Participation::Supporter => self.core.election.look_as_supporter(now, out),
@@ -440,13 +516,18 @@ impl Zab {
 
     fn on_elected(&mut self, now: Millis, elected: Option<Elected>, out: &mut Vec<Output>) {
         let Some(elected) = elected else { return };
-        let Role::Looking(looking) = &mut self.role else { unreachable!("only a server that looks elects") };
+        let Role::Looking(looking) = &mut self.role else {
+            unreachable!("only a server that looks elects")
+        };
         self.election_time = Some(now - looking.since);
         self.failed_leaders.on_elected(now);
         self.core.election.reset_outages(now);
         let early = std::mem::take(&mut looking.early);
         if elected.state == PeerState::Leading {
-            assert!(!self.core.health.is_degraded(), "a server without a vote was elected");
+            assert!(
+                !self.core.health.is_degraded(),
+                "a server without a vote was elected"
+            );
             self.role = Role::Leading(Leader::begin(&mut self.core, now, out));
             for (link, early) in early {
                 self.on_learner_connected(now, link, out);
@@ -455,11 +536,15 @@ impl Zab {
                 }
             }
         } else {
-            let close = |link| Output::CloseLink { link, why: LinkEnd::RoleOver };
+            let close = |link| Output::CloseLink {
+                link,
+                why: LinkEnd::RoleOver,
+            };
             out.extend(early.into_keys().map(close));
             let observer = elected.state == PeerState::Observing;
             let source = self.choose_source(now, elected.leader, observer);
-            self.role = Role::Following(Follower::begin(now, elected.leader, source, observer, out));
+            self.role =
+                Role::Following(Follower::begin(now, elected.leader, source, observer, out));
         }
     }
 
@@ -476,11 +561,18 @@ impl Zab {
         match &mut self.role {
             Role::Looking(looking) => {
                 let limit = now - self.core.init_time();
-                let silent: Vec<LinkId> =
-                    looking.early.iter().filter(|(_, early)| early.since <= limit).map(|(link, _)| *link).collect();
+                let silent: Vec<LinkId> = looking
+                    .early
+                    .iter()
+                    .filter(|(_, early)| early.since <= limit)
+                    .map(|(link, _)| *link)
+                    .collect();
                 for link in silent {
                     looking.early.remove(&link);
-                    out.push(Output::CloseLink { link, why: LinkEnd::Silent });
+                    out.push(Output::CloseLink {
+                        link,
+                        why: LinkEnd::Silent,
+                    });
                 }
                 if looking.exclusion_ends.is_some_and(|ends| ends <= now) {
                     looking.begins = Some(now);
@@ -513,7 +605,10 @@ impl Zab {
             Role::Looking(_) => false,
         };
         if keeps_role {
-            return self.core.disk.wait_since(now + self.core.half_tick() - self.core.sync_time());
+            return self
+                .core
+                .disk
+                .wait_since(now + self.core.half_tick() - self.core.sync_time());
         }
         self.core.disk.note_silent();
         out.push(Output::Tell(Notice::DiskSilent));
@@ -528,9 +623,18 @@ impl Zab {
             (Role::Leading(leader), _) => leader.on_connected(now, link),
             (_, Some(master)) => master.on_connected(now, link),
             (Role::Looking(looking), _) if looking.early.len() < EARLY_LEARNERS_MAX => {
-                looking.early.insert(link, Early { since: now, hello: None });
+                looking.early.insert(
+                    link,
+                    Early {
+                        since: now,
+                        hello: None,
+                    },
+                );
             }
-            _ => out.push(Output::CloseLink { link, why: LinkEnd::RoleOver }),
+            _ => out.push(Output::CloseLink {
+                link,
+                why: LinkEnd::RoleOver,
+            }),
         }
     }
 
@@ -538,16 +642,23 @@ impl Zab {
     fn on_packet(&mut self, now: Millis, link: LinkId, packet: Packet, out: &mut Vec<Output>) {
         match &mut self.role {
             Role::Looking(looking) => {
-                let Some(early) = looking.early.get_mut(&link) else { return };
+                let Some(early) = looking.early.get_mut(&link) else {
+                    return;
+                };
                 if early.hello.is_some() {
                     looking.early.remove(&link);
-                    let why = crate::misbehaved::unexpected("nothing, before we have answered", &packet).into();
+                    let why =
+                        crate::misbehaved::unexpected("nothing, before we have answered", &packet)
+                            .into();
                     out.push(Output::CloseLink { link, why });
                     return;
                 }
                 if introduced_as(&packet).is_some_and(|server| looking.strays.contains(&server)) {
                     looking.early.remove(&link);
-                    out.push(Output::CloseLink { link, why: LinkEnd::RoleOver });
+                    out.push(Output::CloseLink {
+                        link,
+                        why: LinkEnd::RoleOver,
+                    });
                     return;
                 }
                 early.hello = Some(packet);

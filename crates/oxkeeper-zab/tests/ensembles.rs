@@ -77,7 +77,12 @@ fn recover(world: &mut World, seed: u64) {
         world.run_until(world.now + 20);
     }
     let leaders = world.leaders();
-    assert_eq!(leaders.len(), 1, "seed {seed}: one leader once faults have ended; epochs {:?}", world.epochs());
+    assert_eq!(
+        leaders.len(),
+        1,
+        "seed {seed}: one leader once faults have ended; epochs {:?}",
+        world.epochs()
+    );
     let before = world.check.committed.len();
     let asked = world.nodes[leaders[0]].confirmed_count;
     for _ in 0..20 {
@@ -86,11 +91,27 @@ fn recover(world: &mut World, seed: u64) {
         world.run_until(world.now + 5);
     }
     world.run_until(world.now + 200);
-    assert_eq!(world.check.committed.len(), before + 20, "seed {seed}: transactions are committed");
-    assert_eq!(world.nodes[leaders[0]].confirmed_count, asked + 20, "seed {seed}: leadership is confirmed");
+    assert_eq!(
+        world.check.committed.len(),
+        before + 20,
+        "seed {seed}: transactions are committed"
+    );
+    assert_eq!(
+        world.nodes[leaders[0]].confirmed_count,
+        asked + 20,
+        "seed {seed}: leadership is confirmed"
+    );
     for node in &world.nodes {
-        assert_eq!(node.applied, world.check.committed, "seed {seed}: {:?} has everything", node.id);
-        assert!(!node.is_degraded(), "seed {seed}: {:?} is repaired", node.id);
+        assert_eq!(
+            node.applied, world.check.committed,
+            "seed {seed}: {:?} has everything",
+            node.id
+        );
+        assert!(
+            !node.is_degraded(),
+            "seed {seed}: {:?} is repaired",
+            node.id
+        );
     }
 }
 
@@ -105,21 +126,37 @@ fn nothing_committed_is_lost_under_random_faults() {
     let mut ways = BTreeMap::new();
     for seed in 0..seeds {
         let result = std::panic::catch_unwind(|| run(seed));
-        let world = result.unwrap_or_else(|_| panic!("seed {seed} failed; ZAB_SEED={seed} runs it alone"));
+        let world =
+            result.unwrap_or_else(|_| panic!("seed {seed} failed; ZAB_SEED={seed} runs it alone"));
         for (way, n) in &world.ways {
             *ways.entry(*way).or_insert(0) += n;
         }
         committed += world.check.committed.len();
         epochs += world.check.epochs_established();
-        confirmed += world.nodes.iter().map(|node| node.confirmed_count).sum::<u64>();
+        confirmed += world
+            .nodes
+            .iter()
+            .map(|node| node.confirmed_count)
+            .sum::<u64>();
     }
-    println!("{seeds} seeds: {epochs} epochs, {committed} transactions, {confirmed} confirmations, by {ways:?}");
-    assert!(seeds < 100 || ways.len() == 5, "every way of synchronisation was taken, and disks were damaged: {ways:?}");
+    println!(
+        "{seeds} seeds: {epochs} epochs, {committed} transactions, {confirmed} confirmations, by {ways:?}"
+    );
+    assert!(
+        seeds < 100 || ways.len() == 5,
+        "every way of synchronisation was taken, and disks were damaged: {ways:?}"
+    );
 }
 
 #[test]
 fn two_degraded_of_three_elect_no_leader() {
-    let options = Options { voters: 3, observers: 0, commit_log_count: 10, groups: false, reconfigures: false };
+    let options = Options {
+        voters: 3,
+        observers: 0,
+        commit_log_count: 10,
+        groups: false,
+        reconfigures: false,
+    };
     let mut world = World::new(7, options);
     world.run_until(1000);
     let leader = world.leaders()[0];
@@ -138,7 +175,13 @@ fn two_degraded_of_three_elect_no_leader() {
 
 #[test]
 fn degraded_server_is_repaired_by_intact_quorum() {
-    let options = Options { voters: 3, observers: 0, commit_log_count: 10, groups: false, reconfigures: false };
+    let options = Options {
+        voters: 3,
+        observers: 0,
+        commit_log_count: 10,
+        groups: false,
+        reconfigures: false,
+    };
     let mut world = World::new(8, options);
     world.run_until(1000);
     let leader = world.leaders()[0];

@@ -69,13 +69,16 @@ mod tests {
     #[test]
     fn the_options_have_not_been_renumbered() {
         // SAFETY: the signature is that of `mimalloc.h`, and the call checks the option's number.
-        let defaults =
-            [PURGE_DELAY, PAGE_MAX_RECLAIM, PAGE_MAX_RECLAIM + 1].map(|option| unsafe { mi_option_get(option) });
+        let defaults = [PURGE_DELAY, PAGE_MAX_RECLAIM, PAGE_MAX_RECLAIM + 1]
+            .map(|option| unsafe { mi_option_get(option) });
         assert_eq!(defaults, [DEFAULT_DELAY_MS, -1, 32]);
     }
 
     #[test]
     fn only_small_limits_shorten_the_delay() {
-        assert_eq!([128 << 20, 1 << 30, 16 << 30].map(purge_delay_ms), [0, 96, DEFAULT_DELAY_MS]);
+        assert_eq!(
+            [128 << 20, 1 << 30, 16 << 30].map(purge_delay_ms),
+            [0, 96, DEFAULT_DELAY_MS]
+        );
     }
 }

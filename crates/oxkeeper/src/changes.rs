@@ -2,7 +2,9 @@
 
 use crate::server;
 use indicatif::{HumanCount, ProgressBar, ProgressFinish, ProgressStyle};
-use oxkeeper_incident::changes::{self, Files, FullAccess, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request};
+use oxkeeper_incident::changes::{
+    self, Files, FullAccess, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request,
+};
 use oxkeeper_incident::records::{Clients, RecordFile};
 use oxkeeper_incident::time::{Since, parse_hex};
 use oxkeeper_storage::{Dirs, RealDisk};
@@ -15,9 +17,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 #[derive(clap::Args)]
-#[command(after_help = "A server's newest logged transactions may not have been committed.\n\n\
+#[command(
+    after_help = "A server's newest logged transactions may not have been committed.\n\n\
                         Exit status: 0 complete, 1 error, 3 partial.\n\n\
-                        Example:\n  oxkeeper changes -R --since 2d /backup/zookeeper /app")]
+                        Example:\n  oxkeeper changes -R --since 2d /backup/zookeeper /app"
+)]
 pub struct ChangesArguments {
     /// A data directory, a zoo.cfg or a backup archive; it is only read
     source: String,
@@ -46,11 +50,16 @@ pub struct ChangesArguments {
 }
 
 fn node_path(text: &str) -> Result<String, String> {
-    path::validate(text, false).map(|()| text.to_owned()).map_err(|error| error.to_string())
+    path::validate(text, false)
+        .map(|()| text.to_owned())
+        .map_err(|error| error.to_string())
 }
 
 fn zxid(text: &str) -> Result<Zxid, &'static str> {
-    parse_hex(text).filter(|zxid| *zxid > 0).map(Zxid).ok_or("expected a zxid such as 0x100000a2f")
+    parse_hex(text)
+        .filter(|zxid| *zxid > 0)
+        .map(Zxid)
+        .ok_or("expected a zxid such as 0x100000a2f")
 }
 
 impl ChangesArguments {
@@ -63,7 +72,10 @@ impl ChangesArguments {
 
     fn scan(&self) -> Result<ExitCode, String> {
         let dirs = match Path::new(&self.source).join("manifest.json").is_file() {
-            true => Dirs { snapshots: (&self.source).into(), logs: (&self.source).into() },
+            true => Dirs {
+                snapshots: (&self.source).into(),
+                logs: (&self.source).into(),
+            },
             false => {
                 Place::find(&self.source, self.log_dir.as_deref(), &server::place_in)
                     .map_err(|stopped| stopped.text)?
@@ -80,37 +92,54 @@ impl ChangesArguments {
         if let Some(before) = self.export_before {
             let export = changes::export(&files, &request, before, &FullAccess, usize::MAX)?;
             drop(files);
-            let written = std::io::stdout().write_all(&export.document).and_then(|()| std::io::stdout().flush());
+            let written = std::io::stdout()
+                .write_all(&export.document)
+                .and_then(|()| std::io::stdout().flush());
             written.map_err(|error| format!("cannot write the export: {error}"))?;
             let result = serde_json::json!({ "notes": export.notes, "partial": export.is_partial });
             return Ok(oxkeeper_cli::print_changes(&result, false));
         }
-        let (mut found, mut clients) = (changes::changes(&files, &request, &FullAccess)?, Clients::default());
+        let (mut found, mut clients) = (
+            changes::changes(&files, &request, &FullAccess)?,
+            Clients::default(),
+        );
         drop(files);
         let records = RecordFile::clients(Arc::new(RealDisk), &dirs);
         match records.read_clients(&found.sessions()) {
             Ok(records) => clients.extend(records),
-            Err(error) => {
-                found.lacks(format!("cannot read the clients' addresses from {}: {error}", records.path().display()))
-            }
+            Err(error) => found.lacks(format!(
+                "cannot read the clients' addresses from {}: {error}",
+                records.path().display()
+            )),
         }
         if found.is_empty {
-            found.notes.push(format!("no change of {} was found in that period", self.path));
+            found.notes.push(format!(
+                "no change of {} was found in that period",
+                self.path
+            ));
         } else {
             found.notes.push(
                 "if the servers no longer have these logs, undo with --export-before ZXID and the shell's import -R"
                     .into(),
             );
         }
-        Ok(oxkeeper_cli::print_changes(&found.into_json(&clients), self.json))
+        Ok(oxkeeper_cli::print_changes(
+            &found.into_json(&clients),
+            self.json,
+        ))
     }
 }
 
 /// The bar is drawn only on a terminal, and is erased when the result is dropped.
 fn open_with_progress(dirs: Dirs) -> Result<Files, String> {
-    let style = ProgressStyle::with_template("Reading the logs [{wide_bar}] {msg} transactions {elapsed}");
-    let bar = ProgressBar::new(0).with_style(style.expect("the template is valid").progress_chars("=> "));
-    let (bar, progress) = (bar.with_finish(ProgressFinish::AndClear), Arc::<Progress>::default());
+    let style =
+        ProgressStyle::with_template("Reading the logs [{wide_bar}] {msg} transactions {elapsed}");
+    let bar =
+        ProgressBar::new(0).with_style(style.expect("the template is valid").progress_chars("=> "));
+    let (bar, progress) = (
+        bar.with_finish(ProgressFinish::AndClear),
+        Arc::<Progress>::default(),
+    );
     let shown = progress.clone();
     let update = move || {
         bar.set_length(shown.total_bytes.load(Relaxed));

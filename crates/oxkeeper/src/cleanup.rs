@@ -23,7 +23,10 @@ pub fn run(words: Vec<String>) -> ExitCode {
         }
     };
     let Some(data_dir) = config.value("dataDir") else {
-        eprintln!("Unable to determine dataDir from {}", environment.config(None));
+        eprintln!(
+            "Unable to determine dataDir from {}",
+            environment.config(None)
+        );
         return ExitCode::from(FAILED);
     };
     let dirs = config.value("dataLogDir").into_iter().chain([data_dir]);

@@ -12,8 +12,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 #[derive(clap::Args)]
-#[command(after_help = "For the events of all members, run: oxkeeper cli --server HOST:PORT events\n\n\
-                        Example:\n  oxkeeper events --since today /etc/oxkeeper/zoo.cfg")]
+#[command(
+    after_help = "For the events of all members, run: oxkeeper cli --server HOST:PORT events\n\n\
+                        Example:\n  oxkeeper events --since today /etc/oxkeeper/zoo.cfg"
+)]
 pub struct EventsArguments {
     /// A zoo.cfg or a data directory; its server may be running
     #[arg(value_name = "ZOO_CFG")]
@@ -38,9 +40,13 @@ impl EventsArguments {
     }
 
     fn print(&self) -> Result<ExitCode, String> {
-        let place = Place::find(&self.source, None, &server::place_in).map_err(|stopped| stopped.text)?;
+        let place =
+            Place::find(&self.source, None, &server::place_in).map_err(|stopped| stopped.text)?;
         // The ID only labels the rows. A standalone server has none, and reports 0.
-        let id = read_text(&place.data_dir().join("myid")).ok().flatten().and_then(|text| text.trim().parse().ok());
+        let id = read_text(&place.data_dir().join("myid"))
+            .ok()
+            .flatten()
+            .and_then(|text| text.trim().parse().ok());
         let file = RecordFile::events(Arc::new(RealDisk), &place.dirs);
         let result = stored_events(&file, id.unwrap_or(0), self.since, self.limit.get())?;
         Ok(oxkeeper_cli::print_events(&result, self.json))

@@ -35,10 +35,16 @@ pub struct FourLetterWord {
 impl FourLetterWord {
     pub fn run(self) -> ExitCode {
         let Some((host, port, word, is_secure)) = parse(&self.address, &self.words) else {
-            eprintln!("expected HOST:PORT WORD [true|false], as in: oxkeeper 4lw localhost:2181 srvr");
+            eprintln!(
+                "expected HOST:PORT WORD [true|false], as in: oxkeeper 4lw localhost:2181 srvr"
+            );
             return ExitCode::from(2);
         };
-        let files = PemFiles { issuers: self.tls_ca, certificate: self.tls_cert, key: self.tls_key };
+        let files = PemFiles {
+            issuers: self.tls_ca,
+            certificate: self.tls_cert,
+            key: self.tls_key,
+        };
         match tls::of_user(&files, is_secure) {
             Ok(tls) => four_letter::print(host, port, &tls, word),
             Err(error) => {

@@ -13,21 +13,35 @@ pub fn wait_for_space(files: &FileOptions, is_interrupted: &dyn Fn() -> bool) ->
     let dirs = [&files.dirs.logs, &files.dirs.snapshots];
     // Enough for the epoch files and the first block of a log. On a first start, `dir` does not exist yet.
     let lack = |dir: &Path| {
-        let (dir, space) = dir.ancestors().find_map(|dir| Some((dir, RealDisk.space(dir)?)))?;
+        let (dir, space) = dir
+            .ancestors()
+            .find_map(|dir| Some((dir, RealDisk.space(dir)?)))?;
         let bytes = space.reserve() / 16;
-        if space.free < bytes { Some(Lack::Blocks) } else { probe(&RealDisk, dir, bytes) }
+        if space.free < bytes {
+            Some(Lack::Blocks)
+        } else {
+            probe(&RealDisk, dir, bytes)
+        }
     };
     let exhausted = || dirs.into_iter().find_map(|dir| Some((dir, lack(dir)?)));
-    let is_locked = || dirs.into_iter().filter_map(|dir| dir.parent()).any(DirLock::is_taken);
+    let is_locked = || {
+        dirs.into_iter()
+            .filter_map(|dir| dir.parent())
+            .any(DirLock::is_taken)
+    };
     // A second server on these directories fails as usual.
     if is_locked() || exhausted().is_none() {
         return true;
     }
     if files.purge_interval.is_some()
         && dirs.iter().all(|dir| dir.is_dir())
-        && let Err(error) = oxkeeper_tools::full_disk::free(&files.dirs, &mut |line| tracing::warn!("{line}"))
+        && let Err(error) =
+            oxkeeper_tools::full_disk::free(&files.dirs, &mut |line| tracing::warn!("{line}"))
     {
-        error.to_string().lines().for_each(|line| tracing::warn!("{line}"));
+        error
+            .to_string()
+            .lines()
+            .for_each(|line| tracing::warn!("{line}"));
     }
     if let Some((dir, lack)) = exhausted() {
         tracing::error!(

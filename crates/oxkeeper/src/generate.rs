@@ -13,7 +13,8 @@ pub fn completions(shell: Shell) -> ExitCode {
 }
 
 pub fn man_pages(dir: &Path) -> ExitCode {
-    let written = std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(crate::command(), dir));
+    let written =
+        std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(crate::command(), dir));
     finish(written, &format!("man pages to {}", dir.display()))
 }
 

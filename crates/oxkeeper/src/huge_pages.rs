@@ -35,17 +35,19 @@ const MADV_COLLAPSE: libc::c_int = 25;
 /// Starts the monitoring thread, unless huge pages are unsupported or disabled. It runs until the process exits.
 pub fn start(memory_limit: &'static AtomicU64) {
     let Some(mut heap) = Heap::open() else { return };
-    let spawned = std::thread::Builder::new().name("huge-pages".into()).spawn(move || {
-        loop {
-            std::thread::sleep(INTERVAL);
-            // Collapsing adds up to a third, which no budget counts.
-            heap.resident_max = memory_limit.load(Relaxed) / 4;
-            if let Err(error) = heap.look() {
-                tracing::debug!("no huge pages: {error}");
-                return;
+    let spawned = std::thread::Builder::new()
+        .name("huge-pages".into())
+        .spawn(move || {
+            loop {
+                std::thread::sleep(INTERVAL);
+                // Collapsing adds up to a third, which no budget counts.
+                heap.resident_max = memory_limit.load(Relaxed) / 4;
+                if let Err(error) = heap.look() {
+                    tracing::debug!("no huge pages: {error}");
+                    return;
+                }
             }
-        }
-    });
+        });
     if let Err(error) = spawned {
         tracing::debug!("no thread for huge pages: {error}");
     }
@@ -75,10 +77,22 @@ impl Heap {
         collapse(&(0..0)).ok()?;
         let huge: usize = read_to_string(HUGE_SIZE).ok()?.trim().parse().ok()?;
         let page = rustix::param::page_size();
-        let (statm, pagemap) = (File::open("/proc/self/statm").ok()?, File::open("/proc/self/pagemap").ok()?);
+        let (statm, pagemap) = (
+            File::open("/proc/self/statm").ok()?,
+            File::open("/proc/self/pagemap").ok()?,
+        );
         let entries = vec![0; huge / page * ENTRY];
         let (resident, resident_max, done) = (0, u64::MAX, BTreeSet::new());
-        (huge > page).then_some(Heap { statm, pagemap, page, huge, entries, resident, resident_max, done })
+        (huge > page).then_some(Heap {
+            statm,
+            pagemap,
+            page,
+            huge,
+            entries,
+            resident,
+            resident_max,
+            done,
+        })
     }
 
     fn look(&mut self) -> io::Result<()> {
@@ -94,14 +108,19 @@ impl Heap {
         let mut text = [0; 128];
         let length = self.statm.read_at(&mut text, 0)?;
         let words = std::str::from_utf8(&text[..length]).unwrap_or_default();
-        let pages: u64 = words.split(' ').nth(1).and_then(|word| word.parse().ok()).unwrap_or(0);
+        let pages: u64 = words
+            .split(' ')
+            .nth(1)
+            .and_then(|word| word.parse().ok())
+            .unwrap_or(0);
         Ok(pages * self.page as u64)
     }
 
     /// Whether a process of this many bytes is large enough, far from its limit, and has grown by enough.
     fn is_due(&mut self, resident: u64) -> bool {
         self.resident = self.resident.min(resident);
-        let due = (SMALL..self.resident_max).contains(&resident) && resident - self.resident >= GROWTH;
+        let due =
+            (SMALL..self.resident_max).contains(&resident) && resident - self.resident >= GROWTH;
         if due {
             self.resident = resident;
         }
@@ -133,8 +152,11 @@ impl Heap {
     /// Applies to the huge page that begins at `start`.
     fn pages_in_use(&mut self, start: usize) -> io::Result<usize> {
         const PRESENT: u64 = 1 << 63;
-        self.pagemap.read_exact_at(&mut self.entries, (start / self.page * ENTRY) as u64)?;
-        let present = |entry: &&[u8]| u64::from_ne_bytes((*entry).try_into().unwrap_or_default()) & PRESENT != 0;
+        self.pagemap
+            .read_exact_at(&mut self.entries, (start / self.page * ENTRY) as u64)?;
+        let present = |entry: &&[u8]| {
+            u64::from_ne_bytes((*entry).try_into().unwrap_or_default()) & PRESENT != 0
+        };
         Ok(self.entries.chunks_exact(ENTRY).filter(present).count())
     }
 
@@ -165,8 +187,9 @@ fn anonymous(maps: &str) -> Vec<Range<usize>> {
         let mut words = line.split_ascii_whitespace();
         let (start, end) = words.next()?.split_once('-')?;
         let (access, inode, name) = (words.next()?, words.nth(2)?, words.next().unwrap_or(""));
-        let heap =
-            access == "rw-p" && inode == "0" && (name.is_empty() || name == "[heap]" || name.starts_with("[anon"));
+        let heap = access == "rw-p"
+            && inode == "0"
+            && (name.is_empty() || name == "[heap]" || name.starts_with("[anon"));
         heap.then_some(hex(start)?..hex(end)?)
     };
     maps.lines().filter_map(range).collect()
@@ -178,7 +201,11 @@ mod tests {
 
     /// Reports a skip to `./test`. The harness would capture `eprintln!`.
     fn skip(reason: &str) {
-        io::Write::write_all(&mut io::stderr(), format!("\nskip rust: huge pages: {reason}\n").as_bytes()).unwrap();
+        io::Write::write_all(
+            &mut io::stderr(),
+            format!("\nskip rust: huge pages: {reason}\n").as_bytes(),
+        )
+        .unwrap();
     }
 
     #[test]
@@ -191,20 +218,32 @@ mod tests {
                     7f0060000000-7f0060001000 rw-p 00001000 fe:00 4712 /usr/lib/libc.so.6\n\
                     7ffd00000000-7ffd00021000 rw-p 00000000 00:00 0 [stack]\n\
                     nonsense\n";
-        let expected =
-            [0x0100_0000..0x0102_1000, 0x7f00_0000_0000..0x7f00_4000_0000, 0x7f00_5000_0000..0x7f00_5000_1000];
+        let expected = [
+            0x0100_0000..0x0102_1000,
+            0x7f00_0000_0000..0x7f00_4000_0000,
+            0x7f00_5000_0000..0x7f00_5000_1000,
+        ];
         assert_eq!(anonymous(maps), expected);
     }
 
     #[test]
     #[ignore = "needs transparent huge pages"]
     fn memory_in_use_goes_to_huge_pages_with_its_content() {
-        let Some(mut heap) = Heap::open() else { return skip("the kernel has disabled them") };
+        let Some(mut heap) = Heap::open() else {
+            return skip("the kernel has disabled them");
+        };
         let words: Vec<u64> = (0..4u64 << 20).collect();
         let on_huge_pages = || {
             let text = read_to_string("/proc/self/smaps_rollup").unwrap();
-            let line = text.lines().find_map(|line| line.strip_prefix("AnonHugePages:")).unwrap();
-            line.trim().trim_end_matches(" kB").parse::<usize>().unwrap() << 10
+            let line = text
+                .lines()
+                .find_map(|line| line.strip_prefix("AnonHugePages:"))
+                .unwrap();
+            line.trim()
+                .trim_end_matches(" kB")
+                .parse::<usize>()
+                .unwrap()
+                << 10
         };
         let before = on_huge_pages();
         match heap.pass().unwrap() {
@@ -214,13 +253,20 @@ mod tests {
                 assert!(collapsed >= heap.huge, "{ranges} ranges, {collapsed} bytes");
             }
         }
-        assert!(words.iter().enumerate().all(|(index, word)| index as u64 == *word));
+        assert!(
+            words
+                .iter()
+                .enumerate()
+                .all(|(index, word)| index as u64 == *word)
+        );
     }
 
     #[test]
     #[ignore = "needs transparent huge pages"]
     fn small_processes_and_those_that_do_not_grow_are_left_alone() {
-        let Some(mut heap) = Heap::open() else { return skip("the kernel has disabled them") };
+        let Some(mut heap) = Heap::open() else {
+            return skip("the kernel has disabled them");
+        };
         assert!(heap.resident().unwrap() > 0, "this process has a size");
         assert!(!heap.is_due(SMALL - 1), "small");
         assert!(heap.is_due(SMALL + GROWTH), "large, and it has grown");

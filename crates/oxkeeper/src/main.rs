@@ -28,7 +28,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 #[derive(Parser)]
-#[command(name = "oxkeeper", version, about = "A drop-in replacement for Apache ZooKeeper")]
+#[command(
+    name = "oxkeeper",
+    version,
+    about = "A drop-in replacement for Apache ZooKeeper"
+)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -60,8 +64,10 @@ enum Command {
     /// Keep or discard a server's history, whether it is running or stopped
     Resolve(resolve::ResolveArguments),
     /// Move a stopped member's data aside, so that it copies the ensemble's
-    #[command(after_help = "The files go to version-2/replaced-ZXID; nothing is deleted.\n\n\
-                            Example:\n  oxkeeper rejoin /etc/oxkeeper/zoo.cfg")]
+    #[command(
+        after_help = "The files go to version-2/replaced-ZXID; nothing is deleted.\n\n\
+                            Example:\n  oxkeeper rejoin /etc/oxkeeper/zoo.cfg"
+    )]
     Rejoin {
         /// The member's configuration file
         zoo_cfg: PathBuf,
@@ -101,7 +107,11 @@ fn command() -> clap::Command {
 }
 
 fn version() -> String {
-    format!("oxkeeper {}, behaves as Apache ZooKeeper {}", env!("CARGO_PKG_VERSION"), oxkeeper_server::COMPATIBLE_WITH)
+    format!(
+        "oxkeeper {}, behaves as Apache ZooKeeper {}",
+        env!("CARGO_PKG_VERSION"),
+        oxkeeper_server::COMPATIBLE_WITH
+    )
 }
 
 /// Points `oxkeeper status` and other shell commands to `oxkeeper cli`.
@@ -109,9 +119,13 @@ fn suggest_shell(mut error: clap::Error) -> clap::Error {
     if let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand)
         && oxkeeper_cli::has_command(name)
     {
-        let tip = format!("'{name}' is a shell command; run: oxkeeper cli [--server HOST:PORT] {name}");
+        let tip =
+            format!("'{name}' is a shell command; run: oxkeeper cli [--server HOST:PORT] {name}");
         error.remove(ContextKind::SuggestedSubcommand);
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+        error.insert(
+            ContextKind::Suggested,
+            ContextValue::StyledStrs(vec![tip.into()]),
+        );
     }
     error
 }
@@ -126,13 +140,17 @@ fn main() -> ExitCode {
     if let Some(code) = tools::run(std::env::args_os()) {
         return code;
     }
-    let matches = command().try_get_matches().unwrap_or_else(|error| suggest_shell(error).exit());
+    let matches = command()
+        .try_get_matches()
+        .unwrap_or_else(|error| suggest_shell(error).exit());
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     match arguments.command {
         Command::Server(arguments) => server::run(&arguments),
         Command::Check(arguments) => check::run(&arguments),
         Command::Quickstart(arguments) => quickstart::run(&arguments),
-        Command::InstallLinks { dir, force } => oxkeeper_scripts::links::install(&dir, &names::all(), force),
+        Command::InstallLinks { dir, force } => {
+            oxkeeper_scripts::links::install(&dir, &names::all(), force)
+        }
         Command::FourLetterWord(arguments) => arguments.run(),
         Command::Healthcheck(arguments) => healthcheck::run(arguments),
         Command::Backup(arguments) => arguments.run(),

@@ -23,16 +23,24 @@ impl ClientAddress<'_> {
     }
 
     pub fn builder(&self) -> Builder {
-        let builder = Client::builder().connect_timeout(PATIENCE).request_timeout(PATIENCE);
+        let builder = Client::builder()
+            .connect_timeout(PATIENCE)
+            .request_timeout(PATIENCE);
         match self.tls {
-            Some(context) => builder.transport(oxkeeper_client::tls::Tls::with_config(context.client(None))),
+            Some(context) => {
+                builder.transport(oxkeeper_client::tls::Tls::with_config(context.client(None)))
+            }
             None => builder,
         }
     }
 
     pub fn connect_string(&self) -> String {
         let ClientAddress { host, port, .. } = self;
-        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+        if host.contains(':') {
+            format!("[{host}]:{port}")
+        } else {
+            format!("{host}:{port}")
+        }
     }
 }
 
@@ -53,26 +61,42 @@ pub fn client_address<'a>(
 
     // Without a client port in its line, assume that a member is configured like this one.
     let is_assumed = !is_me && member.client.is_none() && member.secure_client.is_none();
-    let shares_host =
-        ensemble.members.members().values().any(|other| other.id != member.id && other.address().host == host);
-    let unknown = || io::Error::other("its client port is unknown; append `;PORT` to its server line");
+    let shares_host = ensemble
+        .members
+        .members()
+        .values()
+        .any(|other| other.id != member.id && other.address().host == host);
+    let unknown =
+        || io::Error::other("its client port is unknown; append `;PORT` to its server line");
     if is_assumed && shares_host {
         return Err(unknown());
     }
     let addresses = if is_me || is_assumed {
-        (&config.client.client_address, &config.client.secure_client_address)
+        (
+            &config.client.client_address,
+            &config.client.secure_client_address,
+        )
     } else {
         (&member.client, &member.secure_client)
     };
     let (address, tls) = match addresses {
         (Some(plain), _) => (plain, &None),
         (None, Some(secure)) if tls.is_some() => (secure, tls),
-        (None, Some(_)) => return Err(io::Error::other("it only has a TLS port, and no ssl.keyStore is loaded")),
+        (None, Some(_)) => {
+            return Err(io::Error::other(
+                "it only has a TLS port, and no ssl.keyStore is loaded",
+            ));
+        }
         (None, None) => return Err(unknown()),
     };
     // Another host's loopback address would lead to this server instead.
-    let use_peer_host = is_assumed || address.is_any() || (!is_me && !shares_host && address.is_loopback());
-    Ok(ClientAddress { host: if use_peer_host { host } else { address.host() }, port: address.port(), tls })
+    let use_peer_host =
+        is_assumed || address.is_any() || (!is_me && !shares_host && address.is_loopback());
+    Ok(ClientAddress {
+        host: if use_peer_host { host } else { address.host() },
+        port: address.port(),
+        tls,
+    })
 }
 
 /// Opens and closes a connection to the election port.

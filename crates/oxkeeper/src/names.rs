@@ -14,7 +14,10 @@ const PROGRAMS: &[(&str, Program)] = &[
     ("zkTxnLogToolkit.sh", oxkeeper_tools::txnlog::run),
     ("zkSnapShotToolkit.sh", oxkeeper_tools::snapshot::run),
     ("zkSnapshotComparer.sh", oxkeeper_tools::compare::run),
-    ("zkSnapshotRecursiveSummaryToolkit.sh", oxkeeper_tools::summary::run),
+    (
+        "zkSnapshotRecursiveSummaryToolkit.sh",
+        oxkeeper_tools::summary::run,
+    ),
     ("zkCleanup.sh", crate::cleanup::run),
     ("zkServer.sh", oxkeeper_scripts::server_script::run),
     ("zkServer-initialize.sh", oxkeeper_scripts::initialize::run),
@@ -22,8 +25,12 @@ const PROGRAMS: &[(&str, Program)] = &[
 
 /// Names that exist only in container images.
 const IMAGE_PROGRAMS: &[(&str, Program)] = &[
-    ("docker-entrypoint.sh", |words| container::run(words, &in_images())),
-    ("entrypoint.sh", |words| container::run_bitnami(words, &in_images())),
+    ("docker-entrypoint.sh", |words| {
+        container::run(words, &in_images())
+    }),
+    ("entrypoint.sh", |words| {
+        container::run_bitnami(words, &in_images())
+    }),
     ("run.sh", |words| container::run_server(words, &in_images())),
     ("healthcheck.sh", container::health::run_script),
 ];
@@ -35,19 +42,30 @@ pub fn all() -> Vec<&'static str> {
 
 /// The names that an image's command may use.
 fn in_images() -> Vec<&'static str> {
-    PROGRAMS.iter().chain(IMAGE_PROGRAMS).map(|(name, _)| *name).collect()
+    PROGRAMS
+        .iter()
+        .chain(IMAGE_PROGRAMS)
+        .map(|(name, _)| *name)
+        .collect()
 }
 
 /// Runs the program that the first argument names. `None` if it is not one of these names.
 pub fn run(mut words: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let called = words.next()?;
     let name = std::path::Path::new(&called).file_name()?.to_str()?;
-    let (_, program) = PROGRAMS.iter().chain(IMAGE_PROGRAMS).find(|(known, _)| *known == name)?;
+    let (_, program) = PROGRAMS
+        .iter()
+        .chain(IMAGE_PROGRAMS)
+        .find(|(known, _)| *known == name)?;
     let Ok(words) = words.map(OsString::into_string).collect() else {
         eprintln!("{name}: an argument is not valid UTF-8");
         return Some(ExitCode::FAILURE);
     };
-    Some(if name == "zkCli.sh" { with_environment(*program, words) } else { program(words) })
+    Some(if name == "zkCli.sh" {
+        with_environment(*program, words)
+    } else {
+        program(words)
+    })
 }
 
 /// Sources `zookeeper-env.sh` and `java.env` first, where CLIENT_JVMFLAGS often turns TLS on.

@@ -39,7 +39,11 @@ fn is_near_group_kill(cgroup: &Path) -> Option<bool> {
     }
 
     let limit: u64 = read("memory.max")?.trim().parse().ok()?;
-    let used: u64 = read("memory.stat")?.lines().find_map(|line| line.strip_prefix("anon "))?.parse().ok()?;
+    let used: u64 = read("memory.stat")?
+        .lines()
+        .find_map(|line| line.strip_prefix("anon "))?
+        .parse()
+        .ok()?;
     Some(used >= limit / 10 * 9)
 }
 
@@ -50,7 +54,8 @@ mod tests {
     #[test]
     fn only_anonymous_memory_near_a_group_limit_stops_the_tool() {
         let cgroup = tempfile::tempdir().unwrap();
-        let write = |name, text: &str| fs::write(cgroup.path().join(name), format!("{text}\n")).unwrap();
+        let write =
+            |name, text: &str| fs::write(cgroup.path().join(name), format!("{text}\n")).unwrap();
 
         for (group, limit, anonymous, expected) in [
             ("1", "100", 90, Some(true)),
@@ -60,7 +65,10 @@ mod tests {
         ] {
             write("memory.oom.group", group);
             write("memory.max", limit);
-            write("memory.stat", &format!("anon {anonymous}\nfile 10\nanon_thp 0"));
+            write(
+                "memory.stat",
+                &format!("anon {anonymous}\nfile 10\nanon_thp 0"),
+            );
             assert_eq!(is_near_group_kill(cgroup.path()), expected);
         }
     }

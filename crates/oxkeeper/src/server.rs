@@ -68,14 +68,30 @@ pub fn run(arguments: &ServerArguments) -> ExitCode {
     }
     let _log = logging::start(&config.log, config.my_id.map(|id| id.0));
     tracing::info!("Starting {}", crate::version());
-    config.config_file.iter().for_each(|file| command_target::set(file));
-    config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    config
+        .config_file
+        .iter()
+        .for_each(|file| command_target::set(file));
+    config
+        .warnings
+        .iter()
+        .for_each(|warning| tracing::warn!("{warning}"));
     if let Some(ensemble) = &config.ensemble {
         tracing::info!("Starting quorum peer, myid={}", ensemble.my_id.0);
     }
-    let accepted = match arguments.accept_data_loss_after.as_deref().map(oxkeeper_tools::verify::zxid).transpose() {
+    let accepted = match arguments
+        .accept_data_loss_after
+        .as_deref()
+        .map(oxkeeper_tools::verify::zxid)
+        .transpose()
+    {
         Ok(accepted) => accepted,
-        Err(stopped) => return failed(&format!("--accept-data-loss-after: {}", stopped.text), EXIT_CONFIG),
+        Err(stopped) => {
+            return failed(
+                &format!("--accept-data-loss-after: {}", stopped.text),
+                EXIT_CONFIG,
+            );
+        }
     };
     match http_options(&config, arguments) {
         Ok(http) => serve(&config, http, accepted),
@@ -88,15 +104,28 @@ pub fn run(arguments: &ServerArguments) -> ExitCode {
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code)]
 fn save_address_space() {
-    if rustix::process::getrlimit(rustix::process::Resource::As).current.is_some() {
+    if rustix::process::getrlimit(rustix::process::Resource::As)
+        .current
+        .is_some()
+    {
         // SAFETY: this only sets a parameter of the allocator, and no other thread runs yet.
         unsafe { libc::mallopt(libc::M_ARENA_MAX, 1) };
     }
 }
 
-fn http_options(config: &ServerConfig, arguments: &ServerArguments) -> Result<HttpOptions, Box<dyn std::error::Error>> {
-    let command_line: Vec<_> = arguments.properties.iter().map(|word| property(word)).collect();
-    Ok(HttpOptions::new(config, &jvm::properties(jvm::SERVER, &command_line, &process_variable)?)?)
+fn http_options(
+    config: &ServerConfig,
+    arguments: &ServerArguments,
+) -> Result<HttpOptions, Box<dyn std::error::Error>> {
+    let command_line: Vec<_> = arguments
+        .properties
+        .iter()
+        .map(|word| property(word))
+        .collect();
+    Ok(HttpOptions::new(
+        config,
+        &jvm::properties(jvm::SERVER, &command_line, &process_variable)?,
+    )?)
 }
 
 fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> ExitCode {
@@ -110,18 +139,32 @@ fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> Ex
     let hangup = (!oxkeeper_cli::ignores_hangup()).then_some(SIGHUP);
     let signals = armed
         .and_then(|()| {
-            hangup.iter().try_for_each(|signal| signal_hook::flag::register(*signal, stopping.clone()).map(drop))
+            hangup.iter().try_for_each(|signal| {
+                signal_hook::flag::register(*signal, stopping.clone()).map(drop)
+            })
         })
-        .and_then(|()| signal_hook::iterator::Signals::new([SIGTERM, SIGINT].into_iter().chain(hangup)));
+        .and_then(|()| {
+            signal_hook::iterator::Signals::new([SIGTERM, SIGINT].into_iter().chain(hangup))
+        });
     let mut signals = match signals {
         Ok(signals) => signals,
         Err(error) => return failed(&format!("cannot handle signals: {error}"), 1),
     };
     let settings = match ServerSettings::new(config, random::from_system()) {
-        Ok(settings) => settings.with_own_heap(crate::allocator::purge, crate::allocator::set_limit),
-        Err(error) => return failed(&error.to_string(), if awaits_dns(config) { 1 } else { EXIT_CONFIG }),
+        Ok(settings) => {
+            settings.with_own_heap(crate::allocator::purge, crate::allocator::set_limit)
+        }
+        Err(error) => {
+            return failed(
+                &error.to_string(),
+                if awaits_dns(config) { 1 } else { EXIT_CONFIG },
+            );
+        }
     };
-    let members_file = settings.ensemble.as_ref().and_then(|ensemble| ensemble.peers.members_file.as_ref());
+    let members_file = settings
+        .ensemble
+        .as_ref()
+        .and_then(|ensemble| ensemble.peers.members_file.as_ref());
     if let Some(Err(error)) = members_file.map(|file| file.check_writable()) {
         return failed(&error.to_string(), EXIT_CONFIG);
     }
@@ -134,10 +177,15 @@ fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> Ex
             set_aside(&files, last)?;
         }
         if let Err(error) = descriptors::raise_limit() {
-            tracing::warn!("cannot raise the open file limit: {error}. Set it with ulimit -n or LimitNOFILE.");
+            tracing::warn!(
+                "cannot raise the open file limit: {error}. Set it with ulimit -n or LimitNOFILE."
+            );
         }
-        let builder = Server::builder().disk(Arc::new(RealDisk)).on_failure(exit_or_restart);
-        let server = builder.start_prepared(settings, http, &|| stopping.load(Ordering::Relaxed))?;
+        let builder = Server::builder()
+            .disk(Arc::new(RealDisk))
+            .on_failure(exit_or_restart);
+        let server =
+            builder.start_prepared(settings, http, &|| stopping.load(Ordering::Relaxed))?;
         Ok((server, lock))
     });
     let (server, _lock) = match started {
@@ -158,12 +206,19 @@ fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> Ex
     notify_systemd(NotifyState::Ready);
     match signals.forever().next() {
         Some(SIGHUP) => {
-            tracing::warn!("SIGHUP: stopping, as ZooKeeper does; this signal does not reload the configuration")
+            tracing::warn!(
+                "SIGHUP: stopping, as ZooKeeper does; this signal does not reload the configuration"
+            )
         }
-        Some(signal) => tracing::info!("signal {signal}: stopping; a second signal exits immediately"),
+        Some(signal) => {
+            tracing::info!("signal {signal}: stopping; a second signal exits immediately")
+        }
         None => {}
     }
-    debug_assert!(stopping.load(Ordering::Relaxed), "the flag is set with the signal");
+    debug_assert!(
+        stopping.load(Ordering::Relaxed),
+        "the flag is set with the signal"
+    );
     notify_systemd(NotifyState::Stopping);
     server.stop_before_exit();
     tracing::info!("stopped");
@@ -172,8 +227,15 @@ fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> Ex
 
 /// The systemd unit gives up after [`EXIT_CONFIG`], but a name that does not resolve during boot may do so later.
 fn awaits_dns(config: &Config) -> bool {
-    let addresses = [&config.client.client_address, &config.client.secure_client_address];
-    std::env::var_os("NOTIFY_SOCKET").is_some() && addresses.into_iter().flatten().any(|at| resolve("", at).is_err())
+    let addresses = [
+        &config.client.client_address,
+        &config.client.secure_client_address,
+    ];
+    std::env::var_os("NOTIFY_SOCKET").is_some()
+        && addresses
+            .into_iter()
+            .flatten()
+            .any(|at| resolve("", at).is_err())
 }
 
 /// Runs on the failing thread, so no other thread is waited for.
@@ -187,28 +249,51 @@ fn exit_or_restart(failure: &Failure) {
 /// ZooKeeper's texts, which Testcontainers modules and start scripts wait for.
 fn log_started(config: &Config) {
     if config.ensemble.is_none() {
-        tracing::info!("PrepRequestProcessor (sid:0) started, reconfigEnabled={}", config.reconfig_enabled);
+        tracing::info!(
+            "PrepRequestProcessor (sid:0) started, reconfigEnabled={}",
+            config.reconfig_enabled
+        );
     }
-    tracing::info!("ZooKeeper audit is {}.", if config.audit.file.is_some() { "enabled" } else { "disabled" });
+    tracing::info!(
+        "ZooKeeper audit is {}.",
+        if config.audit.file.is_some() {
+            "enabled"
+        } else {
+            "disabled"
+        }
+    );
 }
 
 /// Moves aside the data after `last`, as the operator requested.
 fn set_aside(files: &FileOptions, last: Zxid) -> Result<(), StartError> {
     let moved = accept_loss_after(Arc::new(RealDisk), &files.dirs, &files.recover, last)?;
     if moved.is_empty() {
-        tracing::info!("--accept-data-loss-after {last}: no repair is needed and nothing was moved; remove the option");
+        tracing::info!(
+            "--accept-data-loss-after {last}: no repair is needed and nothing was moved; remove the option"
+        );
     }
-    moved.iter().for_each(|moved| tracing::warn!("data loss after zxid {last} accepted: {moved}"));
+    moved
+        .iter()
+        .for_each(|moved| tracing::warn!("data loss after zxid {last} accepted: {moved}"));
     Ok(())
 }
 
 /// The error, and the command that would let the server start, if there is one.
 fn with_advice(error: &StartError, files: &FileOptions, config: Option<&Path>) -> String {
-    let StartError::Storage(refusal) = error else { return error.to_string() };
+    let StartError::Storage(refusal) = error else {
+        return error.to_string();
+    };
     let config = config.map(quoted_path);
-    let text = refusal.to_string().replace(ZOO_CFG, config.as_deref().unwrap_or(ZOO_CFG));
-    match (last_kept(Arc::new(RealDisk), &files.dirs, &files.recover, refusal), config) {
-        (Ok(Some(last)), Some(config)) => format!("{text}. {}", keep_advice(last, &config, &files.recover)),
+    let text = refusal
+        .to_string()
+        .replace(ZOO_CFG, config.as_deref().unwrap_or(ZOO_CFG));
+    match (
+        last_kept(Arc::new(RealDisk), &files.dirs, &files.recover, refusal),
+        config,
+    ) {
+        (Ok(Some(last)), Some(config)) => {
+            format!("{text}. {}", keep_advice(last, &config, &files.recover))
+        }
         (Ok(Some(last)), None) => format!("{text}. {}", advice(last)),
         // The original error already explains why the files cannot be read.
         (Ok(None) | Err(_), _) => text,
@@ -249,18 +334,30 @@ fn configuration(arguments: &ServerArguments) -> Result<ServerConfig, String> {
         [] => MainSource::Defaults,
         [path] => {
             let text = read_text(Path::new(path)).map_err(|error| format!("{path}: {error}"))?;
-            MainSource::File { path: path.clone(), text: text.ok_or_else(|| format!("{path}: there is no such file"))? }
+            MainSource::File {
+                path: path.clone(),
+                text: text.ok_or_else(|| format!("{path}: there is no such file"))?,
+            }
         }
         words => MainSource::Arguments(words.to_vec()),
     };
     let variable = |name: &str| process_variable(name).unwrap_or_default();
-    let mut properties: Vec<(String, String)> = arguments.properties.iter().map(|word| property(word)).collect();
+    let mut properties: Vec<(String, String)> = arguments
+        .properties
+        .iter()
+        .map(|word| property(word))
+        .collect();
     if !variable("ZOO_DATADIR_AUTOCREATE_DISABLE").is_empty() {
         properties.push(("zookeeper.datadir.autocreate".into(), "false".into()));
     }
-    let inputs =
-        Inputs { main, properties, server_jvmflags: variable("SERVER_JVMFLAGS"), jvmflags: variable("JVMFLAGS") };
-    ServerConfig::load(&inputs, &process_variable, &mut |path| read_text(path)).map_err(|error| error.to_string())
+    let inputs = Inputs {
+        main,
+        properties,
+        server_jvmflags: variable("SERVER_JVMFLAGS"),
+        jvmflags: variable("JVMFLAGS"),
+    };
+    ServerConfig::load(&inputs, &process_variable, &mut |path| read_text(path))
+        .map_err(|error| error.to_string())
 }
 
 /// `key=value`; a key alone is empty, as on Java's command line.

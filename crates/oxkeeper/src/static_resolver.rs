@@ -13,6 +13,8 @@ pub(crate) fn use_builtin_sources() {
     // SAFETY: both arguments are NUL-terminated and static, and `main` calls this before it starts any thread.
     let status = unsafe { __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr()) };
     if status != 0 {
-        eprintln!("warning: cannot restrict host name lookups to /etc/hosts and DNS; check /etc/nsswitch.conf");
+        eprintln!(
+            "warning: cannot restrict host name lookups to /etc/hosts and DNS; check /etc/nsswitch.conf"
+        );
     }
 }

@@ -26,7 +26,10 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     };
     let mut arguments = arguments.peekable();
     arguments.next_if(|word| word == "--");
-    let Ok(words) = arguments.map(OsString::into_string).collect::<Result<Vec<_>, _>>() else {
+    let Ok(words) = arguments
+        .map(OsString::into_string)
+        .collect::<Result<Vec<_>, _>>()
+    else {
         eprintln!("oxkeeper {name}: an argument is not valid UTF-8");
         return Some(ExitCode::from(usage_status));
     };
@@ -37,7 +40,9 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     if name == "cli" || !(wants_help || lacks_arguments) {
         return Some(tool(words));
     }
-    let help = crate::command().try_get_matches_from(["oxkeeper", &name, "--help"]).err()?;
+    let help = crate::command()
+        .try_get_matches_from(["oxkeeper", &name, "--help"])
+        .err()?;
     if wants_help {
         help.exit();
     }
@@ -52,7 +57,9 @@ fn run_verify(words: Vec<String>) -> ExitCode {
 
 fn run_hash(words: Vec<String>) -> ExitCode {
     oom::prefer_as_victim();
-    hash::run(words, &server::place_in, &|host, port| four_letter_word::ask(host, port, "hash"))
+    hash::run(words, &server::place_in, &|host, port| {
+        four_letter_word::ask(host, port, "hash")
+    })
 }
 
 pub fn descriptions() -> [Command; 9] {

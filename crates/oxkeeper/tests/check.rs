@@ -18,21 +18,35 @@ struct Report {
 
 impl Report {
     fn of(command: &mut Command, config: &Path) -> Report {
-        let output = command.args(["check", "--json"]).arg(config).output().unwrap();
-        let json: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+        let output = command
+            .args(["check", "--json"])
+            .arg(config)
+            .output()
+            .unwrap();
+        let json: serde_json::Value =
+            serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
         let go = json["go"].as_bool().unwrap();
         assert_eq!(output.status.code(), Some(if go { 0 } else { 1 }));
         let rows = json["findings"].as_array().unwrap().iter().map(|finding| {
-            let [status, check, message] = ["status", "check", "message"].map(|key| finding[key].as_str().unwrap());
+            let [status, check, message] =
+                ["status", "check", "message"].map(|key| finding[key].as_str().unwrap());
             format!("{status} {check}: {message}")
         });
-        Report { go, rows: rows.collect() }
+        Report {
+            go,
+            rows: rows.collect(),
+        }
     }
 
     /// Also asserts the verdict that such a finding implies.
     #[track_caller]
     fn expect(&self, start: &str, text: &str) -> &Report {
-        assert!(self.rows.iter().any(|row| row.starts_with(start) && row.contains(text)), "{start} {text}: {self:#?}");
+        assert!(
+            self.rows
+                .iter()
+                .any(|row| row.starts_with(start) && row.contains(text)),
+            "{start} {text}: {self:#?}"
+        );
         assert_eq!(self.go, !start.starts_with("fail"), "{self:#?}");
         self
     }
@@ -43,9 +57,17 @@ fn check(config: &Path) -> Report {
 }
 
 fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let paths = fs::read_dir(dir)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
     paths
-        .flat_map(|path| if path.is_dir() { contents(&path) } else { [(path.clone(), fs::read(path).unwrap())].into() })
+        .flat_map(|path| {
+            if path.is_dir() {
+                contents(&path)
+            } else {
+                [(path.clone(), fs::read(path).unwrap())].into()
+            }
+        })
         .collect()
 }
 
@@ -60,7 +82,9 @@ fn stores(prefix: &str, keys: &str, trust: &str) -> String {
 fn reads_new_live_and_corrupt_data_without_changing_it() {
     let scratch = Scratch::new("check-data");
     let (config, data) = (scratch.config(""), scratch.0.join("data"));
-    check(&config).expect("warn data", "no transactions").expect("ok disk", "MiB free");
+    check(&config)
+        .expect("warn data", "no transactions")
+        .expect("ok disk", "MiB free");
     assert!(!data.exists());
 
     let server = Single::start(&config);
@@ -68,7 +92,9 @@ fn reads_new_live_and_corrupt_data_without_changing_it() {
     for path in ["/first", "/second"] {
         client.create(path, "", CreateMode::Persistent).unwrap();
     }
-    check(&config).expect("ok data", "at zxid 0x3").expect("warn ensemble", "only server");
+    check(&config)
+        .expect("ok data", "at zxid 0x3")
+        .expect("warn ensemble", "only server");
     client.close().unwrap();
     server.stop();
 
@@ -88,7 +114,13 @@ fn warns_if_other_hosts_can_reach_snapshot_and_restore() {
         "admin.enableServer=false",
         "admin.snapshot.enabled=false\nadmin.restore.enabled=false",
     ] {
-        assert!(!check(&scratch.config(lines)).rows.concat().contains("AdminServer"), "{lines}");
+        assert!(
+            !check(&scratch.config(lines))
+                .rows
+                .concat()
+                .contains("AdminServer"),
+            "{lines}"
+        );
     }
 }
 
@@ -98,11 +130,18 @@ fn names_ignored_settings_and_flags_but_no_values() {
     let config = scratch.config("tickTme=1\nauthProvider.1=com.x.Custom\n");
     fs::write(scratch.0.join("java.env"), "exit 1").unwrap();
     let report = Report::of(
-        Command::new(BINARY).env("SERVER_JVMFLAGS", "-Xmx1g -Djute.maxbuffer=2000000 -Dagent.token=hunter2"),
+        Command::new(BINARY).env(
+            "SERVER_JVMFLAGS",
+            "-Xmx1g -Djute.maxbuffer=2000000 -Dagent.token=hunter2",
+        ),
         &config,
     );
-    report.expect("warn config", "tickTme").expect("warn config", "authProvider.1");
-    report.expect("warn jvm", "-Xmx1g -Dagent.token").expect("warn jvm", "java.env");
+    report
+        .expect("warn config", "tickTme")
+        .expect("warn config", "authProvider.1");
+    report
+        .expect("warn jvm", "-Xmx1g -Dagent.token")
+        .expect("warn jvm", "java.env");
     assert!(!report.rows.concat().contains("hunter2"));
 }
 
@@ -112,9 +151,17 @@ fn reports_properties_that_only_the_running_server_has() {
     let scratch = Scratch::new("check-running");
     let (config, flag) = (scratch.config(""), "-Djute.maxbuffer=2000000");
     let running = Single::of(server(&[flag, config.to_str().unwrap()]));
-    fs::write(scratch.0.join("data/zookeeper_server.pid"), running.child.id().to_string()).unwrap();
+    fs::write(
+        scratch.0.join("data/zookeeper_server.pid"),
+        running.child.id().to_string(),
+    )
+    .unwrap();
     check(&config).expect("warn jvm", "lacks: jute.maxbuffer;");
-    Report::of(Command::new(BINARY).env_clear().env("JVMFLAGS", flag), &config).expect("ok jvm", "");
+    Report::of(
+        Command::new(BINARY).env_clear().env("JVMFLAGS", flag),
+        &config,
+    )
+    .expect("ok jvm", "");
     running.stop();
 }
 
@@ -125,7 +172,10 @@ fn checks_the_sasl_set_up() {
     let jaas = scratch.0.join("jaas.conf");
     fs::write(&jaas, JAAS).unwrap();
     fs::set_permissions(&jaas, std::os::unix::fs::PermissionsExt::from_mode(0o644)).unwrap();
-    let lines = format!("{PROVIDER}\njava.security.auth.login.config={}\n", jaas.display());
+    let lines = format!(
+        "{PROVIDER}\njava.security.auth.login.config={}\n",
+        jaas.display()
+    );
     let config = scratch.config(&lines);
     check(&config)
         .expect("ok sasl", "DIGEST-MD5")
@@ -140,8 +190,18 @@ fn checks_the_sasl_set_up() {
         )
     });
     check(&trio.config(2)).expect("warn", "does not disable DIGEST-MD5");
-    assert!(check(&trio.config(1)).rows.iter().all(|row| !row.contains("fips-mode")));
-    let warns = || check(&trio.config(1)).rows.iter().any(|row| row.contains("would reject this server"));
+    assert!(
+        check(&trio.config(1))
+            .rows
+            .iter()
+            .all(|row| !row.contains("fips-mode"))
+    );
+    let warns = || {
+        check(&trio.config(1))
+            .rows
+            .iter()
+            .any(|row| row.contains("would reject this server"))
+    };
     assert!(!warns());
     fs::write(&jaas, JAAS.replacen("hunter2", "changed", 1)).unwrap();
     assert!(warns());
@@ -155,7 +215,10 @@ fn fails_if_sasl_is_configured_but_no_client_can_log_in() {
     let scratch = Scratch::new("check-no-login");
     let jaas = scratch.0.join("jaas.conf");
     let file = format!("java.security.auth.login.config={}\n", jaas.display());
-    let required = format!("{}\nsessionRequireClientSASLAuth=true\n", crate::login::PROVIDER);
+    let required = format!(
+        "{}\nsessionRequireClientSASLAuth=true\n",
+        crate::login::PROVIDER
+    );
     fs::write(&jaas, "").unwrap();
     check(&scratch.config(&file)).expect("fail sasl", "has no section Server (it has: none)");
     fs::write(&jaas, "Client { org.apache.zookeeper.server.auth.DigestLoginModule required username=a password=b; };")
@@ -182,20 +245,43 @@ fn checks_settings_stores_and_directories() {
     let scratch = Scratch::new("check-settings");
     let jaas = scratch.0.join("jaas.conf");
     fs::write(&jaas, "Server { a.Module required; };").unwrap();
-    let tls = |keys| format!("secureClientPort=2281\n{}", stores("ssl.", keys, "pki/roots.pem"));
+    let tls = |keys| {
+        format!(
+            "secureClientPort=2281\n{}",
+            stores("ssl.", keys, "pki/roots.pem")
+        )
+    };
     for (lines, finding, text) in [
         ("tickTime=soon".to_owned(), "fail config", "tickTime"),
-        (format!("java.security.auth.login.config={}", jaas.display()), "fail config", "SASL"),
-        (format!("dataLogDir={}", jaas.display()), "fail permissions", "must be a directory"),
+        (
+            format!("java.security.auth.login.config={}", jaas.display()),
+            "fail config",
+            "SASL",
+        ),
+        (
+            format!("dataLogDir={}", jaas.display()),
+            "fail permissions",
+            "must be a directory",
+        ),
         (tls("pki/keys/des.pem"), "ok tls", "CN=des expires in"),
-        (tls("pki/keys/des.pem") + "ssl.enabledProtocols=TLSv1.3,TLSv1.1", "warn tls", "TLSv1.1"),
-        (tls("pki/keys/des.pem") + "ssl.keyStore.password=wrong", "fail tls", "password is wrong"),
+        (
+            tls("pki/keys/des.pem") + "ssl.enabledProtocols=TLSv1.3,TLSv1.1",
+            "warn tls",
+            "TLSv1.1",
+        ),
+        (
+            tls("pki/keys/des.pem") + "ssl.keyStore.password=wrong",
+            "fail tls",
+            "password is wrong",
+        ),
         (tls("pki/keys/expired.p12"), "fail tls", "expired"),
     ] {
         check(&scratch.config(&lines)).expect(finding, text);
     }
     let quorum = stores("ssl.quorum.", "stores/member.pem", "pki/roots.pem");
-    let trio = Trio::new("check-quorum-tls", |_, text, _| format!("{text}sslQuorum=true\n{quorum}"));
+    let trio = Trio::new("check-quorum-tls", |_, text, _| {
+        format!("{text}sslQuorum=true\n{quorum}")
+    });
     check(&trio.config(1)).expect("fail tls", "UnknownIssuer");
 }
 
@@ -209,9 +295,15 @@ fn reports_a_low_file_limit() {
 
 #[test]
 fn the_table_escapes_control_characters_and_ends_with_the_verdict() {
-    let output = Command::new(BINARY).args(["check", "missing\x1b[2J.cfg"]).output().unwrap();
+    let output = Command::new(BINARY)
+        .args(["check", "missing\x1b[2J.cfg"])
+        .output()
+        .unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
-    assert!(text.starts_with("FAIL  config") && text.ends_with("\nNO-GO (failures: 1, warnings: 0)\n"), "{text}");
+    assert!(
+        text.starts_with("FAIL  config") && text.ends_with("\nNO-GO (failures: 1, warnings: 0)\n"),
+        "{text}"
+    );
     assert!(!text.contains('\x1b'));
     assert_eq!(output.status.code(), Some(1));
 }
@@ -220,24 +312,45 @@ fn the_table_escapes_control_characters_and_ends_with_the_verdict() {
 fn an_ensemble_of_three_can_spare_one_server_but_not_two() {
     let mut trio = Trio::new("check-ensemble", |_, text, trio| {
         (1..=3).fold(text, |text, id| {
-            text.replace(&trio.member(id), &format!("{};127.0.0.1:{}", trio.member(id), trio.port(id)))
+            text.replace(
+                &trio.member(id),
+                &format!("{};127.0.0.1:{}", trio.member(id), trio.port(id)),
+            )
         })
     });
     (1..=3).for_each(|id| trio.start_again(id));
     let (leader, followers) = trio.wait_for_leader(3);
     check(&trio.config(followers[0])).expect("ok ensemble", "form a quorum");
     check(&trio.config(leader)).expect("warn ensemble", "restart it last");
-    let (config, wrong) = (fs::read_to_string(trio.config(followers[0])).unwrap(), trio.dir().join("wrong.cfg"));
+    let (config, wrong) = (
+        fs::read_to_string(trio.config(followers[0])).unwrap(),
+        trio.dir().join("wrong.cfg"),
+    );
     for id in [leader, followers[0]] {
-        let swapped = format!("127.0.0.1:{}:{}", trio.peer_port(id, true), trio.peer_port(id, false));
+        let swapped = format!(
+            "127.0.0.1:{}:{}",
+            trio.peer_port(id, true),
+            trio.peer_port(id, false)
+        );
         fs::write(&wrong, config.replace(&trio.member(id), &swapped)).unwrap();
         check(&wrong).expect("fail ensemble", &format!("server.{id} has the ports"));
     }
-    fs::write(&wrong, config.replace(&format!("server.{leader}="), "server.9=")).unwrap();
+    fs::write(
+        &wrong,
+        config.replace(&format!("server.{leader}="), "server.9="),
+    )
+    .unwrap();
     check(&wrong).expect("fail ensemble", "but [1, 2, 3] on the running servers");
-    let unused = format!("127.0.0.1:{}:{}", trio.peer_port(leader, false), free_ports(1)[0]);
+    let unused = format!(
+        "127.0.0.1:{}:{}",
+        trio.peer_port(leader, false),
+        free_ports(1)[0]
+    );
     fs::write(&wrong, config.replace(&trio.member(leader), &unused)).unwrap();
-    check(&wrong).expect("fail ensemble", &format!("server.{leader} is running, but not at the election address"));
+    check(&wrong).expect(
+        "fail ensemble",
+        &format!("server.{leader} is running, but not at the election address"),
+    );
     trio.kill(followers[1]);
     check(&trio.config(followers[0])).expect("fail ensemble", "outage");
     check(&trio.config(followers[1])).expect("ok ensemble", "form a quorum");
@@ -249,11 +362,20 @@ fn an_ensemble_of_three_can_spare_one_server_but_not_two() {
 fn the_jvm_trust_store_serves_the_quorum_ports_only() {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../oxkeeper-tls/tests/stores");
     let trio = Trio::new("check-jvm-store", |id, text, _| {
-        let lines = if id == 1 { "sslQuorum=true\nssl.quorum" } else { "secureClientPort=2281\nssl" };
+        let lines = if id == 1 {
+            "sslQuorum=true\nssl.quorum"
+        } else {
+            "secureClientPort=2281\nssl"
+        };
         format!("{text}{lines}.keyStore.location=member.pem\n")
     });
     let flags = "-Djavax.net.ssl.trustStore=trust.p12 -Djavax.net.ssl.trustStorePassword=secret";
-    let check = |id| Report::of(Command::new(BINARY).current_dir(dir).env("JVMFLAGS", flags), &trio.config(id));
+    let check = |id| {
+        Report::of(
+            Command::new(BINARY).current_dir(dir).env("JVMFLAGS", flags),
+            &trio.config(id),
+        )
+    };
     check(1).expect("ok tls", "stores load");
     check(2).expect("fail tls", "ssl.trustStore.location is not set");
 }
@@ -261,22 +383,34 @@ fn the_jvm_trust_store_serves_the_quorum_ports_only() {
 #[test]
 fn reports_the_oracle_of_two_voters() {
     let mut pair = Trio::new("check-oracle", |id, text, trio| {
-        let members = [1, 2].map(|n| format!("server.{n}={};127.0.0.1:{}\n", trio.member(n), trio.port(n))).concat();
+        let members = [1, 2]
+            .map(|n| format!("server.{n}={};127.0.0.1:{}\n", trio.member(n), trio.port(n)))
+            .concat();
         let oracle = trio.dir().join(format!("oracle{id}"));
-        format!("{}{members}oraclePath={}\n", text.split_once("server.1=").unwrap().0, oracle.display())
+        format!(
+            "{}{members}oraclePath={}\n",
+            text.split_once("server.1=").unwrap().0,
+            oracle.display()
+        )
     });
     (1..=2).for_each(|id| pair.start_again(id));
     pair.wait_for_leader(2);
     let (config, oracle) = (pair.config(1), pair.dir().join("oracle1"));
     check(&config).expect("warn ensemble", "this server cannot serve alone");
     for (content, status, text) in [
-        ("0\n", "ok ensemble", "oracle1 does not authorise this server"),
+        (
+            "0\n",
+            "ok ensemble",
+            "oracle1 does not authorise this server",
+        ),
         ("true", "warn ensemble", "must be 0 or 1"),
         ("\u{feff}1", "warn ensemble", "byte order mark"),
         ("1\r\n", "ok ensemble", "oracle1 authorises this server"),
     ] {
         fs::write(&oracle, content).unwrap();
-        check(&config).expect(status, text).expect("warn ensemble", "only if its oracle authorises it");
+        check(&config)
+            .expect(status, text)
+            .expect("warn ensemble", "only if its oracle authorises it");
     }
     pair.kill(2);
     check(&config).expect("fail ensemble", "quorum");

@@ -8,7 +8,9 @@ use std::path::Path;
 /// The sorted file names with this prefix.
 fn files(data: &Path, prefix: &str) -> Vec<String> {
     let entries = std::fs::read_dir(data.join("version-2")).unwrap().flatten();
-    let mut names: Vec<String> = entries.map(|entry| entry.file_name().into_string().unwrap()).collect();
+    let mut names: Vec<String> = entries
+        .map(|entry| entry.file_name().into_string().unwrap())
+        .collect();
     names.retain(|name| name.starts_with(prefix));
     names.sort_by_key(|name| (name.len(), name.clone()));
     names
@@ -16,7 +18,9 @@ fn files(data: &Path, prefix: &str) -> Vec<String> {
 
 /// The zxid of the newest snapshot.
 fn newest(data: &Path) -> i64 {
-    files(data, "snapshot.").last().map_or(0, |name| i64::from_str_radix(&name["snapshot.".len()..], 16).unwrap())
+    files(data, "snapshot.").last().map_or(0, |name| {
+        i64::from_str_radix(&name["snapshot.".len()..], 16).unwrap()
+    })
 }
 
 #[test]
@@ -30,18 +34,28 @@ fn a_failed_snapshot_blocks_no_client_and_is_retried() {
     let failed = |server: &Single| {
         let said = server.said();
         said.iter()
-            .filter(|line| line.contains("no snapshot was written; the next one is tried after snapCount"))
+            .filter(|line| {
+                line.contains("no snapshot was written; the next one is tried after snapCount")
+            })
             .count()
     };
     let mut written = 0;
     eventually("a snapshot failed, and so did the next", || {
-        client.create(&format!("/n{written}"), vec![b'x'; 15_000], CreateMode::Persistent).unwrap();
+        client
+            .create(
+                &format!("/n{written}"),
+                vec![b'x'; 15_000],
+                CreateMode::Persistent,
+            )
+            .unwrap();
         written += 1;
         failed(&server) >= 2
     });
     let before = newest(&data);
     assert!(server.is_running());
-    eventually("nothing half made is left", || files(&data, ".") == [".history"]);
+    eventually("nothing half made is left", || {
+        files(&data, ".") == [".history"]
+    });
     (1..written).for_each(|n| client.delete(&format!("/n{n}"), -1).unwrap());
     eventually("a snapshot of the smaller tree", || {
         client.set("/n0", b"small", -1).unwrap();
@@ -49,7 +63,10 @@ fn a_failed_snapshot_blocks_no_client_and_is_retried() {
     });
     drop(client);
     let said = server.stop().join("\n");
-    assert!(said.contains(" ERROR ") && said.contains("snapshot."), "{said}");
+    assert!(
+        said.contains(" ERROR ") && said.contains("snapshot."),
+        "{said}"
+    );
 
     let server = Single::start(&config);
     let client = server.client();
@@ -63,33 +80,45 @@ fn a_failed_snapshot_blocks_no_client_and_is_retried() {
 fn a_running_server_purges_periodically() {
     let scratch = Scratch::new("purging");
     // ZooKeeper 3.10 accepts units too; a bare number is hours.
-    let config = scratch.config("snapCount=4\nautopurge.snapRetainCount=3\nautopurge.purgeInterval=100ms");
+    let config =
+        scratch.config("snapCount=4\nautopurge.snapRetainCount=3\nautopurge.purgeInterval=100ms");
     let data = scratch.0.join("data");
     let server = Single::start(&config);
     let client = server.client();
     let removed = |kind: &str| {
         let (said, name) = (server.said(), format!("/version-2/{kind}."));
-        said.iter().filter(|line| line.contains(" removed ") && line.contains(&name)).count()
+        said.iter()
+            .filter(|line| line.contains(" removed ") && line.contains(&name))
+            .count()
     };
     client.create("/a", b"", CreateMode::Persistent).unwrap();
     for round in 1..=3 {
         let (snapshots, logs) = (removed("snapshot"), removed("log"));
-        eventually(&format!("purge {round} takes snapshots and logs away"), || {
-            client.set("/a", b"more", -1).unwrap();
-            removed("snapshot") > snapshots && removed("log") > logs
-        });
+        eventually(
+            &format!("purge {round} takes snapshots and logs away"),
+            || {
+                client.set("/a", b"more", -1).unwrap();
+                removed("snapshot") > snapshots && removed("log") > logs
+            },
+        );
     }
     let (_, stat) = client.get("/a", false).unwrap();
     // The log that covers the oldest snapshot is kept, and every later one.
     let number = |name: &str| i64::from_str_radix(name.rsplit_once('.').unwrap().1, 16).unwrap();
     eventually("what is to be kept is left", || {
         let (snapshots, logs) = (files(&data, "snapshot."), files(&data, "log."));
-        snapshots.len() == 3 && logs.first().is_some_and(|log| number(log) <= number(&snapshots[0]) + 1)
+        snapshots.len() == 3
+            && logs
+                .first()
+                .is_some_and(|log| number(log) <= number(&snapshots[0]) + 1)
     });
     drop(client);
     server.stop();
     let server = Single::start(&config);
-    assert_eq!(server.client().get("/a", false).unwrap().1.version, stat.version);
+    assert_eq!(
+        server.client().get("/a", false).unwrap().1.version,
+        stat.version
+    );
     server.stop();
 }
 
@@ -113,16 +142,22 @@ fn a_server_without_an_interval_purges_nothing() {
 #[test]
 fn an_observer_with_sync_enabled_false_keeps_no_log_and_writes_no_snapshots() {
     let mut trio = Trio::new("diskless", |id, text, _| {
-        let observer = text.lines().map(|line| match line.starts_with("server.3=") {
-            true => format!("{line}:observer\n"),
-            false => format!("{line}\n"),
-        });
+        let observer = text
+            .lines()
+            .map(|line| match line.starts_with("server.3=") {
+                true => format!("{line}:observer\n"),
+                false => format!("{line}\n"),
+            });
         let more = if id == 3 { "syncEnabled=false\n" } else { "" };
         format!("{}snapCount=4\n{more}", observer.collect::<String>())
     });
     (1..=3).for_each(|id| trio.start_again(id));
     let (leader, _) = trio.wait_for_leader(2);
-    let observes = |trio: &Trio| eventually("it observes", || trio.mode(3).as_deref() == Some("observer"));
+    let observes = |trio: &Trio| {
+        eventually("it observes", || {
+            trio.mode(3).as_deref() == Some("observer")
+        })
+    };
     observes(&trio);
     let everywhere = |trio: &Trio, path: &str, written: usize| {
         let client = trio.client(3);
@@ -130,14 +165,26 @@ fn an_observer_with_sync_enabled_false_keeps_no_log_and_writes_no_snapshots() {
         for n in 1..=written {
             client.set(path, n.to_string(), -1).unwrap();
         }
-        assert_eq!(client.get(path, false).unwrap().0.unwrap(), written.to_string().as_bytes());
+        assert_eq!(
+            client.get(path, false).unwrap().0.unwrap(),
+            written.to_string().as_bytes()
+        );
         client.close().unwrap();
-        let zxid = |id| trio.ask(id, "srvr").lines().find(|line| line.starts_with("Zxid: ")).map(str::to_owned);
-        eventually("all have it", || zxid(1).is_some() && (2..=3).all(|id| zxid(id) == zxid(1)));
+        let zxid = |id| {
+            trio.ask(id, "srvr")
+                .lines()
+                .find(|line| line.starts_with("Zxid: "))
+                .map(str::to_owned)
+        };
+        eventually("all have it", || {
+            zxid(1).is_some() && (2..=3).all(|id| zxid(id) == zxid(1))
+        });
     };
     everywhere(&trio, "/a", 50);
     let voter = trio.data(leader);
-    eventually("voters write snapshots", || newest(&voter) > 0 && !files(&voter, "log.").is_empty());
+    eventually("voters write snapshots", || {
+        newest(&voter) > 0 && !files(&voter, "log.").is_empty()
+    });
     let before = files(&trio.data(3), "snapshot.");
     assert!(files(&trio.data(3), "log.").is_empty());
 
@@ -148,7 +195,11 @@ fn an_observer_with_sync_enabled_false_keeps_no_log_and_writes_no_snapshots() {
     observes(&trio);
     everywhere(&trio, "/b", 50);
     assert!(files(&trio.data(3), "log.").is_empty());
-    assert_eq!(files(&trio.data(3), "snapshot."), before, "nothing but what a leader has sent");
+    assert_eq!(
+        files(&trio.data(3), "snapshot."),
+        before,
+        "nothing but what a leader has sent"
+    );
 
     // It also recovers from its incomplete files after a restart.
     trio.kill(3);
@@ -170,7 +221,13 @@ fn a_start_writes_a_snapshot_only_after_a_long_log() {
     let data = scratch.0.join("data");
     let server = Single::start(&scratch.config("snapCount=1000"));
     let client = server.client();
-    (0..30).for_each(|n| drop(client.create(&format!("/n{n}"), b"", CreateMode::Persistent).unwrap()));
+    (0..30).for_each(|n| {
+        drop(
+            client
+                .create(&format!("/n{n}"), b"", CreateMode::Persistent)
+                .unwrap(),
+        )
+    });
     drop(client);
     server.stop();
     Single::start(&scratch.config("snapCount=1000")).stop();
@@ -196,15 +253,32 @@ fn repair_requests_authenticate_with_sasl() {
 fn repair_each_other(mut trio: Trio) {
     let (leader, _) = trio.wait_for_leader(3);
     let client = trio.client(leader);
-    (1..=60).for_each(|n| drop(client.create(&format!("/n{n}"), [n; 1000], CreateMode::Persistent).unwrap()));
+    (1..=60).for_each(|n| {
+        drop(
+            client
+                .create(&format!("/n{n}"), [n; 1000], CreateMode::Persistent)
+                .unwrap(),
+        )
+    });
     let written = tree(&client);
     drop(client);
-    let zxid = |id| trio.ask(id, "srvr").lines().find(|line| line.starts_with("Zxid: ")).map(str::to_owned);
-    eventually("all have it", || zxid(1).is_some() && (2..=3).all(|id| zxid(id) == zxid(1)));
+    let zxid = |id| {
+        trio.ask(id, "srvr")
+            .lines()
+            .find(|line| line.starts_with("Zxid: "))
+            .map(str::to_owned)
+    };
+    eventually("all have it", || {
+        zxid(1).is_some() && (2..=3).all(|id| zxid(id) == zxid(1))
+    });
 
     // A member can apply a commit before its own log has it.
     let has_logged = |id| {
-        let start = |log| std::fs::File::open(trio.data(id).join("version-2").join(log)).unwrap().take(128 << 10);
+        let start = |log| {
+            std::fs::File::open(trio.data(id).join("version-2").join(log))
+                .unwrap()
+                .take(128 << 10)
+        };
         let mut bytes = Vec::new();
         for log in files(&trio.data(id), "log.") {
             start(log).read_to_end(&mut bytes).unwrap();
@@ -218,7 +292,10 @@ fn repair_each_other(mut trio: Trio) {
         let log = files(&trio.data(id), "log.").pop().unwrap();
         let path = trio.data(id).join("version-2").join(log);
         let (mut bytes, lost) = (std::fs::read(&path).unwrap(), [15 * id as u8; 1000]);
-        let place = bytes.windows(lost.len()).position(|data| data == lost).unwrap();
+        let place = bytes
+            .windows(lost.len())
+            .position(|data| data == lost)
+            .unwrap();
         bytes[place + 500] ^= 1;
         std::fs::write(&path, bytes).unwrap();
     }
@@ -231,7 +308,11 @@ fn repair_each_other(mut trio: Trio) {
         assert!(files(&trio.data(id), "wounded").is_empty());
     }
     // Two are a quorum, and may finish before the third.
-    let repaired = || (1..=3).filter(|id| trio.log(*id).contains("are back in the log")).count();
+    let repaired = || {
+        (1..=3)
+            .filter(|id| trio.log(*id).contains("are back in the log"))
+            .count()
+    };
     eventually("two servers log their repair", || repaired() >= 2);
     trio.stop();
 }

@@ -25,14 +25,21 @@ fn three_servers_elect_serve_lose_their_leader_and_agree() {
     assert_ne!(second, leader);
     let client = ensemble.client(second);
     for n in 0..50 {
-        client.create(&format!("/n{n}"), b"", CreateMode::Persistent).unwrap();
+        client
+            .create(&format!("/n{n}"), b"", CreateMode::Persistent)
+            .unwrap();
     }
     ensemble.start_again(leader);
     ensemble.wait_for_leader(3);
     let late = ensemble.client(leader);
     late.sync("/").unwrap();
-    assert_eq!(late.get("/n49", false).unwrap().0.as_deref(), Some(&b""[..]), "it has what was written without it");
-    let trees: Vec<BTreeMap<String, Vec<u8>>> = (1..=3).map(|id| tree(&ensemble.client(id))).collect();
+    assert_eq!(
+        late.get("/n49", false).unwrap().0.as_deref(),
+        Some(&b""[..]),
+        "it has what was written without it"
+    );
+    let trees: Vec<BTreeMap<String, Vec<u8>>> =
+        (1..=3).map(|id| tree(&ensemble.client(id))).collect();
     assert_eq!(trees[0], trees[1]);
     assert_eq!(trees[1], trees[2]);
     assert!(trees[0].len() > 50);
@@ -45,7 +52,9 @@ fn a_server_that_lost_its_data_is_given_a_snapshot() {
     let (leader, followers) = ensemble.wait_for_leader(3);
     let client = ensemble.client(leader);
     for n in 0..600 {
-        client.create(&format!("/n{n}"), [7; 100], CreateMode::Persistent).unwrap();
+        client
+            .create(&format!("/n{n}"), [7; 100], CreateMode::Persistent)
+            .unwrap();
     }
     let poor = followers[0];
     ensemble.kill(poor);
@@ -67,15 +76,29 @@ fn a_server_that_lost_its_data_is_given_a_snapshot() {
 fn an_idle_follower_shows_the_leaders_zxid_after_a_snapshot() {
     let mut ensemble = Trio::start("zxid-shown");
     let (first, _) = ensemble.wait_for_leader(3);
-    ensemble.client(first).create("/a", b"", CreateMode::Persistent).unwrap();
+    ensemble
+        .client(first)
+        .create("/a", b"", CreateMode::Persistent)
+        .unwrap();
     ensemble.kill(first);
     std::fs::remove_dir_all(ensemble.data(first).join("version-2")).unwrap();
     let (second, _) = ensemble.wait_for_leader(2);
     ensemble.start_again(first);
     ensemble.wait_for_leader(3);
     // Rolling restart scripts compare these lines.
-    let zxid = |id| ensemble.ask(id, "srvr").lines().find(|l| l.starts_with("Zxid: 0x")).unwrap_or("").to_owned();
-    assert!(zxid(second).ends_with("00000000"), "leader at {}", zxid(second));
+    let zxid = |id| {
+        ensemble
+            .ask(id, "srvr")
+            .lines()
+            .find(|l| l.starts_with("Zxid: 0x"))
+            .unwrap_or("")
+            .to_owned()
+    };
+    assert!(
+        zxid(second).ends_with("00000000"),
+        "leader at {}",
+        zxid(second)
+    );
     eventually("the zxid of the leader", || zxid(first) == zxid(second));
     ensemble.stop();
 }
@@ -87,17 +110,26 @@ fn without_a_quorum_no_client_is_served_and_commands_report_it() {
     ensemble.kill(followers[0]);
     ensemble.kill(leader);
     let alone = followers[1];
-    eventually("it knows that it is alone", || ensemble.ask(alone, "srvr").contains("not currently serving"));
+    eventually("it knows that it is alone", || {
+        ensemble
+            .ask(alone, "srvr")
+            .contains("not currently serving")
+    });
     assert_eq!(ensemble.ask(alone, "ruok"), "imok");
     assert_eq!(ensemble.ask(alone, "isro"), "null");
     // The connection is accepted, and closed after the client's handshake.
     let mut client = wire::dial(ensemble.port(alone));
-    client.write_all(&wire::connect_request(10_000, 0, &[0; 16])).unwrap();
+    client
+        .write_all(&wire::connect_request(10_000, 0, &[0; 16]))
+        .unwrap();
     assert!(wire::is_closed(&mut client));
     ensemble.start_again(leader);
     ensemble.wait_for_leader(2);
     let text = ensemble.ask(alone, "conf");
-    assert!(text.contains("membership: \nserver.1=127.0.0.1:") && text.contains("peerType=0\n"), "{text}");
+    assert!(
+        text.contains("membership: \nserver.1=127.0.0.1:") && text.contains("peerType=0\n"),
+        "{text}"
+    );
     ensemble.stop();
 }
 
@@ -106,36 +138,85 @@ fn commands_and_the_log_report_roles_and_synced_followers() {
     let mut ensemble = Trio::start("commands");
     let (leader, followers) = ensemble.wait_for_leader(3);
     let (follower, has) = (followers[0], |id, word: &str, line: &str| {
-        eventually(&format!("{line:?} in {word} of {id}"), || ensemble.ask(id, word).lines().any(|l| l == line))
+        eventually(&format!("{line:?} in {word} of {id}"), || {
+            ensemble.ask(id, word).lines().any(|l| l == line)
+        })
     });
     // Before the first transaction, the leader reports the start of its epoch and its followers report zero.
-    let zxid = |id| ensemble.ask(id, "srvr").lines().find_map(|l| l.strip_prefix("Zxid: 0x")).unwrap_or("").to_owned();
+    let zxid = |id| {
+        ensemble
+            .ask(id, "srvr")
+            .lines()
+            .find_map(|l| l.strip_prefix("Zxid: 0x"))
+            .unwrap_or("")
+            .to_owned()
+    };
     let began = zxid(leader);
-    assert!(began.len() == 9 && began.ends_with("00000000"), "leader at {began}");
+    assert!(
+        began.len() == 9 && began.ends_with("00000000"),
+        "leader at {began}"
+    );
     has(follower, "srvr", "Zxid: 0x0");
     let client = ensemble.client(follower);
     client.create("/a", b"", CreateMode::Persistent).unwrap();
     has(leader, "srvr", &format!("Zxid: 0x{}2", &began[..8]));
-    let lines = ["server_state\tleader", "peer_state\tleading - broadcast", "quorum_size\t3", "learners\t2"];
-    lines.iter().for_each(|line| has(leader, "mntr", &format!("zk_{line}")));
-    ["synced_followers\t2", "synced_observers\t0"].iter().for_each(|line| has(leader, "mntr", &format!("zk_{line}")));
-    let lines = ["server_state\tfollower", "peer_state\tfollowing - broadcast", "quorum_size\t3"];
-    lines.iter().for_each(|line| has(follower, "mntr", &format!("zk_{line}")));
+    let lines = [
+        "server_state\tleader",
+        "peer_state\tleading - broadcast",
+        "quorum_size\t3",
+        "learners\t2",
+    ];
+    lines
+        .iter()
+        .for_each(|line| has(leader, "mntr", &format!("zk_{line}")));
+    ["synced_followers\t2", "synced_observers\t0"]
+        .iter()
+        .for_each(|line| has(leader, "mntr", &format!("zk_{line}")));
+    let lines = [
+        "server_state\tfollower",
+        "peer_state\tfollowing - broadcast",
+        "quorum_size\t3",
+    ];
+    lines
+        .iter()
+        .for_each(|line| has(follower, "mntr", &format!("zk_{line}")));
     assert!(
         ensemble.ask(leader, "mntr").contains("zk_leader_uptime\t")
-            && ensemble.ask(leader, "srvr").contains("Proposal sizes last/min/max: ")
+            && ensemble
+                .ask(leader, "srvr")
+                .contains("Proposal sizes last/min/max: ")
     );
-    assert!(!ensemble.ask(follower, "mntr").contains("zk_synced_followers"));
-    let conf =
-        ["serverId=", "initLimit=10", "syncLimit=5", "electionAlg=3", "electionPort=", "quorumPort=", "peerType=0"];
+    assert!(
+        !ensemble
+            .ask(follower, "mntr")
+            .contains("zk_synced_followers")
+    );
+    let conf = [
+        "serverId=",
+        "initLimit=10",
+        "syncLimit=5",
+        "electionAlg=3",
+        "electionPort=",
+        "quorumPort=",
+        "peerType=0",
+    ];
     let text = ensemble.ask(follower, "conf");
-    assert!(conf.iter().all(|line| text.lines().any(|l| l.starts_with(line))), "{text}");
+    assert!(
+        conf.iter()
+            .all(|line| text.lines().any(|l| l.starts_with(line))),
+        "{text}"
+    );
     has(follower, "dump", "Global Sessions(1):");
     assert!(ensemble.ask(leader, "dump").contains("Session Sets ("));
     assert_eq!(ensemble.ask(follower, "isro"), "rw");
-    let said = [(leader, "LEADING - LEADER ELECTION TOOK - "), (follower, "FOLLOWING - LEADER ELECTION TOOK - ")];
+    let said = [
+        (leader, "LEADING - LEADER ELECTION TOOK - "),
+        (follower, "FOLLOWING - LEADER ELECTION TOOK - "),
+    ];
     for (id, line) in said {
-        [line, "PeerState set to ", "binding to port "].iter().for_each(|text| ensemble.wait_for_log(id, text));
+        [line, "PeerState set to ", "binding to port "]
+            .iter()
+            .for_each(|text| ensemble.wait_for_log(id, text));
     }
     ensemble.stop();
 }

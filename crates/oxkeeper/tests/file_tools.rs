@@ -24,7 +24,10 @@ const CLASSES: &[(&str, &str)] = &[
     ("zkTxnLogToolkit.sh", "persistence.TxnLogToolkit"),
     ("zkSnapShotToolkit.sh", "SnapshotFormatter"),
     ("zkSnapshotComparer.sh", "SnapshotComparer"),
-    ("zkSnapshotRecursiveSummaryToolkit.sh", "SnapshotRecursiveSummary"),
+    (
+        "zkSnapshotRecursiveSummaryToolkit.sh",
+        "SnapshotRecursiveSummary",
+    ),
     ("log-chopper", "util.LogChopper"),
 ];
 
@@ -109,18 +112,42 @@ fn the_tools_match_zookeepers() {
     let recorded = std::fs::read_to_string(RECORDED).unwrap_or_default();
     let (mut written, mut wrong) = (String::new(), String::new());
     for (number, case) in CASES.iter().enumerate() {
-        let expected =
-            java.as_ref().map(|classes| play(&scratch.0.join(format!("java{number}")), case, Some(classes), None));
-        let known = recorded.split("\n=== ").find_map(|part| part.strip_prefix(case)?.strip_prefix('\n'));
+        let expected = java.as_ref().map(|classes| {
+            play(
+                &scratch.0.join(format!("java{number}")),
+                case,
+                Some(classes),
+                None,
+            )
+        });
+        let known = recorded
+            .split("\n=== ")
+            .find_map(|part| part.strip_prefix(case)?.strip_prefix('\n'));
         if let (Some(expected), false) = (&expected, records) {
-            assert_eq!(known, Some(expected.as_str()), "Java no longer does what is recorded: {case}");
+            assert_eq!(
+                known,
+                Some(expected.as_str()),
+                "Java no longer does what is recorded: {case}"
+            );
         }
-        let expected = expected.as_deref().or(known).unwrap_or_else(|| panic!("not recorded: {case}"));
+        let expected = expected
+            .as_deref()
+            .or(known)
+            .unwrap_or_else(|| panic!("not recorded: {case}"));
         let traced = expected.contains(&format!("error: {TRACED}\n"));
-        let ours = play(&scratch.0.join(format!("ours{number}")), case, None, Some(traced));
+        let ours = play(
+            &scratch.0.join(format!("ours{number}")),
+            case,
+            None,
+            Some(traced),
+        );
         if ours != expected {
             let differing = ours.lines().zip(expected.lines()).find(|(a, b)| a != b);
-            writeln!(wrong, "{case}\n  ours, and theirs: {differing:?}\n{ours}\n---\n{expected}\n").unwrap();
+            writeln!(
+                wrong,
+                "{case}\n  ours, and theirs: {differing:?}\n{ours}\n---\n{expected}\n"
+            )
+            .unwrap();
         }
         write!(written, "\n=== {case}\n{expected}").unwrap();
     }
@@ -146,30 +173,70 @@ fn play(dir: &Path, case: &str, java: Option<&str>, traced: Option<bool>) -> Str
         }
     }
     let mut command = command(dir, &words[0], java);
-    command.args(&words[1..]).current_dir(dir).env("TZ", "UTC").env("LC_ALL", "C.UTF-8");
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    command
+        .args(&words[1..])
+        .current_dir(dir)
+        .env("TZ", "UTC")
+        .env("LC_ALL", "C.UTF-8");
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
     // It may have exited without reading.
-    let _ = child.stdin.take().unwrap().write_all(input.replace("\\n", "\n").as_bytes());
-    let Output { status, stdout, stderr } = child.wait_with_output().unwrap();
+    let _ = child
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(input.replace("\\n", "\n").as_bytes());
+    let Output {
+        status,
+        stdout,
+        stderr,
+    } = child.wait_with_output().unwrap();
     // Parts of a multi are printed raw, including zero bytes.
     let mut text = steady(&String::from_utf8(stdout).unwrap()).replace('\0', "\\0");
     let said = String::from_utf8_lossy(&stderr);
     // Oxkeeper warns of corruption that Java does not check for.
-    let is_extra = |line: &str| line.starts_with("SLF4J") || line.starts_with("warning: the output may be wrong");
+    let is_extra = |line: &str| {
+        line.starts_with("SLF4J") || line.starts_with("warning: the output may be wrong")
+    };
     let said: Vec<&str> = said.lines().filter(|line| !is_extra(line)).collect();
     // Java's stack trace and Oxkeeper's message differ, so only their presence is compared.
-    let is_traced = traced.unwrap_or_else(|| said.iter().any(|line| line.starts_with("Exception in thread")));
-    let said = if is_traced && !said.is_empty() { TRACED.to_owned() } else { said.join("\n") };
+    let is_traced = traced.unwrap_or_else(|| {
+        said.iter()
+            .any(|line| line.starts_with("Exception in thread"))
+    });
+    let said = if is_traced && !said.is_empty() {
+        TRACED.to_owned()
+    } else {
+        said.join("\n")
+    };
     let said = said.replace(dir.to_str().unwrap(), "DIR");
     let said = said.trim_end();
-    write!(text, "\n--- exit {}, error: {said}\n", status.code().unwrap()).unwrap();
-    let mut left: Vec<PathBuf> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
+    write!(
+        text,
+        "\n--- exit {}, error: {said}\n",
+        status.code().unwrap()
+    )
+    .unwrap();
+    let mut left: Vec<PathBuf> = std::fs::read_dir(dir)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     left.sort();
     for path in left.iter().filter(|path| path.is_file()) {
         let name = path.file_name().unwrap().to_str().unwrap();
         let bytes = std::fs::read(path).unwrap();
         if !given.iter().any(|given| given == name) {
-            writeln!(text, "--- left {name}: {} bytes, {:x}", bytes.len(), sum(&bytes)).unwrap();
+            writeln!(
+                text,
+                "--- left {name}: {} bytes, {:x}",
+                bytes.len(),
+                sum(&bytes)
+            )
+            .unwrap();
         }
     }
     text
@@ -182,7 +249,9 @@ fn command(dir: &Path, tool: &str, java: Option<&str>) -> Command {
     if let Some(classes) = java {
         let class = CLASSES.iter().find(|(name, _)| *name == tool).unwrap().1;
         let mut command = Command::new("java");
-        command.args(["-XX:TieredStopAtLevel=1", "-cp", classes]).arg(format!("org.apache.zookeeper.server.{class}"));
+        command
+            .args(["-XX:TieredStopAtLevel=1", "-cp", classes])
+            .arg(format!("org.apache.zookeeper.server.{class}"));
         return command;
     }
     let program = env!("CARGO_BIN_EXE_oxkeeper");
@@ -204,8 +273,11 @@ fn put(dir: &Path, what: &str) -> String {
         Some(own) => Path::new(OWN_FILES).join(own),
         None => Path::new(JAVA_FILES).join(file),
     };
-    let mut bytes = std::fs::read(&source).unwrap_or_else(|error| panic!("{}: {error}", source.display()));
-    let number = change.get(1..).map(|digits| digits.parse::<usize>().unwrap());
+    let mut bytes =
+        std::fs::read(&source).unwrap_or_else(|error| panic!("{}: {error}", source.display()));
+    let number = change
+        .get(1..)
+        .map(|digits| digits.parse::<usize>().unwrap());
     match (change.get(..1), number) {
         (Some("-"), Some(cut)) => bytes.truncate(bytes.len() - cut),
         (Some("^"), Some(at)) => bytes[at] ^= 1,
@@ -214,7 +286,11 @@ fn put(dir: &Path, what: &str) -> String {
     }
     let name = source.file_name().unwrap().to_str().unwrap().to_owned();
     // The tools derive a snapshot's zxid and compression from its name.
-    let name = if name == "snapshot.gz" { "snapshot.99.gz".to_owned() } else { name };
+    let name = if name == "snapshot.gz" {
+        "snapshot.99.gz".to_owned()
+    } else {
+        name
+    };
     std::fs::write(dir.join(&name), bytes).unwrap();
     name
 }
@@ -223,9 +299,15 @@ fn put(dir: &Path, what: &str) -> String {
 fn steady(text: &str) -> String {
     let line = |line: &str| match line.split_once("\"timestamp\":") {
         Some((before, behind)) => {
-            format!("{before}\"timestamp\":{}", behind.trim_start_matches(|c: char| c.is_ascii_digit()))
+            format!(
+                "{before}\"timestamp\":{}",
+                behind.trim_start_matches(|c: char| c.is_ascii_digit())
+            )
         }
-        None => match line.strip_suffix(" seconds").and_then(|line| line.rsplit_once(' ')) {
+        None => match line
+            .strip_suffix(" seconds")
+            .and_then(|line| line.rsplit_once(' '))
+        {
             Some((before, _)) => format!("{before} N seconds"),
             None => line.to_owned(),
         },
@@ -235,14 +317,17 @@ fn steady(text: &str) -> String {
 
 /// FNV-1a.
 fn sum(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |sum, byte| (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |sum, byte| {
+        (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)
+    })
 }
 
 /// Writes a log and a snapshot with every kind of transaction, and enough children to show the order of Java's hash
 /// tables.
 fn write_own_files(scratch: &Scratch) {
-    let server =
-        Single::start(&scratch.config("snapCount=200\nsnapshot.compression.method=gz\nextendedTypesEnabled=true"));
+    let server = Single::start(
+        &scratch.config("snapCount=200\nsnapshot.compression.method=gz\nextendedTypesEnabled=true"),
+    );
     let (client, staying) = (server.client(), server.client());
     let make = |client: &Client, path: &str, mode| client.create(path, "data", mode).unwrap();
     make(&client, "/a", CreateMode::Persistent);
@@ -250,14 +335,32 @@ fn write_own_files(scratch: &Scratch) {
     make(&staying, "/a/stays", CreateMode::Ephemeral);
     make(&client, "/container", CreateMode::Container);
     let acl = client.get_acl("/a").unwrap().0;
-    client.create_ttl("/ttl", Some("ü".as_bytes()), &acl, CreateMode::PersistentWithTtl, 3_600_000).unwrap();
+    client
+        .create_ttl(
+            "/ttl",
+            Some("ü".as_bytes()),
+            &acl,
+            CreateMode::PersistentWithTtl,
+            3_600_000,
+        )
+        .unwrap();
     client.set("/a", "changed\n, and more}", -1).unwrap();
     client.create("/a", "", CreateMode::Persistent).unwrap_err();
     client.set_acl("/a", &acl, -1).unwrap();
     let parts = [
-        MultiOp::Check(CheckVersionRequest { path: "/a".into(), version: -1 }),
-        MultiOp::SetData(SetDataRequest { path: "/a".into(), data: Some(b"multi"), version: -1 }),
-        MultiOp::Delete(DeleteRequest { path: "/ttl".into(), version: 7 }),
+        MultiOp::Check(CheckVersionRequest {
+            path: "/a".into(),
+            version: -1,
+        }),
+        MultiOp::SetData(SetDataRequest {
+            path: "/a".into(),
+            data: Some(b"multi"),
+            version: -1,
+        }),
+        MultiOp::Delete(DeleteRequest {
+            path: "/ttl".into(),
+            version: 7,
+        }),
     ];
     client.multi(&parts[..2]).unwrap();
     client.multi(&parts).unwrap();
@@ -266,19 +369,31 @@ fn write_own_files(scratch: &Scratch) {
     make(&staying, "/wide", CreateMode::Persistent);
     let data = scratch.0.join("data/version-2");
     let snapshots = || {
-        let names = std::fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        names.filter(|name| name.starts_with("snapshot.") && name != "snapshot.0.gz").collect::<Vec<_>>()
+        let names = std::fs::read_dir(&data)
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        names
+            .filter(|name| name.starts_with("snapshot.") && name != "snapshot.0.gz")
+            .collect::<Vec<_>>()
     };
     for n in 0.. {
         if !snapshots().is_empty() {
             break;
         }
-        make(&staying, &format!("/wide/{}{n}", ["node-", "ü", "中"][n % 3]), CreateMode::Persistent);
+        make(
+            &staying,
+            &format!("/wide/{}{n}", ["node-", "ü", "中"][n % 3]),
+            CreateMode::Persistent,
+        );
     }
     eventually("a snapshot is there", || !snapshots().is_empty());
     drop(server);
     std::fs::create_dir_all(OWN_FILES).unwrap();
-    std::fs::copy(data.join(&snapshots()[0]), Path::new(OWN_FILES).join("snapshot.gz")).unwrap();
+    std::fs::copy(
+        data.join(&snapshots()[0]),
+        Path::new(OWN_FILES).join("snapshot.gz"),
+    )
+    .unwrap();
     let mut log = std::fs::read(data.join("log.1")).unwrap();
     log.truncate(4096);
     std::fs::write(Path::new(OWN_FILES).join("log.1"), log).unwrap();
@@ -289,11 +404,17 @@ fn write_own_files(scratch: &Scratch) {
 fn a_log_that_is_chopped_at_its_last_transaction_is_whole() {
     let scratch = Scratch::new("file-chop");
     let name = put(&scratch.0, "3.9.5/log.1");
-    let output =
-        command(&scratch.0, "zkTxnLogToolkit.sh", None).args(["-c", "-z", "0x1c"]).arg(scratch.0.join(&name)).output();
+    let output = command(&scratch.0, "zkTxnLogToolkit.sh", None)
+        .args(["-c", "-z", "0x1c"])
+        .arg(scratch.0.join(&name))
+        .output();
     let said = String::from_utf8(output.unwrap().stdout).unwrap();
-    assert!(said.ends_with("EOF reached after 28 txns.\nChopping at 1c new log has 28 records\n"), "{said}");
-    let [whole, copy] = [name, "log.1.chopped28".to_owned()].map(|name| std::fs::read(scratch.0.join(name)).unwrap());
+    assert!(
+        said.ends_with("EOF reached after 28 txns.\nChopping at 1c new log has 28 records\n"),
+        "{said}"
+    );
+    let [whole, copy] = [name, "log.1.chopped28".to_owned()]
+        .map(|name| std::fs::read(scratch.0.join(name)).unwrap());
     assert!(whole.starts_with(&copy) && whole[copy.len()..].iter().all(|byte| *byte == 0));
 }
 
@@ -303,7 +424,9 @@ fn cleanup_removes_and_lists_the_same_files_as_zookeeper() {
     let scratch = Scratch::new("file-cleanup");
     let java = std::env::var("OXKEEPER_TOOLS_JAVA").ok();
     for classes in [None].into_iter().chain(java.map(Some)) {
-        let dir = scratch.0.join(if classes.is_some() { "java" } else { "ours" });
+        let dir = scratch
+            .0
+            .join(if classes.is_some() { "java" } else { "ours" });
         let data = dir.join("data/version-2");
         std::fs::create_dir_all(&data).unwrap();
         let modified = SystemTime::UNIX_EPOCH + Duration::from_secs(1_795_483_390);
@@ -311,24 +434,41 @@ fn cleanup_removes_and_lists_the_same_files_as_zookeeper() {
             for (name, source) in [("log", "log.1"), ("snapshot", "snapshot.0")] {
                 let path = data.join(format!("{name}.{zxid:x}"));
                 std::fs::copy(Path::new(JAVA_FILES).join("3.9.5").join(source), &path).unwrap();
-                std::fs::File::options().write(true).open(&path).unwrap().set_modified(modified).unwrap();
+                std::fs::File::options()
+                    .write(true)
+                    .open(&path)
+                    .unwrap()
+                    .set_modified(modified)
+                    .unwrap();
             }
         }
-        std::fs::write(dir.join("zoo.cfg"), format!("dataDir={}\n", dir.join("data").display())).unwrap();
+        std::fs::write(
+            dir.join("zoo.cfg"),
+            format!("dataDir={}\n", dir.join("data").display()),
+        )
+        .unwrap();
         // Three are kept.
         let mut command = match &classes {
             Some(classes) => {
                 let mut command = Command::new("java");
-                command.args(["-cp", classes, "org.apache.zookeeper.server.PurgeTxnLog"]).arg(dir.join("data"));
+                command
+                    .args(["-cp", classes, "org.apache.zookeeper.server.PurgeTxnLog"])
+                    .arg(dir.join("data"));
                 command
             }
             None => command(&dir, "zkCleanup.sh", None),
         };
-        let output =
-            command.args(["-n", "3"]).env("ZOOCFGDIR", &dir).env("TZ", "UTC").env("LC_ALL", "C.UTF-8").output();
+        let output = command
+            .args(["-n", "3"])
+            .env("ZOOCFGDIR", &dir)
+            .env("TZ", "UTC")
+            .env("LC_ALL", "C.UTF-8")
+            .output();
         // The other two are removed. The log that covers the oldest kept snapshot stays.
         let output = output.unwrap();
-        let said = String::from_utf8(output.stdout).unwrap().replace(data.to_str().unwrap(), "DIR");
+        let said = String::from_utf8(output.stdout)
+            .unwrap()
+            .replace(data.to_str().unwrap(), "DIR");
         let mut said: Vec<&str> = said.lines().collect();
         said.sort_unstable();
         let line = |name| format!("Removing file: Nov 24, 2026, 1:23:10 AM\tDIR/{name}");
@@ -338,14 +478,35 @@ fn cleanup_removes_and_lists_the_same_files_as_zookeeper() {
             (expected.iter().map(String::as_str).collect(), Some(0)),
             "{classes:?}"
         );
-        let mut left: Vec<_> = std::fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+        let mut left: Vec<_> = std::fs::read_dir(&data)
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name())
+            .collect();
         left.sort_unstable();
-        assert_eq!(left, ["log.11", "log.9", "log.d", "snapshot.11", "snapshot.9", "snapshot.d"]);
+        assert_eq!(
+            left,
+            [
+                "log.11",
+                "log.9",
+                "log.d",
+                "snapshot.11",
+                "snapshot.9",
+                "snapshot.d"
+            ]
+        );
     }
     // A separate dataLogDir is purged too.
     let dir = scratch.0.join("apart");
     std::fs::create_dir_all(&dir).unwrap();
     std::fs::write(dir.join("zoo.cfg"), "dataLogDir=/nowhere\ndataDir=/\n").unwrap();
-    let output = command(&dir, "zkCleanup.sh", None).arg("--config").arg(&dir).args(["-n", "3"]).output().unwrap();
-    assert_eq!(String::from_utf8_lossy(&output.stderr), "Path '/nowhere' does not exist. \n");
+    let output = command(&dir, "zkCleanup.sh", None)
+        .arg("--config")
+        .arg(&dir)
+        .args(["-n", "3"])
+        .output()
+        .unwrap();
+    assert_eq!(
+        String::from_utf8_lossy(&output.stderr),
+        "Path '/nowhere' does not exist. \n"
+    );
 }

@@ -25,17 +25,31 @@ fn with_own_mounts(test: fn()) {
         command.arg(flags);
         command
     };
-    let works = |flags: &&str| unshare(flags).arg("true").output().is_ok_and(|output| output.status.success());
+    let works = |flags: &&str| {
+        unshare(flags)
+            .arg("true")
+            .output()
+            .is_ok_and(|output| output.status.success())
+    };
     let Some(flags) = ["-m", "-rm"].into_iter().find(works) else {
         return skip(&format!("{name}: needs a mount namespace"));
     };
     let scratch = Scratch::new("mounts");
     let mut command = unshare(flags);
-    command.arg(std::env::current_exe().unwrap()).args(["--ignored", "--exact", &name]);
-    let output = command.env(IN_NAMESPACE, "1").env("TMPDIR", &scratch.0).output().unwrap();
+    command
+        .arg(std::env::current_exe().unwrap())
+        .args(["--ignored", "--exact", &name]);
+    let output = command
+        .env(IN_NAMESPACE, "1")
+        .env("TMPDIR", &scratch.0)
+        .output()
+        .unwrap();
     // Indented, so that `./test` does not count the child's result as another one.
     let text = String::from_utf8_lossy(&output.stdout).replace('\n', "\n    ");
-    assert!(output.status.success() && text.contains("1 passed"), "{text}");
+    assert!(
+        output.status.success() && text.contains("1 passed"),
+        "{text}"
+    );
 }
 
 fn mount(dir: PathBuf) -> PathBuf {
@@ -44,13 +58,24 @@ fn mount(dir: PathBuf) -> PathBuf {
 
 fn mount_with(dir: PathBuf, options: &str) -> PathBuf {
     fs::create_dir_all(&dir).unwrap();
-    assert!(Command::new("mount").args(["-t", "tmpfs", "-o", options, "tmpfs"]).arg(&dir).status().unwrap().success());
+    assert!(
+        Command::new("mount")
+            .args(["-t", "tmpfs", "-o", options, "tmpfs"])
+            .arg(&dir)
+            .status()
+            .unwrap()
+            .success()
+    );
     dir
 }
 
 /// Another program takes every free byte.
 fn fill(dir: &Path) {
-    let mut file = File::options().create(true).append(true).open(dir.join("filler")).unwrap();
+    let mut file = File::options()
+        .create(true)
+        .append(true)
+        .open(dir.join("filler"))
+        .unwrap();
     while file.write_all(&[1; 4096]).is_ok() {}
 }
 
@@ -59,21 +84,32 @@ fn unfill(dir: &Path) {
 }
 
 fn cleanup(dirs: &[&Path]) -> (bool, String) {
-    let output =
-        Command::new(env!("CARGO_BIN_EXE_oxkeeper")).arg("cleanup").args(dirs).args(["-n", "3"]).output().unwrap();
-    (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    let output = Command::new(env!("CARGO_BIN_EXE_oxkeeper"))
+        .arg("cleanup")
+        .args(dirs)
+        .args(["-n", "3"])
+        .output()
+        .unwrap();
+    (
+        output.status.success(),
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+    )
 }
 
 fn files(dir: &Path, prefix: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir.join("version-2")).unwrap().flatten();
-    let mut paths: Vec<_> =
-        entries.filter(|e| e.file_name().to_string_lossy().starts_with(prefix)).map(|e| e.path()).collect();
+    let mut paths: Vec<_> = entries
+        .filter(|e| e.file_name().to_string_lossy().starts_with(prefix))
+        .map(|e| e.path())
+        .collect();
     paths.sort();
     paths
 }
 
 fn is_accepted<T>(result: Result<T, ClientError>) -> bool {
-    result.inspect_err(|error| assert!(error.is(ErrorCode::NotReadOnly), "{error}")).is_ok()
+    result
+        .inspect_err(|error| assert!(error.is(ErrorCode::NotReadOnly), "{error}"))
+        .is_ok()
 }
 
 fn rewrite(client: &Client) -> bool {
@@ -82,7 +118,9 @@ fn rewrite(client: &Client) -> bool {
 
 /// Returns how many writes were accepted.
 fn rewrite_until_refused(client: &Client) -> usize {
-    (0..2 * WRITES_PER_VOLUME).find(|_| !rewrite(client)).expect("a write is refused")
+    (0..2 * WRITES_PER_VOLUME)
+        .find(|_| !rewrite(client))
+        .expect("a write is refused")
 }
 
 fn create(client: &Client, paths: &[&str]) {
@@ -93,7 +131,9 @@ fn create(client: &Client, paths: &[&str]) {
 
 fn metric(port: u16, series: &str) -> f64 {
     let text = ask(port, "GET /metrics HTTP/1.0\r\n\r\n");
-    text.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok()).expect(series)
+    text.lines()
+        .find_map(|line| line.strip_prefix(series)?.trim().parse().ok())
+        .expect(series)
 }
 
 /// Three servers on their own volumes, with the leader first.
@@ -125,25 +165,50 @@ fn a_full_server_refuses_growth_serves_the_rest_and_resumes_after_cleanup() {
         assert!(rewrite_until_refused(&client) > WRITES_PER_VOLUME * 3 / 4);
 
         fill(&data);
-        eventually("the metrics show it", || metric(port, r#"oxkeeper_disk_free_bytes{dir="dataLogDir"}"#) < 1e5);
+        eventually("the metrics show it", || {
+            metric(port, r#"oxkeeper_disk_free_bytes{dir="dataLogDir"}"#) < 1e5
+        });
         assert_eq!(metric(port, "oxkeeper_disk_full"), 1.0);
         let zxid = client.last_zxid();
-        let delete = || MultiOp::Delete(DeleteRequest { path: "/b".into(), version: -1 });
-        let set = MultiOp::SetData(SetDataRequest { path: "/a".into(), data: Some(&[7; VALUE_BYTES]), version: -1 });
+        let delete = || {
+            MultiOp::Delete(DeleteRequest {
+                path: "/b".into(),
+                version: -1,
+            })
+        };
+        let set = MultiOp::SetData(SetDataRequest {
+            path: "/a".into(),
+            data: Some(&[7; VALUE_BYTES]),
+            version: -1,
+        });
         assert!(!is_accepted(client.multi(&[delete(), set])));
-        assert!(!is_accepted(client.create("/c", [7; VALUE_BYTES], CreateMode::Ephemeral)));
-        assert_eq!(client.last_zxid(), zxid, "refusals take no space in the log");
+        assert!(!is_accepted(client.create(
+            "/c",
+            [7; VALUE_BYTES],
+            CreateMode::Ephemeral
+        )));
+        assert_eq!(
+            client.last_zxid(),
+            zxid,
+            "refusals take no space in the log"
+        );
         client.create("/c", "", CreateMode::Ephemeral).unwrap();
         client.multi(&[delete()]).unwrap();
         let other = server.client();
         other.delete("/a", -1).unwrap();
-        assert_eq!(other.get("/node", false).unwrap().0.unwrap().len(), VALUE_BYTES);
+        assert_eq!(
+            other.get("/node", false).unwrap().0.unwrap().len(),
+            VALUE_BYTES
+        );
         other.close().unwrap();
 
         eventually("cleanup succeeds", || cleanup(&[&data]).0);
         eventually("writes resume", || rewrite(&client));
         let log = server.stop().join("\n");
-        assert!(log.contains("is full: ") && log.contains("refusing creates and updates"), "{log}");
+        assert!(
+            log.contains("is full: ") && log.contains("refusing creates and updates"),
+            "{log}"
+        );
     });
 }
 
@@ -154,15 +219,28 @@ fn autopurge_frees_one_volume_or_two_in_time() {
         for has_log_volume in [false, true] {
             let scratch = Scratch::new("autopurge");
             let data = mount(scratch.0.join("data"));
-            let logs = if has_log_volume { mount(scratch.0.join("logs")) } else { data };
-            let config = scratch.config(&format!("autopurge.purgeInterval=24\ndataLogDir={}", logs.display()));
+            let logs = if has_log_volume {
+                mount(scratch.0.join("logs"))
+            } else {
+                data
+            };
+            let config = scratch.config(&format!(
+                "autopurge.purgeInterval=24\ndataLogDir={}",
+                logs.display()
+            ));
             let server = Single::start(&config);
             let client = server.client();
             create(&client, &["/node"]);
             // A starved space thread may cause a refusal, but never a lasting one.
-            (0..3 * WRITES_PER_VOLUME).for_each(|_| eventually("the write is accepted", || rewrite(&client)));
+            (0..3 * WRITES_PER_VOLUME)
+                .for_each(|_| eventually("the write is accepted", || rewrite(&client)));
             drop((client, server));
-            let version = Single::start(&config).client().get("/node", false).unwrap().1.version;
+            let version = Single::start(&config)
+                .client()
+                .get("/node", false)
+                .unwrap()
+                .1
+                .version;
             assert_eq!(version as usize, 3 * WRITES_PER_VOLUME);
         }
     });
@@ -174,7 +252,9 @@ fn a_full_snapshot_volume_stops_growth_too() {
     with_own_mounts(|| {
         let scratch = Scratch::new("snapshots");
         let data = mount(scratch.0.join("data"));
-        let server = Single::start(&scratch.config(&format!("dataLogDir={}", scratch.0.join("logs").display())));
+        let server = Single::start(
+            &scratch.config(&format!("dataLogDir={}", scratch.0.join("logs").display())),
+        );
         let client = server.client();
         create(&client, &["/node"]);
         fill(&data);
@@ -185,14 +265,25 @@ fn a_full_snapshot_volume_stops_growth_too() {
 }
 
 /// Leaves a stopped server with one snapshot and several logs on a volume without a free byte.
-fn stopped_on_a_full_disk(scratch: &Scratch, lines: &str) -> (PathBuf, PathBuf, impl Fn(&Single) + use<>) {
-    let (data, config) =
-        (mount(scratch.0.join("data")), scratch.config(&format!("extendedTypesEnabled=true\n{lines}")));
+fn stopped_on_a_full_disk(
+    scratch: &Scratch,
+    lines: &str,
+) -> (PathBuf, PathBuf, impl Fn(&Single) + use<>) {
+    let (data, config) = (
+        mount(scratch.0.join("data")),
+        scratch.config(&format!("extendedTypesEnabled=true\n{lines}")),
+    );
     let server = Single::start(&config);
     let client = server.client();
     create(&client, &["/node"]);
     client
-        .create_ttl("/ttl", None, &oxkeeper_types::acl::open_acl(), CreateMode::PersistentWithTtl, 3_600_000)
+        .create_ttl(
+            "/ttl",
+            None,
+            &oxkeeper_types::acl::open_acl(),
+            CreateMode::PersistentWithTtl,
+            3_600_000,
+        )
         .unwrap();
     assert!((0..WRITES_PER_VOLUME / 3).all(|_| rewrite(&client)));
     let before = (tree(&client), client.get("/node", false).unwrap().1);
@@ -202,7 +293,10 @@ fn stopped_on_a_full_disk(scratch: &Scratch, lines: &str) -> (PathBuf, PathBuf, 
     fill(&data);
     (data, config, move |server: &Single| {
         let client = server.client();
-        assert!((tree(&client), client.get("/node", false).unwrap().1) == before, "the data has changed");
+        assert!(
+            (tree(&client), client.get("/node", false).unwrap().1) == before,
+            "the data has changed"
+        );
         eventually("writes resume", || rewrite(&client));
     })
 }
@@ -214,19 +308,30 @@ fn cleanup_frees_a_disk_without_a_free_byte_while_a_start_waits() {
         let scratch = Scratch::new("cleanup");
         let (data, config, check) = stopped_on_a_full_disk(&scratch, "");
         let logs = files(&data, "log.");
-        let as_zookeeper_would = File::options().append(true).open(logs.last().unwrap()).unwrap();
+        let as_zookeeper_would = File::options()
+            .append(true)
+            .open(logs.last().unwrap())
+            .unwrap();
         let (is_freed, text) = cleanup(&[&data]);
-        assert!(!is_freed && text.contains("another server") && files(&data, "log.") == logs, "{text}");
+        assert!(
+            !is_freed && text.contains("another server") && files(&data, "log.") == logs,
+            "{text}"
+        );
         drop(as_zookeeper_would);
 
         let mut waiting = server(&[config.to_str().unwrap()]).spawn().unwrap();
-        let mut lines = BufReader::new(waiting.stderr.take().unwrap()).lines().map_while(Result::ok);
+        let mut lines = BufReader::new(waiting.stderr.take().unwrap())
+            .lines()
+            .map_while(Result::ok);
         let has_waited = lines.any(|line| line.contains("waits before it starts"));
         let (is_freed, text) = cleanup(&[&data]);
         let has_started = is_freed && lines.any(|line| line.contains("binding to port"));
         waiting.kill().unwrap();
         waiting.wait().unwrap();
-        assert!(has_waited && has_started && text.contains("Moved it to"), "{text}");
+        assert!(
+            has_waited && has_started && text.contains("Moved it to"),
+            "{text}"
+        );
         assert!(files(&data, "log.").is_empty() && !files(&data, "snapshot.")[0].is_symlink());
         check(&Single::start(&config));
     });
@@ -239,10 +344,16 @@ fn cleanup_removes_the_partial_snapshots_that_a_full_disk_leaves() {
         let scratch = Scratch::new("partial");
         let (data, config, check) = stopped_on_a_full_disk(&scratch, "");
         // ZooKeeper writes to the final name.
-        let partial = ["snapshot.20", ".snapshot.30.0.tmp"].map(|name| data.join("version-2").join(name));
-        partial.iter().for_each(|path| drop(File::create(path).unwrap()));
+        let partial =
+            ["snapshot.20", ".snapshot.30.0.tmp"].map(|name| data.join("version-2").join(name));
+        partial
+            .iter()
+            .for_each(|path| drop(File::create(path).unwrap()));
         let (is_freed, text) = cleanup(&[&data]);
-        assert!(is_freed && partial.iter().all(|path| !path.exists()), "{text}");
+        assert!(
+            is_freed && partial.iter().all(|path| !path.exists()),
+            "{text}"
+        );
         check(&Single::start(&config));
     });
 }
@@ -258,13 +369,19 @@ fn cleanup_frees_a_stopped_member_that_then_rejoins_intact() {
         trio.kill(full);
         fill(&trio.data(full));
         let (is_freed, text) = cleanup(&[&trio.data(full)]);
-        assert!(is_freed && files(&trio.data(full), "log.").is_empty(), "{text}");
+        assert!(
+            is_freed && files(&trio.data(full), "log.").is_empty(),
+            "{text}"
+        );
         // A degraded member could not form this quorum.
         trio.kill(leader);
         for _ in 0..2 {
             trio.start_again(full);
             trio.wait_for_leader(2);
-            assert_eq!(trio.client(full).get("/node", false).unwrap().1.version as usize, WRITES_PER_VOLUME / 3);
+            assert_eq!(
+                trio.client(full).get("/node", false).unwrap().1.version as usize,
+                WRITES_PER_VOLUME / 3
+            );
             trio.kill(full);
         }
     });
@@ -277,7 +394,10 @@ fn cleanup_completes_an_interrupted_run() {
         let scratch = Scratch::new("interrupted");
         let (data, config, check) = stopped_on_a_full_disk(&scratch, "");
         assert!(cleanup(&[&data]).0);
-        let (link, staged) = (files(&data, "snapshot.").remove(0), scratch.0.join("oxkeeper-cleanup-1"));
+        let (link, staged) = (
+            files(&data, "snapshot.").remove(0),
+            scratch.0.join("oxkeeper-cleanup-1"),
+        );
         fs::create_dir(&staged).unwrap();
         fs::copy(&link, staged.join("snapshot")).unwrap();
         fs::remove_file(&link).unwrap();
@@ -309,10 +429,21 @@ fn cleanup_keeps_and_names_what_it_must_not_delete() {
         fs::write(replaced.join("log.1"), vec![1; 2 << 20]).unwrap();
         fill(&data);
         let logs = files(&data, "log.");
-        File::options().write(true).open(&logs[0]).unwrap().write_all(&[9; 100]).unwrap();
+        File::options()
+            .write(true)
+            .open(&logs[0])
+            .unwrap()
+            .write_all(&[9; 100])
+            .unwrap();
         let (is_freed, text) = cleanup(&[&data]);
-        assert!(!is_freed && text.contains("replaced-1 holds 2048 KiB"), "{text}");
-        assert!(files(&data, "log.") == logs && replaced.join("log.1").exists(), "{text}");
+        assert!(
+            !is_freed && text.contains("replaced-1 holds 2048 KiB"),
+            "{text}"
+        );
+        assert!(
+            files(&data, "log.") == logs && replaced.join("log.1").exists(),
+            "{text}"
+        );
     });
 }
 
@@ -334,14 +465,20 @@ fn one_full_member_stops_no_writes() {
         let client = trio.client(trio.wait_for_leader(3).0);
         eventually("it uses up its reserve", || {
             // Snapshots and purges cannot keep up with a growing tree.
-            client.create("/n", [7; VALUE_BYTES], CreateMode::PersistentSequential).unwrap();
-            trio.log(full).contains("the reserve is used up") || client.children("/", false).unwrap().0.len() > 40
+            client
+                .create("/n", [7; VALUE_BYTES], CreateMode::PersistentSequential)
+                .unwrap();
+            trio.log(full).contains("the reserve is used up")
+                || client.children("/", false).unwrap().0.len() > 40
         });
-        eventually("it waits", || trio.log(full).contains("the reserve is used up"));
+        eventually("it waits", || {
+            trio.log(full).contains("the reserve is used up")
+        });
         assert!(rewrite(&client));
         unfill(&trio.data(full));
         eventually("it catches up", || {
-            trio.ask(full, "srvr").contains(&format!("Zxid: {:#x}\n", client.last_zxid().0))
+            trio.ask(full, "srvr")
+                .contains(&format!("Zxid: {:#x}\n", client.last_zxid().0))
         });
     });
 }
@@ -353,17 +490,26 @@ fn a_full_majority_makes_every_member_refuse_growth() {
         let (trio, ids) = trio("");
         let clients = ids.map(|id| trio.client(id));
         ids[1..].iter().for_each(|id| fill(&trio.data(*id)));
-        eventually("all refuse", || ids.iter().all(|id| trio.log(*id).contains("refusing creates and updates")));
+        eventually("all refuse", || {
+            ids.iter()
+                .all(|id| trio.log(*id).contains("refusing creates and updates"))
+        });
         clients[1].delete("/old", -1).unwrap();
         let zxid = clients[1].last_zxid();
         for client in &clients {
             assert!(!rewrite(client));
-            assert_eq!(client.last_zxid(), zxid, "refusals take no space in the log");
+            assert_eq!(
+                client.last_zxid(),
+                zxid,
+                "refusals take no space in the log"
+            );
         }
         trio.client(ids[2]).close().unwrap();
 
         unfill(&trio.data(ids[1]));
-        clients.iter().for_each(|client| eventually("writes resume", || rewrite(client)));
+        clients
+            .iter()
+            .for_each(|client| eventually("writes resume", || rewrite(client)));
     });
 }
 
@@ -377,12 +523,25 @@ fn a_volume_without_inodes_is_full_and_its_log_still_rolls() {
         let client = server.client();
         create(&client, &["/node"]);
         assert!(rewrite(&client));
-        let fillers = Vec::from_iter((0..).map(|n| data.join(format!("f{n}"))).take_while(|f| File::create(f).is_ok()));
-        eventually("it names the cause", || server.said().iter().any(|line| line.contains("it has no free inodes")));
+        let fillers = Vec::from_iter(
+            (0..)
+                .map(|n| data.join(format!("f{n}")))
+                .take_while(|f| File::create(f).is_ok()),
+        );
+        eventually("it names the cause", || {
+            server
+                .said()
+                .iter()
+                .any(|line| line.contains("it has no free inodes"))
+        });
         assert!(!rewrite(&client));
         client.delete("/node", -1).unwrap();
-        fillers.iter().for_each(|file| fs::remove_file(file).unwrap());
-        eventually("writes resume", || is_accepted(client.create("/again", [7; VALUE_BYTES], CreateMode::Persistent)));
+        fillers
+            .iter()
+            .for_each(|file| fs::remove_file(file).unwrap());
+        eventually("writes resume", || {
+            is_accepted(client.create("/again", [7; VALUE_BYTES], CreateMode::Persistent))
+        });
     });
 }
 
@@ -392,16 +551,23 @@ fn little_data_needs_little_of_a_large_shared_volume() {
     with_own_mounts(|| {
         let scratch = Scratch::new("shared");
         let data = mount_with(scratch.0.join("data"), "size=512m");
-        let (filler, config) = (File::create(data.join("filler")).unwrap(), scratch.config("snapCount=2"));
+        let (filler, config) = (
+            File::create(data.join("filler")).unwrap(),
+            scratch.config("snapCount=2"),
+        );
         let server = Single::start(&config);
         let client = server.client();
         create(&client, &["/node"]);
-        eventually("it has snapshots", || client.set("/node", "", -1).is_ok() && files(&data, "snapshot.").len() > 5);
+        eventually("it has snapshots", || {
+            client.set("/node", "", -1).is_ok() && files(&data, "snapshot.").len() > 5
+        });
         drop(client);
         server.stop();
         rustix::fs::fallocate(&filler, rustix::fs::FallocateFlags::empty(), 0, 470 << 20).unwrap();
         let kept = files(&data, "snapshot.");
-        let server = Single::start(&scratch.config("autopurge.purgeInterval=24\nautopurge.snapRetainCount=100"));
+        let server = Single::start(
+            &scratch.config("autopurge.purgeInterval=24\nautopurge.snapRetainCount=100"),
+        );
         assert!(rewrite(&server.client()));
         server.stop();
         assert!(kept.iter().all(|file| file.exists()));

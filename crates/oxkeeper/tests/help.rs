@@ -4,7 +4,11 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 fn run(words: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_oxkeeper")).args(words).env_clear().output().unwrap()
+    Command::new(env!("CARGO_BIN_EXE_oxkeeper"))
+        .args(words)
+        .env_clear()
+        .output()
+        .unwrap()
 }
 
 fn stdout(words: &[&str]) -> String {
@@ -16,17 +20,28 @@ fn stdout(words: &[&str]) -> String {
 fn subcommands() -> Vec<String> {
     let help = stdout(&["--help"]);
     let lines = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let names: Vec<_> = lines.map_while(|line| line.split_whitespace().next()).filter(|name| *name != "help").collect();
-    assert!(names.contains(&"server") && names.contains(&"snapshot"), "{help}");
+    let names: Vec<_> = lines
+        .map_while(|line| line.split_whitespace().next())
+        .filter(|name| *name != "help")
+        .collect();
+    assert!(
+        names.contains(&"server") && names.contains(&"snapshot"),
+        "{help}"
+    );
     names.into_iter().map(str::to_owned).collect()
 }
 
 #[test]
 fn every_subcommand_has_help_with_an_example() {
     for name in subcommands() {
-        assert!(stdout(&[&name, "--help"]).contains(&format!("oxkeeper {name}")), "{name}");
+        assert!(
+            stdout(&[&name, "--help"]).contains(&format!("oxkeeper {name}")),
+            "{name}"
+        );
         let help = stdout(&["help", &name]);
-        let example = help.split_once("Example").map_or("", |(_, example)| example);
+        let example = help
+            .split_once("Example")
+            .map_or("", |(_, example)| example);
         assert!(example.contains(&format!("oxkeeper {name}")), "{help}");
     }
 }
@@ -36,7 +51,10 @@ fn a_tool_without_arguments_prints_its_help_and_fails() {
     for (name, status) in [("snapshot-compare", 2), ("cleanup", 1), ("verify", 3)] {
         let output = run(&[name]);
         assert_eq!(output.status.code(), Some(status));
-        assert_eq!(String::from_utf8(output.stderr).unwrap(), stdout(&[name, "--help"]));
+        assert_eq!(
+            String::from_utf8(output.stderr).unwrap(),
+            stdout(&[name, "--help"])
+        );
     }
 }
 
@@ -47,10 +65,24 @@ fn completions_and_man_pages_cover_every_subcommand() {
     stdout(&["man", dir.to_str().unwrap()]);
     let scripts = ["bash", "zsh", "fish"].map(|shell| stdout(&["completions", shell]));
     for name in subcommands() {
-        assert!(std::fs::read_to_string(dir.join(format!("oxkeeper-{name}.1"))).unwrap().contains("Example"));
-        assert!(scripts.iter().all(|script| script.contains(&name) && script.contains("log-dir")), "{name}");
+        assert!(
+            std::fs::read_to_string(dir.join(format!("oxkeeper-{name}.1")))
+                .unwrap()
+                .contains("Example")
+        );
+        assert!(
+            scripts
+                .iter()
+                .all(|script| script.contains(&name) && script.contains("log-dir")),
+            "{name}"
+        );
     }
-    assert_eq!(run(&["man", dir.join("oxkeeper.1").to_str().unwrap()]).status.code(), Some(1));
+    assert_eq!(
+        run(&["man", dir.join("oxkeeper.1").to_str().unwrap()])
+            .status
+            .code(),
+        Some(1)
+    );
 }
 
 #[test]
@@ -58,15 +90,24 @@ fn the_command_reference_is_up_to_date() {
     let marker = "<!-- Generated from here on: UPDATE_DOCS=1 cargo test -p oxkeeper --test process help -->\n";
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/commands.md");
     let page = std::fs::read_to_string(&path).unwrap();
-    let mut expected = format!("{}{marker}", page.split_once(marker).expect("the page has the marker").0);
+    let mut expected = format!(
+        "{}{marker}",
+        page.split_once(marker).expect("the page has the marker").0
+    );
     for name in subcommands() {
-        let help: String = stdout(&["help", &name]).lines().flat_map(|line| [line.trim_end(), "\n"]).collect();
+        let help: String = stdout(&["help", &name])
+            .lines()
+            .flat_map(|line| [line.trim_end(), "\n"])
+            .collect();
         expected += &format!("\n## oxkeeper {name}\n\n```text\n{help}```\n");
     }
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(&path, expected).unwrap();
     } else {
-        assert!(page == expected, "docs/reference/commands.md is stale. {marker}");
+        assert!(
+            page == expected,
+            "docs/reference/commands.md is stale. {marker}"
+        );
     }
 }
 

@@ -5,7 +5,9 @@ use oxkeeper_client::{Client, CreateMode, ErrorCode, blocking};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn linearizable_reads_are_current_and_fail_without_a_quorum() {
-    let mut trio = Trio::new("linearizable", |_, text, _| text + "readonlymode.enabled=true\n");
+    let mut trio = Trio::new("linearizable", |_, text, _| {
+        text + "readonlymode.enabled=true\n"
+    });
     (1..=3).for_each(|id| trio.start_again(id));
     let (leader, followers) = trio.wait_for_leader(3);
     let (writer, port) = (trio.client(leader), trio.port(followers[0]));
@@ -14,21 +16,59 @@ async fn linearizable_reads_are_current_and_fail_without_a_quorum() {
     let reader = Client::connect(&host).await.unwrap();
     for _ in 0..20 {
         let written = writer.set("/a", b"new", -1).unwrap();
-        assert_eq!(reader.linearizable(|client| client.get("/a")).await.unwrap().1, written);
+        assert_eq!(
+            reader
+                .linearizable(|client| client.get("/a"))
+                .await
+                .unwrap()
+                .1,
+            written
+        );
     }
-    assert!(shell::run(port, trio.dir(), &["get", "--linearizable", "/a"], b"").ok().ends_with("new\n"));
+    assert!(
+        shell::run(port, trio.dir(), &["get", "--linearizable", "/a"], b"")
+            .ok()
+            .ends_with("new\n")
+    );
 
     trio.kill(leader);
     trio.kill(followers[1]);
     eventually("read-only mode", || ask(port, "isro") == "ro");
     let reader = Client::builder().read_only().connect(&host).await.unwrap();
     reader.get("/a").await.unwrap();
-    assert!(reader.linearizable(|client| client.get("/a")).await.unwrap_err().is(ErrorCode::NotReadOnly));
-    let reader = blocking::Client::connect(&host, blocking::Options { read_only: true, ..Default::default() }).unwrap();
-    assert!(reader.linearizable(|client| client.get("/a", false)).unwrap_err().is(ErrorCode::NotReadOnly));
+    assert!(
+        reader
+            .linearizable(|client| client.get("/a"))
+            .await
+            .unwrap_err()
+            .is(ErrorCode::NotReadOnly)
+    );
+    let reader = blocking::Client::connect(
+        &host,
+        blocking::Options {
+            read_only: true,
+            ..Default::default()
+        },
+    )
+    .unwrap();
+    assert!(
+        reader
+            .linearizable(|client| client.get("/a", false))
+            .unwrap_err()
+            .is(ErrorCode::NotReadOnly)
+    );
     for command in ["get", "ls", "stat"] {
         shell::run(port, trio.dir(), &["-r", command, "/a"], b"").ok();
-        let ran = shell::run(port, trio.dir(), &["-r", command, "--linearizable", "/a"], b"");
-        assert!(ran.code != 0 && ran.err.contains("Not a read-only call"), "{}", ran.err);
+        let ran = shell::run(
+            port,
+            trio.dir(),
+            &["-r", command, "--linearizable", "/a"],
+            b"",
+        );
+        assert!(
+            ran.code != 0 && ran.err.contains("Not a read-only call"),
+            "{}",
+            ran.err
+        );
     }
 }

@@ -4,7 +4,9 @@ use crate::processes::*;
 use oxkeeper_client::CreateMode;
 
 fn start(name: &str, lines: &str) -> Trio {
-    let mut trio = Trio::new(name, |_, text, _| text + "localSessionsEnabled=true\n" + lines);
+    let mut trio = Trio::new(name, |_, text, _| {
+        text + "localSessionsEnabled=true\n" + lines
+    });
     (1..=3).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(3);
     trio
@@ -18,8 +20,13 @@ fn sessions_are_reported_as_local_until_their_upgrade() {
         client.set("/", b"", -1).unwrap();
         assert!(trio.ask(id, "mntr").contains("zk_local_sessions\t1\n"));
         let dump = trio.ask(id, "dump");
-        assert!(dump.contains("Local Session Sets (1)/(1):") && dump.contains("\nGlobal Session"), "{dump}");
-        client.create("/e", b"", CreateMode::EphemeralSequential).unwrap();
+        assert!(
+            dump.contains("Local Session Sets (1)/(1):") && dump.contains("\nGlobal Session"),
+            "{dump}"
+        );
+        client
+            .create("/e", b"", CreateMode::EphemeralSequential)
+            .unwrap();
         assert!(trio.ask(id, "mntr").contains("zk_local_sessions\t0\n"));
     }
 }
@@ -30,5 +37,8 @@ fn a_local_session_costs_its_own_throttle_weight() {
                  connection_throttle_fill_time=10000000\nconnection_throttle_local_session_weight=2\n";
     let trio = start("local-weight", lines);
     let _client = trio.client(1);
-    assert!(trio.ask(1, "mntr").contains("zk_min_connection_token_deficit\t2\n"));
+    assert!(
+        trio.ask(1, "mntr")
+            .contains("zk_min_connection_token_deficit\t2\n")
+    );
 }

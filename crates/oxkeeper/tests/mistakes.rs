@@ -29,10 +29,16 @@ impl Ensemble {
                 "{text}metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n\
                  metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={}\n{}",
                 metrics_ports[id - 1],
-                lines.replace("{log}", &trio.dir().join(format!("txnlog{id}")).to_string_lossy())
+                lines.replace(
+                    "{log}",
+                    &trio.dir().join(format!("txnlog{id}")).to_string_lossy()
+                )
             )
         });
-        Ensemble { trio, metrics_ports }
+        Ensemble {
+            trio,
+            metrics_ports,
+        }
     }
 
     /// Running, with one node and an identity on all three.
@@ -56,7 +62,9 @@ impl Ensemble {
     /// Waits until `serving` servers serve, and creates a node.
     pub fn create(&self, serving: usize, path: &str) {
         let (leader, _) = self.wait_for_leader(serving);
-        self.client(leader).create(path, b"", CreateMode::Persistent).unwrap();
+        self.client(leader)
+            .create(path, b"", CreateMode::Persistent)
+            .unwrap();
     }
 
     pub fn all_serve(&self, expected: &[&str]) {
@@ -65,37 +73,68 @@ impl Ensemble {
     }
 
     pub fn metric(&self, id: usize, name: &str) -> Option<f64> {
-        let (mut socket, mut text) =
-            (TcpStream::connect(("127.0.0.1", self.metrics_ports[id - 1])).ok()?, String::new());
-        socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").and_then(|()| socket.read_to_string(&mut text)).ok()?;
-        text.lines().find(|line| line.starts_with(name))?.rsplit_once(' ')?.1.parse().ok()
+        let (mut socket, mut text) = (
+            TcpStream::connect(("127.0.0.1", self.metrics_ports[id - 1])).ok()?,
+            String::new(),
+        );
+        socket
+            .write_all(b"GET /metrics HTTP/1.0\r\n\r\n")
+            .and_then(|()| socket.read_to_string(&mut text))
+            .ok()?;
+        text.lines()
+            .find(|line| line.starts_with(name))?
+            .rsplit_once(' ')?
+            .1
+            .parse()
+            .ok()
     }
 
     pub fn wait_for_metric(&self, id: usize, name: &str) {
-        eventually(&format!("{name} of server {id} moves"), || self.metric(id, name) > Some(0.0));
+        eventually(&format!("{name} of server {id} moves"), || {
+            self.metric(id, name) > Some(0.0)
+        });
     }
 
     /// Runs the command with this option that server `id` has last advised.
     pub fn follow_advice(&self, id: usize, option: &str) {
         let start = format!("oxkeeper resolve {option}");
         self.wait_for_log(id, &start);
-        sh(self.dir(), self.log(id).rsplit('`').find(|text| text.starts_with(&start)).unwrap());
+        sh(
+            self.dir(),
+            self.log(id)
+                .rsplit('`')
+                .find(|text| text.starts_with(&start))
+                .unwrap(),
+        );
     }
 
     /// Runs a stopped member without its server lines, and creates a node there.
     pub fn run_standalone(&self, id: usize, path: &str) {
         let config = self.dir().join("standalone.cfg");
-        std::fs::write(&config, format!("clientPort=0\npreAllocSize=64\ndataDir={}\n", self.data(id).display()))
-            .unwrap();
+        std::fs::write(
+            &config,
+            format!(
+                "clientPort=0\npreAllocSize=64\ndataDir={}\n",
+                self.data(id).display()
+            ),
+        )
+        .unwrap();
         let server = Single::start(&config);
-        server.client().create(path, b"", CreateMode::Persistent).unwrap();
+        server
+            .client()
+            .create(path, b"", CreateMode::Persistent)
+            .unwrap();
         server.stop();
     }
 }
 
 fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = BTreeMap::new();
-    for path in std::fs::read_dir(dir).into_iter().flatten().map(|entry| entry.unwrap().path()) {
+    for path in std::fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .map(|entry| entry.unwrap().path())
+    {
         match std::fs::read(&path) {
             Ok(bytes) => drop(all.insert(path, bytes)),
             Err(_) => all.extend(files(&path)),
@@ -106,10 +145,17 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 /// The `replaced-*` directories that have this path in a file.
 pub fn copies_with(dir: &Path, node: &str) -> Vec<PathBuf> {
-    let has_node = |bytes: &[u8]| bytes.windows(node.len()).any(|window| window == node.as_bytes());
-    let found =
-        files(dir).into_iter().filter(|(path, bytes)| path.to_string_lossy().contains("/replaced-") && has_node(bytes));
-    found.map(|(path, _)| path.parent().unwrap().to_owned()).collect()
+    let has_node = |bytes: &[u8]| {
+        bytes
+            .windows(node.len())
+            .any(|window| window == node.as_bytes())
+    };
+    let found = files(dir)
+        .into_iter()
+        .filter(|(path, bytes)| path.to_string_lossy().contains("/replaced-") && has_node(bytes));
+    found
+        .map(|(path, _)| path.parent().unwrap().to_owned())
+        .collect()
 }
 
 /// A stopped ensemble that holds /staging, in a later epoch than a new one.
@@ -138,26 +184,46 @@ fn a_foreign_volume_stays_out_until_the_operator_decides() {
         production.kill(&[1]);
         production.create(2, "/production/later");
         let data = production.data(1);
-        sh(&data, &format!("from={}/version-2; {copy}", staging.data(1).display()));
+        sh(
+            &data,
+            &format!("from={}/version-2; {copy}", staging.data(1).display()),
+        );
         production.start(&[1]);
         production.wait_for_log(1, "oxkeeper resolve --discard");
         production.wait_for_metric(1, "oxkeeper_foreign_messages_total");
         assert_eq!(production.mode(1), None);
-        assert_eq!(nodes(&production.client(2)), ["/production", "/production/later"]);
+        assert_eq!(
+            nodes(&production.client(2)),
+            ["/production", "/production/later"]
+        );
 
         // It has the highest epoch, and must not win the next election.
         production.kill(&[2, 3]);
         production.start(&[2, 3]);
-        eventually("the other two serve", || production.mode(2).is_some() && production.mode(3).is_some());
-        assert_eq!(nodes(&production.client(2)), ["/production", "/production/later"]);
+        eventually("the other two serve", || {
+            production.mode(2).is_some() && production.mode(3).is_some()
+        });
+        assert_eq!(
+            nodes(&production.client(2)),
+            ["/production", "/production/later"]
+        );
 
         let refused = try_sh(production.dir(), "oxkeeper rejoin zoo1.cfg");
-        assert!(String::from_utf8_lossy(&refused.stderr).contains("another server uses"), "{refused:?}");
+        assert!(
+            String::from_utf8_lossy(&refused.stderr).contains("another server uses"),
+            "{refused:?}"
+        );
         production.kill(&[1]);
         sh(production.dir(), "oxkeeper rejoin zoo1.cfg");
         production.start(&[1]);
         production.all_serve(&["/production", "/production/later"]);
-        sh(&data, &format!("oxkeeper verify {}", copies_with(&data, "/staging")[0].display()));
+        sh(
+            &data,
+            &format!(
+                "oxkeeper verify {}",
+                copies_with(&data, "/staging")[0].display()
+            ),
+        );
     }
 }
 
@@ -171,11 +237,17 @@ fn empty_servers_never_overwrite_the_last_copy() {
     ensemble.start(&[3]);
     ensemble.wait_for_log(3, "oxkeeper resolve --discard");
     assert_eq!(ensemble.mode(3), None);
-    eventually("srvr gives the advice", || ensemble.ask(3, "srvr").contains("Advice: server 1 has history"));
+    eventually("srvr gives the advice", || {
+        ensemble
+            .ask(3, "srvr")
+            .contains("Advice: server 1 has history")
+    });
 
     ensemble.kill(&[1, 2]);
     ensemble.follow_advice(3, "--keep");
-    eventually("it has restarted", || ensemble.log(3).matches("PeerState set to LOOKING").count() > 1);
+    eventually("it has restarted", || {
+        ensemble.log(3).matches("PeerState set to LOOKING").count() > 1
+    });
     ensemble.start(&[1]);
     ensemble.wait_for_leader(2);
     ensemble.wait_for_metric(3, "oxkeeper_possible_losses_total");
@@ -190,7 +262,10 @@ fn empty_servers_never_overwrite_the_last_copy() {
 fn an_emptied_server_does_not_help_a_lagging_one_to_a_quorum() {
     for setting in ["db.autocreate=true", "db.autocreate=false"] {
         let mut ensemble = Ensemble::new("replaced-disk", setting);
-        sh(ensemble.dir(), "touch data1/initialize data2/initialize data3/initialize");
+        sh(
+            ensemble.dir(),
+            "touch data1/initialize data2/initialize data3/initialize",
+        );
         ensemble.start(&[1, 2, 3]);
         ensemble.create(3, "/early");
         ensemble.all_serve(&["/early"]);
@@ -208,15 +283,21 @@ fn an_emptied_server_does_not_help_a_lagging_one_to_a_quorum() {
 
 #[test]
 fn a_copy_on_a_new_disk_votes_only_if_no_voter_can_have_more() {
-    let copy_to =
-        |id| format!("rm -r data{id}/version-2; mkdir data{id}/version-2; cp data3/version-2/* data{id}/version-2");
+    let copy_to = |id| {
+        format!(
+            "rm -r data{id}/version-2; mkdir data{id}/version-2; cp data3/version-2/* data{id}/version-2"
+        )
+    };
     let mut ensemble = Ensemble::with_node("copied-disk", "", "/early");
     ensemble.kill(&[3]);
     ensemble.create(2, "/late");
     ensemble.kill(&[1, 2]);
     sh(ensemble.dir(), &copy_to(2));
     ensemble.start(&[2, 3]);
-    ensemble.wait_for_log(3, "the data of server 2 was lost or replaced, and server 1 may hold more");
+    ensemble.wait_for_log(
+        3,
+        "the data of server 2 was lost or replaced, and server 1 may hold more",
+    );
     assert_eq!((ensemble.mode(2), ensemble.mode(3)), (None, None));
     ensemble.start(&[1]);
     ensemble.all_serve(&["/early", "/late"]);
@@ -244,7 +325,9 @@ fn a_member_that_returns_as_zookeeper_in_a_later_epoch_wins_no_election() {
     ensemble.start(&[1]);
     ensemble.wait_for_log(1, "server 3 went back to ZooKeeper");
     ensemble.start(&[2]);
-    eventually("the other two serve", || ensemble.mode(1).is_some() && ensemble.mode(2).is_some());
+    eventually("the other two serve", || {
+        ensemble.mode(1).is_some() && ensemble.mode(2).is_some()
+    });
     assert_eq!(nodes(&ensemble.client(1)), ["/a"]);
 }
 
@@ -279,7 +362,10 @@ fn a_diverged_member_keeps_a_copy_and_repairs_itself() {
         ensemble.all_serve(&["/0", "/1", "/2", "/shared"]);
         let copy = &copies_with(&ensemble.data(one), "/alone")[0];
         ensemble.wait_for_log(one, &copy.to_string_lossy());
-        sh(ensemble.dir(), &format!("oxkeeper hash {0} {0}", copy.display()));
+        sh(
+            ensemble.dir(),
+            &format!("oxkeeper hash {0} {0}", copy.display()),
+        );
     }
 }
 
@@ -294,9 +380,14 @@ fn members_with_equal_zxids_compare_their_digests() {
     );
     ensemble.run_standalone(1, "/majority");
     ensemble.run_standalone(3, "/minority");
-    sh(ensemble.dir(), "rm -r data2/version-2; cp -r data1/version-2 data2; rm data?/version-2/.history");
+    sh(
+        ensemble.dir(),
+        "rm -r data2/version-2; cp -r data1/version-2 data2; rm data?/version-2/.history",
+    );
     ensemble.start(&[1, 2]);
-    eventually("two voters are up", || ensemble.mode(1).is_some() && ensemble.mode(2).is_some());
+    eventually("two voters are up", || {
+        ensemble.mode(1).is_some() && ensemble.mode(2).is_some()
+    });
     ensemble.start(&[3]);
     ensemble.wait_for_metric(3, "oxkeeper_replaced_copies_total");
     ensemble.all_serve(&["/majority", "/shared"]);
@@ -311,7 +402,10 @@ fn writes_that_a_rolled_back_majority_lacks_are_kept() {
     ensemble.create(3, "/late");
     ensemble.all_serve(&["/early", "/late"]);
     ensemble.kill(&[1, 2, 3]);
-    sh(ensemble.dir(), "rm -r data1 data2; mv copy1 data1; mv copy2 data2");
+    sh(
+        ensemble.dir(),
+        "rm -r data1 data2; mv copy1 data1; mv copy2 data2",
+    );
     ensemble.start(&[1, 2]);
     ensemble.create(2, "/new");
     ensemble.start(&[3]);
@@ -326,7 +420,12 @@ fn ordinary_catch_ups_leave_no_copies() {
     let mut ensemble = Ensemble::with_node("catch-up", settings, "/a");
     for _ in 0..3 {
         let (leader, _) = ensemble.wait_for_leader(3);
-        let snapshots = |ensemble: &Ensemble| ensemble.log(leader).matches("installed the leader's snapshot").count();
+        let snapshots = |ensemble: &Ensemble| {
+            ensemble
+                .log(leader)
+                .matches("installed the leader's snapshot")
+                .count()
+        };
         let before = snapshots(&ensemble);
         ensemble.kill(&[leader]);
         let client = ensemble.client(ensemble.wait_for_leader(2).0);
@@ -370,8 +469,14 @@ fn a_start_without_one_of_its_volumes_changes_nothing() {
     let mut ensemble = Ensemble::with_node("unmounted", "dataLogDir={log}\n", "/a");
     ensemble.trio.stop();
     let other = Ensemble::with_node("other-logs", "dataLogDir={log}\n", "/b");
-    sh(ensemble.dir(), "mv data2/version-2 snapshots; mv txnlog3 own");
-    sh(ensemble.dir(), &format!("cp -r {}/txnlog3 .", other.dir().display()));
+    sh(
+        ensemble.dir(),
+        "mv data2/version-2 snapshots; mv txnlog3 own",
+    );
+    sh(
+        ensemble.dir(),
+        &format!("cp -r {}/txnlog3 .", other.dir().display()),
+    );
     for (id, cause) in [(2, "correct dataDir"), (3, "different ensembles")] {
         let data_files = |ensemble: &Ensemble| {
             files(ensemble.dir())
@@ -382,9 +487,15 @@ fn a_start_without_one_of_its_volumes_changes_nothing() {
         let before = data_files(&ensemble);
         ensemble.start(&[id]);
         assert_eq!(ensemble.trio.wait(id).code(), Some(1));
-        assert!(ensemble.log(id).contains(cause) && data_files(&ensemble) == before, "server {id}");
+        assert!(
+            ensemble.log(id).contains(cause) && data_files(&ensemble) == before,
+            "server {id}"
+        );
     }
-    sh(ensemble.dir(), "rm -r txnlog3; mv snapshots data2/version-2; mv own txnlog3");
+    sh(
+        ensemble.dir(),
+        "rm -r txnlog3; mv snapshots data2/version-2; mv own txnlog3",
+    );
     ensemble.start(&[1, 2, 3]);
     ensemble.all_serve(&["/a"]);
 }
@@ -405,8 +516,15 @@ fn a_start_next_to_a_running_zookeeper_changes_nothing() {
 
     // On other ports, only its open log shows it.
     let before = files(&ensemble.data(2));
-    let logs = before.keys().filter(|path| path.file_name().unwrap().to_string_lossy().starts_with("log."));
-    let _open: Vec<_> = logs.map(|log| std::fs::File::options().append(true).open(log).unwrap()).collect();
+    let logs = before.keys().filter(|path| {
+        path.file_name()
+            .unwrap()
+            .to_string_lossy()
+            .starts_with("log.")
+    });
+    let _open: Vec<_> = logs
+        .map(|log| std::fs::File::options().append(true).open(log).unwrap())
+        .collect();
     ensemble.start(&[2]);
     assert_eq!(ensemble.trio.wait(2).code(), Some(1));
     assert!(ensemble.log(2).contains("open for writing") && files(&ensemble.data(2)) == before);
@@ -433,7 +551,10 @@ fn a_standalone_server_becomes_an_ensemble_and_back() {
 fn members_seeded_from_an_older_copy_join_and_catch_up() {
     let mut ensemble = Ensemble::new("seeded", "");
     ensemble.run_standalone(1, "/one");
-    sh(ensemble.dir(), "for n in 2 3; do mkdir data$n/version-2; cp data1/version-2/* data$n/version-2; done");
+    sh(
+        ensemble.dir(),
+        "for n in 2 3; do mkdir data$n/version-2; cp data1/version-2/* data$n/version-2; done",
+    );
     ensemble.run_standalone(1, "/two");
     ensemble.start(&[1, 2]);
     ensemble.wait_for_leader(2);
@@ -450,9 +571,15 @@ fn the_writes_of_a_standalone_zookeeper_are_kept() {
         ensemble.kill(&[follower]);
         // ZooKeeper leaves the hidden files as they are.
         let hidden = format!("data{follower}/version-2");
-        sh(ensemble.dir(), &format!("cp {hidden}/.history {hidden}/.lastSynced ."));
+        sh(
+            ensemble.dir(),
+            &format!("cp {hidden}/.history {hidden}/.lastSynced ."),
+        );
         ensemble.run_standalone(follower, "/alone");
-        sh(ensemble.dir(), &format!("cp .history .lastSynced {hidden}; cd {hidden}{ending}"));
+        sh(
+            ensemble.dir(),
+            &format!("cp .history .lastSynced {hidden}; cd {hidden}{ending}"),
+        );
         ensemble.start(&[follower]);
         ensemble.wait_for_metric(follower, "oxkeeper_replaced_copies_total");
         ensemble.all_serve(&["/shared"]);

@@ -23,17 +23,28 @@ fn start(port: u16, lines: &str) -> Trio {
 
 fn metric(trio: &Trio, id: usize, name: &str) -> u64 {
     let text = trio.ask(id, "mntr");
-    text.lines().find_map(|line| line.strip_prefix(&format!("zk_{name}\t"))).expect(name).parse().unwrap()
+    text.lines()
+        .find_map(|line| line.strip_prefix(&format!("zk_{name}\t")))
+        .expect(name)
+        .parse()
+        .unwrap()
 }
 
 fn assert_relayed(trio: &Trio) {
     let client = trio.client(3);
-    client.create("/through", b"", CreateMode::Ephemeral).unwrap();
-    trio.client(2).create("/direct", b"", CreateMode::Persistent).unwrap();
+    client
+        .create("/through", b"", CreateMode::Ephemeral)
+        .unwrap();
+    trio.client(2)
+        .create("/direct", b"", CreateMode::Persistent)
+        .unwrap();
     client.sync("/").unwrap();
     client.get("/direct", false).unwrap();
     assert_eq!(metric(trio, 3, "observer_master_id"), 1);
-    assert_eq!([1, 2].map(|id| metric(trio, id, "synced_observers")), [1, 0]);
+    assert_eq!(
+        [1, 2].map(|id| metric(trio, id, "synced_observers")),
+        [1, 0]
+    );
 }
 
 /// Whether a plaintext, unauthenticated observer gets LEADERINFO.
@@ -41,7 +52,11 @@ fn admits_anonymous(port: u16) -> bool {
     let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     let (mut hello, mut kind) = (Vec::new(), [0; 4]);
-    Packet::ObserverInfo { accepted_epoch: Epoch(0), info: info(9) }.write(&mut hello);
+    Packet::ObserverInfo {
+        accepted_epoch: Epoch(0),
+        info: info(9),
+    }
+    .write(&mut hello);
     socket.write_all(&hello).unwrap();
     socket.read_exact(&mut kind).is_ok() && i32::from_be_bytes(kind) == 17
 }
@@ -55,8 +70,15 @@ fn a_follower_serves_observers_and_refuses_followers() {
     link.send(&follower_info(2));
     assert!(link.closed().is_empty());
     assert_relayed(&trio);
-    for name in ["cnt_om_proposal_process_time_ms", "cnt_om_commit_process_time_ms"] {
-        assert_eq!([1, 2].map(|id| metric(&trio, id, name) > 0), [true, false], "{name}");
+    for name in [
+        "cnt_om_proposal_process_time_ms",
+        "cnt_om_commit_process_time_ms",
+    ] {
+        assert_eq!(
+            [1, 2].map(|id| metric(&trio, id, name) > 0),
+            [true, false],
+            "{name}"
+        );
     }
 }
 
@@ -68,7 +90,9 @@ fn an_occupied_port_is_retried_and_the_observer_uses_the_leader_meanwhile() {
     assert_eq!(metric(&trio, 3, "observer_master_id"), 2);
     trio.wait_for_log(1, "cannot listen on observerMasterPort");
     drop(occupant);
-    eventually("the port opens", || trio.log(1).contains("serving observers at"));
+    eventually("the port opens", || {
+        trio.log(1).contains("serving observers at")
+    });
     assert!(admits_anonymous(port));
 }
 
@@ -77,14 +101,24 @@ fn quorum_sasl_covers_the_observer_port() {
     let (port, scratch) = (free_ports(1)[0], Scratch::new("observer-jaas"));
     let jaas = scratch.0.join("jaas.conf");
     std::fs::write(&jaas, JAAS).unwrap();
-    let trio = start(port, &format!("java.security.auth.login.config={}\n{}", jaas.display(), STEPS.concat()));
+    let trio = start(
+        port,
+        &format!(
+            "java.security.auth.login.config={}\n{}",
+            jaas.display(),
+            STEPS.concat()
+        ),
+    );
     assert!(!admits_anonymous(port));
     assert_relayed(&trio);
 }
 
 #[test]
 fn quorum_tls_covers_the_observer_port() {
-    let (port, stores) = (free_ports(1)[0], concat!(env!("CARGO_MANIFEST_DIR"), "/../oxkeeper-tls/tests/stores"));
+    let (port, stores) = (
+        free_ports(1)[0],
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../oxkeeper-tls/tests/stores"),
+    );
     let lines = format!(
         "sslQuorum=true\nssl.quorum.keyStore.location={stores}/member.pem\nssl.quorum.trustStore.location={stores}/ca.pem\n\
          ssl.quorum.hostnameVerification=false"

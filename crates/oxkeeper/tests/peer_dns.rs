@@ -10,16 +10,27 @@ use std::process::Command;
 fn with_hosts(dir: &Path) -> Command {
     let script = "mount --bind hosts /etc/hosts && mount --bind nsswitch.conf /etc/nsswitch.conf && exec \"$@\"";
     let mut command = Command::new("unshare");
-    command.current_dir(dir).args(["--user", "--map-root-user", "--mount", "sh", "-c", script, "sh"]);
+    command.current_dir(dir).args([
+        "--user",
+        "--map-root-user",
+        "--mount",
+        "sh",
+        "-c",
+        script,
+        "sh",
+    ]);
     as_server(command)
 }
 
 #[test]
 #[ignore = "needs a mount namespace"]
 fn a_running_server_finds_a_peer_whose_address_has_changed() {
-    let trio = Trio::new("peer-dns", |_, text, _| text.replace("server.2=127.0.0.1", "server.2=moving.test"));
+    let trio = Trio::new("peer-dns", |_, text, _| {
+        text.replace("server.2=127.0.0.1", "server.2=moving.test")
+    });
     fs::write(trio.dir().join("nsswitch.conf"), "hosts: files\n").unwrap();
-    let point_to = |address| fs::write(trio.dir().join("hosts"), format!("{address} moving.test\n")).unwrap();
+    let point_to =
+        |address| fs::write(trio.dir().join("hosts"), format!("{address} moving.test\n")).unwrap();
     point_to("127.0.0.2");
     let probe = with_hosts(trio.dir()).arg("true").output();
     if !probe.as_ref().is_ok_and(|output| output.status.success()) {
@@ -27,7 +38,9 @@ fn a_running_server_finds_a_peer_whose_address_has_changed() {
     }
     let start = |id| {
         let mut command = with_hosts(trio.dir());
-        command.args([env!("CARGO_BIN_EXE_oxkeeper"), "server"]).arg(trio.config(id));
+        command
+            .args([env!("CARGO_BIN_EXE_oxkeeper"), "server"])
+            .arg(trio.config(id));
         Single::of(command)
     };
     let _first = start(1);

@@ -75,7 +75,13 @@ fn the_shell_in_action() {
     window.shows("\ndb1:5432\n");
     window.types("set ");
     window.shows("path data");
-    keep("shell.svg", &svg(&window.screen(), "The shell: ls, tree, diff, completion, and a usage hint"));
+    keep(
+        "shell.svg",
+        &svg(
+            &window.screen(),
+            "The shell: ls, tree, diff, completion, and a usage hint",
+        ),
+    );
     window.types("\x15\x04");
     window.ends();
 }
@@ -105,15 +111,26 @@ fn three_servers_at_work() {
             }
         }
         let _over = Over(&is_over);
-        let servers: Vec<String> = (1..=3).map(|id| format!("127.0.0.1:{}", trio.port(id))).collect();
+        let servers: Vec<String> = (1..=3)
+            .map(|id| format!("127.0.0.1:{}", trio.port(id)))
+            .collect();
         let mut command = coloured(shell(trio.port(1), trio.dir()));
         command.args(["-server", &servers.join(","), "--quiet", "top", "-s", "1"]);
         let mut window = Window::open(command, 80, 12);
         window.becomes("rates of three servers", |screen| {
-            let rows: Vec<String> = screen.rows(0, 80).filter(|row| row.starts_with("127.0.0.1:")).collect();
+            let rows: Vec<String> = screen
+                .rows(0, 80)
+                .filter(|row| row.starts_with("127.0.0.1:"))
+                .collect();
             rows.len() == 3 && rows.iter().all(|row| !row.contains(" - "))
         });
-        keep("top.svg", &svg(&window.screen(), "top: three servers, one of them the leader"));
+        keep(
+            "top.svg",
+            &svg(
+                &window.screen(),
+                "top: three servers, one of them the leader",
+            ),
+        );
         window.types("q");
         window.ends();
     });

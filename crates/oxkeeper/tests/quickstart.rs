@@ -10,14 +10,31 @@ use std::process::{Child, Command, Stdio};
 
 fn quickstart(dir: &Path, servers: u16, base: u16) -> Child {
     let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
-    command.args(["quickstart", "--servers", &servers.to_string(), "--base-port", &base.to_string(), "--dir"]).arg(dir);
-    command.stdout(Stdio::piped()).stderr(Stdio::piped()).env_remove("SERVER_JVMFLAGS").env_remove("JVMFLAGS");
+    command
+        .args([
+            "quickstart",
+            "--servers",
+            &servers.to_string(),
+            "--base-port",
+            &base.to_string(),
+            "--dir",
+        ])
+        .arg(dir);
+    command
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .env_remove("SERVER_JVMFLAGS")
+        .env_remove("JVMFLAGS");
     command.spawn().unwrap()
 }
 
 /// The first client port. The peer ports are 700 and 1700 higher.
 fn base(servers: u16) -> u16 {
-    free_base(&(0..servers).flat_map(|n| [n, 700 + n, 1700 + n, 2700 + n]).collect::<Vec<_>>())
+    free_base(
+        &(0..servers)
+            .flat_map(|n| [n, 700 + n, 1700 + n, 2700 + n])
+            .collect::<Vec<_>>(),
+    )
 }
 
 /// Reads the output up to a line with `text`.
@@ -34,30 +51,50 @@ fn read_until(lines: &mut impl Iterator<Item = String>, text: &str) -> Vec<Strin
 }
 
 fn output(child: &mut Child) -> impl Iterator<Item = String> + use<> {
-    BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok)
+    BufReader::new(child.stdout.take().unwrap())
+        .lines()
+        .map_while(Result::ok)
 }
 
 #[test]
 fn starts_three_servers_prints_next_steps_and_keeps_the_data() {
     let (scratch, base) = (Scratch::new("quickstart"), base(3));
-    let connect = format!("127.0.0.1:{base},127.0.0.1:{},127.0.0.1:{}", base + 1, base + 2);
+    let connect = format!(
+        "127.0.0.1:{base},127.0.0.1:{},127.0.0.1:{}",
+        base + 1,
+        base + 2
+    );
     let mut child = quickstart(&scratch.0, 3, base);
     let mut lines = output(&mut child);
     let welcome = read_until(&mut lines, "Ctrl-C").join("\n");
-    assert!(welcome.contains(&connect) && welcome.contains("leader       server "), "{welcome}");
-    assert!(welcome.contains(scratch.0.to_str().unwrap()) && welcome.contains("kill -9"), "{welcome}");
-    let urls: Vec<_> = welcome.split_whitespace().filter_map(|word| word.strip_prefix("http://127.0.0.1:")).collect();
+    assert!(
+        welcome.contains(&connect) && welcome.contains("leader       server "),
+        "{welcome}"
+    );
+    assert!(
+        welcome.contains(scratch.0.to_str().unwrap()) && welcome.contains("kill -9"),
+        "{welcome}"
+    );
+    let urls: Vec<_> = welcome
+        .split_whitespace()
+        .filter_map(|word| word.strip_prefix("http://127.0.0.1:"))
+        .collect();
     assert_eq!(urls.len(), 7, "{welcome}");
     assert!(urls[0].ends_with("/ui"), "{welcome}");
     for (port, path) in urls.iter().map(|url| url.split_once('/').unwrap()) {
         assert!(
-            ask(port.parse().unwrap(), &format!("GET /{path} HTTP/1.0\r\nHost: localhost\r\n\r\n"))
-                .starts_with("HTTP/1.0 200"),
+            ask(
+                port.parse().unwrap(),
+                &format!("GET /{path} HTTP/1.0\r\nHost: localhost\r\n\r\n")
+            )
+            .starts_with("HTTP/1.0 200"),
             "{path}"
         );
     }
     let client = Client::connect(&connect, Options::default()).unwrap();
-    client.create("/kept", b"yes", CreateMode::Persistent).unwrap();
+    client
+        .create("/kept", b"yes", CreateMode::Persistent)
+        .unwrap();
     client.close().unwrap();
     // A server that exits is reported, and not restarted.
     let victim = victim_of(&child);
@@ -66,13 +103,19 @@ fn starts_three_servers_prints_next_steps_and_keeps_the_data() {
     signal(&child, 15);
     read_until(&mut lines, "stopped; the data is in");
     assert!(wait(&mut child).success());
-    assert!((0..3).all(|n| TcpListener::bind(("127.0.0.1", base + n)).is_ok()), "no server is left");
+    assert!(
+        (0..3).all(|n| TcpListener::bind(("127.0.0.1", base + n)).is_ok()),
+        "no server is left"
+    );
 
     let mut child = quickstart(&scratch.0, 3, base);
     let mut lines = output(&mut child);
     read_until(&mut lines, "Ctrl-C");
     let client = Client::connect(&connect, Options::default()).unwrap();
-    assert_eq!(client.get("/kept", false).unwrap().0.as_deref(), Some(&b"yes"[..]));
+    assert_eq!(
+        client.get("/kept", false).unwrap().0.as_deref(),
+        Some(&b"yes"[..])
+    );
     drop(client);
     signal(&child, 2);
     read_until(&mut lines, "stopped");
@@ -82,7 +125,12 @@ fn starts_three_servers_prints_next_steps_and_keeps_the_data() {
 /// The process of one of its servers.
 fn victim_of(parent: &Child) -> String {
     let path = format!("/proc/{0}/task/{0}/children", parent.id());
-    std::fs::read_to_string(path).unwrap().split_whitespace().next().unwrap().to_owned()
+    std::fs::read_to_string(path)
+        .unwrap()
+        .split_whitespace()
+        .next()
+        .unwrap()
+        .to_owned()
 }
 
 #[test]
@@ -104,8 +152,14 @@ fn a_port_in_use_is_named_and_nothing_is_left_behind() {
     let child = quickstart(&scratch.0, 3, base);
     let ended = child.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&ended.stderr);
-    assert!(!ended.status.success() && said.contains(&format!("port {} is in use", base + 1)), "{said}");
-    assert!(said.contains("--base-port") && !scratch.0.join("server1").exists(), "{said}");
+    assert!(
+        !ended.status.success() && said.contains(&format!("port {} is in use", base + 1)),
+        "{said}"
+    );
+    assert!(
+        said.contains("--base-port") && !scratch.0.join("server1").exists(),
+        "{said}"
+    );
 }
 
 #[test]
@@ -118,5 +172,8 @@ fn another_size_in_the_same_directory_is_refused() {
     assert!(wait(&mut child).success());
     let ended = quickstart(&scratch.0, 3, base).wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&ended.stderr);
-    assert!(!ended.status.success() && said.contains("another number of servers"), "{said}");
+    assert!(
+        !ended.status.success() && said.contains("another number of servers"),
+        "{said}"
+    );
 }

@@ -28,7 +28,9 @@ fn ensemble(name: &str) -> (Trio, Vec<u16>) {
         )
     });
     (1..=3).for_each(|id| trio.start_again(id));
-    trio.client(trio.wait_for_leader(3).0).create("/a", b"", CreateMode::Persistent).unwrap();
+    trio.client(trio.wait_for_leader(3).0)
+        .create("/a", b"", CreateMode::Persistent)
+        .unwrap();
     all_serve(&trio);
     (trio, ports)
 }
@@ -50,21 +52,40 @@ fn refusal(dir: &Path, script: &str) -> String {
 }
 
 fn between<'a>(text: &'a str, start: &str, end: char) -> &'a str {
-    text.split_once(start).and_then(|(_, rest)| rest.split(end).next()).unwrap_or_else(|| panic!("{start}: {text}"))
+    text.split_once(start)
+        .and_then(|(_, rest)| rest.split(end).next())
+        .unwrap_or_else(|| panic!("{start}: {text}"))
 }
 
 /// As the refusal of another zxid names it.
 fn last_zxid(trio: &Trio, id: usize) -> String {
-    between(&refusal(trio.dir(), &format!("oxkeeper resolve --keep 7 zoo{id}.cfg")), "ends at zxid ", ',').into()
+    between(
+        &refusal(
+            trio.dir(),
+            &format!("oxkeeper resolve --keep 7 zoo{id}.cfg"),
+        ),
+        "ends at zxid ",
+        ',',
+    )
+    .into()
 }
 
 fn is_chosen(trio: &Trio, id: usize) -> bool {
-    std::fs::read_to_string(trio.data(id).join("version-2/.history")).unwrap().contains("chosen=true")
+    std::fs::read_to_string(trio.data(id).join("version-2/.history"))
+        .unwrap()
+        .contains("chosen=true")
 }
 
 fn post(port: u16, query: &str, login: &str) -> u16 {
-    let (mut socket, mut text) = (TcpStream::connect(("127.0.0.1", port)).unwrap(), String::new());
-    write!(socket, "POST /commands/resolve?{query} HTTP/1.0\r\nAuthorization: {login}\r\n\r\n").unwrap();
+    let (mut socket, mut text) = (
+        TcpStream::connect(("127.0.0.1", port)).unwrap(),
+        String::new(),
+    );
+    write!(
+        socket,
+        "POST /commands/resolve?{query} HTTP/1.0\r\nAuthorization: {login}\r\n\r\n"
+    )
+    .unwrap();
     socket.read_to_string(&mut text).unwrap();
     between(&text, " ", ' ').parse().unwrap()
 }
@@ -72,20 +93,30 @@ fn post(port: u16, query: &str, login: &str) -> u16 {
 /// The exit status, and both output streams.
 fn run(dir: &Path, command: &str) -> (Option<i32>, String) {
     let output = try_sh(dir, &format!("oxkeeper {command} 2>&1"));
-    (output.status.code(), String::from_utf8(output.stdout).unwrap())
+    (
+        output.status.code(),
+        String::from_utf8(output.stdout).unwrap(),
+    )
 }
 
 #[track_caller]
 fn assert_prints(dir: &Path, command: &str, status: i32, in_order: &[&str]) {
     let (code, text) = run(dir, command);
-    let rest = in_order.iter().try_fold(text.as_str(), |rest, part| Some(rest.split_once(part)?.1));
+    let rest = in_order
+        .iter()
+        .try_fold(text.as_str(), |rest, part| Some(rest.split_once(part)?.1));
 
-    assert!(code == Some(status) && rest.is_some(), "{command} exits with {code:?}: {text}");
+    assert!(
+        code == Some(status) && rest.is_some(),
+        "{command} exits with {code:?}: {text}"
+    );
 }
 
 /// Creates a node while server 1 is stopped.
 fn write_on_the_others(trio: &Trio, path: &str) {
-    trio.client(trio.wait_for_leader(2).0).create(path, b"", CreateMode::Persistent).unwrap();
+    trio.client(trio.wait_for_leader(2).0)
+        .create(path, b"", CreateMode::Persistent)
+        .unwrap();
 }
 
 #[test]
@@ -93,29 +124,68 @@ fn one_corrupt_log_never_rolls_back_the_ensemble() {
     let (mut trio, _) = ensemble("resolve-corrupt");
     trio.kill(1);
     trio.wait_for_leader(2);
-    sh(trio.dir(), "LC_ALL=C sed -i 's|/a|XX|' txnlog1/version-2/log.*");
+    sh(
+        trio.dir(),
+        "LC_ALL=C sed -i 's|/a|XX|' txnlog1/version-2/log.*",
+    );
 
     let keep = format!("resolve --keep {}", last_zxid(&trio, 1));
     for source in ["zoo1.cfg", "--log-dir txnlog1 data1"] {
-        assert_prints(trio.dir(), &format!("verify {source}"), 1, &["Start the server", "Only if no other", &keep]);
+        assert_prints(
+            trio.dir(),
+            &format!("verify {source}"),
+            1,
+            &["Start the server", "Only if no other", &keep],
+        );
     }
 
-    let refused = ["server 2 is serving: 6 nodes", "Nothing was changed", "Start this server"];
+    let refused = [
+        "server 2 is serving: 6 nodes",
+        "Nothing was changed",
+        "Start this server",
+    ];
     assert_prints(trio.dir(), &format!("{keep} zoo1.cfg"), 1, &refused);
     sh(trio.dir(), "sed 's/;.*//' zoo1.cfg >no-client-ports.cfg");
-    assert_prints(trio.dir(), &format!("{keep} no-client-ports.cfg"), 1, &["may be serving"]);
+    assert_prints(
+        trio.dir(),
+        &format!("{keep} no-client-ports.cfg"),
+        1,
+        &["may be serving"],
+    );
     assert!(!is_chosen(&trio, 1));
 
-    assert_prints(trio.dir(), &format!("{keep} --force zoo1.cfg"), 0, &["warning: the other servers are serving"]);
-    assert_prints(trio.dir(), "check zoo1.cfg", 1, &["is pending since", "--discard", "NO-GO"]);
-    assert_prints(trio.dir(), "verify zoo1.cfg", 1, &["is pending since", "zoo1.cfg`"]);
-    assert_prints(trio.dir(), "verify --json zoo1.cfg", 1, &["pending_decision"]);
+    assert_prints(
+        trio.dir(),
+        &format!("{keep} --force zoo1.cfg"),
+        0,
+        &["warning: the other servers are serving"],
+    );
+    assert_prints(
+        trio.dir(),
+        "check zoo1.cfg",
+        1,
+        &["is pending since", "--discard", "NO-GO"],
+    );
+    assert_prints(
+        trio.dir(),
+        "verify zoo1.cfg",
+        1,
+        &["is pending since", "zoo1.cfg`"],
+    );
+    assert_prints(
+        trio.dir(),
+        "verify --json zoo1.cfg",
+        1,
+        &["pending_decision"],
+    );
 
     write_on_the_others(&trio, "/b");
     trio.stop();
     start_alone(&mut trio, 1);
     let status = format!("cli --server 127.0.0.1:{} status", trio.port(1));
-    eventually("status shows the decision", || run(trio.dir(), &status).1.contains("is pending since"));
+    eventually("status shows the decision", || {
+        run(trio.dir(), &status).1.contains("is pending since")
+    });
 
     trio.start_again(2);
     trio.wait_for_leader(2);
@@ -134,10 +204,23 @@ fn a_decision_shows_and_gives_up_the_writes_before_it() {
 
     let keep = format!("resolve --keep {} zoo1.cfg", last_zxid(&trio, 1));
     let dry_run = format!("{keep} --dry-run");
-    eventually("server 2 reports its data", || run(trio.dir(), &dry_run).1.contains("(7 nodes, last write 2"));
+    eventually("server 2 reports its data", || {
+        run(trio.dir(), &dry_run)
+            .1
+            .contains("(7 nodes, last write 2")
+    });
     assert!(!is_chosen(&trio, 1));
 
-    assert_prints(trio.dir(), &keep, 0, &["server 3 is unreachable", "server 2 has transactions up to", "kept"]);
+    assert_prints(
+        trio.dir(),
+        &keep,
+        0,
+        &[
+            "server 3 is unreachable",
+            "server 2 has transactions up to",
+            "kept",
+        ],
+    );
     trio.start_again(1);
     trio.wait_for_leader(2);
     assert_eq!(nodes(&trio.client(2)), ["/a"]);
@@ -146,7 +229,11 @@ fn a_decision_shows_and_gives_up_the_writes_before_it() {
 #[test]
 fn a_server_that_stays_out_is_not_kept_while_the_others_serve() {
     let (mut trio, ports) = ensemble("resolve-excluded");
-    eventually("it has an identity", || try_sh(&trio.data(1), "grep confirmed=true */.history").status.success());
+    eventually("it has an identity", || {
+        try_sh(&trio.data(1), "grep confirmed=true */.history")
+            .status
+            .success()
+    });
     trio.stop();
     sh(trio.dir(), "rm -r data[23]/version-2 txnlog[23]/version-2");
     (2..=3).for_each(|id| trio.start_again(id));
@@ -156,19 +243,37 @@ fn a_server_that_stays_out_is_not_kept_while_the_others_serve() {
 
     let last = last_zxid(&trio, 1);
     assert_eq!(post(ports[0], &format!("keep={last}"), SUPER), 409);
-    assert_prints(trio.dir(), &format!("resolve --keep {last} zoo1.cfg"), 1, &["the other servers are serving"]);
+    assert_prints(
+        trio.dir(),
+        &format!("resolve --keep {last} zoo1.cfg"),
+        1,
+        &["the other servers are serving"],
+    );
 }
 
 #[test]
 fn verify_reports_no_loss_if_only_a_limit_is_too_low() {
     let scratch = Scratch::new("resolve-limit");
     let running = Single::start(&scratch.config(""));
-    running.client().create("/a", vec![0; 100_000], CreateMode::Persistent).unwrap();
+    running
+        .client()
+        .create("/a", vec![0; 100_000], CreateMode::Persistent)
+        .unwrap();
     drop(running);
 
     scratch.config("jute.maxbuffer=4096");
-    assert_prints(&scratch.0, "verify zoo.cfg", 2, &["nothing is lost", "\nmisconfigured: "]);
-    assert_prints(&scratch.0, "verify --json zoo.cfg", 2, &["\"misconfigured\": true"]);
+    assert_prints(
+        &scratch.0,
+        "verify zoo.cfg",
+        2,
+        &["nothing is lost", "\nmisconfigured: "],
+    );
+    assert_prints(
+        &scratch.0,
+        "verify --json zoo.cfg",
+        2,
+        &["\"misconfigured\": true"],
+    );
 }
 
 #[test]
@@ -177,12 +282,21 @@ fn a_stopped_server_is_resolved_at_once() {
     trio.kill(1);
     std::fs::remove_dir_all(trio.data(1).join("version-2")).unwrap();
     let report = String::from_utf8(try_sh(trio.dir(), "oxkeeper check zoo1.cfg").stdout).unwrap();
-    assert!(report.contains("--discard") && !report.contains("ZOO_CFG"), "{report}");
-    sh(trio.dir(), "oxkeeper resolve --discard zoo1.cfg; ls txnlog1/version-2/replaced-*/log.*");
+    assert!(
+        report.contains("--discard") && !report.contains("ZOO_CFG"),
+        "{report}"
+    );
+    sh(
+        trio.dir(),
+        "oxkeeper resolve --discard zoo1.cfg; ls txnlog1/version-2/replaced-*/log.*",
+    );
     trio.start_again(1);
     all_serve(&trio);
     trio.stop();
-    sh(trio.dir(), &format!("oxkeeper resolve --keep {} zoo2.cfg", last_zxid(&trio, 2)));
+    sh(
+        trio.dir(),
+        &format!("oxkeeper resolve --keep {} zoo2.cfg", last_zxid(&trio, 2)),
+    );
     assert!(is_chosen(&trio, 2));
 }
 
@@ -190,16 +304,35 @@ fn a_stopped_server_is_resolved_at_once() {
 fn a_running_server_restarts_unless_a_quorum_needs_it() {
     let (mut trio, _) = ensemble("resolve-running");
     let (leader, followers) = trio.wait_for_leader(3);
-    let keep = |trio: &Trio| format!("oxkeeper resolve --keep {} zoo{leader}.cfg", last_zxid(trio, leader));
-    eventually("the server refuses", || refusal(trio.dir(), &keep(&trio)).contains("has already won"));
-    sh(trio.dir(), &format!("oxkeeper resolve --discard zoo{0}.cfg; ls txnlog{0}/*/replaced-*/log.*", followers[0]));
+    let keep = |trio: &Trio| {
+        format!(
+            "oxkeeper resolve --keep {} zoo{leader}.cfg",
+            last_zxid(trio, leader)
+        )
+    };
+    eventually("the server refuses", || {
+        refusal(trio.dir(), &keep(&trio)).contains("has already won")
+    });
+    sh(
+        trio.dir(),
+        &format!(
+            "oxkeeper resolve --discard zoo{0}.cfg; ls txnlog{0}/*/replaced-*/log.*",
+            followers[0]
+        ),
+    );
     all_serve(&trio);
 
     trio.kill(followers[0]);
-    eventually("the leader notices", || trio.ask(leader, "mntr").contains("zk_synced_followers\t1"));
+    eventually("the leader notices", || {
+        trio.ask(leader, "mntr").contains("zk_synced_followers\t1")
+    });
     for id in [leader, followers[1]] {
         assert!(
-            refusal(trio.dir(), &format!("oxkeeper resolve --discard zoo{id}.cfg")).contains("no quorum without it")
+            refusal(
+                trio.dir(),
+                &format!("oxkeeper resolve --discard zoo{id}.cfg")
+            )
+            .contains("no quorum without it")
         );
         assert!(!trio.log(id).contains("restarting"));
     }
@@ -216,12 +349,21 @@ fn a_running_server_restarts_unless_a_quorum_needs_it() {
 fn requests_that_are_old_or_no_longer_fit_are_ignored() {
     let (mut trio, _) = ensemble("resolve-leftover");
     trio.stop();
-    for (request, logged) in [("discard=true\ntime=1", "has expired"), ("keep=7\ntime=$(date +%s)000", "not 0x7")] {
-        sh(&trio.data(1), &format!("echo \"{request}\nawaited=true\" >version-2/.resolve"));
+    for (request, logged) in [
+        ("discard=true\ntime=1", "has expired"),
+        ("keep=7\ntime=$(date +%s)000", "not 0x7"),
+    ] {
+        sh(
+            &trio.data(1),
+            &format!("echo \"{request}\nawaited=true\" >version-2/.resolve"),
+        );
         start_alone(&mut trio, 1);
         eventually(logged, || trio.log(1).contains(logged));
         trio.kill(1);
-        sh(trio.dir(), "ls txnlog1/version-2/log.*; test ! -e data1/version-2/.resolve");
+        sh(
+            trio.dir(),
+            "ls txnlog1/version-2/log.*; test ! -e data1/version-2/.resolve",
+        );
     }
     sh(&trio.data(1), "grep applied=false version-2/.resolved");
     assert!(!is_chosen(&trio, 1));
@@ -240,7 +382,14 @@ fn administrators_resolve_over_http_without_a_quorum() {
 
     start_alone(&mut trio, 1);
     assert_eq!(post(ports[0], "keep=0x7", "digest ann:secret"), 409);
-    assert_eq!(post(ports[0], &format!("keep={}", last_zxid(&trio, 1)), "digest ann:secret"), 200);
+    assert_eq!(
+        post(
+            ports[0],
+            &format!("keep={}", last_zxid(&trio, 1)),
+            "digest ann:secret"
+        ),
+        200
+    );
     eventually("the decision is applied", || is_chosen(&trio, 1));
     trio.kill(1);
 
@@ -248,7 +397,9 @@ fn administrators_resolve_over_http_without_a_quorum() {
     start_alone(&mut trio, 2);
     assert_eq!(post(ports[1], "discard=true", "digest ann:secret"), 403);
     assert_eq!(post(ports[1], "discard=true", SUPER), 200);
-    eventually("the decision is applied", || trio.log(2).contains("applied `resolve --discard`: moved"));
+    eventually("the decision is applied", || {
+        trio.log(2).contains("applied `resolve --discard`: moved")
+    });
 }
 
 #[test]
@@ -257,8 +408,14 @@ fn a_member_with_an_empty_log_volume_waits_for_it_or_for_a_leader() {
     trio.stop();
     sh(trio.dir(), "mv txnlog1 volume; mkdir txnlog1");
     start_alone(&mut trio, 1);
-    let advice = format!("oxkeeper resolve --keep {} {}", last_zxid(&trio, 1), trio.config(1).display());
-    eventually("it advises", || trio.log(1).contains("Mount that volume") && trio.log(1).contains(&advice));
+    let advice = format!(
+        "oxkeeper resolve --keep {} {}",
+        last_zxid(&trio, 1),
+        trio.config(1).display()
+    );
+    eventually("it advises", || {
+        trio.log(1).contains("Mount that volume") && trio.log(1).contains(&advice)
+    });
     trio.kill(1);
     sh(trio.dir(), "rm -r txnlog1; mv volume txnlog1");
     // This quorum needs its vote.
@@ -278,13 +435,26 @@ fn a_standalone_server_with_an_empty_log_volume_advises_a_command_that_works() {
     let scratch = Scratch::new("resolve standalone");
     let config = scratch.config(&format!("dataLogDir={}/txnlog", scratch.0.display()));
     let running = Single::start(&config);
-    running.client().create("/a", b"", CreateMode::Persistent).unwrap();
+    running
+        .client()
+        .create("/a", b"", CreateMode::Persistent)
+        .unwrap();
     running.stop();
     sh(&scratch.0, "rm -r txnlog/version-2");
-    let error = String::from_utf8(server(&[config.to_str().unwrap()]).output().unwrap().stderr).unwrap();
-    assert!(error.matches("`oxkeeper").count() == 1 && !error.contains("--discard"), "{error}");
-    let (command, report) = (between(&error, "run `", '`'), try_sh(&scratch.0, "oxkeeper verify zoo.cfg"));
-    assert!(String::from_utf8_lossy(&report.stdout).contains(command), "{report:?}");
+    let error =
+        String::from_utf8(server(&[config.to_str().unwrap()]).output().unwrap().stderr).unwrap();
+    assert!(
+        error.matches("`oxkeeper").count() == 1 && !error.contains("--discard"),
+        "{error}"
+    );
+    let (command, report) = (
+        between(&error, "run `", '`'),
+        try_sh(&scratch.0, "oxkeeper verify zoo.cfg"),
+    );
+    assert!(
+        String::from_utf8_lossy(&report.stdout).contains(command),
+        "{report:?}"
+    );
     assert!(refusal(&scratch.0, "oxkeeper resolve --discard zoo.cfg").contains("standalone"));
     sh(&scratch.0, command);
     Single::start(&config).stop();

@@ -15,9 +15,17 @@ fn another_ensembles_files_beneath_the_hidden_ones_change_nothing() {
         production.wait_for_leader(3);
     }
     production.kill(&[1, 2, 3]);
-    sh(&production.data(1), &format!("rm version-2/*; cp {}/version-2/* version-2", staging.data(1).display()));
+    sh(
+        &production.data(1),
+        &format!(
+            "rm version-2/*; cp {}/version-2/* version-2",
+            staging.data(1).display()
+        ),
+    );
     production.start(&[1, 2, 3]);
-    eventually("the other two serve", || production.mode(2).is_some() && production.mode(3).is_some());
+    eventually("the other two serve", || {
+        production.mode(2).is_some() && production.mode(3).is_some()
+    });
     (2..=3).for_each(|id| assert_eq!(nodes(&production.client(id)), ["/production"]));
 }
 
@@ -29,7 +37,10 @@ fn old_volumes_follow_the_server_that_stayed() {
         if is_standalone {
             ensemble.run_standalone(1, "/one");
         } else {
-            sh(ensemble.dir(), "sed -i.three '/^server.[23]=/d' zoo1.cfg; echo standaloneEnabled=false >>zoo1.cfg");
+            sh(
+                ensemble.dir(),
+                "sed -i.three '/^server.[23]=/d' zoo1.cfg; echo standaloneEnabled=false >>zoo1.cfg",
+            );
             ensemble.start(&[1]);
             ensemble.create(1, "/one");
             ensemble.kill(&[1]);
@@ -38,7 +49,10 @@ fn old_volumes_follow_the_server_that_stayed() {
         // They elect each other, and so have the later epoch.
         for _ in 0..2 {
             ensemble.start(&[2, 3]);
-            assert_eq!(nodes(&ensemble.client(ensemble.wait_for_leader(2).0)), ["/three"]);
+            assert_eq!(
+                nodes(&ensemble.client(ensemble.wait_for_leader(2).0)),
+                ["/three"]
+            );
             ensemble.kill(&[2, 3]);
         }
         ensemble.start(&[1, 2]);
@@ -50,7 +64,10 @@ fn old_volumes_follow_the_server_that_stayed() {
 
 #[test]
 fn the_survivor_of_two_lost_volumes_leads_and_reports_it() {
-    for (settings, loss) in [("", "rm -r data[12]/version-2"), ("dataLogDir={log}\n", "rm -r txnlog[12]/version-2")] {
+    for (settings, loss) in [
+        ("", "rm -r data[12]/version-2"),
+        ("dataLogDir={log}\n", "rm -r txnlog[12]/version-2"),
+    ] {
         let mut ensemble = Ensemble::with_node("survivor", settings, "/a");
         ensemble.kill(&[1, 2]);
         sh(ensemble.dir(), loss);
@@ -59,7 +76,10 @@ fn the_survivor_of_two_lost_volumes_leads_and_reports_it() {
         ensemble.start(&[2]);
         ensemble.all_serve(&["/a"]);
         ensemble.wait_for_metric(3, "oxkeeper_possible_losses_total");
-        assert_eq!(ensemble.metric(3, "oxkeeper_possible_losses_total"), Some(1.0));
+        assert_eq!(
+            ensemble.metric(3, "oxkeeper_possible_losses_total"),
+            Some(1.0)
+        );
     }
 }
 
@@ -67,9 +87,13 @@ fn the_survivor_of_two_lost_volumes_leads_and_reports_it() {
 fn servers_without_their_log_volumes_wait_for_the_operator() {
     let mut ensemble = Ensemble::with_node("all-unmounted", "dataLogDir={log}\n", "/a");
     ensemble.trio.stop();
-    sh(ensemble.dir(), "mkdir away; mv txnlog? away; mkdir txnlog1 txnlog2 txnlog3");
+    sh(
+        ensemble.dir(),
+        "mkdir away; mv txnlog? away; mkdir txnlog1 txnlog2 txnlog3",
+    );
     ensemble.start(&[1, 2, 3]);
-    (1..=3).for_each(|id| ensemble.wait_for_log(id, "has the most data, but less than it had synced"));
+    (1..=3)
+        .for_each(|id| ensemble.wait_for_log(id, "has the most data, but less than it had synced"));
     ensemble.trio.stop();
     sh(ensemble.dir(), "rm -r txnlog?; mv away/* .");
     ensemble.start(&[1, 2, 3]);
@@ -81,7 +105,11 @@ fn hosts_that_were_tried_standalone_form_an_ensemble() {
     let mut ensemble = Ensemble::new("tried", "");
     for id in 1..=3 {
         let config = ensemble.dir().join("standalone.cfg");
-        std::fs::write(&config, format!("clientPort=0\ndataDir={}\n", ensemble.data(id).display())).unwrap();
+        std::fs::write(
+            &config,
+            format!("clientPort=0\ndataDir={}\n", ensemble.data(id).display()),
+        )
+        .unwrap();
         let server = Single::start(&config);
         assert_eq!(nodes(&server.client()), [""; 0]);
         server.stop();
@@ -108,7 +136,10 @@ fn a_clone_that_returns_after_a_stop_does_not_replace_later_writes() {
     ensemble.create(3, "/production");
     ensemble.all_serve(&["/early", "/production"]);
     ensemble.kill(&[1, 2, 3]);
-    sh(ensemble.dir(), "mkdir production; mv data? production; mv clone/* .");
+    sh(
+        ensemble.dir(),
+        "mkdir production; mv data? production; mv clone/* .",
+    );
     ensemble.start(&[1, 2, 3]);
     ensemble.create(3, "/staging");
     ensemble.all_serve(&["/early", "/staging"]);
@@ -123,10 +154,14 @@ fn a_clone_that_returns_after_a_stop_does_not_replace_later_writes() {
 
 #[test]
 fn restarts_without_force_sync_leave_no_copies() {
-    let mut ensemble = Ensemble::with_node("no-sync", "forceSync=no\nforceSnapshotSync=true\n", "/a");
+    let mut ensemble =
+        Ensemble::with_node("no-sync", "forceSync=no\nforceSnapshotSync=true\n", "/a");
     for round in 0..6 {
         ensemble.kill(&[round % 3 + 1]);
-        ensemble.client(ensemble.wait_for_leader(2).0).set("/a", b"x", -1).unwrap();
+        ensemble
+            .client(ensemble.wait_for_leader(2).0)
+            .set("/a", b"x", -1)
+            .unwrap();
         ensemble.start(&[round % 3 + 1]);
         ensemble.all_serve(&["/a"]);
     }

@@ -31,12 +31,25 @@ fn ticks(count: u32) -> Duration {
 fn history(trio: &Trio, wanted: impl Fn(&str) -> bool) -> Zxid {
     let scratch = Scratch::new("history-of-one");
     let server = Single::start(&scratch.config("snapCount=4"));
-    let (from, to) = (scratch.0.join("data/version-2"), trio.data(1).join("version-2"));
-    let files = || std::fs::read_dir(&from).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    let newest = || files().filter_map(|name| i64::from_str_radix(name.strip_prefix("snapshot.")?, 16).ok()).max();
+    let (from, to) = (
+        scratch.0.join("data/version-2"),
+        trio.data(1).join("version-2"),
+    );
+    let files = || {
+        std::fs::read_dir(&from)
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+    };
+    let newest = || {
+        files()
+            .filter_map(|name| i64::from_str_radix(name.strip_prefix("snapshot.")?, 16).ok())
+            .max()
+    };
     let client = server.client();
     eventually("it takes a snapshot", || {
-        client.create("/n", b"", CreateMode::PersistentSequential).unwrap();
+        client
+            .create("/n", b"", CreateMode::PersistentSequential)
+            .unwrap();
         newest() > Some(2)
     });
     client.close().unwrap();
@@ -52,7 +65,9 @@ fn history(trio: &Trio, wanted: impl Fn(&str) -> bool) -> Zxid {
 fn a_failed_truncation_keeps_the_history_and_requests_a_snapshot() {
     let mut trio = follower("cannot-cut", FOR_EVER, FOR_EVER, "");
     // The history begins with a snapshot, as after a purge.
-    let last = history(&trio, |name| name.starts_with("snapshot.") && name != "snapshot.0");
+    let last = history(&trio, |name| {
+        name.starts_with("snapshot.") && name != "snapshot.0"
+    });
     let leader = Candidate::of(&trio);
     trio.start_again(1);
     let mut link = leader.accept();
@@ -74,7 +89,9 @@ fn a_failed_truncation_keeps_the_history_and_requests_a_snapshot() {
 #[test]
 fn a_corrupt_log_is_not_truncated_and_a_snapshot_is_requested() {
     let mut trio = follower("cannot-read", FOR_EVER, FOR_EVER, "");
-    history(&trio, |name| name == "snapshot.0" || name.starts_with("log."));
+    history(&trio, |name| {
+        name == "snapshot.0" || name.starts_with("log.")
+    });
     let leader = Candidate::of(&trio);
     trio.start_again(1);
     let mut link = leader.accept();
@@ -82,11 +99,16 @@ fn a_corrupt_log_is_not_truncated_and_a_snapshot_is_requested() {
     // A byte of the first log is corrupted while the server runs.
     let log = trio.data(1).join("version-2/log.1");
     let bytes = std::fs::read(&log).unwrap();
-    let place = bytes.windows(4).position(|window| window == b"/n00").expect("a node was made in it");
+    let place = bytes
+        .windows(4)
+        .position(|window| window == b"/n00")
+        .expect("a node was made in it");
     let mut damaged = bytes.clone();
     damaged[place + 1] ^= 1;
     std::fs::write(&log, &damaged).unwrap();
-    link.send(&Packet::Trunc { zxid: Zxid(last.0 - 1) });
+    link.send(&Packet::Trunc {
+        zxid: Zxid(last.0 - 1),
+    });
     link.closed();
     let mut link = leader.accept();
     assert_eq!(link.lead(3).last_zxid, Zxid::NONE);
@@ -108,7 +130,11 @@ fn snapshot_with_an_orphan() -> Vec<u8> {
     writer.count(0);
 
     let children = (0..20).map(|n| format!("/{n}"));
-    for path in [String::new()].into_iter().chain(children).chain(["/missing/orphan".into()]) {
+    for path in [String::new()]
+        .into_iter()
+        .chain(children)
+        .chain(["/missing/orphan".into()])
+    {
         writer.string(&path);
         writer.buffer(Some(&vec![0; 1_000_000]));
         writer.long(-1);
@@ -123,10 +149,14 @@ fn snapshot_with_an_orphan() -> Vec<u8> {
 #[test]
 fn a_bad_snapshot_loses_nothing_when_there_is_no_memory_for_two_trees() {
     let mut trio = follower("one-tree", FOR_EVER, FOR_EVER, "memoryLimitInMb=32");
-    history(&trio, |name| name.starts_with("snapshot.") || name.starts_with("log."));
+    history(&trio, |name| {
+        name.starts_with("snapshot.") || name.starts_with("log.")
+    });
     let leader = Candidate::of(&trio);
     trio.start_again(1);
-    let snap = Packet::Snap { zxid: Zxid::new(Epoch(1), 9) };
+    let snap = Packet::Snap {
+        zxid: Zxid::new(Epoch(1), 9),
+    };
     let stream = snapshot_with_an_orphan();
 
     // An incomplete one does not cost the tree.
@@ -154,7 +184,10 @@ fn a_silent_leader_times_out_after_sync_limit_and_is_followed_again() {
     let mut link = leader.accept();
     link.establish(2);
     eventually("it serves", || trio.mode(1).as_deref() == Some("follower"));
-    let ping = Packet::Ping { zxid: Zxid::new(Epoch(2), 0), touched: None };
+    let ping = Packet::Ping {
+        zxid: Zxid::new(Epoch(2), 0),
+        touched: None,
+    };
     link.send(&ping);
     link.expect("PING");
     let silent = Instant::now();
@@ -163,7 +196,9 @@ fn a_silent_leader_times_out_after_sync_limit_and_is_followed_again() {
     assert_passed(silent, ticks(20), "a silent leader is given up");
     let mut link = leader.accept();
     link.establish(3);
-    eventually("it serves again", || trio.mode(1).as_deref() == Some("follower"));
+    eventually("it serves again", || {
+        trio.mode(1).as_deref() == Some("follower")
+    });
     trio.wait_for_log(1, "closed the connection with server 3 at");
     trio.wait_for_log(1, "no response within initLimit or syncLimit");
 }
@@ -194,7 +229,11 @@ fn a_leader_that_stalls_before_newleader_times_out_after_init_limit() {
     let mut link = leader.accept();
     link.establish(4);
     eventually("it serves", || trio.mode(1).as_deref() == Some("follower"));
-    let timeouts = || trio.log(1).matches("no response within initLimit or syncLimit").count();
+    let timeouts = || {
+        trio.log(1)
+            .matches("no response within initLimit or syncLimit")
+            .count()
+    };
     eventually("it logs each timeout", || timeouts() >= 3);
     assert_eq!(timeouts(), 3);
 }
@@ -207,7 +246,9 @@ fn a_leader_that_stalls_in_a_snapshot_times_out_after_init_limit() {
     let mut link = leader.accept();
     link.lead(2);
     let silent = Instant::now();
-    link.send(&Packet::Snap { zxid: Zxid(0x1_0000_0005) });
+    link.send(&Packet::Snap {
+        zxid: Zxid(0x1_0000_0005),
+    });
     // The snapshot ends in the middle of its first session.
     link.send_bytes(&[0, 0, 0, 1, 0, 0]);
     link.closed();
@@ -218,9 +259,10 @@ fn a_leader_that_stalls_in_a_snapshot_times_out_after_init_limit() {
 
 #[test]
 fn a_hanging_connect_ends_at_its_own_limit_or_init_limit() {
-    for (name, init_limit, more) in
-        [("dial-limit", FOR_EVER, "connectToLearnerMasterLimit=20"), ("dial-init-limit", 20, "")]
-    {
+    for (name, init_limit, more) in [
+        ("dial-limit", FOR_EVER, "connectToLearnerMasterLimit=20"),
+        ("dial-init-limit", 20, ""),
+    ] {
         let mut trio = follower(name, init_limit, FOR_EVER, more);
         let port = trio.peer_port(SCRIPTED, false);
         let full = FullPort::on(port);
@@ -231,7 +273,9 @@ fn a_hanging_connect_ends_at_its_own_limit_or_init_limit() {
         // With equal limits, consensus may give up on the leader just before the connect times out.
         let ended = format!("no connection to the leader at 127.0.0.1:{port}, try 1 of 5: ");
         let looks = || trio.log(1).matches("PeerState set to LOOKING").count();
-        eventually("the dial ends", || trio.log(1).contains(&ended) && looks() > 1);
+        eventually("the dial ends", || {
+            trio.log(1).contains(&ended) && looks() > 1
+        });
         assert_passed(start, ticks(20), "a dial that hangs");
         assert!(!trio.log(1).contains("try 2 of 5"), "{}", trio.log(1));
         if init_limit == FOR_EVER {
@@ -248,17 +292,30 @@ fn a_hanging_connect_ends_at_its_own_limit_or_init_limit() {
 
 #[test]
 fn a_refused_connect_is_tried_five_times() {
-    let mut trio = follower("dial-tries", FOR_EVER, FOR_EVER, "leaderConnectDelayDuringRetryMs=200");
+    let mut trio = follower(
+        "dial-tries",
+        FOR_EVER,
+        FOR_EVER,
+        "leaderConnectDelayDuringRetryMs=200",
+    );
     let elsewhere = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let leader = Candidate::with(elsewhere, trio.peer_port(1, true));
     let start = Instant::now();
     trio.start_again(1);
     let port = trio.peer_port(SCRIPTED, false);
     let tries = |n: u32| {
-        trio.log(1).matches(&format!("no connection to the leader at 127.0.0.1:{port}, try {n} of 5: ")).count()
+        trio.log(1)
+            .matches(&format!(
+                "no connection to the leader at 127.0.0.1:{port}, try {n} of 5: "
+            ))
+            .count()
     };
     eventually("it looks again, and dials again", || tries(1) > 1);
-    assert_passed(start, Duration::from_millis(800), "four pauses between five dials");
+    assert_passed(
+        start,
+        Duration::from_millis(800),
+        "four pauses between five dials",
+    );
     for n in 2..=5 {
         assert!(tries(n) >= 1, "try {n}");
     }
@@ -273,8 +330,17 @@ fn committed(header: TxnHeader, txn: Txn) -> Vec<u8> {
 
 fn committed_with(header: TxnHeader, txn: Txn, digest: Option<TxnDigest>) -> Vec<u8> {
     let (zxid, mut bytes, mut packets) = (header.zxid, Vec::new(), Vec::new());
-    TxnEntry { header, txn, digest }.write(&mut bytes);
-    Packet::Proposal { zxid, txn: bytes.into() }.write(&mut packets);
+    TxnEntry {
+        header,
+        txn,
+        digest,
+    }
+    .write(&mut bytes);
+    Packet::Proposal {
+        zxid,
+        txn: bytes.into(),
+    }
+    .write(&mut packets);
     Packet::Commit { zxid }.write(&mut packets);
     packets
 }
@@ -290,17 +356,42 @@ fn a_read_sees_what_had_arrived_before_it() {
     link.establish(1);
     let client = std::thread::scope(|scope| {
         let client = scope.spawn(|| trio.client(1));
-        let Packet::Request { request: Forwarded { session, xid, .. }, .. } = link.expect("REQUEST") else {
+        let Packet::Request {
+            request: Forwarded { session, xid, .. },
+            ..
+        } = link.expect("REQUEST")
+        else {
             unreachable!()
         };
-        let header = TxnHeader { session, cxid: xid.0, zxid: Zxid::new(Epoch(1), 1), time: 1 };
-        link.send_bytes(&committed(header, Txn::CreateSession { timeout_ms: 60_000 }));
+        let header = TxnHeader {
+            session,
+            cxid: xid.0,
+            zxid: Zxid::new(Epoch(1), 1),
+            time: 1,
+        };
+        link.send_bytes(&committed(
+            header,
+            Txn::CreateSession { timeout_ms: 60_000 },
+        ));
         client.join().unwrap()
     });
     let set = |counter: u32| {
-        let header = TxnHeader { session: client.session(), cxid: -1, zxid: Zxid::new(Epoch(1), counter), time: 1 };
+        let header = TxnHeader {
+            session: client.session(),
+            cxid: -1,
+            zxid: Zxid::new(Epoch(1), counter),
+            time: 1,
+        };
         let data = Some(Bytes::from(counter.to_string()));
-        committed(header, Txn::SetData { op: OpCode::SetData, path: "/".into(), data, version: -1 })
+        committed(
+            header,
+            Txn::SetData {
+                op: OpCode::SetData,
+                path: "/".into(),
+                data,
+                version: -1,
+            },
+        )
     };
     let read = || String::from_utf8(client.get("/", false).unwrap().0.unwrap()).unwrap();
     let mut begun = Vec::new();
@@ -309,8 +400,16 @@ fn a_read_sees_what_had_arrived_before_it() {
         let next = set(counter);
         begun.extend_from_slice(&next[..next.len() - 1]);
         link.send_bytes(&begun);
-        let before = if counter == 2 { String::new() } else { (counter - 1).to_string() };
-        assert_eq!(read(), before, "before the COMMIT of {counter} has come as a whole");
+        let before = if counter == 2 {
+            String::new()
+        } else {
+            (counter - 1).to_string()
+        };
+        assert_eq!(
+            read(),
+            before,
+            "before the COMMIT of {counter} has come as a whole"
+        );
         begun = next[next.len() - 1..].to_vec();
         if counter % 2 == 0 {
             link.send_bytes(&begun);
@@ -332,22 +431,45 @@ fn a_digest_mismatch_is_reported_and_the_follower_keeps_serving() {
     eventually("it serves", || trio.mode(1).as_deref() == Some("follower"));
     let counted = || {
         let mntr = trio.ask(1, "mntr");
-        mntr.lines().find_map(|line| line.strip_prefix("zk_digest_mismatches_count\t")?.parse::<u64>().ok())
+        mntr.lines().find_map(|line| {
+            line.strip_prefix("zk_digest_mismatches_count\t")?
+                .parse::<u64>()
+                .ok()
+        })
     };
     for counter in 1..=3 {
-        let header = TxnHeader { session: SessionId(1), cxid: -1, zxid: Zxid::new(Epoch(1), counter), time: 1 };
-        let txn = Txn::SetData { op: OpCode::SetData, path: "/".into(), data: Some(Bytes::new()), version: -1 };
-        let digest = TxnDigest { version: DIGEST_VERSION, tree_digest: 0x1234 };
+        let header = TxnHeader {
+            session: SessionId(1),
+            cxid: -1,
+            zxid: Zxid::new(Epoch(1), counter),
+            time: 1,
+        };
+        let txn = Txn::SetData {
+            op: OpCode::SetData,
+            path: "/".into(),
+            data: Some(Bytes::new()),
+            version: -1,
+        };
+        let digest = TxnDigest {
+            version: DIGEST_VERSION,
+            tree_digest: 0x1234,
+        };
         link.send_bytes(&committed_with(header, txn, Some(digest)));
     }
     eventually("it has counted them", || counted() == Some(3));
-    trio.wait_for_log(1, "Digests are not matching. The first mismatch was at zxid 0x100000001.");
-    let first =
-        "First digest mismatch on txn: setData at zxid 0x100000001, expected digest is 0x1234, actual digest is 0x";
+    trio.wait_for_log(
+        1,
+        "Digests are not matching. The first mismatch was at zxid 0x100000001.",
+    );
+    let first = "First digest mismatch on txn: setData at zxid 0x100000001, expected digest is 0x1234, actual digest is 0x";
     trio.wait_for_log(1, first);
     let said = trio.log(1);
     assert_eq!(said.matches(first).count(), 1, "{said}");
-    assert_eq!(said.matches("Digests are not matching").count(), 1, "{said}");
+    assert_eq!(
+        said.matches("Digests are not matching").count(),
+        1,
+        "{said}"
+    );
     assert_eq!(trio.mode(1).as_deref(), Some("follower"));
     drop(link);
     trio.kill(1);

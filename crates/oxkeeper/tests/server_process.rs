@@ -12,7 +12,12 @@ use std::process::{Command, ExitStatus};
 fn end(mut command: Command) -> (ExitStatus, String) {
     let mut child = command.spawn().unwrap();
     let mut said = String::new();
-    child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
+    child
+        .stderr
+        .take()
+        .unwrap()
+        .read_to_string(&mut said)
+        .unwrap();
     (child.wait().unwrap(), said)
 }
 
@@ -22,7 +27,10 @@ fn a_bad_configuration_exits_with_2_and_names_the_line() {
     let config = scratch.config("tickTime=soon");
     let (status, said) = end(server(&[config.to_str().unwrap()]));
     assert_eq!(status.code(), Some(2), "{said}");
-    assert!(said.contains("Invalid config, exiting abnormally") && said.contains("tickTime"), "{said}");
+    assert!(
+        said.contains("Invalid config, exiting abnormally") && said.contains("tickTime"),
+        "{said}"
+    );
 }
 
 #[test]
@@ -56,7 +64,11 @@ fn a_missing_configuration_exits_with_2() {
 fn a_data_directory_that_may_not_be_created_exits_with_3() {
     let scratch = Scratch::new("bad-dir");
     let dir = scratch.0.join("missing");
-    let (status, said) = end(server(&["-Dzookeeper.datadir.autocreate=false", "0", dir.to_str().unwrap()]));
+    let (status, said) = end(server(&[
+        "-Dzookeeper.datadir.autocreate=false",
+        "0",
+        dir.to_str().unwrap(),
+    ]));
     assert_eq!(status.code(), Some(3), "{said}");
     assert!(said.contains(dir.to_str().unwrap()), "{said}");
 }
@@ -66,7 +78,10 @@ fn a_file_instead_of_the_data_directory_exits_with_3() {
     let scratch = Scratch::new("file-as-dir");
     let file = scratch.0.join("data");
     std::fs::write(&file, "no directory").unwrap();
-    let config = scratch.config(&format!("# the last one counts\ndataDir={}", file.display()));
+    let config = scratch.config(&format!(
+        "# the last one counts\ndataDir={}",
+        file.display()
+    ));
     let (status, said) = end(server(&[config.to_str().unwrap()]));
     assert_eq!(status.code(), Some(3), "{said}");
     assert!(said.contains(file.to_str().unwrap()), "{said}");
@@ -76,7 +91,15 @@ fn a_file_instead_of_the_data_directory_exits_with_3() {
 fn with_read_only(dir: &Path, config: &Path) -> Command {
     let mut command = Command::new("unshare");
     let script = "mount --bind \"$1\" \"$1\" && mount -o remount,bind,ro \"$1\" && exec \"$2\" server \"$3\"";
-    command.args(["--user", "--map-root-user", "--mount", "sh", "-c", script, "sh"]);
+    command.args([
+        "--user",
+        "--map-root-user",
+        "--mount",
+        "sh",
+        "-c",
+        script,
+        "sh",
+    ]);
     command.args([dir, Path::new(env!("CARGO_BIN_EXE_oxkeeper")), config]);
     as_server(command)
 }
@@ -89,7 +112,10 @@ fn a_read_only_data_directory_exits_with_3() {
     let data = scratch.0.join("data");
     std::fs::create_dir_all(&data).unwrap();
     let (status, said) = end(with_read_only(&data, &config));
-    if said.lines().any(|line| line.starts_with("unshare: ") || line.starts_with("mount: ")) {
+    if said
+        .lines()
+        .any(|line| line.starts_with("unshare: ") || line.starts_with("mount: "))
+    {
         return skip(&format!("user namespaces: {said}"));
     }
     assert_eq!(status.code(), Some(3), "{said}");
@@ -101,12 +127,18 @@ fn a_node_longer_than_the_limit_in_a_snapshot_is_served_and_warned_of() {
     let scratch = Scratch::new("too-long");
     let server = Single::start(&scratch.config("snapCount=4"));
     let client = server.client();
-    client.create("/long", [b'x'; 5000], CreateMode::Persistent).unwrap();
+    client
+        .create("/long", [b'x'; 5000], CreateMode::Persistent)
+        .unwrap();
     let (_, stat) = client.get("/long", false).unwrap();
     let has_snapshot = || {
-        let names =
-            std::fs::read_dir(scratch.0.join("data/version-2")).unwrap().flatten().map(|entry| entry.file_name());
-        let zxids = names.filter_map(|name| i64::from_str_radix(name.to_str()?.strip_prefix("snapshot.")?, 16).ok());
+        let names = std::fs::read_dir(scratch.0.join("data/version-2"))
+            .unwrap()
+            .flatten()
+            .map(|entry| entry.file_name());
+        let zxids = names.filter_map(|name| {
+            i64::from_str_radix(name.to_str()?.strip_prefix("snapshot.")?, 16).ok()
+        });
         zxids.max() >= Some(stat.czxid.0)
     };
     eventually("a snapshot holds it", || {
@@ -116,11 +148,18 @@ fn a_node_longer_than_the_limit_in_a_snapshot_is_served_and_warned_of() {
     server.stop();
     let server = Single::start(&scratch.config("jute.maxbuffer=1000"));
     let client = server.client();
-    assert_eq!(client.get("/long", false).unwrap().0.map(|data| data.len()), Some(5000));
+    assert_eq!(
+        client.get("/long", false).unwrap().0.map(|data| data.len()),
+        Some(5000)
+    );
     drop(client);
     let said = server.stop();
     let expected = "node /long of the snapshot has 5000 bytes, more than jute.maxbuffer and its extra size allow";
-    assert!(said.iter().any(|line| line.contains(" WARN ") && line.contains(expected)), "{said:?}");
+    assert!(
+        said.iter()
+            .any(|line| line.contains(" WARN ") && line.contains(expected)),
+        "{said:?}"
+    );
 }
 
 #[test]
@@ -154,10 +193,19 @@ fn serves_and_shuts_down_cleanly_on_a_signal() {
 fn the_short_form_of_the_arguments_works() {
     let scratch = Scratch::new("short-form");
     let data = scratch.0.join("data");
-    let arguments = ["-Dzookeeper.4lw.commands.whitelist=conf", "0", data.to_str().unwrap(), "1234", "5"];
+    let arguments = [
+        "-Dzookeeper.4lw.commands.whitelist=conf",
+        "0",
+        data.to_str().unwrap(),
+        "1234",
+        "5",
+    ];
     let server = Single::of(server(&arguments));
     let answer = ask(server.port, "conf");
-    assert!(answer.contains("tickTime=1234\n") && answer.contains("maxClientCnxns=5\n"), "{answer}");
+    assert!(
+        answer.contains("tickTime=1234\n") && answer.contains("maxClientCnxns=5\n"),
+        "{answer}"
+    );
     server.stop();
 }
 
@@ -174,13 +222,23 @@ fn a_write_beyond_a_soft_quota_is_done_and_warned_of() {
         ("/q/1", "123"),
         ("/q/2", "4"),
     ] {
-        client.create(path, data.as_bytes(), CreateMode::Persistent).unwrap();
+        client
+            .create(path, data.as_bytes(), CreateMode::Persistent)
+            .unwrap();
     }
     client.close().unwrap();
     let said = server.stop();
-    let warnings: Vec<&str> =
-        said.iter().filter_map(|line| line.split_once("Quota exceeded: ").map(|(_, w)| w)).collect();
-    assert_eq!(warnings, ["/q [current count=3, softCountLimit=2]", "/q [current bytes=4, softByteLimit=3]"]);
+    let warnings: Vec<&str> = said
+        .iter()
+        .filter_map(|line| line.split_once("Quota exceeded: ").map(|(_, w)| w))
+        .collect();
+    assert_eq!(
+        warnings,
+        [
+            "/q [current count=3, softCountLimit=2]",
+            "/q [current bytes=4, softByteLimit=3]"
+        ]
+    );
 }
 
 #[test]
@@ -190,7 +248,14 @@ fn a_log_that_cannot_be_written_stops_the_server_and_nothing_acknowledged_is_los
     let server = Single::of(with_small_files(&config, 1024));
     let client = server.client();
     let mut written = 0;
-    while client.create(&format!("/n{written}"), vec![b'x'; 50_000], CreateMode::Persistent).is_ok() {
+    while client
+        .create(
+            &format!("/n{written}"),
+            vec![b'x'; 50_000],
+            CreateMode::Persistent,
+        )
+        .is_ok()
+    {
         written += 1;
         assert!(written < 1000, "the limit has no effect");
     }
@@ -199,7 +264,11 @@ fn a_log_that_cannot_be_written_stops_the_server_and_nothing_acknowledged_is_los
     let (status, said) = server.end();
     assert_eq!(status.code(), Some(1), "{said:?}");
     let said = said.join("\n");
-    for word in ["the transaction log cannot be written, so the server stops", "Raise the file size limit", "log."] {
+    for word in [
+        "the transaction log cannot be written, so the server stops",
+        "Raise the file size limit",
+        "log.",
+    ] {
         assert!(said.contains(word), "{word}: {said}");
     }
 
@@ -207,8 +276,21 @@ fn a_log_that_cannot_be_written_stops_the_server_and_nothing_acknowledged_is_los
     let client = server.client();
     // The last write may be in the log without having been acknowledged.
     let there = client.children("/", false).unwrap().0.len() - 1;
-    assert!(there == written || there == written + 1, "{written} were acknowledged, {there} are there");
-    (0..written).for_each(|n| assert_eq!(client.get(&format!("/n{n}"), false).unwrap().0.unwrap().len(), 50_000));
+    assert!(
+        there == written || there == written + 1,
+        "{written} were acknowledged, {there} are there"
+    );
+    (0..written).for_each(|n| {
+        assert_eq!(
+            client
+                .get(&format!("/n{n}"), false)
+                .unwrap()
+                .0
+                .unwrap()
+                .len(),
+            50_000
+        )
+    });
     server.stop();
 }
 
@@ -217,14 +299,28 @@ fn slow_requests_are_logged_with_their_stages() {
     for (threshold, expected) in [(1, true), (0, false)] {
         let scratch = Scratch::new(&format!("slow-{threshold}"));
         // Every write waits 50 ms for others to share its sync.
-        let lines = format!("slowRequestThresholdMs={threshold}\nflushDelay=600000\nmaxWriteQueuePollTime=50");
+        let lines = format!(
+            "slowRequestThresholdMs={threshold}\nflushDelay=600000\nmaxWriteQueuePollTime=50"
+        );
         let server = Single::start(&scratch.config(&lines));
-        server.client().create("/slow", b"secret", oxkeeper_client::CreateMode::Persistent).unwrap();
+        server
+            .client()
+            .create("/slow", b"secret", oxkeeper_client::CreateMode::Persistent)
+            .unwrap();
         let log = server.stop().join("\n");
-        let line = log.lines().find(|line| line.contains(r#"slow request: op=create2 path="/slow" session=0x"#));
-        assert_eq!((line.is_some(), log.contains("secret")), (expected, false), "{log}");
+        let line = log
+            .lines()
+            .find(|line| line.contains(r#"slow request: op=create2 path="/slow" session=0x"#));
+        assert_eq!(
+            (line.is_some(), log.contains("secret")),
+            (expected, false),
+            "{log}"
+        );
         if let Some(line) = line {
-            let commit_ms = line.split(' ').find_map(|field| field.strip_prefix("commit_ms=")).unwrap();
+            let commit_ms = line
+                .split(' ')
+                .find_map(|field| field.strip_prefix("commit_ms="))
+                .unwrap();
             assert!(commit_ms.parse::<f64>().unwrap() >= 50.0, "{line}");
         }
     }

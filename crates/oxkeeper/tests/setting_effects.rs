@@ -15,7 +15,8 @@ fn skip_acl_admits_every_client() {
     for (setting, is_admitted) in [("skipACL=no", false), ("skipACL=yes", true)] {
         let server = Single::start(&scratch.config(setting));
         let client = server.client();
-        let read_only = oxkeeper_client::Acl::new(oxkeeper_client::Perms::READ, oxkeeper_client::Id::anyone());
+        let read_only =
+            oxkeeper_client::Acl::new(oxkeeper_client::Perms::READ, oxkeeper_client::Id::anyone());
         client.set_acl("/", &[read_only], -1).unwrap();
         assert_eq!(client.set("/", b"", -1).is_ok(), is_admitted, "{setting}");
     }
@@ -24,22 +25,38 @@ fn skip_acl_admits_every_client() {
 #[test]
 fn path_statistics_log_the_most_requested_paths() {
     let scratch = Scratch::new("path-stats");
-    let keys =
-        ["enabled=true", "slotDuration=1", "initialDelay=0", "delay=0", "sampleRate=1", "maxDepth=2", "topPathMax=1"];
-    let server = Single::start(&scratch.config(&keys.map(|key| format!("pathStats.{key}\n")).concat()));
+    let keys = [
+        "enabled=true",
+        "slotDuration=1",
+        "initialDelay=0",
+        "delay=0",
+        "sampleRate=1",
+        "maxDepth=2",
+        "topPathMax=1",
+    ];
+    let server =
+        Single::start(&scratch.config(&keys.map(|key| format!("pathStats.{key}\n")).concat()));
     let client = server.client();
     for path in ["/a/b/c", "/a/b/d", "/rare"] {
         client.exists(path, false).unwrap();
     }
     client.set("/", b"", -1).unwrap();
     let expected = ["top Read paths:", " /a/b : 2", "top Write paths:", " / : 1"];
-    let is_report = |lines: &[String]| lines.iter().zip(expected).all(|(line, end)| line.ends_with(end));
+    let is_report = |lines: &[String]| {
+        lines
+            .iter()
+            .zip(expected)
+            .all(|(line, end)| line.ends_with(end))
+    };
     eventually("the report", || server.said().windows(4).any(is_report));
 }
 
 #[test]
 fn the_message_tracker_logs_the_last_packets_of_a_lost_peer() {
-    let mut trio = start("message-tracker", "messageTracker.Enabled=true\nmessageTracker.BufferSize=2\n");
+    let mut trio = start(
+        "message-tracker",
+        "messageTracker.Enabled=true\nmessageTracker.BufferSize=2\n",
+    );
     let (leader, followers) = trio.wait_for_leader(3);
     trio.kill(leader);
     for text in ["last 2 packets sent to", "last 2 packets received from"] {
@@ -49,11 +66,18 @@ fn the_message_tracker_logs_the_last_packets_of_a_lost_peer() {
 
 #[test]
 fn commit_log_count_decides_between_diff_and_snapshot() {
-    let mut trio = start("commit-log-count", "commitLogCount=600\nsnapshotSizeFactor=-1\n");
+    let mut trio = start(
+        "commit-log-count",
+        "commitLogCount=600\nsnapshotSizeFactor=-1\n",
+    );
     let (leader, followers) = trio.wait_for_leader(3);
     let client = trio.client(leader);
     let snapshots = |trio: &Trio| {
-        trio.ask(leader, "mntr").lines().find(|line| line.starts_with("zk_snap_count")).unwrap().to_owned()
+        trio.ask(leader, "mntr")
+            .lines()
+            .find(|line| line.starts_with("zk_snap_count"))
+            .unwrap()
+            .to_owned()
     };
     for (writes, needs_snapshot) in [(550, false), (650, true)] {
         // With the other follower down, an acknowledged write is in this one's log.
@@ -63,9 +87,14 @@ fn commit_log_count_decides_between_diff_and_snapshot() {
         trio.wait_for_leader(3);
         trio.kill(followers[0]);
         let before = snapshots(&trio);
-        let pending: Vec<_> =
-            (0..writes).map(|_| client.send(oxkeeper_client::call::set_data("/", None, -1))).collect();
-        assert!(pending.into_iter().all(|write| write.unwrap().wait().is_ok()));
+        let pending: Vec<_> = (0..writes)
+            .map(|_| client.send(oxkeeper_client::call::set_data("/", None, -1)))
+            .collect();
+        assert!(
+            pending
+                .into_iter()
+                .all(|write| write.unwrap().wait().is_ok())
+        );
         trio.start_again(followers[0]);
         trio.wait_for_leader(3);
         assert_eq!(snapshots(&trio) != before, needs_snapshot);
@@ -78,8 +107,10 @@ fn retries_of_the_leader_connection_wait_for_the_configured_delay() {
     let mut trio = Trio::new("retry-delay", |id, text, trio| match id {
         3 => text,
         _ => {
-            text.replace(&format!(":{}:", trio.peer_port(3, false)), &format!(":{closed}:"))
-                + "leaderConnectDelayDuringRetryMs=2000\n"
+            text.replace(
+                &format!(":{}:", trio.peer_port(3, false)),
+                &format!(":{closed}:"),
+            ) + "leaderConnectDelayDuringRetryMs=2000\n"
         }
     });
     let began = Instant::now();
@@ -92,7 +123,8 @@ fn retries_of_the_leader_connection_wait_for_the_configured_delay() {
 #[test]
 fn an_observer_waits_before_it_reconnects() {
     let mut trio = Trio::new("observer-delay", |_, text, trio| {
-        text.replace(&trio.member(3), &(trio.member(3) + ":observer")) + "observer.reconnectDelayMs=2000000000\n"
+        text.replace(&trio.member(3), &(trio.member(3) + ":observer"))
+            + "observer.reconnectDelayMs=2000000000\n"
     });
     (1..=3).for_each(|id| trio.start_again(id));
     eventually("the observer serves", || trio.mode(3).is_some());
@@ -116,8 +148,19 @@ fn earlier_dynamic_files_are_kept() {
     let trio = start("dynamic-files", "reconfigEnabled=true\nskipACL=yes\n");
     let (leader, _) = trio.wait_for_leader(3);
     let client = trio.client(leader);
-    for version in [(); 2].map(|()| client.reconfig(None, Some("99"), None, -1).unwrap().1.mzxid.0) {
-        assert!(trio.dir().join(format!("zoo{leader}.cfg.dynamic.{version:x}")).exists());
+    for version in [(); 2].map(|()| {
+        client
+            .reconfig(None, Some("99"), None, -1)
+            .unwrap()
+            .1
+            .mzxid
+            .0
+    }) {
+        assert!(
+            trio.dir()
+                .join(format!("zoo{leader}.cfg.dynamic.{version:x}"))
+                .exists()
+        );
     }
 }
 
@@ -131,7 +174,10 @@ mod sockets {
     /// Listeners, accepted sockets and outgoing sockets of a port.
     fn of_port(port: u16) -> [Vec<Socket>; 3] {
         let mut found = [const { Vec::new() }; 3];
-        let entries: Vec<_> = std::fs::read_dir("/proc/self/fd").unwrap().flatten().collect();
+        let entries: Vec<_> = std::fs::read_dir("/proc/self/fd")
+            .unwrap()
+            .flatten()
+            .collect();
         for entry in entries {
             let fd = entry.file_name().to_str().unwrap().parse().unwrap();
             // SAFETY: fcntl accepts any number, and the duplicate that it returns has no other owner.
@@ -145,7 +191,9 @@ mod sockets {
             if socket.r#type().ok() != Some(socket2::Type::STREAM) {
                 continue;
             }
-            let is_port = |address: std::io::Result<SockAddr>| Some(address.ok()?.as_socket()?.port() == port);
+            let is_port = |address: std::io::Result<SockAddr>| {
+                Some(address.ok()?.as_socket()?.port() == port)
+            };
             match (is_port(socket.local_addr()), is_port(socket.peer_addr())) {
                 (Some(true), None) => found[0].push(socket),
                 (Some(true), _) => found[1].push(socket),
@@ -180,16 +228,39 @@ mod sockets {
                 !on
             );
             let trio = Trio::new(&format!("sockets-{on}"), |_, text, _| text + &lines);
-            let _servers =
-                [1, 2].map(|id| oxkeeper_server::Server::builder().config_file(trio.config(id)).start().unwrap());
-            eventually("server 1 follows", || trio.mode(1).as_deref() == Some("follower"));
+            let _servers = [1, 2].map(|id| {
+                oxkeeper_server::Server::builder()
+                    .config_file(trio.config(id))
+                    .start()
+                    .unwrap()
+            });
+            eventually("server 1 follows", || {
+                trio.mode(1).as_deref() == Some("follower")
+            });
             assert_eq!(backlog(&of_port(trio.port(1))[0][0]), 17);
-            let (election, quorum) = (of_port(trio.peer_port(1, true)), of_port(trio.peer_port(2, false)));
+            let (election, quorum) = (
+                of_port(trio.peer_port(1, true)),
+                of_port(trio.peer_port(2, false)),
+            );
             for listener in [&election[0][0], &quorum[0][0]] {
-                assert_eq!(listener.local_addr().unwrap().as_socket().unwrap().ip().is_unspecified(), on);
+                assert_eq!(
+                    listener
+                        .local_addr()
+                        .unwrap()
+                        .as_socket()
+                        .unwrap()
+                        .ip()
+                        .is_unspecified(),
+                    on
+                );
             }
-            assert!(election[1..].iter().all(|sockets| sockets.iter().any(|socket| socket.keepalive().unwrap())));
-            let no_delay = |sockets: &[Socket]| sockets.iter().any(|socket| socket.tcp_nodelay().unwrap());
+            assert!(
+                election[1..]
+                    .iter()
+                    .all(|sockets| sockets.iter().any(|socket| socket.keepalive().unwrap()))
+            );
+            let no_delay =
+                |sockets: &[Socket]| sockets.iter().any(|socket| socket.tcp_nodelay().unwrap());
             assert_eq!((no_delay(&quorum[1]), no_delay(&quorum[2])), (on, !on));
         }
     }
@@ -209,5 +280,10 @@ fn the_null_provider_leaves_only_the_version_and_state_in_mntr() {
     let mut trio = Trio::new("null-metrics", |_, text, _| text + null);
     (1..=2).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(2);
-    (1..=2).for_each(|id| assert_eq!(names(trio.port(id)), "zk_peer_state zk_server_state zk_version"));
+    (1..=2).for_each(|id| {
+        assert_eq!(
+            names(trio.port(id)),
+            "zk_peer_state zk_server_state zk_version"
+        )
+    });
 }

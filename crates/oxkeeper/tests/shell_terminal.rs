@@ -20,13 +20,16 @@ struct Terminal(PtySession);
 
 impl Terminal {
     fn start(command: Command) -> Terminal {
-        let mut terminal = Terminal(spawn_command(command, Some(TIMEOUT.as_millis() as u64)).unwrap());
+        let mut terminal =
+            Terminal(spawn_command(command, Some(TIMEOUT.as_millis() as u64)).unwrap());
         terminal.sees("Ctrl-D exits.");
         terminal.sees("(CONNECTED) 0] ");
         terminal
     }
     fn sees(&mut self, text: &str) -> String {
-        self.0.exp_string(text).unwrap_or_else(|error| panic!("never {text:?}: {error}"))
+        self.0
+            .exp_string(text)
+            .unwrap_or_else(|error| panic!("never {text:?}: {error}"))
     }
     fn types(&mut self, keys: &str) {
         self.0.send(keys).unwrap();
@@ -36,7 +39,10 @@ impl Terminal {
     fn ends(mut self) {
         self.0.exp_eof().unwrap();
         let status = format!("{:?}", self.0.process().wait().unwrap());
-        assert!(status.contains("Exited") && status.ends_with(", 0)"), "{status}");
+        assert!(
+            status.contains("Exited") && status.ends_with(", 0)"),
+            "{status}"
+        );
     }
 }
 
@@ -44,7 +50,11 @@ impl Terminal {
 fn lines_are_completed_from_live_nodes_and_remembered() {
     let (scratch, server) = stage("shell-terminal");
     let client = server.client();
-    for (path, data) in [("/app", "a"), ("/app/two words", "found"), ("/app/it's \"so\" here", "odd")] {
+    for (path, data) in [
+        ("/app", "a"),
+        ("/app/two words", "found"),
+        ("/app/it's \"so\" here", "odd"),
+    ] {
         client.create(path, data, CreateMode::Persistent).unwrap();
     }
     let mut terminal = Terminal::start(shell(server.port, &scratch.0));
@@ -106,13 +116,17 @@ fn lines_are_completed_from_live_nodes_and_remembered() {
     terminal.types("\x04");
     terminal.ends();
     let history = std::fs::read_to_string(scratch.0.join("state/oxkeeper/history")).unwrap();
-    assert!(history.contains("deleteall /seen") && !history.contains("secret"), "{history}");
+    assert!(
+        history.contains("deleteall /seen") && !history.contains("secret"),
+        "{history}"
+    );
 }
 
 #[test]
 fn colours_are_for_terminals_that_want_them() {
     let (scratch, server) = stage("shell-colours");
-    let has_colours = |text: &str| (31..=36).any(|colour| text.contains(&format!("\x1b[{colour}m")));
+    let has_colours =
+        |text: &str| (31..=36).any(|colour| text.contains(&format!("\x1b[{colour}m")));
     let mut command = shell(server.port, &scratch.0);
     command.env_remove("NO_COLOR");
     let mut terminal = Terminal(spawn_command(command, Some(TIMEOUT.as_millis() as u64)).unwrap());
@@ -127,30 +141,54 @@ fn colours_are_for_terminals_that_want_them() {
     terminal.types("\x04");
     terminal.ends();
     let mut command = shell(server.port, &scratch.0);
-    let plain = command.env_remove("NO_COLOR").arg("status").output().unwrap().stdout;
+    let plain = command
+        .env_remove("NO_COLOR")
+        .arg("status")
+        .output()
+        .unwrap()
+        .stdout;
     assert!(!plain.contains(&0x1b), "{plain:?}");
 }
 
 #[test]
 fn nothing_waits_for_a_large_directory() {
     let (scratch, server) = stage("shell-large");
-    let node = |path: &str| format!("{{\"path\":\"{path}\",\"text\":\"x\",\"acl\":[\"world:anyone:cdrwa\"]}}");
-    let nodes: Vec<String> = (0..CHILDREN).map(|at| node(&format!("/node-{at:06}"))).collect();
+    let node = |path: &str| {
+        format!("{{\"path\":\"{path}\",\"text\":\"x\",\"acl\":[\"world:anyone:cdrwa\"]}}")
+    };
+    let nodes: Vec<String> = (0..CHILDREN)
+        .map(|at| node(&format!("/node-{at:06}")))
+        .collect();
     let head = "{\"format\":\"oxkeeper-subtree-1\",\"path\":\"/large\",\"nodes\":[";
-    std::fs::write(scratch.0.join("large.json"), format!("{head}{},{}]}}", node(""), nodes.join(","))).unwrap();
+    std::fs::write(
+        scratch.0.join("large.json"),
+        format!("{head}{},{}]}}", node(""), nodes.join(",")),
+    )
+    .unwrap();
     let run = |words: &[&str]| run(server.port, &scratch.0, words, b"").ok();
     run(&["import", "-R", "/large", "large.json"]);
     run(&["create", "/large/only", "special data"]);
     assert_eq!(run(&["ls", "/large"]).matches("node-").count(), CHILDREN);
-    assert_eq!(run(&["find", "/large", "99999"]), "/large/node-099999\n/large/node-199999\n");
-    assert_eq!(run(&["du", "/large"]).split_whitespace().collect::<Vec<_>>(), ["200013", "200002", "/large"]);
+    assert_eq!(
+        run(&["find", "/large", "99999"]),
+        "/large/node-099999\n/large/node-199999\n"
+    );
+    assert_eq!(
+        run(&["du", "/large"])
+            .split_whitespace()
+            .collect::<Vec<_>>(),
+        ["200013", "200002", "/large"]
+    );
 
     // Typing never waits for the names to load.
     let mut terminal = Terminal::start(shell(server.port, &scratch.0));
     let end = Instant::now() + TIMEOUT;
     loop {
         terminal.types("get /large/on\t\r");
-        let (_, answer) = terminal.0.exp_regex("Node does not exist|special data").unwrap();
+        let (_, answer) = terminal
+            .0
+            .exp_regex("Node does not exist|special data")
+            .unwrap();
         // Until the next prompt, the terminal itself would consume Ctrl-D.
         terminal.sees("[zk: ");
         if answer == "special data" {

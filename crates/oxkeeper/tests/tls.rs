@@ -15,7 +15,9 @@ const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
 
 /// A store from the TLS crate's tests. `ca.pem` has signed `member`, which is valid for localhost.
 fn store(name: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../oxkeeper-tls/tests/stores").join(name)
+    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
+        .join("../oxkeeper-tls/tests/stores")
+        .join(name)
 }
 fn own() -> Option<StoreFile> {
     Some(StoreFile::new(store("member.pem")))
@@ -55,22 +57,41 @@ impl Secured {
 /// Runs the binary with these arguments and client flags. Returns the exit code, standard output and standard error.
 fn run(words: &[&str], flags: &str) -> (i32, String, String) {
     let mut command = Command::new(BINARY);
-    command.args(words).env_remove("JVMFLAGS").env_remove("SERVER_JVMFLAGS").env("CLIENT_JVMFLAGS", flags);
+    command
+        .args(words)
+        .env_remove("JVMFLAGS")
+        .env_remove("SERVER_JVMFLAGS")
+        .env("CLIENT_JVMFLAGS", flags);
     let output = command.stdin(Stdio::null()).output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
-    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+    (
+        output.status.code().unwrap(),
+        text(output.stdout),
+        text(output.stderr),
+    )
 }
 
 #[tokio::test]
 async fn the_async_client_gets_its_certificates_identity_and_transfers_large_data() {
     let secured = Secured::start("tls-client", "");
     let tls = Tls::new(trusted(), own()).unwrap();
-    let client = Client::builder().connect_timeout(TIMEOUT).transport(tls).connect(&secured.host()).await.unwrap();
+    let client = Client::builder()
+        .connect_timeout(TIMEOUT)
+        .transport(tls)
+        .connect(&secured.host())
+        .await
+        .unwrap();
     let ids = client.who_am_i().await.unwrap();
-    assert!(ids.iter().any(|id| id.scheme == "x509" && id.id.starts_with("CN=member")), "{ids:?}");
+    assert!(
+        ids.iter()
+            .any(|id| id.scheme == "x509" && id.id.starts_with("CN=member")),
+        "{ids:?}"
+    );
     let data = vec![b'x'; 900_000];
     // More than a socket buffer holds.
-    let created: Vec<_> = (0..20).map(|n| client.create(&format!("/{n}"), &data, CreateMode::Persistent)).collect();
+    let created: Vec<_> = (0..20)
+        .map(|n| client.create(&format!("/{n}"), &data, CreateMode::Persistent))
+        .collect();
     for created in created {
         timeout(TIMEOUT, created).await.unwrap().unwrap();
     }
@@ -86,7 +107,11 @@ async fn an_untrusted_or_misnamed_server_is_refused() {
     let secured = Secured::start("tls-refused", "");
     let port = secured.server.port;
     let refusal = async |tls: Result<Tls, TlsError>, host: String| {
-        let client = Client::builder().impatient().transport(tls.unwrap()).start(&host.parse().unwrap()).unwrap();
+        let client = Client::builder()
+            .impatient()
+            .transport(tls.unwrap())
+            .start(&host.parse().unwrap())
+            .unwrap();
         match timeout(TIMEOUT, client.exists("/")).await.unwrap() {
             Err(ClientError::Unreachable { last, .. }) => last,
             other => panic!("{host}: {other:?}"),
@@ -105,31 +130,69 @@ async fn an_untrusted_or_misnamed_server_is_refused() {
 fn the_blocking_client_supports_tls_and_prepared_settings() {
     let secured = Secured::start("tls-blocking", "ssl.clientAuth=want");
     let connect = |tls: Tls| {
-        let options = blocking::Options { connector: Arc::new(tls), connect_timeout: TIMEOUT, ..Default::default() };
+        let options = blocking::Options {
+            connector: Arc::new(tls),
+            connect_timeout: TIMEOUT,
+            ..Default::default()
+        };
         blocking::Client::connect(&secured.host(), options).unwrap()
     };
     let client = connect(Tls::new(trusted(), own()).unwrap());
-    client.create("/a", vec![b'x'; 900_000], CreateMode::Persistent).unwrap();
+    client
+        .create("/a", vec![b'x'; 900_000], CreateMode::Persistent)
+        .unwrap();
     assert_eq!(client.get("/a", false).unwrap().0.unwrap().len(), 900_000);
     client.drop_connection();
     eventually("it is back", || client.exists("/a", false).is_ok());
-    assert!(client.who_am_i().unwrap().iter().any(|id| id.scheme == "x509"));
+    assert!(
+        client
+            .who_am_i()
+            .unwrap()
+            .iter()
+            .any(|id| id.scheme == "x509")
+    );
     client.close().unwrap();
 
-    let options = Options { trust_store: Some(trusted()), ..Options::new("") };
-    let config = Context::for_client(options, Reload::Never).unwrap().client(None);
+    let options = Options {
+        trust_store: Some(trusted()),
+        ..Options::new("")
+    };
+    let config = Context::for_client(options, Reload::Never)
+        .unwrap()
+        .client(None);
     let client = connect(Tls::with_config(config));
-    assert!(client.who_am_i().unwrap().iter().all(|id| id.scheme != "x509"));
+    assert!(
+        client
+            .who_am_i()
+            .unwrap()
+            .iter()
+            .all(|id| id.scheme != "x509")
+    );
 }
 
 #[test]
 fn the_shell_accepts_zookeepers_tls_properties_and_short_options() {
     let secured = Secured::start("tls-shell", "4lw.commands.whitelist=srvr");
     let host = secured.host();
-    let (ca, member) = (store("ca.pem").display().to_string(), store("member.pem").display().to_string());
-    let short = ["cli", "--quiet", "-server", &host, "--tls-ca", &ca, "--tls-cert", &member];
+    let (ca, member) = (
+        store("ca.pem").display().to_string(),
+        store("member.pem").display().to_string(),
+    );
+    let short = [
+        "cli",
+        "--quiet",
+        "-server",
+        &host,
+        "--tls-ca",
+        &ca,
+        "--tls-cert",
+        &member,
+    ];
     let (code, out, said) = run(&[&short[..], &["whoami"]].concat(), "");
-    assert!(code == 0 && out.contains("x509: CN=member,O=Example\\, Inc.\n"), "{out}{said}");
+    assert!(
+        code == 0 && out.contains("x509: CN=member,O=Example\\, Inc.\n"),
+        "{out}{said}"
+    );
     let (code, out, said) = run(&[&short[..], &["status"]].concat(), "");
     assert!(code == 0 && out.contains("standalone"), "{out}{said}");
 
@@ -144,16 +207,30 @@ fn the_shell_accepts_zookeepers_tls_properties_and_short_options() {
     assert_eq!(run(&ls, &flags), (0, "[zookeeper]\n".into(), String::new()));
     let file = secured.scratch.0.join("client.cfg");
     std::fs::write(&file, flags.replace("-D", "\n")).unwrap();
-    let file = ["cli", "--quiet", "-client-configuration", file.to_str().unwrap(), "-server", &host, "ls", "/"];
+    let file = [
+        "cli",
+        "--quiet",
+        "-client-configuration",
+        file.to_str().unwrap(),
+        "-server",
+        &host,
+        "ls",
+        "/",
+    ];
     assert_eq!(run(&file, ""), (0, "[zookeeper]\n".into(), String::new()));
 
     let (code, _, said) = run(&ls, &flags.replace("password=secret", "password=wrong"));
     assert!(
-        code == 2 && said.starts_with("zookeeper.ssl.trustStore: ") && said.contains("password is wrong"),
+        code == 2
+            && said.starts_with("zookeeper.ssl.trustStore: ")
+            && said.contains("password is wrong"),
         "{said}"
     );
     let (code, _, said) = run(&ls, &format!("{flags} -Dzookeeper.ssl.ocsp=true"));
-    assert!(code != 0 && said.contains("no http OCSP responder"), "{said}");
+    assert!(
+        code != 0 && said.contains("no http OCSP responder"),
+        "{said}"
+    );
 }
 
 #[test]
@@ -163,10 +240,18 @@ fn scripts_and_probes_query_a_tls_only_server() {
     let link = secured.scratch.0.join("zkServer.sh");
     std::os::unix::fs::symlink(BINARY, &link).unwrap();
     let status = |flags: &str| {
-        let output = Command::new(&link).args(["status", &config]).env("CLIENT_JVMFLAGS", flags).output().unwrap();
-        (output.status.code(), String::from_utf8(output.stdout).unwrap())
+        let output = Command::new(&link)
+            .args(["status", &config])
+            .env("CLIENT_JVMFLAGS", flags)
+            .output()
+            .unwrap();
+        (
+            output.status.code(),
+            String::from_utf8(output.stdout).unwrap(),
+        )
     };
-    let found = format!("Client port found: {port}. Client address: 127.0.0.1. Client SSL: true.\n");
+    let found =
+        format!("Client port found: {port}. Client address: 127.0.0.1. Client SSL: true.\n");
     let with_stores = |trusted: &str| {
         let (own, trusted) = (store("member.pem"), store(trusted));
         let (own, trusted) = (own.display(), trusted.display());
@@ -177,30 +262,64 @@ fn scripts_and_probes_query_a_tls_only_server() {
     };
     for flags in ["", &with_stores("ca.pem")] {
         let (code, out) = status(flags);
-        assert!(code == Some(0) && out.ends_with(&format!("{found}Mode: standalone\n")), "{flags}: {out}");
+        assert!(
+            code == Some(0) && out.ends_with(&format!("{found}Mode: standalone\n")),
+            "{flags}: {out}"
+        );
     }
     let (code, out) = status(&with_stores("subject-plain.pem"));
-    assert!(code == Some(1) && out.ends_with("Error contacting service. It is probably not running.\n"), "{out}");
+    assert!(
+        code == Some(1) && out.ends_with("Error contacting service. It is probably not running.\n"),
+        "{out}"
+    );
 
-    let (code, out, said) = run(&["4lw", "localhost", &port, "srvr", "true"], &with_stores("ca.pem"));
+    let (code, out, said) = run(
+        &["4lw", "localhost", &port, "srvr", "true"],
+        &with_stores("ca.pem"),
+    );
     assert!(code == 0 && out.contains("Mode: standalone"), "{out}{said}");
-    let (ca, member) = (store("ca.pem").display().to_string(), store("member.pem").display().to_string());
-    let (code, out, said) = run(&["4lw", "localhost", &port, "srvr", "--tls-ca", &ca, "--tls-cert", &member], "");
+    let (ca, member) = (
+        store("ca.pem").display().to_string(),
+        store("member.pem").display().to_string(),
+    );
+    let (code, out, said) = run(
+        &[
+            "4lw",
+            "localhost",
+            &port,
+            "srvr",
+            "--tls-ca",
+            &ca,
+            "--tls-cert",
+            &member,
+        ],
+        "",
+    );
     assert!(code == 0 && out.contains("Mode: standalone"), "{out}{said}");
 
     let probe = |what: &str| run(&["healthcheck", what, "--config", &config], "");
     assert_eq!(probe("--live"), (0, "live\n".into(), String::new()));
-    assert_eq!(probe("--ready"), (0, "ready: standalone\n".into(), String::new()));
+    assert_eq!(
+        probe("--ready"),
+        (0, "ready: standalone\n".into(), String::new())
+    );
 }
 
 /// kazoo polls the socket between frames, so it would miss a second frame in the same record.
 #[test]
 fn each_response_has_its_own_tls_record() {
     let secured = Secured::start("tls-records", "");
-    let options = Options { trust_store: Some(trusted()), key_store: own(), ..Options::new("") };
-    let config = Context::for_client(options, Reload::Never).unwrap().client(None);
+    let options = Options {
+        trust_store: Some(trusted()),
+        key_store: own(),
+        ..Options::new("")
+    };
+    let config = Context::for_client(options, Reload::Never)
+        .unwrap()
+        .client(None);
     let socket = wire::dial(secured.server.port);
-    let connection = rustls::ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap();
+    let connection =
+        rustls::ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap();
     let mut stream = rustls::StreamOwned::new(connection, socket);
     let connect = wire::connect_request(40_000, 0, &[0; 16]);
     let ping = wire::request(-2, wire::PING, &[]);
@@ -219,7 +338,10 @@ fn each_response_has_its_own_tls_record() {
 /// The server trusts another CA for clients than the one that signed its own certificate.
 #[test]
 fn a_server_that_refuses_the_probes_certificate_is_alive() {
-    let others = format!("ssl.trustStore.location={}", store("subject-plain.pem").display());
+    let others = format!(
+        "ssl.trustStore.location={}",
+        store("subject-plain.pem").display()
+    );
     let secured = Secured::start("tls-probe", &others);
     let probe = |what: &str| run(&["healthcheck", what, "--config", &secured.config()], "");
     let (code, out, said) = probe("--live");
@@ -239,45 +361,96 @@ async fn an_ensemble_runs_from_a_kubernetes_secret() {
     std::fs::copy(store("ca.pem"), secret.0.join("ca.crt")).unwrap();
 
     let changes = include_str!("../../../tests/images/chart-tls.diff");
-    let lines = changes.lines().filter_map(|line| line.strip_prefix("+    ")).filter(|line| line.contains('='));
-    let lines = lines.collect::<Vec<_>>().join("\n").replace("=/tls", &format!("={}", secret.0.display()));
-    assert!(lines.contains("sslQuorum=true") && lines.contains("secureClientPort=2281"), "{lines}");
+    let lines = changes
+        .lines()
+        .filter_map(|line| line.strip_prefix("+    "))
+        .filter(|line| line.contains('='));
+    let lines = lines
+        .collect::<Vec<_>>()
+        .join("\n")
+        .replace("=/tls", &format!("={}", secret.0.display()));
+    assert!(
+        lines.contains("sslQuorum=true") && lines.contains("secureClientPort=2281"),
+        "{lines}"
+    );
     let ports = free_ports(3);
     let mut trio = Trio::new("tls-chart", |id, text, _| {
-        format!("{text}{}\n", lines.replace("=2281", &format!("={}", ports[id - 1])))
+        format!(
+            "{text}{}\n",
+            lines.replace("=2281", &format!("={}", ports[id - 1]))
+        )
     });
     (1..=3).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(3);
     let tls = Tls::new(StoreFile::new(&secret.0), Some(StoreFile::new(&secret.0))).unwrap();
-    let servers = ports.iter().map(|port| format!("localhost:{port}")).collect::<Vec<_>>().join(",");
-    let client = Client::builder().connect_timeout(TIMEOUT).transport(tls).connect(&servers).await.unwrap();
-    client.create("/a", "", CreateMode::Persistent).await.unwrap();
+    let servers = ports
+        .iter()
+        .map(|port| format!("localhost:{port}"))
+        .collect::<Vec<_>>()
+        .join(",");
+    let client = Client::builder()
+        .connect_timeout(TIMEOUT)
+        .transport(tls)
+        .connect(&servers)
+        .await
+        .unwrap();
+    client
+        .create("/a", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     client.close().await.unwrap();
     trio.stop();
 }
 
 #[test]
 fn the_shell_waits_for_a_revocation_download() {
-    let (scratch, http) = (Scratch::new("tls-download-pki"), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let (scratch, http) = (
+        Scratch::new("tls-download-pki"),
+        std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
     let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let ca = rcgen::CertifiedIssuer::self_signed(params.clone(), rcgen::KeyPair::generate().unwrap()).unwrap();
+    let ca =
+        rcgen::CertifiedIssuer::self_signed(params.clone(), rcgen::KeyPair::generate().unwrap())
+            .unwrap();
     let uris = vec![format!("http://{}/ca.crl", http.local_addr().unwrap())];
-    params.crl_distribution_points.push(rcgen::CrlDistributionPoint { uris });
+    params
+        .crl_distribution_points
+        .push(rcgen::CrlDistributionPoint { uris });
     let key = rcgen::KeyPair::generate().unwrap();
-    let [own, trusted] = ["own.pem", "ca.pem"].map(|name| scratch.0.join(name).display().to_string());
-    std::fs::write(&own, key.serialize_pem() + &params.signed_by(&key, &ca).unwrap().pem()).unwrap();
+    let [own, trusted] =
+        ["own.pem", "ca.pem"].map(|name| scratch.0.join(name).display().to_string());
+    std::fs::write(
+        &own,
+        key.serialize_pem() + &params.signed_by(&key, &ca).unwrap().pem(),
+    )
+    .unwrap();
     std::fs::write(&trusted, ca.pem()).unwrap();
     let secured = Secured::start("tls-download", &format!("ssl.keyStore.location={own}"));
 
     let listener = http.try_clone().unwrap();
     std::thread::spawn(move || {
         let (mut socket, _) = listener.accept().unwrap();
-        std::io::BufReader::new(&socket).lines().map(Result::unwrap).find(String::is_empty).unwrap();
+        std::io::BufReader::new(&socket)
+            .lines()
+            .map(Result::unwrap)
+            .find(String::is_empty)
+            .unwrap();
         std::thread::sleep(std::time::Duration::from_millis(300));
-        socket.write_all(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n").unwrap();
+        socket
+            .write_all(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n")
+            .unwrap();
     });
-    let ls = ["cli", "--quiet", "-server", &secured.host(), "--tls-ca", &trusted, "ls", "/"];
+    let ls = [
+        "cli",
+        "--quiet",
+        "-server",
+        &secured.host(),
+        "--tls-ca",
+        &trusted,
+        "ls",
+        "/",
+    ];
     let (code, _, errors) = run(&ls, "-Dzookeeper.ssl.crl=true");
     assert!(code != 0 && errors.contains("HTTP status 404"), "{errors}");
 }

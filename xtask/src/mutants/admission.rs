@@ -11,7 +11,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "missing-voter-ignored",
         what: "doubtful voters complete a quorum although a missing voter may hold more",
         like: "",
-        edits: &[(VERDICT, "readable == *evidence.voters || !may_lose(winner)", "true")],
+        edits: &[(
+            VERDICT,
+            "readable == *evidence.voters || !may_lose(winner)",
+            "true",
+        )],
     },
     Mutant {
         name: "replaced-volume-trusted",
@@ -23,19 +27,31 @@ pub const MUTANTS: &[Mutant] = &[
         name: "loss-not-reported",
         what: "a leader that may lack acknowledged writes does not report it",
         like: "",
-        edits: &[(VERDICT, "by_trusted.is_empty() && may_lose(winner)", "false")],
+        edits: &[(
+            VERDICT,
+            "by_trusted.is_empty() && may_lose(winner)",
+            "false",
+        )],
     },
     Mutant {
         name: "longer-fork-wins",
         what: "one of two forked histories wins without the operator",
         like: "",
-        edits: &[(VERDICT, "!others.any(|other| are_forked(best, other))", "true")],
+        edits: &[(
+            VERDICT,
+            "!others.any(|other| are_forked(best, other))",
+            "true",
+        )],
     },
     Mutant {
         name: "tail-on-quorum-uncommitted",
         what: "a transaction that a quorum holds does not count as committed",
         like: "",
-        edits: &[(VERDICT, "on_quorum.fold(member.committed, Zxid::max)", "member.committed")],
+        edits: &[(
+            VERDICT,
+            "on_quorum.fold(member.committed, Zxid::max)",
+            "member.committed",
+        )],
     },
     Mutant {
         name: "lost-history-leads",
@@ -47,7 +63,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "corrupt-voter-present",
         what: "a voter with corrupt files counts as present",
         like: "",
-        edits: &[(VERDICT, "status.is_degraded && status.last_logged == Zxid::NONE", "false")],
+        edits: &[(
+            VERDICT,
+            "status.is_degraded && status.last_logged == Zxid::NONE",
+            "false",
+        )],
     },
     Mutant {
         name: "branches-never-fork",
@@ -59,7 +79,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "forked-member-joins",
         what: "a member joins a serving quorum although another quorum has committed changes in its history",
         like: "",
-        edits: &[(LINEAGE, "branch.surplus() < Surplus::Changes || is_standalone", "true")],
+        edits: &[(
+            LINEAGE,
+            "branch.surplus() < Surplus::Changes || is_standalone",
+            "true",
+        )],
     },
     Mutant {
         name: "serving-leader-refused",
@@ -77,18 +101,30 @@ pub const MUTANTS: &[Mutant] = &[
         name: "lost-history-claimed",
         what: "a supporter reports the history that has lost, so its leader steps down",
         like: "",
-        edits: &[(JOINING, "has_lost && !leader.is_serving && (own.is_degraded || outranks)", "false")],
+        edits: &[(
+            JOINING,
+            "has_lost && !leader.is_serving && (own.is_degraded || outranks)",
+            "false",
+        )],
     },
     Mutant {
         name: "failed-election-ratifies",
         what: "a failed election after a standalone run outweighs a later one that committed another tail",
         like: "",
-        edits: &[(LINEAGE, "terms.last().is_some_and(|own| own.epoch > term.epoch)", "false")],
+        edits: &[(
+            LINEAGE,
+            "terms.last().is_some_and(|own| own.epoch > term.epoch)",
+            "false",
+        )],
     },
     Mutant {
         name: "failed-failover-proves",
         what: "a failed election counts as proof that a tail was never committed, although a later leader had it",
         like: "",
-        edits: &[("types/src/history/tail.rs", "Some(term.epoch) > own_epoch", "true")],
+        edits: &[(
+            "types/src/history/tail.rs",
+            "Some(term.epoch) > own_epoch",
+            "true",
+        )],
     },
 ];

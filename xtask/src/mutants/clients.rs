@@ -13,7 +13,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "failed-multi-applied",
         what: "the parts of a failed multi before the one that failed are applied",
         like: "",
-        edits: &[("tree/src/apply.rs", "failed && !matches!(txn, Txn::Error { .. })", "false")],
+        edits: &[(
+            "tree/src/apply.rs",
+            "failed && !matches!(txn, Txn::Error { .. })",
+            "false",
+        )],
     },
     Mutant {
         name: "image-goes-on",
@@ -25,13 +29,21 @@ pub const MUTANTS: &[Mutant] = &[
         name: "deletion-leaves-no-trace",
         what: "a deletion does not move its parent's pzxid",
         like: "",
-        edits: &[("tree/src/apply.rs", "zxid > self.stat_persisted(parent).pzxid", "false")],
+        edits: &[(
+            "tree/src/apply.rs",
+            "zxid > self.stat_persisted(parent).pzxid",
+            "false",
+        )],
     },
     Mutant {
         name: "client-goes-back-in-time",
         what: "a client does not send its last zxid to the next server",
         like: "",
-        edits: &[("client/src/core/session.rs", "last_zxid_seen: «self.last_zxid»", "Zxid::ZERO")],
+        edits: &[(
+            "client/src/core/session.rs",
+            "last_zxid_seen: «self.last_zxid»",
+            "Zxid::ZERO",
+        )],
     },
     Mutant {
         name: "missed-events-not-asked-for",
@@ -47,7 +59,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "used-watch-restored",
         what: "a client registers watches again that have fired",
         like: "",
-        edits: &[("client/src/core/session.rs", "self.watches.on_event(event.kind, &event.path);", "")],
+        edits: &[(
+            "client/src/core/session.rs",
+            "self.watches.on_event(event.kind, &event.path);",
+            "",
+        )],
     },
     Mutant {
         name: "certain-from-the-answer",

@@ -7,13 +7,21 @@ pub const MUTANTS: &[Mutant] = &[
         name: "failover-replays-twice",
         what: "a write in flight is replayed although the new leader's history has it",
         like: "",
-        edits: &[("replica/src/clients/suspension.rs", "self.forwarded.claim(entry)", "Origin::Elsewhere")],
+        edits: &[(
+            "replica/src/clients/suspension.rs",
+            "self.forwarded.claim(entry)",
+            "Origin::Elsewhere",
+        )],
     },
     Mutant {
         name: "failover-without-barrier",
         what: "a learner resumes without waiting for what its leader has already proposed",
         like: "",
-        edits: &[("replica/src/failover.rs", "(«Stage::Claimed», true)", "Stage::Settled")],
+        edits: &[(
+            "replica/src/failover.rs",
+            "(«Stage::Claimed», true)",
+            "Stage::Settled",
+        )],
     },
     Mutant {
         name: "failover-drops-write",
@@ -29,43 +37,71 @@ pub const MUTANTS: &[Mutant] = &[
         name: "failover-replays-stale",
         what: "move records are ignored, so the writes of an abandoned connection are replayed",
         like: "417",
-        edits: &[("replica/src/clients/sessions.rs", "old.resumed_at < zxid", "false")],
+        edits: &[(
+            "replica/src/clients/sessions.rs",
+            "old.resumed_at < zxid",
+            "false",
+        )],
     },
     Mutant {
         name: "failover-move-not-logged",
         what: "a leader announces that it logs session moves, and does not",
         like: "417",
-        edits: &[("replica/src/ensemble/sessions.rs", "self.failover.logs_moves() && valid", "false")],
+        edits: &[(
+            "replica/src/ensemble/sessions.rs",
+            "self.failover.logs_moves() && valid",
+            "false",
+        )],
     },
     Mutant {
         name: "failover-responds-leaderless",
         what: "a server responds to pings and reads during a hold",
         like: "",
-        edits: &[("server/src/client/requests.rs", "port.serving.role() == Mode::Looking", "false")],
+        edits: &[(
+            "server/src/client/requests.rs",
+            "port.serving.role() == Mode::Looking",
+            "false",
+        )],
     },
     Mutant {
         name: "failover-events-lost",
         what: "transactions that are applied during a hold fire no watches",
         like: "",
-        edits: &[("replica/src/service.rs", "&deferred.changes", "&deferred.changes[..0]")],
+        edits: &[(
+            "replica/src/service.rs",
+            "&deferred.changes",
+            "&deferred.changes[..0]",
+        )],
     },
     Mutant {
         name: "failover-publishes-truncated",
         what: "deferred watch events and responses survive the truncation of their transactions",
         like: "2845",
-        edits: &[("replica/src/clients/suspension.rs", "deferred.proposed.prepared.entry.header.zxid <= last", "true")],
+        edits: &[(
+            "replica/src/clients/suspension.rs",
+            "deferred.proposed.prepared.entry.header.zxid <= last",
+            "true",
+        )],
     },
     Mutant {
         name: "failover-ignores-session-timeout",
         what: "a connection with a short session timeout is held as long as any other",
         like: "",
-        edits: &[("replica/src/clients/suspension.rs", "(now + Millis(«timeout.0 / TIMEOUT_DIVISOR»)", "600_000")],
+        edits: &[(
+            "replica/src/clients/suspension.rs",
+            "(now + Millis(«timeout.0 / TIMEOUT_DIVISOR»)",
+            "600_000",
+        )],
     },
     Mutant {
         name: "failover-hides-membership",
         what: "connections are kept although the new leader has changed the membership without a transaction",
         like: "",
-        edits: &[("replica/src/failover.rs", "members != hold.members", "false")],
+        edits: &[(
+            "replica/src/failover.rs",
+            "members != hold.members",
+            "false",
+        )],
     },
     Mutant {
         name: "failover-always-closes",

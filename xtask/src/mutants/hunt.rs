@@ -21,7 +21,10 @@ pub fn search(
     let mut start = 1;
     while !mutants.is_empty() && start <= seeds {
         let names: Vec<&str> = mutants.iter().map(|mutant| mutant.name).collect();
-        let Some((seed, _)) = first_failure(program, &names.join(","), start, seeds + 1 - start)? else { break };
+        let Some((seed, _)) = first_failure(program, &names.join(","), start, seeds + 1 - start)?
+        else {
+            break;
+        };
         start = seed + 1;
         if first_failure(program, "", seed, 1)?.is_some() {
             continue;
@@ -38,19 +41,44 @@ pub fn search(
 }
 
 /// The first seed that fails with these mutants, and the violated rule.
-fn first_failure(program: &Path, mutants: &str, start: u64, seeds: u64) -> Result<Option<(u64, String)>, String> {
+fn first_failure(
+    program: &Path,
+    mutants: &str,
+    start: u64,
+    seeds: u64,
+) -> Result<Option<(u64, String)>, String> {
     let mut command = Command::new(program);
-    command.args(["--worker", "--first", "--jobs", "1", "--start", &start.to_string(), "--seeds", &seeds.to_string()]);
-    command.env("OXKEEPER_MUTANT", mutants).env("RUST_BACKTRACE", "0");
-    let failure = watch(command, SEED_TIME_MAX).map_err(|error| format!("{}: {error}", program.display()))?;
+    command.args([
+        "--worker",
+        "--first",
+        "--jobs",
+        "1",
+        "--start",
+        &start.to_string(),
+        "--seeds",
+        &seeds.to_string(),
+    ]);
+    command
+        .env("OXKEEPER_MUTANT", mutants)
+        .env("RUST_BACKTRACE", "0");
+    let failure =
+        watch(command, SEED_TIME_MAX).map_err(|error| format!("{}: {error}", program.display()))?;
     Ok(failure.map(|(passed, rule)| (start + passed, rule)))
 }
 
 /// If the worker fails: how many seeds it had passed, and the reason.
 fn watch(mut worker: Command, seed_time_max: Duration) -> std::io::Result<Option<(u64, String)>> {
-    let mut child = worker.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+    let mut child = worker
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()?;
     let (stdout, (sender, lines)) = (child.stdout.take().expect("it is piped"), channel());
-    std::thread::spawn(move || BufReader::new(stdout).lines().map_while(Result::ok).try_for_each(|l| sender.send(l)));
+    std::thread::spawn(move || {
+        BufReader::new(stdout)
+            .lines()
+            .map_while(Result::ok)
+            .try_for_each(|l| sender.send(l))
+    });
     let mut passed = 0;
     let rule = loop {
         match lines.recv_timeout(seed_time_max) {
@@ -60,7 +88,9 @@ fn watch(mut worker: Command, seed_time_max: Duration) -> std::io::Result<Option
             },
             Err(RecvTimeoutError::Timeout) => break Some("a livelock".into()),
             // An assertion may abort the process before it prints the seed's line.
-            Err(RecvTimeoutError::Disconnected) => break (!child.wait()?.success()).then(|| "an assertion".into()),
+            Err(RecvTimeoutError::Disconnected) => {
+                break (!child.wait()?.success()).then(|| "an assertion".into());
+            }
         }
     };
     child.kill().and_then(|()| child.wait())?;
@@ -79,9 +109,21 @@ mod tests {
 
     #[test]
     fn violations_aborts_and_livelocks_are_failures() {
-        assert_eq!(outcome("echo seed 1 ok; echo seen 1 crash", SEED_TIME_MAX), None);
-        assert_eq!(outcome("echo seed 1 ok; echo seed 2 BROKEN Order x", SEED_TIME_MAX), Some((1, "Order".into())));
-        assert_eq!(outcome("echo seed 1 ok; exit 134", SEED_TIME_MAX), Some((1, "an assertion".into())));
-        assert_eq!(outcome("exec sleep 600", Duration::from_millis(10)), Some((0, "a livelock".into())));
+        assert_eq!(
+            outcome("echo seed 1 ok; echo seen 1 crash", SEED_TIME_MAX),
+            None
+        );
+        assert_eq!(
+            outcome("echo seed 1 ok; echo seed 2 BROKEN Order x", SEED_TIME_MAX),
+            Some((1, "Order".into()))
+        );
+        assert_eq!(
+            outcome("echo seed 1 ok; exit 134", SEED_TIME_MAX),
+            Some((1, "an assertion".into()))
+        );
+        assert_eq!(
+            outcome("exec sleep 600", Duration::from_millis(10)),
+            Some((0, "a livelock".into()))
+        );
     }
 }

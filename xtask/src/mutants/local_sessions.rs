@@ -28,7 +28,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "local-session-not-expired",
         what: "an expired local session keeps its connection",
         like: "",
-        edits: &[(CLIENTS, "self.sessions.end(*session, CloseReason::SessionExpired, cx.out)", "()")],
+        edits: &[(
+            CLIENTS,
+            "self.sessions.end(*session, CloseReason::SessionExpired, cx.out)",
+            "()",
+        )],
     },
     Mutant {
         name: "local-session-not-touched",

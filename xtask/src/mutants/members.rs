@@ -34,31 +34,51 @@ pub const MUTANTS: &[Mutant] = &[
         name: "list-committed-like-others",
         what: "transactions after a reconfiguration are committed with it, under the old membership",
         like: "",
-        edits: &[("zab/src/leader/broadcast.rs", "list.unwrap_or(through)", "through")],
+        edits: &[(
+            "zab/src/leader/broadcast.rs",
+            "list.unwrap_or(through)",
+            "through",
+        )],
     },
     Mutant {
         name: "two-lists-at-once",
         what: "a reconfiguration is proposed before the previous one is committed",
         like: "",
-        edits: &[("replica/src/reconfigure.rs", "zab.proposed_ensemble().is_some()", "false")],
+        edits: &[(
+            "replica/src/reconfigure.rs",
+            "zab.proposed_ensemble().is_some()",
+            "false",
+        )],
     },
     Mutant {
         name: "list-without-a-quorum",
         what: "a membership is proposed although no quorum of it is connected",
         like: "",
-        edits: &[("replica/src/reconfigure.rs", "!zab.has_synced(&members)", "false")],
+        edits: &[(
+            "replica/src/reconfigure.rs",
+            "!zab.has_synced(&members)",
+            "false",
+        )],
     },
     Mutant {
         name: "newer-list-welcome",
         what: "a leader accepts learners that have a newer membership",
         like: "QP028",
-        edits: &[("zab/src/leader/mod.rs", "info.config_version > ours", "false")],
+        edits: &[(
+            "zab/src/leader/mod.rs",
+            "info.config_version > ours",
+            "false",
+        )],
     },
     Mutant {
         name: "leaders-list-ignored",
         what: "a learner ignores the membership in NEWLEADER",
         like: "",
-        edits: &[("zab/src/follower/sync.rs", "core.accept_configuration(&text);", "")],
+        edits: &[(
+            "zab/src/follower/sync.rs",
+            "core.accept_configuration(&text);",
+            "",
+        )],
     },
     Mutant {
         name: "lost-list-counts",
@@ -90,7 +110,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "follows-who-has-left",
         what: "a server follows a leader that is not a voter in NEWLEADER's membership",
         like: "",
-        edits: &[("zab/src/follower/mod.rs", "core.quorums().is_voter(self.leader)", "true")],
+        edits: &[(
+            "zab/src/follower/mod.rs",
+            "core.quorums().is_voter(self.leader)",
+            "true",
+        )],
     },
     Mutant {
         name: "role-of-the-old-list",
@@ -106,7 +130,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "new-voter-not-counted",
         what: "a voter of only the proposed membership does not count for a new epoch",
         like: "",
-        edits: &[("zab/src/leader/mod.rs", "core.election.is_to_vote(learner)", "false")],
+        edits: &[(
+            "zab/src/leader/mod.rs",
+            "core.election.is_to_vote(learner)",
+            "false",
+        )],
     },
     Mutant {
         name: "votes-of-the-old-list",
@@ -118,25 +146,41 @@ pub const MUTANTS: &[Mutant] = &[
         name: "list-not-written",
         what: "a new membership is not stored",
         like: "",
-        edits: &[("zab/src/zab.rs", "versions != self.members_reported", "false")],
+        edits: &[(
+            "zab/src/zab.rs",
+            "versions != self.members_reported",
+            "false",
+        )],
     },
     Mutant {
         name: "membership-write-error-ignored",
         what: "a server that cannot store a new membership logs the error and continues",
         like: "",
-        edits: &[("server/src/peer/members_file.rs", "supervisor.fail(FailureKind::Membership, message);", "")],
+        edits: &[(
+            "server/src/peer/members_file.rs",
+            "supervisor.fail(FailureKind::Membership, message);",
+            "",
+        )],
     },
     Mutant {
         name: "list-of-the-tree-unread",
         what: "startup ignores a membership in the tree that is newer than the files",
         like: "",
-        edits: &[("replica/src/reconfigure.rs", "list.version() > newest", "false")],
+        edits: &[(
+            "replica/src/reconfigure.rs",
+            "list.version() > newest",
+            "false",
+        )],
     },
     Mutant {
         name: "outdated-list-returns",
         what: "any versioned membership overrides an operator's unversioned one",
         like: "seed 3012791",
-        edits: &[("zab/src/election/electorate.rs", "newer.version() < self.outdated_before", "false")],
+        edits: &[(
+            "zab/src/election/electorate.rs",
+            "newer.version() < self.outdated_before",
+            "false",
+        )],
     },
     Mutant {
         name: "cut-at-an-epoch",

@@ -41,17 +41,24 @@ pub struct Mutant {
 }
 
 fn all() -> impl Iterator<Item = &'static Mutant> {
-    [zab::MUTANTS, members::MUTANTS, replica::MUTANTS, storage::MUTANTS, server::MUTANTS, clients::MUTANTS]
-        .into_iter()
-        .flatten()
-        .chain(observers::MUTANTS)
-        .chain(transfer::MUTANTS)
-        .chain(failover::MUTANTS)
-        .chain(local_sessions::MUTANTS)
-        .chain(operator::MUTANTS)
-        .chain(admission::MUTANTS)
-        .chain(oracle::MUTANTS)
-        .chain(pipelining::MUTANTS)
+    [
+        zab::MUTANTS,
+        members::MUTANTS,
+        replica::MUTANTS,
+        storage::MUTANTS,
+        server::MUTANTS,
+        clients::MUTANTS,
+    ]
+    .into_iter()
+    .flatten()
+    .chain(observers::MUTANTS)
+    .chain(transfer::MUTANTS)
+    .chain(failover::MUTANTS)
+    .chain(local_sessions::MUTANTS)
+    .chain(operator::MUTANTS)
+    .chain(admission::MUTANTS)
+    .chain(oracle::MUTANTS)
+    .chain(pipelining::MUTANTS)
 }
 
 /// Mutants that the simulator does not run or finds too rarely, by the arguments of `cargo test` that must find each.
@@ -127,9 +134,16 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
     ),
     (
         "-p oxkeeper-server --test integration -- combiner_model:: election_port::",
-        &["core-left-lying", "last-vote-not-repeated", "old-dial-taken"],
+        &[
+            "core-left-lying",
+            "last-vote-not-repeated",
+            "old-dial-taken",
+        ],
     ),
-    ("-p oxkeeper-client --lib", &["certain-from-the-answer", "client-goes-back-in-time"]),
+    (
+        "-p oxkeeper-client --lib",
+        &["certain-from-the-answer", "client-goes-back-in-time"],
+    ),
     ("-p oxkeeper-backup --lib", &["archive-adopts-any-ensemble"]),
 ];
 
@@ -137,8 +151,12 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
 pub fn check(root: &Path) -> Vec<String> {
     let listed = UNIT_TESTED.iter().flat_map(|(_, names)| names.iter());
     let unknown = listed.filter(|name| !all().any(|mutant| mutant.name == **name));
-    let unknown = unknown.map(|name| format!("xtask/src/mutants/mod.rs: there is no mutant '{name}'"));
-    scratch::mismatches(root).into_iter().chain(unknown).collect()
+    let unknown =
+        unknown.map(|name| format!("xtask/src/mutants/mod.rs: there is no mutant '{name}'"));
+    scratch::mismatches(root)
+        .into_iter()
+        .chain(unknown)
+        .collect()
 }
 
 #[derive(clap::Args)]
@@ -167,12 +185,16 @@ pub fn run(root: &Path, options: Options) -> ExitCode {
 
 /// Prints a line for each mutant, and returns the number of survivors.
 fn run_mutants(root: &Path, Options { names, seeds, jobs }: Options) -> Result<usize, String> {
-    let is_selected = |mutant: &&Mutant| names.is_empty() || names.iter().any(|name| name == mutant.name);
+    let is_selected =
+        |mutant: &&Mutant| names.is_empty() || names.iter().any(|name| name == mutant.name);
     let mut mutants: Vec<_> = all().filter(is_selected).collect();
     let jobs = jobs.get();
 
     let survivors = AtomicUsize::new(0);
-    let report = |Mutant { name, what, like, .. }: &Mutant, found: Option<String>| match found {
+    let report = |Mutant {
+                      name, what, like, ..
+                  }: &Mutant,
+                  found: Option<String>| match found {
         Some(by) => println!("ok {name}: found by {by}"),
         None => {
             survivors.fetch_add(1, Relaxed);
@@ -181,7 +203,9 @@ fn run_mutants(root: &Path, Options { names, seeds, jobs }: Options) -> Result<u
     };
     scratch::copy_sources(root)?;
     for (tests, names) in UNIT_TESTED {
-        let tested: Vec<_> = mutants.extract_if(.., |mutant| names.contains(&mutant.name)).collect();
+        let tested: Vec<_> = mutants
+            .extract_if(.., |mutant| names.contains(&mutant.name))
+            .collect();
         if !tested.is_empty() && scratch::first_failure(root, tests, "")?.is_some() {
             return Err(format!("'cargo test {tests}' fails without a mutant"));
         }
@@ -195,7 +219,9 @@ fn run_mutants(root: &Path, Options { names, seeds, jobs }: Options) -> Result<u
             let share = |job| mutants.iter().copied().skip(job).step_by(jobs).collect();
             let search = |share| scope.spawn(|| hunt::search(&program, share, seeds, &report));
             let workers: Vec<_> = (0..jobs).map(share).map(search).collect();
-            workers.into_iter().try_for_each(|worker| worker.join().expect("no thread panics"))
+            workers
+                .into_iter()
+                .try_for_each(|worker| worker.join().expect("no thread panics"))
         })?;
     }
     Ok(survivors.into_inner())

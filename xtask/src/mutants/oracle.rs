@@ -17,6 +17,10 @@ pub const MUTANTS: &[Mutant] = &[
         name: "bad-oracle-file-grants",
         what: "an unreadable or malformed oracle file authorises the server",
         like: "CF115",
-        edits: &[("server/src/peer/oracle.rs", "answer == Ok(true)", "answer != Ok(false)")],
+        edits: &[(
+            "server/src/peer/oracle.rs",
+            "answer == Ok(true)",
+            "answer != Ok(false)",
+        )],
     },
 ];

@@ -10,7 +10,10 @@ pub(super) fn find(pattern: &str, source: &str) -> Vec<Range<usize>> {
 
     let source = Compact::of(source);
     let mut ranges = Vec::new();
-    for (at, _) in source.text.match_indices(&[before, replaced, after].concat()) {
+    for (at, _) in source
+        .text
+        .match_indices(&[before, replaced, after].concat())
+    {
         let first = at + before.len();
         let last = first + replaced.len() - 1;
         ranges.push(source.offsets[first]..source.offsets[last] + 1);
@@ -66,7 +69,13 @@ mod tests {
     #[test]
     fn layout_and_comments_do_not_matter() {
         let source = "// send(é, 1)\nsend(\n    é,\n\n    // Once.\n    1,\n);\nsend(é, 2);";
-        let replaced = |pattern| Vec::from_iter(find(pattern, source).into_iter().map(|range| &source[range]));
+        let replaced = |pattern| {
+            Vec::from_iter(
+                find(pattern, source)
+                    .into_iter()
+                    .map(|range| &source[range]),
+            )
+        };
 
         assert_eq!(replaced("send(é, «1»)"), ["1"]);
         assert_eq!(replaced("send(«é»"), ["é", "é"]);

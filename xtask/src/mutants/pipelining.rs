@@ -7,7 +7,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "sync-overtakes-read",
         what: "the reads before a sync are not served before its response",
         like: "",
-        edits: &[("replica/src/clients/reads.rs", "return self.serve_reads_of(step, sync.request.conn, budget);", "")],
+        edits: &[(
+            "replica/src/clients/reads.rs",
+            "return self.serve_reads_of(step, sync.request.conn, budget);",
+            "",
+        )],
     },
     Mutant {
         name: "write-overtakes-unserved-read",
@@ -19,13 +23,21 @@ pub const MUTANTS: &[Mutant] = &[
         name: "sliced-read-sees-batch",
         what: "a batch goes on to change the tree after a sliced read has begun",
         like: "",
-        edits: &[("replica/src/read/pipelined.rs", "view }, «usize::MAX»)", "0")],
+        edits: &[(
+            "replica/src/read/pipelined.rs",
+            "view }, «usize::MAX»)",
+            "0",
+        )],
     },
     Mutant {
         name: "output-overtakes-sliced-read",
         what: "responses and events do not wait for an earlier sliced read",
         like: "",
-        edits: &[("server/src/core/outboxes.rs", "match «self.backlogs.get_mut(&conn)» {", "None::<&mut Backlog>")],
+        edits: &[(
+            "server/src/core/outboxes.rs",
+            "match «self.backlogs.get_mut(&conn)» {",
+            "None::<&mut Backlog>",
+        )],
     },
     Mutant {
         name: "deferred-read-without-watch",
@@ -37,12 +49,20 @@ pub const MUTANTS: &[Mutant] = &[
         name: "deferred-read-survives-truncation",
         what: "a read keeps the response that it got from transactions that are then truncated",
         like: "2845",
-        edits: &[("replica/src/clients/reads.rs", "deferred.before <= last", "true")],
+        edits: &[(
+            "replica/src/clients/reads.rs",
+            "deferred.before <= last",
+            "true",
+        )],
     },
     Mutant {
         name: "deferred-sync-ahead-of-read",
         what: "a sync whose response was lost reports the zxid of the write after it",
         like: "",
-        edits: &[("replica/src/clients/reads.rs", "write.previous", "write.proposed.prepared.entry.header.zxid")],
+        edits: &[(
+            "replica/src/clients/reads.rs",
+            "write.previous",
+            "write.proposed.prepared.entry.header.zxid",
+        )],
     },
 ];

@@ -8,7 +8,11 @@ pub const MUTANTS: &[Mutant] = &[
         what: "SNAP is named for what is committed, not for the tree that was frozen",
         like: "etcd 14685",
         edits: &[
-            ("replica/src/ensemble.rs", "service.flight.has_due()", "false"),
+            (
+                "replica/src/ensemble.rs",
+                "service.flight.has_due()",
+                "false",
+            ),
             (
                 "replica/src/ensemble.rs",
                 "(tree.freeze(), tree.last_processed())",
@@ -20,7 +24,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "snapshot-not-announced",
         what: "a leader freezes its tree for a learner that is far behind, and does not send SNAP",
         like: "seeds 19, 21, 84",
-        edits: &[("replica/src/ensemble.rs", "effects.io.send_packet(link, Packet::Snap { zxid });", "")],
+        edits: &[(
+            "replica/src/ensemble.rs",
+            "effects.io.send_packet(link, Packet::Snap { zxid });",
+            "",
+        )],
     },
     Mutant {
         name: "image-of-the-old-tree",
@@ -33,8 +41,16 @@ pub const MUTANTS: &[Mutant] = &[
         what: "a looking server snapshots uncommitted state, and truncation keeps those snapshots",
         like: "BG001, 2845",
         edits: &[
-            ("replica/src/replica.rs", "self.ensemble.as_ref().is_none_or(Ensemble::is_synced)", "true"),
-            ("storage/src/log/truncate.rs", "take_while(|s| «s.zxid > zxid»)", "false"),
+            (
+                "replica/src/replica.rs",
+                "self.ensemble.as_ref().is_none_or(Ensemble::is_synced)",
+                "true",
+            ),
+            (
+                "storage/src/log/truncate.rs",
+                "take_while(|s| «s.zxid > zxid»)",
+                "false",
+            ),
             ("storage/src/snapshot/writer.rs", "s.zxid > zxid", "false"),
         ],
     },
@@ -42,13 +58,21 @@ pub const MUTANTS: &[Mutant] = &[
         name: "lost-role-owes",
         what: "prepared changes survive a role change",
         like: "",
-        edits: &[("replica/src/ensemble.rs", "service.writes.clear_pending();", "")],
+        edits: &[(
+            "replica/src/ensemble.rs",
+            "service.writes.clear_pending();",
+            "",
+        )],
     },
     Mutant {
         name: "sync-behind-commits",
         what: "the response to a learner's sync is sent after the COMMITs of later writes",
         like: "seeds 2, 5, 269",
-        edits: &[("replica/src/ensemble.rs", "send_syncs_before(&packet, flight, out);", "")],
+        edits: &[(
+            "replica/src/ensemble.rs",
+            "send_syncs_before(&packet, flight, out);",
+            "",
+        )],
     },
     Mutant {
         name: "sync-waits-for-its-round",
@@ -70,42 +94,74 @@ pub const MUTANTS: &[Mutant] = &[
         name: "moved-session-obeyed",
         what: "requests are accepted from a session's previous connection",
         like: "710",
-        edits: &[("replica/src/session/tracker.rs", "live.speaker == Some(speaker)", "true")],
+        edits: &[(
+            "replica/src/session/tracker.rs",
+            "live.speaker == Some(speaker)",
+            "true",
+        )],
     },
     Mutant {
         name: "old-connection-read-on",
         what: "a learner keeps reading a client's old connection while it revalidates the new one",
         like: "seed 439",
-        edits: &[("replica/src/clients/handshake.rs", "self.sessions.supersede(session, handshake.conn, cx.out);", "")],
+        edits: &[(
+            "replica/src/clients/handshake.rs",
+            "self.sessions.supersede(session, handshake.conn, cx.out);",
+            "",
+        )],
     },
     Mutant {
         name: "ended-speaker-forgotten",
         what: "a session's old connection becomes valid again when the newer one ends",
         like: "seed 2194",
-        edits: &[("replica/src/session/tracker.rs", "live.speaker = «Some(Speaker::Ended)»;", "None")],
+        edits: &[(
+            "replica/src/session/tracker.rs",
+            "live.speaker = «Some(Speaker::Ended)»;",
+            "None",
+        )],
     },
     Mutant {
         name: "closing-is-obeyed",
         what: "requests are accepted from a session whose close is prepared",
         like: "1208",
         edits: &[
-            ("replica/src/service.rs", "self.clients.sessions_mut().set_closing(request.session);", ""),
-            ("replica/src/session/tracker.rs", "live.closing = true;\n            first", "first"),
+            (
+                "replica/src/service.rs",
+                "self.clients.sessions_mut().set_closing(request.session);",
+                "",
+            ),
+            (
+                "replica/src/session/tracker.rs",
+                "live.closing = true;\n            first",
+                "first",
+            ),
         ],
     },
     Mutant {
         name: "dead-session-revalidated",
         what: "a leader revalidates a closed session",
         like: "",
-        edits: &[("replica/src/ensemble/sessions.rs", "service.clients.sessions().open(session).is_some()", "true")],
+        edits: &[(
+            "replica/src/ensemble/sessions.rs",
+            "service.clients.sessions().open(session).is_some()",
+            "true",
+        )],
     },
     Mutant {
         name: "learners-sessions-not-heard",
         what: "a leader ignores the session activity that its learners report",
         like: "",
         edits: &[
-            ("replica/src/ensemble.rs", "sessions.touch_global(touch.session, cx.now.monotonic)", "()"),
-            ("replica/src/clients/sessions/expiry.rs", "self.global.extend(session, live.timeout - idle, now)", "()"),
+            (
+                "replica/src/ensemble.rs",
+                "sessions.touch_global(touch.session, cx.now.monotonic)",
+                "()",
+            ),
+            (
+                "replica/src/clients/sessions/expiry.rs",
+                "self.global.extend(session, live.timeout - idle, now)",
+                "()",
+            ),
         ],
     },
     Mutant {
@@ -132,13 +188,21 @@ pub const MUTANTS: &[Mutant] = &[
         name: "client-ahead-welcome",
         what: "a server accepts a client that has seen a later zxid",
         like: "",
-        edits: &[("replica/src/session/connect.rs", "request.last_zxid_seen > last", "false")],
+        edits: &[(
+            "replica/src/session/connect.rs",
+            "request.last_zxid_seen > last",
+            "false",
+        )],
     },
     Mutant {
         name: "answers-by-session",
         what: "a learner matches commits to forwarded requests by session alone",
         like: "",
-        edits: &[("replica/src/clients/forwarded.rs", "!is_creation && xid.0 == entry.header.cxid", "!is_creation")],
+        edits: &[(
+            "replica/src/clients/forwarded.rs",
+            "!is_creation && xid.0 == entry.header.cxid",
+            "!is_creation",
+        )],
     },
     Mutant {
         name: "pending-ephemerals-stay",
@@ -154,14 +218,22 @@ pub const MUTANTS: &[Mutant] = &[
         name: "failed-multi-stays",
         what: "later requests see the changes of a failed multi",
         like: "1624",
-        edits: &[("replica/src/pipeline/prep/overlay.rs", "self.slots[slot as usize].record = Some(record);", "")],
+        edits: &[(
+            "replica/src/pipeline/prep/overlay.rs",
+            "self.slots[slot as usize].record = Some(record);",
+            "",
+        )],
     },
     Mutant {
         name: "full-container-reaped",
         what: "the reaper removes containers that have children",
         like: "",
         edits: &[
-            ("tree/src/container.rs", "«node.num_children() == 0» && (used", "true"),
+            (
+                "tree/src/container.rs",
+                "«node.num_children() == 0» && (used",
+                "true",
+            ),
             (
                 "replica/src/pipeline/prep/update.rs",
                 "«self.overlay.children(&lookup) > 0» {
@@ -176,13 +248,21 @@ pub const MUTANTS: &[Mutant] = &[
         name: "missed-change-untold",
         what: "a reconnecting client gets no event for a missed change",
         like: "etcd 20221",
-        edits: &[("replica/src/watch/restore.rs", "node.stat_persisted().mzxid > seen && is_readable(&node)", "false")],
+        edits: &[(
+            "replica/src/watch/restore.rs",
+            "node.stat_persisted().mzxid > seen && is_readable(&node)",
+            "false",
+        )],
     },
     Mutant {
         name: "event-for-each-watch",
         what: "a client that watches a node and, recursively, its parent gets two events",
         like: "4466, etcd 18089",
-        edits: &[("replica/src/watch/trigger.rs", "conn.seen >= self.round", "false")],
+        edits: &[(
+            "replica/src/watch/trigger.rs",
+            "conn.seen >= self.round",
+            "false",
+        )],
     },
     Mutant {
         name: "deletion-untold",

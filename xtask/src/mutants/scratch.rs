@@ -33,7 +33,10 @@ pub fn mismatches(root: &Path) -> Vec<String> {
             let times = pattern::find(from, &text).len();
             if times != 1 {
                 let name = mutant.name;
-                findings.push(format!("{}: the text of mutant {name} occurs {times} times, not once", path_of(file)));
+                findings.push(format!(
+                    "{}: the text of mutant {name} occurs {times} times, not once",
+                    path_of(file)
+                ));
             }
         }
     }
@@ -49,17 +52,29 @@ fn switch(name: &str, file: &str, text: &str, to: &str) -> String {
         _ => "oxkeeper_types",
     };
     let switch = format!("if {types}::Zxid::is_mutated(\"{name}\") {{ {to} }} else {{ {text} }}");
-    if text.ends_with([';', '}']) { switch } else { format!("({switch})") }
+    if text.ends_with([';', '}']) {
+        switch
+    } else {
+        format!("({switch})")
+    }
 }
 
 /// The files that are changed, by their path.
 fn mutated(root: &Path) -> Result<BTreeMap<String, String>, String> {
-    let mut edits: Vec<(&Mutant, &str, &str, &str)> =
-        all().flat_map(|mutant| mutant.edits.iter().map(move |(file, from, to)| (mutant, *file, *from, *to))).collect();
+    let mut edits: Vec<(&Mutant, &str, &str, &str)> = all()
+        .flat_map(|mutant| {
+            mutant
+                .edits
+                .iter()
+                .map(move |(file, from, to)| (mutant, *file, *from, *to))
+        })
+        .collect();
     // Longest first: a mutant nested in another's text is then switched in both branches.
     edits.sort_by_key(|(_, _, from, _)| std::cmp::Reverse(from.len()));
     let mut files = BTreeMap::new();
-    let read = |path: &str| fs::read_to_string(root.join(path)).map_err(|error| format!("{path}: {error}"));
+    let read = |path: &str| {
+        fs::read_to_string(root.join(path)).map_err(|error| format!("{path}: {error}"))
+    };
     files.insert(TYPES.to_string(), read(TYPES)? + SWITCH);
     for (mutant, file, from, to) in edits {
         let path = path_of(file);
@@ -69,7 +84,10 @@ fn mutated(root: &Path) -> Result<BTreeMap<String, String>, String> {
         };
         let ranges = pattern::find(from, &text);
         if ranges.is_empty() {
-            return Err(format!("{path}: the text of mutant {} is not there, or half of it is another's", mutant.name));
+            return Err(format!(
+                "{path}: the text of mutant {} is not there, or half of it is another's",
+                mutant.name
+            ));
         }
 
         for range in ranges.into_iter().rev() {
@@ -84,7 +102,11 @@ fn mutated(root: &Path) -> Result<BTreeMap<String, String>, String> {
 /// Builds the copy's simulator, and returns its path.
 pub fn build_simulator(root: &Path) -> Result<PathBuf, String> {
     let mut build = cargo(root, &["build", "--release", "-p", "oxkeeper-sim"]);
-    if !build.status().map_err(|error| format!("cargo: {error}"))?.success() {
+    if !build
+        .status()
+        .map_err(|error| format!("cargo: {error}"))?
+        .success()
+    {
         return Err("the mutants do not build".to_string());
     }
     Ok(root.join(SCRATCH).join("build/release/oxkeeper-sim"))
@@ -92,8 +114,13 @@ pub fn build_simulator(root: &Path) -> Result<PathBuf, String> {
 
 fn cargo(root: &Path, arguments: &[&str]) -> Command {
     let mut cargo = Command::new("cargo");
-    cargo.arg("--quiet").args(arguments).current_dir(root.join(SCRATCH).join("tree"));
-    cargo.env("CARGO_TARGET_DIR", root.join(SCRATCH).join("build")).env("RUSTFLAGS", "-Awarnings");
+    cargo
+        .arg("--quiet")
+        .args(arguments)
+        .current_dir(root.join(SCRATCH).join("tree"));
+    cargo
+        .env("CARGO_TARGET_DIR", root.join(SCRATCH).join("build"))
+        .env("RUSTFLAGS", "-Awarnings");
     cargo.env("CARGO_PROFILE_DEV_DEBUG", "none");
     cargo
 }
@@ -101,9 +128,17 @@ fn cargo(root: &Path, arguments: &[&str]) -> Command {
 /// The first test that fails with this mutant. `tests` are the arguments of `cargo test`.
 pub fn first_failure(root: &Path, tests: &str, mutant: &str) -> Result<Option<String>, String> {
     let mut command = cargo(root, &["test"]);
-    command.args(tests.split(' ')).env("OXKEEPER_MUTANT", mutant).env("RUST_BACKTRACE", "0");
-    let output = command.output().map_err(|error| format!("cargo: {error}"))?;
-    let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    command
+        .args(tests.split(' '))
+        .env("OXKEEPER_MUTANT", mutant)
+        .env("RUST_BACKTRACE", "0");
+    let output = command
+        .output()
+        .map_err(|error| format!("cargo: {error}"))?;
+    let (stdout, stderr) = (
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr),
+    );
     match failed_test(&stdout, &stderr) {
         None if !output.status.success() => Err(format!("cargo test {tests}: {stderr}")),
         failed => Ok(failed.map(str::to_owned)),
@@ -112,8 +147,12 @@ pub fn first_failure(root: &Path, tests: &str, mutant: &str) -> Result<Option<St
 
 /// A test that aborts its process, as loom's do on a deadlock, is missing from the summary.
 fn failed_test<'a>(stdout: &'a str, stderr: &'a str) -> Option<&'a str> {
-    let summarised = stdout.lines().find_map(|line| line.strip_prefix("---- ")?.strip_suffix(" stdout ----"));
-    let panicked = stderr.lines().find_map(|line| line.strip_prefix("thread '")?.split('\'').next());
+    let summarised = stdout
+        .lines()
+        .find_map(|line| line.strip_prefix("---- ")?.strip_suffix(" stdout ----"));
+    let panicked = stderr
+        .lines()
+        .find_map(|line| line.strip_prefix("thread '")?.split('\'').next());
     summarised.or(panicked.filter(|_| stderr.contains("error: test failed")))
 }
 
@@ -123,7 +162,8 @@ pub fn copy_sources(root: &Path) -> Result<(), String> {
     let mut mutated = mutated(root)?;
     let mut git = Command::new("git");
     git.args(["ls-files", "--cached", "--others", "--exclude-standard"]);
-    git.args(["Cargo.toml", "Cargo.lock", "crates", "xtask"]).current_dir(root);
+    git.args(["Cargo.toml", "Cargo.lock", "crates", "xtask"])
+        .current_dir(root);
     let listed = git.output().map_err(|error| format!("git: {error}"))?;
     // A file that has moved would otherwise define its module twice.
     for copy in crate::tidy::rust_files(tree) {
@@ -144,7 +184,9 @@ pub fn copy_sources(root: &Path) -> Result<(), String> {
             continue;
         }
         let parent = to.parent().expect("a file of the tree has a directory");
-        fs::create_dir_all(parent).and_then(|()| fs::write(&to, bytes)).map_err(|error| format!("{name}: {error}"))?;
+        fs::create_dir_all(parent)
+            .and_then(|()| fs::write(&to, bytes))
+            .map_err(|error| format!("{name}: {error}"))?;
     }
     Ok(())
 }
@@ -157,7 +199,19 @@ mod tests {
     fn failed_and_aborted_tests_count_but_build_errors_do_not() {
         let rerun = "error: test failed, to rerun pass `--lib`";
         assert_eq!(failed_test("---- a::b stdout ----\n", rerun), Some("a::b"));
-        assert_eq!(failed_test("", &format!("thread 'a::c' (7) panicked at x.rs:1:1:\n{rerun}")), Some("a::c"));
-        assert_eq!(failed_test("", "thread 'main' (7) panicked at build.rs:1:1:\nerror: failed to run"), None);
+        assert_eq!(
+            failed_test(
+                "",
+                &format!("thread 'a::c' (7) panicked at x.rs:1:1:\n{rerun}")
+            ),
+            Some("a::c")
+        );
+        assert_eq!(
+            failed_test(
+                "",
+                "thread 'main' (7) panicked at build.rs:1:1:\nerror: failed to run"
+            ),
+            None
+        );
     }
 }

@@ -7,7 +7,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "core-not-woken",
         what: "a submitting thread does not wake the core",
         like: "",
-        edits: &[("server/src/shared/combiner.rs", "drop(queue);\n            self.wake.notify_one();", "")],
+        edits: &[(
+            "server/src/shared/combiner.rs",
+            "drop(queue);\n            self.wake.notify_one();",
+            "",
+        )],
     },
     Mutant {
         name: "core-left-lying",
@@ -43,25 +47,41 @@ pub const MUTANTS: &[Mutant] = &[
         name: "read-before-apply",
         what: "reads do not wait until the commits that have arrived are applied",
         like: "",
-        edits: &[("server/src/client/requests.rs", "self.waits_for.is_none()", "true")],
+        edits: &[(
+            "server/src/client/requests.rs",
+            "self.waits_for.is_none()",
+            "true",
+        )],
     },
     Mutant {
         name: "read-without-look",
         what: "reads are served before the leader's socket is read",
         like: "",
-        edits: &[("server/src/client/requests.rs", "matches!(mode, Mode::Follower | Mode::Observer)", "false")],
+        edits: &[(
+            "server/src/client/requests.rs",
+            "matches!(mode, Mode::Follower | Mode::Observer)",
+            "false",
+        )],
     },
     Mutant {
         name: "read-overtakes-write",
         what: "reads do not wait for the writes before them",
         like: "ClickHouse 100415",
-        edits: &[("server/src/shared/connection/order.rs", "Class::Here => «self.in_core.is_empty()»,", "true")],
+        edits: &[(
+            "server/src/shared/connection/order.rs",
+            "Class::Here => «self.in_core.is_empty()»,",
+            "true",
+        )],
     },
     Mutant {
         name: "leader-reads-too-early",
         what: "a leader's commits count for its own reads from the next round on",
         like: "",
-        edits: &[("server/src/core/event_loop.rs", "self.share.queue.rounds.committed_here();", "")],
+        edits: &[(
+            "server/src/core/event_loop.rs",
+            "self.share.queue.rounds.committed_here();",
+            "",
+        )],
     },
     Mutant {
         name: "round-of-before",
@@ -107,36 +127,60 @@ pub const MUTANTS: &[Mutant] = &[
         name: "packets-within-a-snapshot",
         what: "packets go out while a snapshot is being written to the same connection",
         like: "",
-        edits: &[("server/src/peer/link.rs", "queue.items.is_empty() && !queue.writing", "queue.items.is_empty()")],
+        edits: &[(
+            "server/src/peer/link.rs",
+            "queue.items.is_empty() && !queue.writing",
+            "queue.items.is_empty()",
+        )],
     },
     Mutant {
         name: "rest-of-a-packet-lost",
         what: "the first part of a split packet is dropped",
         like: "",
-        edits: &[("server/src/peer/intake.rs", "self.buffer.extend_from_slice(rest);", "")],
+        edits: &[(
+            "server/src/peer/intake.rs",
+            "self.buffer.extend_from_slice(rest);",
+            "",
+        )],
     },
     Mutant {
         name: "frame-in-pieces-lost",
         what: "the first part of a split request is dropped",
         like: "",
-        edits: &[("server/src/client/connection.rs", "self.pending.extend_from_slice(&bytes[consumed..]);", "")],
+        edits: &[(
+            "server/src/client/connection.rs",
+            "self.pending.extend_from_slice(&bytes[consumed..]);",
+            "",
+        )],
     },
     Mutant {
         name: "last-vote-not-repeated",
         what: "a new election connection does not carry the last message again",
         like: "",
-        edits: &[("server/src/peer/election_mesh.rs", "peer.queued = peer.sent.clone();", "")],
+        edits: &[(
+            "server/src/peer/election_mesh.rs",
+            "peer.queued = peer.sent.clone();",
+            "",
+        )],
     },
     Mutant {
         name: "old-dial-taken",
         what: "an abandoned connection attempt to the leader is used when it succeeds",
         like: "",
-        edits: &[("server/src/peer/learner_dial.rs", "*wanted != self.number", "false")],
+        edits: &[(
+            "server/src/peer/learner_dial.rs",
+            "*wanted != self.number",
+            "false",
+        )],
     },
     Mutant {
         name: "stop-without-the-disk",
         what: "a clean shutdown does not wait for pending writes",
         like: "",
-        edits: &[("server/src/startup/instance.rs", "supervisor.join(self.disk_thread);", "")],
+        edits: &[(
+            "server/src/startup/instance.rs",
+            "supervisor.join(self.disk_thread);",
+            "",
+        )],
     },
 ];

@@ -17,7 +17,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "log-name-not-synced",
         what: "the name of a new log file is not synced",
         like: "DK021",
-        edits: &[("storage/src/log/writer.rs", "if «new_file.is_some()» {", "false")],
+        edits: &[(
+            "storage/src/log/writer.rs",
+            "if «new_file.is_some()» {",
+            "false",
+        )],
     },
     Mutant {
         name: "rolled-log-not-synced",
@@ -44,25 +48,41 @@ pub const MUTANTS: &[Mutant] = &[
         name: "cut-into-nothing",
         what: "a log is truncated although no snapshot leads to the remainder",
         like: "seeds 77526, 117892",
-        edits: &[("storage/src/log/truncate.rs", "match «leads_to(disk, dirs, &snapshots, zxid)» {", "Ok(true)")],
+        edits: &[(
+            "storage/src/log/truncate.rs",
+            "match «leads_to(disk, dirs, &snapshots, zxid)» {",
+            "Ok(true)",
+        )],
     },
     Mutant {
         name: "evidence-overwritten",
         what: "a member with a gap in its log forgets what it had synced",
         like: "",
-        edits: &[("server/src/persistence/recovery.rs", "Some(epochs) if «report.wound.is_some()» =>", "false")],
+        edits: &[(
+            "server/src/persistence/recovery.rs",
+            "Some(epochs) if «report.wound.is_some()» =>",
+            "false",
+        )],
     },
     Mutant {
         name: "half-replaced-files-count",
         what: "files that a leader's snapshot has partly replaced count as repaired",
         like: "",
-        edits: &[("storage/src/last_synced.rs", "degraded::on_replacement(&*self.disk, &self.dirs, Some(last))?;", "")],
+        edits: &[(
+            "storage/src/last_synced.rs",
+            "degraded::on_replacement(&*self.disk, &self.dirs, Some(last))?;",
+            "",
+        )],
     },
     Mutant {
         name: "snapshot-before-the-cut",
         what: "a leader's snapshot is renamed into place before the log is truncated",
         like: "BG013, etcd 13766",
-        edits: &[("storage/src/snapshot/writer.rs", "truncate_log(&*disk, &dirs.logs, zxid)?;", "")],
+        edits: &[(
+            "storage/src/snapshot/writer.rs",
+            "truncate_log(&*disk, &dirs.logs, zxid)?;",
+            "",
+        )],
     },
     Mutant {
         name: "snapshot-name-not-synced",
@@ -90,7 +110,11 @@ pub const MUTANTS: &[Mutant] = &[
         what: "the log that a leader's snapshot has replaced is taken for history where it was not removed in time",
         like: "seeds 2676, 2808, 7541",
         edits: &[
-            ("storage/src/recovery/startup.rs", "report.log.last_logged.is_some_and(|last| last < after)", "false"),
+            (
+                "storage/src/recovery/startup.rs",
+                "report.log.last_logged.is_some_and(|last| last < after)",
+                "false",
+            ),
             (
                 "storage/src/log/order.rs",
                 "last.epoch() != next.epoch() && snapshots.iter().any(|snapshot| last < *snapshot && *snapshot < next)",
@@ -132,12 +156,20 @@ pub const MUTANTS: &[Mutant] = &[
         name: "torn-sector-is-damage",
         what: "a record that a crash has torn between sectors fails the start",
         like: "1621",
-        edits: &[("storage/src/log/reader.rs", "end == 0 || has_unwritten_sector(offset, record)", "end == 0")],
+        edits: &[(
+            "storage/src/log/reader.rs",
+            "end == 0 || has_unwritten_sector(offset, record)",
+            "end == 0",
+        )],
     },
     Mutant {
         name: "recovery-skips-one",
         what: "recovery skips the first transaction after the snapshot",
         like: "4685",
-        edits: &[("storage/src/log/replay.rs", "«record.zxid <= after» {", "record.zxid.0 <= after.0 + 1")],
+        edits: &[(
+            "storage/src/log/replay.rs",
+            "«record.zxid <= after» {",
+            "record.zxid.0 <= after.0 + 1",
+        )],
     },
 ];

@@ -7,24 +7,48 @@ pub const MUTANTS: &[Mutant] = &[
         name: "transfer-replays-backwards",
         what: "requests held during a leader transfer are replayed newest first",
         like: "",
-        edits: &[("replica/src/clients/held.rs", "self.inputs.push_back(input);", "self.inputs.push_front(input);")],
+        edits: &[(
+            "replica/src/clients/held.rs",
+            "self.inputs.push_back(input);",
+            "self.inputs.push_front(input);",
+        )],
     },
     Mutant {
         name: "transfer-without-drain",
         what: "servers switch to the new leader with requests in flight",
         like: "",
         edits: &[
-            ("replica/src/transfer/protocol.rs", "«flight.is_empty()» && !clients", "true"),
-            ("replica/src/clients/mod.rs", "!self.forwarded.is_empty()", "false"),
-            ("replica/src/transfer/attempt.rs", "progress.drained.is_some_and(|applied| applied >= last)", "true"),
-            ("replica/src/transfer/attempt.rs", "!is_draining || is_flight_empty", "true"),
+            (
+                "replica/src/transfer/protocol.rs",
+                "«flight.is_empty()» && !clients",
+                "true",
+            ),
+            (
+                "replica/src/clients/mod.rs",
+                "!self.forwarded.is_empty()",
+                "false",
+            ),
+            (
+                "replica/src/transfer/attempt.rs",
+                "progress.drained.is_some_and(|applied| applied >= last)",
+                "true",
+            ),
+            (
+                "replica/src/transfer/attempt.rs",
+                "!is_draining || is_flight_empty",
+                "true",
+            ),
         ],
     },
     Mutant {
         name: "transfer-never-resumes",
         what: "learners keep holding writes after a cancelled leader transfer",
         like: "",
-        edits: &[("replica/src/transfer/attempt.rs", "Message::Resume.send(*link, out)", "()")],
+        edits: &[(
+            "replica/src/transfer/attempt.rs",
+            "Message::Resume.send(*link, out)",
+            "()",
+        )],
     },
     Mutant {
         name: "transfer-told-to-all",
@@ -52,6 +76,10 @@ pub const MUTANTS: &[Mutant] = &[
         name: "held-request-not-touched",
         what: "a held request does not count as session activity",
         like: "seed 11104",
-        edits: &[("replica/src/clients/mod.rs", "= &input {\n            «self.touch(request.session, now);»", "")],
+        edits: &[(
+            "replica/src/clients/mod.rs",
+            "= &input {\n            «self.touch(request.session, now);»",
+            "",
+        )],
     },
 ];

@@ -17,7 +17,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "half-weight-agrees",
         what: "a group agrees by half of its weight",
         like: "",
-        edits: &[("zab/src/quorum/hierarchical.rs", "*w > *weight / 2", "2 * *w >= **weight")],
+        edits: &[(
+            "zab/src/quorum/hierarchical.rs",
+            "*w > *weight / 2",
+            "2 * *w >= **weight",
+        )],
     },
     Mutant {
         name: "votes-by-epoch",
@@ -33,13 +37,21 @@ pub const MUTANTS: &[Mutant] = &[
         name: "leader-not-told",
         what: "a follower or leader does not respond to a looking server",
         like: "",
-        edits: &[("zab/src/election/mod.rs", "self.send(from, state, vote, out);", "")],
+        edits: &[(
+            "zab/src/election/mod.rs",
+            "self.send(from, state, vote, out);",
+            "",
+        )],
     },
     Mutant {
         name: "dead-leader-elected",
         what: "a leader is elected by what its followers remember, whether it leads or not",
         like: "EL050",
-        edits: &[("zab/src/election/late_joiner.rs", "tally.reports_leading(leader)", "true")],
+        edits: &[(
+            "zab/src/election/late_joiner.rs",
+            "tally.reports_leading(leader)",
+            "true",
+        )],
     },
     Mutant {
         name: "elects-while-cutting",
@@ -55,19 +67,31 @@ pub const MUTANTS: &[Mutant] = &[
         name: "never-asks-for-a-snapshot",
         what: "a server that cannot truncate its log does not request a snapshot",
         like: "seeds 77526, 117892",
-        edits: &[("zab/src/zab/persisted.rs", "self.core.needs_snapshot = true;", "")],
+        edits: &[(
+            "zab/src/zab/persisted.rs",
+            "self.core.needs_snapshot = true;",
+            "",
+        )],
     },
     Mutant {
         name: "silent-disk-leads",
         what: "a server keeps its role although its disk hangs",
         like: "",
-        edits: &[("zab/src/zab.rs", "self.core.disk_silent_at().is_some_and(|at| at <= now)", "false")],
+        edits: &[(
+            "zab/src/zab.rs",
+            "self.core.disk_silent_at().is_some_and(|at| at <= now)",
+            "false",
+        )],
     },
     Mutant {
         name: "epoch-promised-twice",
         what: "a follower promises the same epoch to two leaders",
         like: "",
-        edits: &[("zab/src/follower/discovery.rs", "epoch > accepted", "epoch >= accepted")],
+        edits: &[(
+            "zab/src/follower/discovery.rs",
+            "epoch > accepted",
+            "epoch >= accepted",
+        )],
     },
     Mutant {
         name: "epoch-offered-unwritten",
@@ -99,25 +123,41 @@ pub const MUTANTS: &[Mutant] = &[
         name: "history-cut-at-nothing",
         what: "a learner that is ahead of its leader gets an empty DIFF in place of TRUNC",
         like: "2845, 3023",
-        edits: &[("zab/src/sync_plan.rs", "SyncPlan::Trunc { to: offered }", "SyncPlan::Diff { after: learner_last }")],
+        edits: &[(
+            "zab/src/sync_plan.rs",
+            "SyncPlan::Trunc { to: offered }",
+            "SyncPlan::Diff { after: learner_last }",
+        )],
     },
     Mutant {
         name: "foreign-transaction-kept",
         what: "a learner that has a transaction which was never committed keeps it and gets the rest",
         like: "2845",
-        edits: &[("zab/src/sync_plan.rs", "previous == learner_last || learner_last.counter() == 0", "true")],
+        edits: &[(
+            "zab/src/sync_plan.rs",
+            "previous == learner_last || learner_last.counter() == 0",
+            "true",
+        )],
     },
     Mutant {
         name: "log-sent-beyond-its-commits",
         what: "a learner is sent all that the log on disk holds, committed or not",
         like: "2846",
-        edits: &[("zab/src/leader/sync.rs", "*z > after && *z <= core.history.after()", "*z > after")],
+        edits: &[(
+            "zab/src/leader/sync.rs",
+            "*z > after && *z <= core.history.after()",
+            "*z > after",
+        )],
     },
     Mutant {
         name: "newleader-before-its-history",
         what: "a follower acknowledges NEWLEADER and writes the history that came before it later",
         like: "3911, 4646, 4785",
-        edits: &[("zab/src/follower/sync.rs", "self.backlog.take_committed()", "Vec::new()")],
+        edits: &[(
+            "zab/src/follower/sync.rs",
+            "self.backlog.take_committed()",
+            "Vec::new()",
+        )],
     },
     Mutant {
         name: "epoch-written-before-its-history",
@@ -172,19 +212,31 @@ pub const MUTANTS: &[Mutant] = &[
         name: "early-acks-not-weighed",
         what: "what a learner has acknowledged before UPTODATE is not looked at when it begins to count",
         like: "3911",
-        edits: &[("zab/src/leader/mod.rs", "self.commit_acked(core, out)", "Verdict::Stay")],
+        edits: &[(
+            "zab/src/leader/mod.rs",
+            "self.commit_acked(core, out)",
+            "Verdict::Stay",
+        )],
     },
     Mutant {
         name: "sync-asks-nobody",
         what: "a leader responds to syncs without confirming its quorum",
         like: "etcd 20418",
-        edits: &[("zab/src/leader/broadcast.rs", "core.quorums().contains_where(has_confirmed)", "true")],
+        edits: &[(
+            "zab/src/leader/broadcast.rs",
+            "core.quorums().contains_where(has_confirmed)",
+            "true",
+        )],
     },
     Mutant {
         name: "old-ack-confirms",
         what: "the ACK of a proposal from before a confirmation round confirms the leader",
         like: "etcd 20418",
-        edits: &[("zab/src/leader/broadcast.rs", "learner.acked > round.proposed", "learner.acked >= round.proposed")],
+        edits: &[(
+            "zab/src/leader/broadcast.rs",
+            "learner.acked > round.proposed",
+            "learner.acked >= round.proposed",
+        )],
     },
     Mutant {
         name: "round-before-its-pings",
@@ -230,13 +282,21 @@ pub const MUTANTS: &[Mutant] = &[
         name: "silent-leader-followed",
         what: "a follower never times out a silent leader",
         like: "",
-        edits: &[("zab/src/follower/mod.rs", "Some(self.heard + core.sync_time())", "None")],
+        edits: &[(
+            "zab/src/follower/mod.rs",
+            "Some(self.heard + core.sync_time())",
+            "None",
+        )],
     },
     Mutant {
         name: "waits-for-who-has-left",
         what: "an elected leader waits for voters that have voted for another",
         like: "seeds 901021, 902060, 902716",
-        edits: &[("zab/src/leader/liveness.rs", "!self.is_established() && !self.has_quorum(core)", "false")],
+        edits: &[(
+            "zab/src/leader/liveness.rs",
+            "!self.is_established() && !self.has_quorum(core)",
+            "false",
+        )],
     },
     Mutant {
         name: "snapshot-taken-for-exact",

@@ -34,26 +34,44 @@ impl Hasher {
     }
 
     pub fn hex(&self) -> String {
-        self.state.clone().finalize().iter().map(|byte| format!("{byte:02x}")).collect()
+        self.state
+            .clone()
+            .finalize()
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect()
     }
 
     pub fn entry(&self, path: &Path) -> FileEntry {
-        FileEntry { name: name(path), bytes: self.bytes, sha256: self.hex() }
+        FileEntry {
+            name: name(path),
+            bytes: self.bytes,
+            sha256: self.hex(),
+        }
     }
 }
 
 fn name(path: &Path) -> String {
-    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    path.file_name()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .into_owned()
 }
 
 /// Finds a missing or truncated file without reading it.
 pub fn verify_length(dir: &Path, entry: &FileEntry) -> Result {
     let path = dir.join(&entry.name);
-    match path.metadata().ok().filter(|meta| meta.is_file()).map(|meta| meta.len()) {
+    match path
+        .metadata()
+        .ok()
+        .filter(|meta| meta.is_file())
+        .map(|meta| meta.len())
+    {
         None => Err(damaged(&path, "is missing, so the archive is incomplete")),
-        Some(bytes) if bytes < entry.bytes => {
-            Err(damaged(&path, format!("is incomplete: it has {bytes} of {} bytes", entry.bytes)))
-        }
+        Some(bytes) if bytes < entry.bytes => Err(damaged(
+            &path,
+            format!("is incomplete: it has {bytes} of {} bytes", entry.bytes),
+        )),
         Some(_) => Ok(()),
     }
 }
@@ -64,12 +82,16 @@ pub fn verify(dir: &Path, entry: &FileEntry) -> Result<Hasher> {
     let path = dir.join(&entry.name);
     let hasher = Hasher::of_file(&path, entry.bytes)?;
     if hasher.hex() != entry.sha256 {
-        return Err(damaged(&path, "is corrupt: its SHA-256 differs from the manifest's"));
+        return Err(damaged(
+            &path,
+            "is corrupt: its SHA-256 differs from the manifest's",
+        ));
     }
     Ok(hasher)
 }
 
 pub fn damaged(path: &Path, how: impl Display) -> Error {
-    let advice = "Replace it from a copy; `oxkeeper backup --verify` lists the ranges that still restore";
+    let advice =
+        "Replace it from a copy; `oxkeeper backup --verify` lists the ranges that still restore";
     fatal(format!("{} {how}. {advice}", path.display()))
 }

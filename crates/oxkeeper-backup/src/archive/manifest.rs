@@ -93,8 +93,12 @@ impl Segment {
     /// Also keeps file names from pointing outside the archive.
     fn is_valid(&self) -> bool {
         self.first_zxid <= self.last_zxid
-            && parse_snapshot_name(&self.snapshot.name).is_some_and(|(zxid, _)| zxid == self.first_zxid)
-            && self.log.as_ref().is_none_or(|log| parse_log_name(&log.name).is_some())
+            && parse_snapshot_name(&self.snapshot.name)
+                .is_some_and(|(zxid, _)| zxid == self.first_zxid)
+            && self
+                .log
+                .as_ref()
+                .is_none_or(|log| parse_log_name(&log.name).is_some())
     }
 }
 
@@ -103,27 +107,44 @@ impl Manifest {
     pub fn read(dir: &Path) -> Result<Option<Manifest>> {
         let (path, mut bytes) = (dir.join(NAME), Vec::new());
         match File::open(&path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes)) {
-            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
+            Err(error)
+                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
+            {
+                return Ok(None);
+            }
             read => read.map_err(cannot("read", &path))?,
         };
         let invalid = |why: String| fatal(format!("{} {why}", path.display()));
-        let corrupt = |why: &str| invalid(format!("is corrupt: {why}; use another copy of the archive"));
+        let corrupt = |why: &str| {
+            invalid(format!(
+                "is corrupt: {why}; use another copy of the archive"
+            ))
+        };
         let malformed = |error: serde_json::Error| corrupt(&error.to_string());
         // Editors and transfers change the encoding and the line ends. JSON strings hold no raw CR.
-        let text = text::decode(&bytes).map_err(|error| corrupt(&error.to_string()))?.0.replace("\r\n", "\n");
+        let text = text::decode(&bytes)
+            .map_err(|error| corrupt(&error.to_string()))?
+            .0
+            .replace("\r\n", "\n");
         let Header { format, version } = serde_json::from_str(&text).map_err(malformed)?;
         if format.as_deref() != Some(FORMAT) {
-            return Err(invalid("was not written by `oxkeeper backup`; check the directory".into()));
+            return Err(invalid(
+                "was not written by `oxkeeper backup`; check the directory".into(),
+            ));
         }
         if version != VERSION {
-            return Err(invalid(format!("has format version {version}, but this release reads {VERSION}; upgrade")));
+            return Err(invalid(format!(
+                "has format version {version}, but this release reads {VERSION}; upgrade"
+            )));
         }
         let envelope: Envelope = serde_json::from_str(&text).map_err(malformed)?;
         if sha256(envelope.archive.get()) != envelope.sha256 {
             return Err(corrupt("its checksum does not match"));
         }
         let manifest: Manifest = serde_json::from_str(envelope.archive.get()).map_err(malformed)?;
-        let is_valid = |segment: &Segment| segment.is_valid() && segment.last_zxid.epoch().0 <= manifest.highest_epoch;
+        let is_valid = |segment: &Segment| {
+            segment.is_valid() && segment.last_zxid.epoch().0 <= manifest.highest_epoch
+        };
         if !manifest.segments.iter().all(is_valid) {
             return Err(corrupt("a segment has invalid zxids or file names"));
         }
@@ -133,14 +154,25 @@ impl Manifest {
     /// Replaces the manifest atomically and durably.
     pub fn write(&self, dir: &Path) -> Result {
         let archive = serde_json::to_string_pretty(self).map_err(fatal)?;
-        let header = format!(r#""format": "{FORMAT}", "version": {VERSION}, "sha256": "{}""#, sha256(&archive));
+        let header = format!(
+            r#""format": "{FORMAT}", "version": {VERSION}, "sha256": "{}""#,
+            sha256(&archive)
+        );
         let text = format!("{{{header}, \"archive\": {archive}}}\n");
         if text.len() as u64 > BYTES_MAX {
-            return Err(fatal(format!("{} has too many snapshots; use --keep or a new archive", dir.display())));
+            return Err(fatal(format!(
+                "{} has too many snapshots; use --keep or a new archive",
+                dir.display()
+            )));
         }
         let temporary = dir.join(TEMPORARY_NAME);
-        let write = |mut file: File| file.write_all(text.as_bytes()).and_then(|()| file.sync_data());
-        File::create(&temporary).and_then(write).map_err(cannot("write", &temporary))?;
+        let write = |mut file: File| {
+            file.write_all(text.as_bytes())
+                .and_then(|()| file.sync_data())
+        };
+        File::create(&temporary)
+            .and_then(write)
+            .map_err(cannot("write", &temporary))?;
         super::rename_durably(&temporary, &dir.join(NAME))
     }
 }
@@ -152,19 +184,31 @@ fn sha256(text: &str) -> String {
 }
 
 pub fn parse_zxid(text: &str) -> Option<Zxid> {
-    u64::from_str_radix(text.strip_prefix("0x")?, 16).ok()?.try_into().ok().map(Zxid)
+    u64::from_str_radix(text.strip_prefix("0x")?, 16)
+        .ok()?
+        .try_into()
+        .ok()
+        .map(Zxid)
 }
 
 mod optional_id {
     use oxkeeper_types::history::HistoryId;
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
-    pub fn serialize<S: Serializer>(id: &Option<HistoryId>, serializer: S) -> Result<S::Ok, S::Error> {
+    pub fn serialize<S: Serializer>(
+        id: &Option<HistoryId>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
         id.map(|id| id.to_string()).serialize(serializer)
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<HistoryId>, D::Error> {
-        Option::<String>::deserialize(deserializer)?.map(|text| text.parse()).transpose().map_err(D::Error::custom)
+    pub fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<HistoryId>, D::Error> {
+        Option::<String>::deserialize(deserializer)?
+            .map(|text| text.parse())
+            .transpose()
+            .map_err(D::Error::custom)
     }
 }
 
@@ -177,6 +221,7 @@ mod hex_zxid {
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Zxid, D::Error> {
-        super::parse_zxid(&String::deserialize(deserializer)?).ok_or_else(|| D::Error::custom("invalid zxid"))
+        super::parse_zxid(&String::deserialize(deserializer)?)
+            .ok_or_else(|| D::Error::custom("invalid zxid"))
     }
 }

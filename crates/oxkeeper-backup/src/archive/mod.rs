@@ -26,10 +26,16 @@ impl Archive {
     pub fn open(dir: &Path) -> Result<Archive> {
         let why = match Manifest::read(dir)? {
             Some(manifest) if !manifest.segments.is_empty() => {
-                return Ok(Archive { dir: dir.into(), manifest, lock: None });
+                return Ok(Archive {
+                    dir: dir.into(),
+                    manifest,
+                    lock: None,
+                });
             }
             Some(_) => "is incomplete: its first backup has not finished",
-            None if dir.exists() => "is not an archive of `oxkeeper backup`: it has no manifest.json",
+            None if dir.exists() => {
+                "is not an archive of `oxkeeper backup`: it has no manifest.json"
+            }
             None => "does not exist",
         };
         Err(fatal(format!("{} {why}", dir.display())))
@@ -39,10 +45,18 @@ impl Archive {
     pub fn open_for_backup(dir: &Path) -> Result<Archive> {
         if Manifest::read(dir)?.is_none() {
             require_unused(dir)?;
-            return Ok(Archive { dir: dir.into(), manifest: Manifest::default(), lock: None });
+            return Ok(Archive {
+                dir: dir.into(),
+                manifest: Manifest::default(),
+                lock: None,
+            });
         }
         let lock = Some(lock(dir)?);
-        Ok(Archive { dir: dir.into(), manifest: Manifest::read(dir)?.unwrap_or_default(), lock })
+        Ok(Archive {
+            dir: dir.into(),
+            manifest: Manifest::read(dir)?.unwrap_or_default(),
+            lock,
+        })
     }
 
     /// Call before writing a segment: creates the archive, or removes what an interrupted backup left.
@@ -67,7 +81,8 @@ impl Archive {
         let segments = &mut self.manifest.segments;
         segments.pop_if(|newest| newest.first_zxid == segment.first_zxid);
         let now = segment.until;
-        let oldest = segments.partition_point(|earlier| earlier.history.number < segment.history.number);
+        let oldest =
+            segments.partition_point(|earlier| earlier.history.number < segment.history.number);
         segments.push(segment);
         // A segment expires with the start of its successor, so the last state before a gap survives.
         let expired = segments[oldest + 1..]
@@ -76,7 +91,11 @@ impl Archive {
             .count();
         segments.drain(oldest..oldest + expired);
         self.manifest.write(&self.dir)?;
-        if expired > 0 { self.remove_unlisted() } else { Ok(()) }
+        if expired > 0 {
+            self.remove_unlisted()
+        } else {
+            Ok(())
+        }
     }
 
     /// Makes `--status` fail until the next [`Archive::publish`].
@@ -88,9 +107,15 @@ impl Archive {
     fn remove_unlisted(&self) -> Result {
         let files = self.manifest.segments.iter().flat_map(Segment::files);
         let listed: BTreeSet<_> = files.map(|file| &file.name).collect();
-        for name in list(&self.dir)?.iter().filter(|name| !listed.contains(name)) {
+        for name in list(&self.dir)?
+            .iter()
+            .filter(|name| !listed.contains(name))
+        {
             let is_unfinished = name.starts_with(".snapshot.") && is_tmp_name(name);
-            if is_unfinished || parse_log_name(name).is_some() || parse_snapshot_name(name).is_some() {
+            if is_unfinished
+                || parse_log_name(name).is_some()
+                || parse_snapshot_name(name).is_some()
+            {
                 let path = self.dir.join(name);
                 fs::remove_file(&path).map_err(cannot("remove", &path))?;
             }
@@ -101,17 +126,28 @@ impl Archive {
 
 fn lock(dir: &Path) -> Result<DirLock> {
     DirLock::take(dir).map_err(|error| match error {
-        oxkeeper_storage::StorageError::Io { source, .. } if source.kind() == ErrorKind::ResourceBusy => {
-            fatal(format!("another backup is writing to {}; stop it or use another directory", dir.display()))
+        oxkeeper_storage::StorageError::Io { source, .. }
+            if source.kind() == ErrorKind::ResourceBusy =>
+        {
+            fatal(format!(
+                "another backup is writing to {}; stop it or use another directory",
+                dir.display()
+            ))
         }
         other => other.into(),
     })
 }
 
 fn require_unused(dir: &Path) -> Result {
-    let is_harmless = |name: &str| [LOCK_FILE, manifest::TEMPORARY_NAME, "lost+found"].contains(&name);
-    let Some(name) = list(dir)?.into_iter().find(|name| !is_harmless(name)) else { return Ok(()) };
-    Err(fatal(format!("{} is not an archive and not empty (it holds {name}); use a new directory", dir.display())))
+    let is_harmless =
+        |name: &str| [LOCK_FILE, manifest::TEMPORARY_NAME, "lost+found"].contains(&name);
+    let Some(name) = list(dir)?.into_iter().find(|name| !is_harmless(name)) else {
+        return Ok(());
+    };
+    Err(fatal(format!(
+        "{} is not an archive and not empty (it holds {name}); use a new directory",
+        dir.display()
+    )))
 }
 
 /// The names in a directory; none if it does not exist.
@@ -120,7 +156,15 @@ pub fn list(dir: &Path) -> Result<BTreeSet<String>> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeSet::new()),
         entries => entries.map_err(cannot("list", dir))?,
     };
-    entries.map(|entry| Ok(entry.map_err(cannot("list", dir))?.file_name().to_string_lossy().into_owned())).collect()
+    entries
+        .map(|entry| {
+            Ok(entry
+                .map_err(cannot("list", dir))?
+                .file_name()
+                .to_string_lossy()
+                .into_owned())
+        })
+        .collect()
 }
 
 pub fn create_dir_durably(dir: &Path) -> Result {
@@ -135,6 +179,11 @@ pub fn rename_durably(from: &Path, to: &Path) -> Result {
 }
 
 fn sync_parent(path: &Path) -> Result {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(parent).and_then(|dir| dir.sync_all()).map_err(cannot("sync", parent))
+    let parent = path
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
+    File::open(parent)
+        .and_then(|dir| dir.sync_all())
+        .map_err(cannot("sync", parent))
 }

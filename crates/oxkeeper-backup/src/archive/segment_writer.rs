@@ -33,7 +33,11 @@ impl SharedTree {
     /// Writes a frozen image to `dir`, thaws it, and reads the file back.
     fn write_snapshot(&self, image: ImageId, dir: &Path) -> Result<SnapshotFile> {
         let tree = self.lock();
-        let (zxid, digest, mut cursor) = (tree.image_zxid(image), tree.image_digest(image), tree.image_cursor(image));
+        let (zxid, digest, mut cursor) = (
+            tree.image_zxid(image),
+            tree.image_digest(image),
+            tree.image_cursor(image),
+        );
         drop(tree);
         let progress = Progress::new("Writing the snapshot", None);
         let mut next = |out: &mut Vec<u8>, bytes| {
@@ -41,11 +45,21 @@ impl SharedTree {
             progress.advance(out.len());
             state
         };
-        let (dirs, options) = (Dirs { snapshots: dir.into(), logs: dir.into() }, SnapshotOptions::default());
-        let file = snapshot::write_snapshot(Arc::new(RealDisk), &dirs, zxid, &options, digest, &mut next)?;
+        let (dirs, options) = (
+            Dirs {
+                snapshots: dir.into(),
+                logs: dir.into(),
+            },
+            SnapshotOptions::default(),
+        );
+        let file =
+            snapshot::write_snapshot(Arc::new(RealDisk), &dirs, zxid, &options, digest, &mut next)?;
         self.lock().thaw(image);
         drop(progress);
-        snapshot::verify(&*Progress::new("Verifying the snapshot", Some(file.length)).disk(), &file)?;
+        snapshot::verify(
+            &*Progress::new("Verifying the snapshot", Some(file.length)).disk(),
+            &file,
+        )?;
         Ok(file)
     }
 }
@@ -61,7 +75,12 @@ pub struct SegmentWriter {
 
 impl SegmentWriter {
     /// Starts a segment with a snapshot of `tree`, which is the state at `time`.
-    pub fn start(dir: &Path, tree: SharedTree, time: Time, history: SegmentOrigin) -> Result<SegmentWriter> {
+    pub fn start(
+        dir: &Path,
+        tree: SharedTree,
+        time: Time,
+        history: SegmentOrigin,
+    ) -> Result<SegmentWriter> {
         let mut locked = tree.lock();
         let (image, zxid, digest) = (locked.freeze(), locked.last_processed(), locked.digest());
         drop(locked);
@@ -71,7 +90,8 @@ impl SegmentWriter {
             Ok(Hasher::of_file(&file.path, file.length)?.entry(&file.path))
         };
         let thread = thread::Builder::new().name("snapshot".into()).spawn(write);
-        let snapshot_thread = Some(thread.map_err(|error| fatal(format!("cannot start a thread: {error}")))?);
+        let snapshot_thread =
+            Some(thread.map_err(|error| fatal(format!("cannot start a thread: {error}")))?);
         let (snapshot, log, last_txn_ms) = (FileEntry::default(), None, None);
         let segment = Segment {
             first_zxid: zxid,
@@ -84,12 +104,23 @@ impl SegmentWriter {
             snapshot,
             log,
         };
-        Ok(SegmentWriter { dir: dir.into(), tree, segment, snapshot_thread, log: None })
+        Ok(SegmentWriter {
+            dir: dir.into(),
+            tree,
+            segment,
+            snapshot_thread,
+            log: None,
+        })
     }
 
     /// Starts the segment that follows this one.
     pub fn successor(&self) -> Result<SegmentWriter> {
-        let Segment { until, last_txn_ms, history, .. } = self.segment;
+        let Segment {
+            until,
+            last_txn_ms,
+            history,
+            ..
+        } = self.segment;
         let mut next = SegmentWriter::start(&self.dir, self.tree.clone(), until, history)?;
         next.segment.last_txn_ms = last_txn_ms;
         Ok(next)
@@ -99,8 +130,17 @@ impl SegmentWriter {
     pub fn resume(dir: &Path, tree: Tree, segment: &Segment) -> Result<SegmentWriter> {
         checksum::verify(dir, &segment.snapshot)?;
         let reopen = |log: &FileEntry| Log::open(dir.join(&log.name), checksum::verify(dir, log)?);
-        let (tree, log) = (SharedTree::new(tree), segment.log.as_ref().map(reopen).transpose()?);
-        Ok(SegmentWriter { dir: dir.into(), tree, segment: segment.clone(), snapshot_thread: None, log })
+        let (tree, log) = (
+            SharedTree::new(tree),
+            segment.log.as_ref().map(reopen).transpose()?,
+        );
+        Ok(SegmentWriter {
+            dir: dir.into(),
+            tree,
+            segment: segment.clone(),
+            snapshot_thread: None,
+            log,
+        })
     }
 
     pub fn segment(&self) -> &Segment {
@@ -118,11 +158,14 @@ impl SegmentWriter {
             Some(log) => log,
             None => {
                 bytes.extend(format::header());
-                self.log.insert(Log::open(self.dir.join(log_name(zxid)), Hasher::default())?)
+                self.log
+                    .insert(Log::open(self.dir.join(log_name(zxid)), Hasher::default())?)
             }
         };
         format::write_record(&mut bytes, txn);
-        log.file.write_all(&bytes).map_err(cannot("write", &log.path))?;
+        log.file
+            .write_all(&bytes)
+            .map_err(cannot("write", &log.path))?;
         log.hasher.update(&bytes);
         (self.segment.last_zxid, self.segment.digest) = (zxid, self.tree.lock().digest());
         self.segment.last_txn_ms = Some(Time(time));
@@ -135,7 +178,9 @@ impl SegmentWriter {
     }
 
     pub fn is_writing_snapshot(&self) -> bool {
-        self.snapshot_thread.as_ref().is_some_and(|thread| !thread.is_finished())
+        self.snapshot_thread
+            .as_ref()
+            .is_some_and(|thread| !thread.is_finished())
     }
 
     /// Waits until both files are on disk.
@@ -144,7 +189,9 @@ impl SegmentWriter {
             self.segment.snapshot = thread.join().expect("a panic ends the process")?;
         }
         if let Some(Log { path, file, hasher }) = &mut self.log {
-            file.flush().and_then(|()| file.get_ref().sync_data()).map_err(cannot("write", path))?;
+            file.flush()
+                .and_then(|()| file.get_ref().sync_data())
+                .map_err(cannot("write", path))?;
             self.segment.log = Some(hasher.entry(path));
         }
         // Writes to a deleted file succeed.
@@ -167,9 +214,18 @@ struct Log {
 impl Log {
     /// Keeps the bytes that `hasher` covers. Any others were never published.
     fn open(path: PathBuf, hasher: Hasher) -> Result<Log> {
-        let file = File::options().create(true).append(true).open(&path).map_err(cannot("open", &path))?;
-        file.set_len(hasher.bytes).map_err(cannot("truncate", &path))?;
+        let file = File::options()
+            .create(true)
+            .append(true)
+            .open(&path)
+            .map_err(cannot("open", &path))?;
+        file.set_len(hasher.bytes)
+            .map_err(cannot("truncate", &path))?;
         super::sync_parent(&path)?;
-        Ok(Log { path, file: BufWriter::with_capacity(256 << 10, file), hasher })
+        Ok(Log {
+            path,
+            file: BufWriter::with_capacity(256 << 10, file),
+            hasher,
+        })
     }
 }

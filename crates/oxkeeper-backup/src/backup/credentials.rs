@@ -30,37 +30,61 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    pub fn check(&self, config: &Config, properties: &[(String, String)], tree: &Tree, timeout: Duration) -> Result {
+    pub fn check(
+        &self,
+        config: &Config,
+        properties: &[(String, String)],
+        tree: &Tree,
+        timeout: Duration,
+    ) -> Result {
         // A standalone server's files are protected by their permissions.
-        let Some(ensemble) = &config.ensemble else { return Ok(()) };
-        let has_certificate = ensemble.tls && config.security.quorum_tls.client_auth != ClientAuth::None;
+        let Some(ensemble) = &config.ensemble else {
+            return Ok(());
+        };
+        let has_certificate =
+            ensemble.tls && config.security.quorum_tls.client_auth != ClientAuth::None;
         if has_certificate || ensemble.sasl.learner_requires {
             return Ok(());
         }
-        let Some((path, reason)) = guarded_node(config, tree) else { return Ok(()) };
+        let Some((path, reason)) = guarded_node(config, tree) else {
+            return Ok(());
+        };
         let refused = |error| {
             fatal(format!(
                 "the backup needs an administrator's credentials, because {reason}: {error}. \
                  Pass --auth-file, --login or a client certificate"
             ))
         };
-        let properties = jvm::properties(jvm::CLIENT, properties, &jvm::process_variable).map_err(fatal)?;
-        let tls = tls::properties::wanted(&|key| properties.get(key).cloned(), &Default::default()).map_err(fatal)?;
+        let properties =
+            jvm::properties(jvm::CLIENT, properties, &jvm::process_variable).map_err(fatal)?;
+        let tls = tls::properties::wanted(&|key| properties.get(key).cloned(), &Default::default())
+            .map_err(fatal)?;
         let servers = client_addresses(config, ensemble, tls.is_some())?;
-        let mut options = Options { connect_timeout: timeout, call_timeout: timeout, ..Options::default() };
+        let mut options = Options {
+            connect_timeout: timeout,
+            call_timeout: timeout,
+            ..Options::default()
+        };
         if let Some(tls) = tls {
             options.connector = Arc::new(Tls::with_options(tls).map_err(fatal)?);
         }
         if let Some(file) = &self.auth_file {
             let credentials = read_digest_credentials(file).map_err(fatal)?;
-            options.auth.extend(credentials.into_iter().map(|text| ("digest".into(), text.into())));
+            options.auth.extend(
+                credentials
+                    .into_iter()
+                    .map(|text| ("digest".into(), text.into())),
+            );
         }
         let connected = match Login::resolve(self.login.as_deref(), &properties).map_err(fatal)? {
             Some(login) => Client::connect_with_login(&servers, options, login),
             None => Client::connect(&servers, options),
         };
         let client = connected.map_err(refused)?;
-        let acl = tree.node(path).map(|node| node.acl().to_vec()).unwrap_or_default();
+        let acl = tree
+            .node(path)
+            .map(|node| node.acl().to_vec())
+            .unwrap_or_default();
         let result = client.set_acl(path, &acl, IMPOSSIBLE_VERSION);
         let _ = client.close();
         match result {
@@ -81,12 +105,18 @@ fn guarded_node(config: &Config, tree: &Tree) -> Option<(&'static str, &'static 
     let needs_certificate = config.client.client_address.is_none()
         && config.client.secure_client_address.is_some()
         && security.client_tls.client_auth == ClientAuth::Need;
-    if tree.node("/").is_some_and(|root| !root.acl().iter().any(is_open)) {
+    if tree
+        .node("/")
+        .is_some_and(|root| !root.acl().iter().any(is_open))
+    {
         Some(("/", "the ACL of / is restricted"))
     } else if has_super_user {
         // Read-only for all others.
         Some((path::CONFIG, "the ensemble has a super user"))
-    } else if security.session_requires_sasl || security.enforced_schemes.is_some() || needs_certificate {
+    } else if security.session_requires_sasl
+        || security.enforced_schemes.is_some()
+        || needs_certificate
+    {
         Some(("/", "the ensemble requires authentication"))
     } else {
         None
@@ -97,11 +127,27 @@ fn guarded_node(config: &Config, tree: &Tree) -> Option<(&'static str, &'static 
 fn client_addresses(config: &Config, ensemble: &EnsembleConfig, secure: bool) -> Result<String> {
     let mut servers = BTreeSet::new();
     for member in ensemble.members.members().values() {
-        let plain = member.client.as_ref().or(config.client.client_address.as_ref());
-        let tls = member.secure_client.as_ref().or(config.client.secure_client_address.as_ref());
-        let Some(address) = (if secure { tls.or(plain) } else { plain.or(tls) }) else { continue };
-        let host = if address.is_any() { &member.address().host } else { address.host() };
-        servers.insert(HostPort::new(host, address.port()).map_err(fatal)?.to_string());
+        let plain = member
+            .client
+            .as_ref()
+            .or(config.client.client_address.as_ref());
+        let tls = member
+            .secure_client
+            .as_ref()
+            .or(config.client.secure_client_address.as_ref());
+        let Some(address) = (if secure { tls.or(plain) } else { plain.or(tls) }) else {
+            continue;
+        };
+        let host = if address.is_any() {
+            &member.address().host
+        } else {
+            address.host()
+        };
+        servers.insert(
+            HostPort::new(host, address.port())
+                .map_err(fatal)?
+                .to_string(),
+        );
     }
     Ok(Vec::from_iter(servers).join(","))
 }

@@ -13,14 +13,24 @@ pub struct MetricsFile {
 
 impl MetricsFile {
     pub fn new(path: &Path, archive: &Path) -> MetricsFile {
-        let archive = archive.to_string_lossy().replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-        MetricsFile { path: path.into(), labels: format!("{{archive=\"{archive}\"}}") }
+        let archive = archive
+            .to_string_lossy()
+            .replace('\\', r"\\")
+            .replace('"', "\\\"")
+            .replace('\n', r"\n");
+        MetricsFile {
+            path: path.into(),
+            labels: format!("{{archive=\"{archive}\"}}"),
+        }
     }
 
     /// `safe` is the time through which the archive is complete.
     pub fn write(&self, safe: Time) -> Result {
         let gauge = |name: &str, help: &str, value: f64| {
-            format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name}{} {value:.3}\n", self.labels)
+            format!(
+                "# HELP {name} {help}\n# TYPE {name} gauge\n{name}{} {value:.3}\n",
+                self.labels
+            )
         };
         let text = gauge(
             "oxkeeper_backup_safe_timestamp_seconds",

@@ -82,38 +82,87 @@ pub struct BackupArguments {
 impl BackupArguments {
     /// Runs the command.
     pub fn run(&self) -> ExitCode {
-        exit_code(match (&self.zoo_cfg, &self.archive, self.status.as_ref().or(self.verify.as_ref())) {
-            (.., Some(archive)) => report::inspect(archive, self.verify.is_some(), self.max_lag, self.json),
-            (Some(zoo_cfg), Some(archive), None) => self.back_up(zoo_cfg, archive),
-            _ => unreachable!("clap requires one of the two forms"),
-        })
+        exit_code(
+            match (
+                &self.zoo_cfg,
+                &self.archive,
+                self.status.as_ref().or(self.verify.as_ref()),
+            ) {
+                (.., Some(archive)) => {
+                    report::inspect(archive, self.verify.is_some(), self.max_lag, self.json)
+                }
+                (Some(zoo_cfg), Some(archive), None) => self.back_up(zoo_cfg, archive),
+                _ => unreachable!("clap requires one of the two forms"),
+            },
+        )
     }
 
     fn back_up(&self, zoo_cfg: &Path, archive: &Path) -> Result {
-        let &BackupArguments { follow, keep, interval, snapshot_every, timeout, json, .. } = self;
-        let pairs = self.properties.iter().map(|word| word.split_once('=').unwrap_or((word, "")));
-        let properties: Vec<_> = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let &BackupArguments {
+            follow,
+            keep,
+            interval,
+            snapshot_every,
+            timeout,
+            json,
+            ..
+        } = self;
+        let pairs = self
+            .properties
+            .iter()
+            .map(|word| word.split_once('=').unwrap_or((word, "")));
+        let properties: Vec<_> = pairs
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect();
         let config = crate::config::load(zoo_cfg, &properties)?;
         // An archive holds every node, whatever its ACL.
         rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
-        let stop = if follow { stop_on_signal()? } else { Arc::default() };
+        let stop = if follow {
+            stop_on_signal()?
+        } else {
+            Arc::default()
+        };
         let source: Box<dyn Source> = match &config.ensemble {
             Some(members) => {
-                let options = ensemble::Options { follow, interval, timeout, stop: stop.clone() };
+                let options = ensemble::Options {
+                    follow,
+                    interval,
+                    timeout,
+                    stop: stop.clone(),
+                };
                 Box::new(EnsembleSource::new(&config, members, options)?)
             }
             None => Box::new(StandaloneSource::new(&config, interval)?),
         };
         let check_digests = config.tree.digest_enabled;
-        let options = recorder::Options { follow, keep, snapshot_every, timeout, check_digests, stop };
-        let authorise = |tree: &oxkeeper_tree::Tree| self.credentials.check(&config, &properties, tree, timeout);
+        let options = recorder::Options {
+            follow,
+            keep,
+            snapshot_every,
+            timeout,
+            check_digests,
+            stop,
+        };
+        let authorise = |tree: &oxkeeper_tree::Tree| {
+            self.credentials.check(&config, &properties, tree, timeout)
+        };
         let archive = Archive::open_for_backup(archive)?;
-        let metrics = self.metrics_file.as_ref().map(|path| MetricsFile::new(path, &archive.dir));
+        let metrics = self
+            .metrics_file
+            .as_ref()
+            .map(|path| MetricsFile::new(path, &archive.dir));
         // A backup that never succeeds must raise the alert too.
         if let Some(metrics) = &metrics {
             metrics.write(archive.newest().map_or(Time(0), |newest| newest.until))?;
         }
-        Recorder::new(&*source, archive, options, Reporter::new(json, metrics), &authorise).run()
+        Recorder::new(
+            &*source,
+            archive,
+            options,
+            Reporter::new(json, metrics),
+            &authorise,
+        )
+        .run()
     }
 }
 

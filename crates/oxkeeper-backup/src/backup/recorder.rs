@@ -87,17 +87,25 @@ impl<'a> Recorder<'a> {
     pub fn run(mut self) -> Result {
         let known = &self.archive.manifest.source;
         if !known.is_empty() && known.is_disjoint(&self.source.names()) {
-            return Err(self.foreign(format!("it was taken from {}", Vec::from_iter(known.clone()).join(", "))));
+            return Err(self.foreign(format!(
+                "it was taken from {}",
+                Vec::from_iter(known.clone()).join(", ")
+            )));
         }
         let started = Instant::now();
         while !self.is_stopping() {
             match self.connect_and_record() {
                 Ok(()) => break,
                 Err(error @ Error::Fatal(_)) => return Err(error),
-                Err(Error::Refused(why)) => return self.archive.record_refusal(&why).and(Err(fatal(why))),
+                Err(Error::Refused(why)) => {
+                    return self.archive.record_refusal(&why).and(Err(fatal(why)));
+                }
                 Err(_) if self.is_stopping() => break,
                 // Failing from the start suggests a wrong configuration.
-                Err(error) if !self.reporter.has_reported() && started.elapsed() >= self.options.timeout => {
+                Err(error)
+                    if !self.reporter.has_reported()
+                        && started.elapsed() >= self.options.timeout =>
+                {
                     return Err(error);
                 }
                 Err(Error::Unavailable(why)) => note(format!("warning: {why}; retrying")),
@@ -106,7 +114,11 @@ impl<'a> Recorder<'a> {
                     (self.needs_snapshot, self.writer) = (true, None);
                 }
             }
-            if let Some(newest) = self.archive.newest().filter(|_| self.reporter.has_reported()) {
+            if let Some(newest) = self
+                .archive
+                .newest()
+                .filter(|_| self.reporter.has_reported())
+            {
                 self.reporter.report(newest, false);
             }
             let paused = Instant::now();
@@ -114,7 +126,11 @@ impl<'a> Recorder<'a> {
                 std::thread::sleep(PAUSE_MIN);
             }
         }
-        if self.reporter.has_reported() { Ok(()) } else { Err(fatal("stopped before anything was archived")) }
+        if self.reporter.has_reported() {
+            Ok(())
+        } else {
+            Err(fatal("stopped before anything was archived"))
+        }
     }
 
     fn is_stopping(&self) -> bool {
@@ -131,20 +147,30 @@ impl<'a> Recorder<'a> {
 
     /// Refuses an unrelated identity.
     fn kinship(&self, stream: &dyn Stream) -> Result<Kinship> {
-        match self.archive.newest().and_then(|newest| newest.history.identity).zip(stream.identity()) {
+        match self
+            .archive
+            .newest()
+            .and_then(|newest| newest.history.identity)
+            .zip(stream.identity())
+        {
             None => Ok(Kinship::Unknown),
             Some((archived, served)) if served == archived => Ok(Kinship::Same),
             Some((archived, served)) if served.descends_from(archived) => Ok(Kinship::Descendant),
-            Some((archived, served)) => {
-                Err(self.foreign(format!("it holds history {archived}, but the server has {served}")))
-            }
+            Some((archived, served)) => Err(self.foreign(format!(
+                "it holds history {archived}, but the server has {served}"
+            ))),
         }
     }
 
     fn connect_and_record(&mut self) -> Result {
         self.load_newest()?;
-        let after = self.writer.as_ref().map(|writer| resume_point(writer.segment().last_zxid));
-        let mut stream = self.source.open(after, Epoch(self.archive.manifest.highest_epoch))?;
+        let after = self
+            .writer
+            .as_ref()
+            .map(|writer| resume_point(writer.segment().last_zxid));
+        let mut stream = self
+            .source
+            .open(after, Epoch(self.archive.manifest.highest_epoch))?;
         self.pause = PAUSE_MAX.min(self.pause * 2);
         // Frees the old tree before a new one arrives.
         if let Some(writer) = self.writer.take_if(|_| stream.starts_with_snapshot()) {
@@ -160,9 +186,14 @@ impl<'a> Recorder<'a> {
         if let Some(identity) = stream.identity() {
             writer.set_identity(identity);
         }
-        self.archive.manifest.highest_epoch = self.archive.manifest.highest_epoch.max(stream.epoch().0);
+        self.archive.manifest.highest_epoch =
+            self.archive.manifest.highest_epoch.max(stream.epoch().0);
         let connected = Instant::now();
-        let result = if self.options.follow { self.follow(&mut *stream, &mut writer) } else { Ok(()) };
+        let result = if self.options.follow {
+            self.follow(&mut *stream, &mut writer)
+        } else {
+            Ok(())
+        };
         drop(stream);
         // After a failed write, a second sync could succeed without having written anything.
         if !matches!(result, Err(Error::Fatal(_))) {
@@ -177,31 +208,55 @@ impl<'a> Recorder<'a> {
 
     /// Before connecting, so that the leader does not wait for it.
     fn load_newest(&mut self) -> Result {
-        let (dir, Some(newest)) = (&self.archive.dir, self.archive.newest()) else { return Ok(()) };
+        let (dir, Some(newest)) = (&self.archive.dir, self.archive.newest()) else {
+            return Ok(());
+        };
         // Without digests, only its timestamp identifies the last transaction when the server sends it again.
-        let is_recognisable = newest.last_txn_ms.is_some() && resume_point(newest.last_zxid) != newest.last_zxid;
+        let is_recognisable =
+            newest.last_txn_ms.is_some() && resume_point(newest.last_zxid) != newest.last_zxid;
         if !self.options.check_digests && !is_recognisable {
             (self.needs_snapshot, self.writer) = (true, None);
         }
         if !self.needs_snapshot && self.writer.is_none() {
-            self.writer = Some(SegmentWriter::resume(dir, replay::load(dir, newest)?, newest)?);
+            self.writer = Some(SegmentWriter::resume(
+                dir,
+                replay::load(dir, newest)?,
+                newest,
+            )?);
         } else if self.needs_snapshot && self.witness.is_none() {
             // A damaged archive needs a new snapshot most of all.
-            let tree = replay::load(dir, newest).inspect_err(|error| note(format!("warning: {error}")));
+            let tree =
+                replay::load(dir, newest).inspect_err(|error| note(format!("warning: {error}")));
             self.witness = tree.ok().map(|tree| Witness::of(&tree));
         }
         Ok(())
     }
 
     fn next(&self, stream: &mut dyn Stream, progress: &Progress) -> Result<Event> {
-        let event = if self.is_stopping() { Err(unavailable("stopped")) } else { stream.next() }?;
-        progress.advance(if let Event::Txn(txn) = &event { txn.len() } else { 0 });
+        let event = if self.is_stopping() {
+            Err(unavailable("stopped"))
+        } else {
+            stream.next()
+        }?;
+        progress.advance(if let Event::Txn(txn) = &event {
+            txn.len()
+        } else {
+            0
+        });
         Ok(event)
     }
 
     /// Continues the newest segment. On failure the writer is dropped, since it may hold uncommitted transactions.
-    fn catch_up(&mut self, stream: &mut dyn Stream, mut writer: SegmentWriter) -> Result<SegmentWriter> {
-        let &Segment { last_zxid: last, last_txn_ms, .. } = writer.segment();
+    fn catch_up(
+        &mut self,
+        stream: &mut dyn Stream,
+        mut writer: SegmentWriter,
+    ) -> Result<SegmentWriter> {
+        let &Segment {
+            last_zxid: last,
+            last_txn_ms,
+            ..
+        } = writer.segment();
         let mut is_same_history = resume_point(last) == last;
         let progress = Progress::new("Catching up", None);
         loop {
@@ -213,18 +268,27 @@ impl<'a> Recorder<'a> {
                     is_same_history = entry.header.zxid == last;
                     let is_other_txn = last_txn_ms.is_some_and(|time| time.0 != entry.header.time);
                     if is_same_history
-                        && (is_other_txn || self.digest_matches(&entry, &mut writer.tree.lock()) == Some(false))
+                        && (is_other_txn
+                            || self.digest_matches(&entry, &mut writer.tree.lock()) == Some(false))
                     {
-                        return Err(self.foreign(format!("its data at {last} differs from the server's")));
+                        return Err(
+                            self.foreign(format!("its data at {last} differs from the server's"))
+                        );
                     }
                 }
                 Event::CaughtUp(time) if is_same_history => {
-                    self.authorise.take().map_or(Ok(()), |authorise| authorise(&writer.tree.lock()))?;
+                    self.authorise
+                        .take()
+                        .map_or(Ok(()), |authorise| authorise(&writer.tree.lock()))?;
                     self.kinship(stream)?;
                     writer.cover(time);
                     return Ok(writer);
                 }
-                Event::CaughtUp(_) => return Err(Error::Inconsistent(format!("the server lacks transaction {last}"))),
+                Event::CaughtUp(_) => {
+                    return Err(Error::Inconsistent(format!(
+                        "the server lacks transaction {last}"
+                    )));
+                }
             }
         }
     }
@@ -252,32 +316,44 @@ impl<'a> Recorder<'a> {
 
     fn start_from_snapshot(&mut self, stream: &mut dyn Stream) -> Result<SegmentWriter> {
         let (mut tree, time) = self.receive_tree(stream)?;
-        self.authorise.take().map_or(Ok(()), |authorise| authorise(&tree))?;
+        self.authorise
+            .take()
+            .map_or(Ok(()), |authorise| authorise(&tree))?;
         let (kinship, mut history) = (self.kinship(stream)?, SegmentOrigin::default());
         if let Some(newest) = self.archive.newest().cloned() {
             let (last, zxid) = (newest.last_zxid, tree.last_processed());
-            let evidence = self.witness.as_ref().map_or(Evidence::Inconclusive, |witness| witness.compare(&tree));
+            let evidence = self
+                .witness
+                .as_ref()
+                .map_or(Evidence::Inconclusive, |witness| witness.compare(&tree));
             if evidence == Evidence::Unrelated
                 && kinship != Kinship::Descendant
                 && !has_earlier_node(&self.archive, &tree, last)
             {
-                return Err(self.foreign(format!("it ends at {last}, and the server at {zxid} has none of its nodes")));
+                return Err(self.foreign(format!(
+                    "it ends at {last}, and the server at {zxid} has none of its nodes"
+                )));
             }
             self.require_current_epoch(stream.epoch())?;
             // ZooKeeper labels an idle tree with the start of the epoch, Oxkeeper with its last transaction.
-            if (zxid == last || zxid < last && last.counter() == 0) && tree.digest() == newest.digest {
+            if (zxid == last || zxid < last && last.counter() == 0)
+                && tree.digest() == newest.digest
+            {
                 tree.set_last_processed(last);
                 let mut writer = SegmentWriter::resume(&self.archive.dir, tree, &newest)?;
                 writer.cover(time);
                 return Ok(writer);
             }
             if zxid <= last {
-                return Err(self.foreign(format!("it ends at {last}, but the server has other data at {zxid}")));
+                return Err(self.foreign(format!(
+                    "it ends at {last}, but the server has other data at {zxid}"
+                )));
             }
             history = newest.history;
             if !matches!(
                 (kinship, evidence),
-                (Kinship::Same | Kinship::Unknown, Evidence::Continues) | (Kinship::Same, Evidence::Inconclusive)
+                (Kinship::Same | Kinship::Unknown, Evidence::Continues)
+                    | (Kinship::Same, Evidence::Inconclusive)
             ) {
                 history.number = history.number.saturating_add(1);
                 note(format!(
@@ -330,7 +406,9 @@ impl<'a> Recorder<'a> {
     }
 
     fn record(&self, writer: &mut SegmentWriter, txn: &Bytes) -> Result {
-        let Some(entry) = apply(&mut writer.tree.lock(), txn)? else { return Ok(()) };
+        let Some(entry) = apply(&mut writer.tree.lock(), txn)? else {
+            return Ok(());
+        };
         if self.digest_matches(&entry, &mut writer.tree.lock()) == Some(false) {
             return Err(digest_mismatch(entry.header.zxid));
         }
@@ -348,7 +426,11 @@ impl<'a> Recorder<'a> {
     fn rotate_if_due(&mut self, writer: &mut SegmentWriter) -> Result {
         let segment = writer.segment();
         let is_old = segment.until.since(segment.from) >= self.options.snapshot_every;
-        if segment.log.as_ref().is_some_and(|log| is_old || log.bytes > LOG_BYTES_MAX.max(segment.snapshot.bytes)) {
+        if segment
+            .log
+            .as_ref()
+            .is_some_and(|log| is_old || log.bytes > LOG_BYTES_MAX.max(segment.snapshot.bytes))
+        {
             self.archive.prepare()?;
             *writer = writer.successor()?;
         }
@@ -357,14 +439,20 @@ impl<'a> Recorder<'a> {
 
     /// `None` if there is nothing to compare.
     fn digest_matches(&self, entry: &TxnEntry, tree: &mut Tree) -> Option<bool> {
-        let expected = entry.digest.filter(|digest| self.options.check_digests && digest.version == DIGEST_VERSION);
+        let expected = entry
+            .digest
+            .filter(|digest| self.options.check_digests && digest.version == DIGEST_VERSION);
         expected.map(|expected| tree.matches_digest(expected.tree_digest))
     }
 }
 
 /// Requests the last transaction again: other ensembles use the same zxids, but their digests differ.
 fn resume_point(last: Zxid) -> Zxid {
-    if last.counter() > 1 { Zxid(last.0 - 1) } else { last }
+    if last.counter() > 1 {
+        Zxid(last.0 - 1)
+    } else {
+        last
+    }
 }
 
 /// Capped, so that a leader with a fast clock can neither hide lag nor expire the archive.
@@ -373,7 +461,8 @@ fn time_of(entry: &TxnEntry) -> Time {
 }
 
 fn decode(txn: &Bytes) -> Result<TxnEntry> {
-    TxnEntry::read(txn).map_err(|error| Error::Inconsistent(format!("cannot decode a transaction: {error}")))
+    TxnEntry::read(txn)
+        .map_err(|error| Error::Inconsistent(format!("cannot decode a transaction: {error}")))
 }
 
 /// `None` if the tree already has the transaction.
@@ -388,7 +477,9 @@ fn apply(tree: &mut Tree, txn: &Bytes) -> Result<Option<TxnEntry>> {
     if zxid <= last || zxid.counter() == 0 && matches!(entry.txn, Txn::Error { .. }) {
         return Ok(None);
     }
-    Err(Error::Inconsistent(format!("the transactions between {last} and {zxid} are missing")))
+    Err(Error::Inconsistent(format!(
+        "the transactions between {last} and {zxid} are missing"
+    )))
 }
 
 fn digest_mismatch(zxid: Zxid) -> Error {

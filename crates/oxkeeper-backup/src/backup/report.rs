@@ -21,7 +21,11 @@ pub struct Reporter {
 
 impl Reporter {
     pub fn new(json: bool, metrics: Option<MetricsFile>) -> Reporter {
-        Reporter { json, last: None, metrics }
+        Reporter {
+            json,
+            last: None,
+            metrics,
+        }
     }
 
     pub fn has_reported(&self) -> bool {
@@ -30,19 +34,32 @@ impl Reporter {
 
     pub fn report(&mut self, published: &Segment, is_final: bool) {
         // A failure does not stop the backup. The stale file raises the alert.
-        if let Some(Err(error)) = self.metrics.as_ref().map(|metrics| metrics.write(published.until)) {
+        if let Some(Err(error)) = self
+            .metrics
+            .as_ref()
+            .map(|metrics| metrics.write(published.until))
+        {
             note(format!("warning: {error}"));
         }
         if self.json || is_final || self.last.is_none_or(|last| last.elapsed() >= TEXT_INTERVAL) {
             let lag = Time::now().since(published.until);
-            print(if self.json { safe_json(published, lag).to_string() } else { safe_text(published, lag) });
+            print(if self.json {
+                safe_json(published, lag).to_string()
+            } else {
+                safe_text(published, lag)
+            });
             self.last = Some(Instant::now());
         }
     }
 }
 
 fn safe_text(newest: &Segment, lag: Duration) -> String {
-    format!("safe through {} at {}, lag {:.1} s", newest.last_zxid, newest.until, lag.as_secs_f64())
+    format!(
+        "safe through {} at {}, lag {:.1} s",
+        newest.last_zxid,
+        newest.until,
+        lag.as_secs_f64()
+    )
 }
 
 fn safe_json(newest: &Segment, lag: Duration) -> Value {
@@ -56,24 +73,42 @@ pub fn inspect(dir: &Path, verify: bool, max_lag: Option<Duration>, json: bool) 
     let lag = Time::now().since(newest.until);
     let (mut rows, mut damaged, mut previous) = (Vec::new(), 0, None::<&Segment>);
     for segment in &archive.manifest.segments {
-        let &Segment { first_zxid, last_zxid, from, until, .. } = segment;
+        let &Segment {
+            first_zxid,
+            last_zxid,
+            from,
+            until,
+            ..
+        } = segment;
         let error = if verify {
             replay::load(dir, segment).err()
         } else {
-            segment.files().find_map(|file| checksum::verify_length(dir, file).err())
+            segment
+                .files()
+                .find_map(|file| checksum::verify_length(dir, file).err())
         };
         if let Some(error) = &error {
             // A running backup may have expired it meanwhile.
-            if Archive::open(dir)?.manifest.segments.iter().all(|listed| listed.first_zxid != first_zxid) {
+            if Archive::open(dir)?
+                .manifest
+                .segments
+                .iter()
+                .all(|listed| listed.first_zxid != first_zxid)
+            {
                 continue;
             }
             note(error);
             damaged += 1;
         }
-        let bytes = segment.files().map(|file| file.bytes).fold(0, u64::saturating_add);
+        let bytes = segment
+            .files()
+            .map(|file| file.bytes)
+            .fold(0, u64::saturating_add);
         let after_gap = previous.is_some_and(|previous| previous.last_zxid != first_zxid);
         let SegmentOrigin { number, identity } = &segment.history;
-        let is_new_history = previous.replace(segment).is_some_and(|previous| previous.history.number != *number);
+        let is_new_history = previous
+            .replace(segment)
+            .is_some_and(|previous| previous.history.number != *number);
         let intact = (verify || error.is_some()).then_some(error.is_none());
         if json {
             rows.push(json!({
@@ -90,12 +125,19 @@ pub fn inspect(dir: &Path, verify: bool, max_lag: Option<Duration>, json: bool) 
                 ""
             };
             let verdict = intact.map_or("", |intact| if intact { "  intact" } else { "  DAMAGED" });
-            print(format!("{gap}{from} to {until}  {first_zxid} to {last_zxid}  {}{verdict}", HumanBytes(bytes)));
+            print(format!(
+                "{gap}{from} to {until}  {first_zxid} to {last_zxid}  {}{verdict}",
+                HumanBytes(bytes)
+            ));
         }
     }
     let refused = archive.manifest.refused.as_deref();
     if json {
-        let mut report = if damaged == 0 { safe_json(newest, lag) } else { json!({}) };
+        let mut report = if damaged == 0 {
+            safe_json(newest, lag)
+        } else {
+            json!({})
+        };
         report["segments"] = rows.into();
         report["refused"] = refused.into();
         print(report);
@@ -104,14 +146,21 @@ pub fn inspect(dir: &Path, verify: bool, max_lag: Option<Duration>, json: bool) 
     }
     let refusal = refused.map(|why| format!("the last backup refused the server: {why}"));
     match refusal {
-        _ if damaged > 0 => return Err(fatal(format!("{} has {damaged} damaged segment(s)", dir.display()))),
+        _ if damaged > 0 => {
+            return Err(fatal(format!(
+                "{} has {damaged} damaged segment(s)",
+                dir.display()
+            )));
+        }
         // The files still restore, which is what a restore needs to know.
         Some(refusal) if verify => note(format!("warning: {refusal}")),
         Some(refusal) => return Err(fatal(refusal)),
         None => {}
     }
     match max_lag {
-        Some(max) if lag > max => Err(fatal(format!("the lag exceeds {max:?}; check that the backup is running"))),
+        Some(max) if lag > max => Err(fatal(format!(
+            "the lag exceeds {max:?}; check that the backup is running"
+        ))),
         _ => Ok(()),
     }
 }

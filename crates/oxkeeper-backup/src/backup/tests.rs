@@ -25,17 +25,39 @@ fn build(history: &str) -> (Tree, Vec<u8>) {
     let (mut tree, mut bytes) = (Tree::new(Default::default()), Vec::new());
     for (name, n) in history.chars().zip(1..) {
         let time = name.to_digit(10).map_or(n, i64::from) * 1000;
-        let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(n), time };
+        let header = TxnHeader {
+            session: SessionId(1),
+            cxid: 0,
+            zxid: Zxid(n),
+            time,
+        };
         let (op, path, acl) = (OpCode::Create, format!("/{name}"), open_acl());
-        let txn = Txn::Create { op, path, data: None, acl, ephemeral: false, parent_cversion: n as i32 };
+        let txn = Txn::Create {
+            op,
+            path,
+            data: None,
+            acl,
+            ephemeral: false,
+            parent_cversion: n as i32,
+        };
         let txn = if name.is_uppercase() {
-            Txn::Delete { op: OpCode::Delete, path: format!("/{name}").to_lowercase() }
+            Txn::Delete {
+                op: OpCode::Delete,
+                path: format!("/{name}").to_lowercase(),
+            }
         } else {
             txn
         };
-        let mut entry = TxnEntry { header, txn, digest: None };
+        let mut entry = TxnEntry {
+            header,
+            txn,
+            digest: None,
+        };
         tree.replay(&entry);
-        entry.digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: tree.digest() });
+        entry.digest = Some(TxnDigest {
+            version: DIGEST_VERSION,
+            tree_digest: tree.digest(),
+        });
         bytes.clear();
         entry.write(&mut bytes);
     }
@@ -79,8 +101,15 @@ impl Source for Script {
     }
     fn open(&self, _: Option<Zxid>, _: Epoch) -> Result<Box<dyn Stream + '_>> {
         let words = self.0.borrow_mut().pop_front().ok_or(fatal(END))?;
-        let (identity, words) = words.strip_prefix('#').and_then(|rest| rest.split_once(' ')).unwrap_or(("", words));
-        Ok(Box::new(Connection(words.split(' ').collect(), Time(0), identity.parse().ok())))
+        let (identity, words) = words
+            .strip_prefix('#')
+            .and_then(|rest| rest.split_once(' '))
+            .unwrap_or(("", words));
+        Ok(Box::new(Connection(
+            words.split(' ').collect(),
+            Time(0),
+            identity.parse().ok(),
+        )))
     }
 }
 
@@ -94,15 +123,35 @@ fn record(connections: &[&'static str]) -> Recorded {
     record_with(connections, None, Duration::MAX)
 }
 
-fn record_with(connections: &[&'static str], keep: Option<Duration>, snapshot_every: Duration) -> Recorded {
+fn record_with(
+    connections: &[&'static str],
+    keep: Option<Duration>,
+    snapshot_every: Duration,
+) -> Recorded {
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path().join("archive");
-    Recorded { error: run(&dir, connections, keep, snapshot_every), dir, _scratch: scratch }
+    Recorded {
+        error: run(&dir, connections, keep, snapshot_every),
+        dir,
+        _scratch: scratch,
+    }
 }
 
-fn run(dir: &Path, connections: &[&'static str], keep: Option<Duration>, snapshot_every: Duration) -> String {
+fn run(
+    dir: &Path,
+    connections: &[&'static str],
+    keep: Option<Duration>,
+    snapshot_every: Duration,
+) -> String {
     let (timeout, stop) = (Duration::MAX, Default::default());
-    let options = Options { follow: true, keep, snapshot_every, timeout, check_digests: true, stop };
+    let options = Options {
+        follow: true,
+        keep,
+        snapshot_every,
+        timeout,
+        check_digests: true,
+        stop,
+    };
     let script = Script(RefCell::new(connections.iter().copied().collect()));
     let result = Recorder::new(
         &script,
@@ -117,7 +166,13 @@ fn run(dir: &Path, connections: &[&'static str], keep: Option<Duration>, snapsho
 
 impl Recorded {
     fn ranges(&self) -> Vec<(i64, i64)> {
-        Archive::open(&self.dir).unwrap().manifest.segments.iter().map(|s| (s.first_zxid.0, s.last_zxid.0)).collect()
+        Archive::open(&self.dir)
+            .unwrap()
+            .manifest
+            .segments
+            .iter()
+            .map(|s| (s.first_zxid.0, s.last_zxid.0))
+            .collect()
     }
     fn restores(&self, point: Option<Point>, history: &str) -> bool {
         let tree = point::load(&Archive::open(&self.dir).unwrap(), point);
@@ -130,15 +185,24 @@ fn a_fuzzy_snapshot_is_archived_only_once_it_is_exact() {
     let recorded = record(&["abc@1 a ab abc . abcd"]);
     assert_eq!(recorded.ranges(), [(3, 4)]);
     assert!(recorded.restores(Some(Point::Zxid(Zxid(3))), "abc"));
-    assert_eq!(Archive::open(&recorded.dir).unwrap().manifest.highest_epoch, 7);
+    assert_eq!(
+        Archive::open(&recorded.dir).unwrap().manifest.highest_epoch,
+        7
+    );
     assert!(!record(&["abc@1 ab ."]).dir.exists());
 }
 
 #[test]
 fn the_history_of_a_leader_that_never_got_a_quorum_is_discarded() {
-    assert_eq!(record(&["a@1 . ab", "ab abx abxy", "abxyz@5"]).ranges(), [(1, 2)]);
+    assert_eq!(
+        record(&["a@1 . ab", "ab abx abxy", "abxyz@5"]).ranges(),
+        [(1, 2)]
+    );
     let recorded = record(&["a@1 . ab", "ab abx abxy", "ab abc ."]);
-    assert_eq!((recorded.ranges(), recorded.error.as_str()), (vec![(1, 3)], END));
+    assert_eq!(
+        (recorded.ranges(), recorded.error.as_str()),
+        (vec![(1, 3)], END)
+    );
     assert!(recorded.restores(None, "abc"));
 }
 
@@ -147,7 +211,10 @@ fn a_missing_transaction_or_a_wrong_digest_ends_the_segment() {
     for first in ["a@1 . ab abcd .", "a@1 . ab axc ."] {
         let recorded = record(&[first, "abcde@5 ."]);
         assert_eq!(recorded.ranges(), [(1, 2), (5, 5)]);
-        assert!(recorded.restores(Some(Point::Time(Time(2000))), "ab") && recorded.restores(None, "abcde"));
+        assert!(
+            recorded.restores(Some(Point::Time(Time(2000))), "ab")
+                && recorded.restores(None, "abcde")
+        );
         assert!(!recorded.restores(Some(Point::Time(Time(3500))), "ab"));
     }
 }
@@ -156,7 +223,11 @@ fn a_missing_transaction_or_a_wrong_digest_ends_the_segment() {
 fn another_history_with_the_same_zxids_is_refused() {
     for second in ["xy .", "xy@2 .", "a@1 ."] {
         let recorded = record(&["a@1 . ab", second]);
-        assert!(recorded.error.contains("belongs to another ensemble"), "{}", recorded.error);
+        assert!(
+            recorded.error.contains("belongs to another ensemble"),
+            "{}",
+            recorded.error
+        );
         assert!(recorded.restores(None, "ab"));
     }
 }
@@ -165,9 +236,20 @@ fn another_history_with_the_same_zxids_is_refused() {
 fn another_history_that_is_further_ahead_is_refused_until_the_archived_one_returns() {
     for second in ["xyz@3 .", "@9 .", "xyz@1 x xy xyz ."] {
         let recorded = record(&["a@1 . ab", second]);
-        assert!(recorded.error.contains("has none of its nodes"), "{}", recorded.error);
+        assert!(
+            recorded.error.contains("has none of its nodes"),
+            "{}",
+            recorded.error
+        );
         assert_eq!(recorded.ranges(), [(1, 2)]);
-        assert_eq!(Archive::open(&recorded.dir).unwrap().manifest.refused.as_ref(), Some(&recorded.error));
+        assert_eq!(
+            Archive::open(&recorded.dir)
+                .unwrap()
+                .manifest
+                .refused
+                .as_ref(),
+            Some(&recorded.error)
+        );
         assert_eq!(run(&recorded.dir, &["ab abc ."], None, Duration::MAX), END);
         assert_eq!(Archive::open(&recorded.dir).unwrap().manifest.refused, None);
     }
@@ -176,8 +258,18 @@ fn another_history_that_is_further_ahead_is_refused_until_the_archived_one_retur
 #[test]
 fn retention_deletes_nothing_of_a_history_that_was_rolled_back() {
     // A snapshot ends its connection, because a segment is not rotated while its snapshot is being written.
-    let connections = ["a@1 .", "ab abc .", "axyz@4 .", "axyz axyzu axyzuv .", "axyzuv axyzuvw axyzuvwt ."];
-    let recorded = record_with(&connections, Some(Duration::from_secs(1)), Duration::from_secs(2));
+    let connections = [
+        "a@1 .",
+        "ab abc .",
+        "axyz@4 .",
+        "axyz axyzu axyzuv .",
+        "axyzuv axyzuvw axyzuvwt .",
+    ];
+    let recorded = record_with(
+        &connections,
+        Some(Duration::from_secs(1)),
+        Duration::from_secs(2),
+    );
     assert_eq!(recorded.ranges(), [(1, 3), (3, 3), (6, 8), (8, 8)]);
     assert!(recorded.restores(Some(Point::Zxid(Zxid(3))), "abc"));
 }
@@ -188,7 +280,12 @@ fn a_server_without_archived_nodes_begins_a_new_history_if_the_archive_can_expla
     for connections in [["a@1 .", "aAb@3 ."], ["a@1 . aA", "a@9 ."]] {
         let recorded = record(&connections);
         let segments = Archive::open(&recorded.dir).unwrap().manifest.segments;
-        assert_eq!(Vec::from_iter(segments.iter().map(|segment| segment.history.number)), [0, 1], "{}", recorded.error);
+        assert_eq!(
+            Vec::from_iter(segments.iter().map(|segment| segment.history.number)),
+            [0, 1],
+            "{}",
+            recorded.error
+        );
     }
 }
 
@@ -208,9 +305,18 @@ fn only_the_archived_identity_or_a_descendant_can_add_to_an_archive() {
     ] {
         // The archive begins without an identity, as before a migration.
         let recorded = record(&["a@1 .", "#a-1-0 ab .", next]);
-        let history = Archive::open(&recorded.dir).unwrap().newest().unwrap().history;
+        let history = Archive::open(&recorded.dir)
+            .unwrap()
+            .newest()
+            .unwrap()
+            .history;
         let found = (recorded.error == END).then_some((history.number, history.identity));
-        assert_eq!(found, expected.map(|(number, id)| (number, id.parse().ok())), "{next}: {}", recorded.error);
+        assert_eq!(
+            found,
+            expected.map(|(number, id)| (number, id.parse().ok())),
+            "{next}: {}",
+            recorded.error
+        );
     }
 }
 
@@ -221,19 +327,41 @@ fn a_snapshot_of_the_archived_state_leaves_no_gap() {
 
 #[test]
 fn retention_keeps_every_point_of_its_window() {
-    let connections = ["a@1 .", "ab abc .", "abc abcd abcde .", "abcde abcdef abcdefg ."];
-    let recorded = record_with(&connections, Some(Duration::from_secs(3)), Duration::from_secs(2));
+    let connections = [
+        "a@1 .",
+        "ab abc .",
+        "abc abcd abcde .",
+        "abcde abcdef abcdefg .",
+    ];
+    let recorded = record_with(
+        &connections,
+        Some(Duration::from_secs(3)),
+        Duration::from_secs(2),
+    );
     assert_eq!(recorded.ranges(), [(3, 5), (5, 7), (7, 7)]);
     for ms in [4000, 4999, 5000, 6500, 7000] {
-        assert!(recorded.restores(Some(Point::Time(Time(ms))), &"abcdefg"[..ms as usize / 1000]), "{ms}");
+        assert!(
+            recorded.restores(
+                Some(Point::Time(Time(ms))),
+                &"abcdefg"[..ms as usize / 1000]
+            ),
+            "{ms}"
+        );
     }
     let files = Vec::from_iter(list(&recorded.dir).unwrap()).join(" ");
-    assert_eq!(files, ".oxkeeper.lock log.4 log.6 manifest.json snapshot.3 snapshot.5 snapshot.7");
+    assert_eq!(
+        files,
+        ".oxkeeper.lock log.4 log.6 manifest.json snapshot.3 snapshot.5 snapshot.7"
+    );
 }
 
 #[test]
 fn retention_keeps_the_last_backup_before_a_long_outage() {
-    let recorded = record_with(&["a@1 .", "abcdefg@7 ."], Some(Duration::from_secs(3)), Duration::from_secs(2));
+    let recorded = record_with(
+        &["a@1 .", "abcdefg@7 ."],
+        Some(Duration::from_secs(3)),
+        Duration::from_secs(2),
+    );
     assert_eq!(recorded.ranges(), [(1, 1), (7, 7)]);
 }
 
@@ -250,16 +378,27 @@ fn a_time_selects_a_prefix_even_if_the_clock_goes_backwards() {
         (8000, "126348", None),
     ] {
         let (tree, reported) = point::resolve(&archive, Some(Point::Time(Time(ms)))).unwrap();
-        assert_eq!((tree.digest(), reported), (build(history).0.digest(), omitted), "{ms}");
+        assert_eq!(
+            (tree.digest(), reported),
+            (build(history).0.digest(), omitted),
+            "{ms}"
+        );
     }
     assert!(recorded.restores(Some(Point::Zxid(Zxid(4))), "1263"));
 }
 
 #[test]
 fn a_clock_that_goes_backwards_between_segments_keeps_them_in_order() {
-    let recorded = record_with(&["1@1 .", "12 126 .", "126 1263 12638 ."], None, Duration::from_secs(4));
+    let recorded = record_with(
+        &["1@1 .", "12 126 .", "126 1263 12638 ."],
+        None,
+        Duration::from_secs(4),
+    );
     assert_eq!(recorded.ranges(), [(1, 3), (3, 5)]);
     for (ms, history) in [(3000, "12"), (6000, "1263"), (8000, "12638")] {
-        assert!(recorded.restores(Some(Point::Time(Time(ms))), history), "{ms}");
+        assert!(
+            recorded.restores(Some(Point::Time(Time(ms))), history),
+            "{ms}"
+        );
     }
 }

@@ -38,10 +38,16 @@ enum Fact {
 impl Witness {
     pub fn of(tree: &Tree) -> Witness {
         let mut hashes = Vec::with_capacity(3 * tree.node_count());
-        tree.visit_all(|node| hashes.extend(facts(&node).map(|(zxid, fact)| hash(&node, zxid, &fact))));
+        tree.visit_all(|node| {
+            hashes.extend(facts(&node).map(|(zxid, fact)| hash(&node, zxid, &fact)))
+        });
         hashes.sort_unstable();
         let last = tree.last_processed();
-        Witness { last, facts: hashes, top_level_creates: top_level_creates(tree, last) }
+        Witness {
+            last,
+            facts: hashes,
+            top_level_creates: top_level_creates(tree, last),
+        }
     }
 
     pub fn compare(&self, tree: &Tree) -> Evidence {
@@ -72,11 +78,20 @@ pub fn has_earlier_node(archive: &Archive, tree: &Tree, last: Zxid) -> bool {
         zxid if zxid <= last => created = created.max(zxid),
         _ => {}
     });
-    let segment = archive.manifest.segments.iter().find(|segment| created > Zxid::ZERO && segment.last_zxid >= created);
-    let earlier =
-        segment.and_then(|segment| replay::load_prefix(&archive.dir, segment, |txn| txn.zxid <= created).ok());
+    let segment = archive
+        .manifest
+        .segments
+        .iter()
+        .find(|segment| created > Zxid::ZERO && segment.last_zxid >= created);
+    let earlier = segment.and_then(|segment| {
+        replay::load_prefix(&archive.dir, segment, |txn| txn.zxid <= created).ok()
+    });
     let shares_node = |witness: Witness| {
-        witness.top_level_creates > 0 && matches!(witness.compare(tree), Evidence::Continues | Evidence::RolledBack)
+        witness.top_level_creates > 0
+            && matches!(
+                witness.compare(tree),
+                Evidence::Continues | Evidence::RolledBack
+            )
     };
     earlier.is_some_and(|(earlier, _)| shares_node(Witness::of(&earlier)))
 }
@@ -84,12 +99,18 @@ pub fn has_earlier_node(archive: &Archive, tree: &Tree, last: Zxid) -> bool {
 fn facts(node: &Node<'_>) -> impl Iterator<Item = (Zxid, Fact)> {
     let stat = node.stat_persisted();
     let all = [
-        (stat.pzxid, Fact::ChildrenChanged { creates: stat.cversion }),
+        (
+            stat.pzxid,
+            Fact::ChildrenChanged {
+                creates: stat.cversion,
+            },
+        ),
         (stat.czxid, Fact::Created { time: stat.ctime }),
         (stat.mzxid, Fact::Modified { time: stat.mtime }),
     ];
     // Every tree has the built-in nodes, and each server writes /zookeeper/config at its own time.
-    all.into_iter().take(if stat.czxid == Zxid::ZERO { 1 } else { 3 })
+    all.into_iter()
+        .take(if stat.czxid == Zxid::ZERO { 1 } else { 3 })
 }
 
 fn hash(node: &Node<'_>, zxid: Zxid, fact: &Fact) -> u64 {
@@ -101,6 +122,10 @@ fn hash(node: &Node<'_>, zxid: Zxid, fact: &Fact) -> u64 {
 /// The most children that the root can have been given up to `zxid`.
 fn top_level_creates(tree: &Tree, zxid: Zxid) -> i32 {
     let Some(root) = tree.node("/") else { return 0 };
-    let later = root.children().nodes().filter(|child| child.stat_persisted().czxid > zxid).count();
+    let later = root
+        .children()
+        .nodes()
+        .filter(|child| child.stat_persisted().czxid > zxid)
+        .count();
     root.stat_persisted().cversion.saturating_sub(later as i32)
 }

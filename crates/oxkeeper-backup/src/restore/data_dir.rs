@@ -20,7 +20,13 @@ use std::sync::Arc;
 /// and applications use zxids as fencing tokens.
 const EPOCH_MARGIN: i64 = 100;
 
-pub fn restore(archive: &Archive, at: Option<Point>, epoch: Option<i64>, replace: bool, target: &Path) -> Result {
+pub fn restore(
+    archive: &Archive,
+    at: Option<Point>,
+    epoch: Option<i64>,
+    replace: bool,
+    target: &Path,
+) -> Result {
     let highest = archive.manifest.highest_epoch;
     let epoch = Epoch(epoch.unwrap_or(highest.saturating_add(EPOCH_MARGIN)));
     if epoch.0 <= highest || epoch >= EPOCH_MAX {
@@ -30,21 +36,38 @@ pub fn restore(archive: &Archive, at: Option<Point>, epoch: Option<i64>, replace
         )));
     }
     let parents = directories(target)?;
-    let check_target = || if replace { Ok(()) } else { require_no_data(&parents) };
+    let check_target = || {
+        if replace {
+            Ok(())
+        } else {
+            require_no_data(&parents)
+        }
+    };
     check_target()?;
     // A server would look one level higher, find nothing and start empty.
     if target.ends_with(VERSION_DIR) {
-        return Err(fatal(format!("{} is not a dataDir; name its parent directory", target.display())));
+        return Err(fatal(format!(
+            "{} is not a dataDir; name its parent directory",
+            target.display()
+        )));
     }
     let mut tree = point::load(archive, at)?;
-    let (zxid, nodes, sessions) = (tree.last_processed(), tree.node_count(), tree.sessions().len());
+    let (zxid, nodes, sessions) = (
+        tree.last_processed(),
+        tree.node_count(),
+        tree.sessions().len(),
+    );
 
     let [dir, log_dir] = &parents;
     parents.iter().try_for_each(|dir| create_dir_durably(dir))?;
     let dirs = Dirs::new(dir, Some(log_dir));
     let _lock = DirLock::for_dirs(&dirs, false)?;
     if let Some(earlier) = install(&RealDisk, &dirs, true)? {
-        note(format!("note: completed an interrupted restore as {}; {}", earlier.zxid, earlier.describe_replaced()));
+        note(format!(
+            "note: completed an interrupted restore as {}; {}",
+            earlier.zxid,
+            earlier.describe_replaced()
+        ));
     }
     check_target()?;
     // Not raised automatically, because all servers need the same epoch.
@@ -60,7 +83,15 @@ pub fn restore(archive: &Archive, at: Option<Point>, epoch: Option<i64>, replace
     let progress = Progress::new("Writing the snapshot", None);
     // The newest history even for an earlier point, so that the backup can continue in this archive.
     let parent = archive.newest().and_then(|newest| newest.history.identity);
-    stage(Arc::new(RealDisk), &dirs, &mut tree, epoch, parent, &Default::default(), &|bytes| progress.advance(bytes))?;
+    stage(
+        Arc::new(RealDisk),
+        &dirs,
+        &mut tree,
+        epoch,
+        parent,
+        &Default::default(),
+        &|bytes| progress.advance(bytes),
+    )?;
     drop(progress);
     let installed = install(&RealDisk, &dirs, true)?.expect("it was staged under the lock");
     let _ = std::fs::remove_dir_all(dirs.snapshots.join(STAGING));
@@ -76,26 +107,44 @@ pub fn restore(archive: &Archive, at: Option<Point>, epoch: Option<i64>, replace
     if replace {
         print(installed.describe_replaced());
     }
-    for dir in BTreeSet::from([dir, log_dir]).into_iter().filter(|_| geteuid().is_root()) {
+    for dir in BTreeSet::from([dir, log_dir])
+        .into_iter()
+        .filter(|_| geteuid().is_root())
+    {
         if let Some(user @ 1..) = dir.metadata().ok().map(|meta| meta.uid()) {
-            note(format!("warning: only root can read the restored files; run `chown -R {user} {}`", dir.display()));
+            note(format!(
+                "warning: only root can read the restored files; run `chown -R {user} {}`",
+                dir.display()
+            ));
         }
     }
     if ttl_nodes > 0 {
-        note(format!("note: the servers need extendedTypesEnabled=true, or they delete the {ttl_nodes} TTL node(s)"));
+        note(format!(
+            "note: the servers need extendedTypesEnabled=true, or they delete the {ttl_nodes} TTL node(s)"
+        ));
     }
     Ok(())
 }
 
 /// `dataDir` and `dataLogDir`.
 fn directories(target: &Path) -> Result<[PathBuf; 2]> {
-    if target == Path::new("-") || !target.is_dir() && target.extension().is_some_and(|extension| extension == "json") {
+    if target == Path::new("-")
+        || !target.is_dir()
+            && target
+                .extension()
+                .is_some_and(|extension| extension == "json")
+    {
         return Err(fatal(format!(
             "{} is not a data directory; to write an export, add --subtree PATH",
             target.display()
         )));
     }
-    if target.is_file() || !target.exists() && target.extension().is_some_and(|extension| extension == "cfg") {
+    if target.is_file()
+        || !target.exists()
+            && target
+                .extension()
+                .is_some_and(|extension| extension == "cfg")
+    {
         let storage = crate::config::load(target, &[])?.base.storage;
         return Ok([storage.data_dir, storage.data_log_dir]);
     }
@@ -106,15 +155,24 @@ fn require_no_data(dirs: &[PathBuf; 2]) -> Result {
     for dir in dirs {
         for name in list(dir)? {
             let path = dir.join(&name);
-            let is_harmless = ["myid", "lost+found", INITIALIZE, LOCK_FILE, records::DIRECTORY]
-                .contains(&name.as_str())
+            let is_harmless = [
+                "myid",
+                "lost+found",
+                INITIALIZE,
+                LOCK_FILE,
+                records::DIRECTORY,
+            ]
+            .contains(&name.as_str())
                 || name.contains(".cfg")
                 || name.ends_with(".pid")
                 || dirs.iter().any(|nested| nested.starts_with(&path))
                 || path.is_dir() && list(&path)?.iter().all(|name| name == STAGING);
             if !is_harmless {
                 let advice = "stop its server and add --replace, which moves the data aside, or use a new directory";
-                return Err(fatal(format!("{} already holds data ({name}); {advice}", dir.display())));
+                return Err(fatal(format!(
+                    "{} already holds data ({name}); {advice}",
+                    dir.display()
+                )));
             }
         }
     }

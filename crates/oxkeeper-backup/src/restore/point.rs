@@ -21,8 +21,10 @@ impl FromStr for Point {
     type Err = String;
 
     fn from_str(text: &str) -> std::result::Result<Point, String> {
-        let time =
-            || oxkeeper_incident::time::parse(text, &Zoned::now()).map(|time| Point::Time(Time(time.as_millisecond())));
+        let time = || {
+            oxkeeper_incident::time::parse(text, &Zoned::now())
+                .map(|time| Point::Time(Time(time.as_millisecond())))
+        };
         parse_zxid(text.trim()).map_or_else(time, |zxid| Ok(Point::Zxid(zxid)))
     }
 }
@@ -48,7 +50,10 @@ impl Point {
 pub fn load(archive: &Archive, point: Option<Point>) -> Result<Tree> {
     let (tree, omitted) = resolve(archive, point)?;
     if let Some(Point::Time(time)) = point {
-        note(format!("note: --at is {time}, which selects {}", tree.last_processed()));
+        note(format!(
+            "note: --at is {time}, which selects {}",
+            tree.last_processed()
+        ));
     }
     if let Some(omitted) = omitted {
         note(format!(
@@ -64,29 +69,53 @@ pub fn load(archive: &Archive, point: Option<Point>) -> Result<Tree> {
 /// old enough but outside that prefix.
 pub fn resolve(archive: &Archive, point: Option<Point>) -> Result<(Tree, Option<Zxid>)> {
     let segments = &archive.manifest.segments;
-    let point = point.unwrap_or(Point::Zxid(archive.newest().expect("an open archive has a segment").last_zxid));
+    let point = point.unwrap_or(Point::Zxid(
+        archive
+            .newest()
+            .expect("an open archive has a segment")
+            .last_zxid,
+    ));
     let is_earlier = |segment: &&Segment| point.compare(segment.last_zxid, segment.until).is_gt();
     let is_later = |segment: &&Segment| point.compare(segment.first_zxid, segment.from).is_lt();
-    let mut covering = segments.iter().rev().filter(|segment| !is_earlier(segment) && !is_later(segment));
+    let mut covering = segments
+        .iter()
+        .rev()
+        .filter(|segment| !is_earlier(segment) && !is_later(segment));
     let Some(segment) = covering.next() else {
-        let before = segments.iter().rfind(is_earlier).map(|s| format!("{} ({}) before it", s.last_zxid, s.until));
-        let after = segments.iter().find(is_later).map(|s| format!("{} ({}) after it", s.first_zxid, s.from));
+        let before = segments
+            .iter()
+            .rfind(is_earlier)
+            .map(|s| format!("{} ({}) before it", s.last_zxid, s.until));
+        let after = segments
+            .iter()
+            .find(is_later)
+            .map(|s| format!("{} ({}) after it", s.first_zxid, s.from));
         let nearest = Vec::from_iter(before.into_iter().chain(after)).join(" and ");
-        return Err(fatal(format!("{point} is outside the archive. Nearest for --at: {nearest}")));
+        return Err(fatal(format!(
+            "{point} is outside the archive. Nearest for --at: {nearest}"
+        )));
     };
     // A leader with a fast clock stamps transactions with times after the segment's end.
     let replay = |segment: &Segment| {
         replay::load_prefix(&archive.dir, segment, |txn| {
-            point.compare(txn.zxid, Time(txn.time).min(segment.until)).is_ge()
+            point
+                .compare(txn.zxid, Time(txn.time).min(segment.until))
+                .is_ge()
         })
     };
     // The boundary between two segments survives damage to either.
-    let (tree, rest) = replay(segment).or_else(|error| covering.next().map_or(Err(error), replay))?;
+    let (tree, rest) =
+        replay(segment).or_else(|error| covering.next().map_or(Err(error), replay))?;
     match (point, tree.last_processed()) {
-        (Point::Zxid(zxid), reached) if zxid != reached => {
-            Err(fatal(format!("the archive has no transaction {zxid}. Nearest for --at: {reached} before it")))
-        }
+        (Point::Zxid(zxid), reached) if zxid != reached => Err(fatal(format!(
+            "the archive has no transaction {zxid}. Nearest for --at: {reached} before it"
+        ))),
         (Point::Zxid(_), _) => Ok((tree, None)),
-        (Point::Time(time), _) => Ok((tree, rest.filter(|txn| Time(txn.time) <= time).last().map(|txn| txn.zxid))),
+        (Point::Time(time), _) => Ok((
+            tree,
+            rest.filter(|txn| Time(txn.time) <= time)
+                .last()
+                .map(|txn| txn.zxid),
+        )),
     }
 }

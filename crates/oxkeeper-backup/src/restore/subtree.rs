@@ -18,25 +18,40 @@ pub fn restore(archive: &Archive, at: Option<Point>, root: &str, target: &Path) 
     path::validate(root, false).map_err(|error| fatal(format!("--subtree {root}: {error}")))?;
     let to_stdout = target == Path::new("-");
     if !to_stdout && target.symlink_metadata().is_ok() {
-        return Err(fatal(format!("{} already exists; name a new file", target.display())));
+        return Err(fatal(format!(
+            "{} already exists; name a new file",
+            target.display()
+        )));
     }
     let tree = point::load(archive, at)?;
     let zxid = tree.last_processed();
     let top = tree.node(root).filter(|node| kind(&tree, node).is_some());
-    let top = top.ok_or_else(|| fatal(format!("{root} is missing or ephemeral at {zxid}; check the path and --at")))?;
+    let top = top.ok_or_else(|| {
+        fatal(format!(
+            "{root} is missing or ephemeral at {zxid}; check the path and --at"
+        ))
+    })?;
     let (nodes, ephemerals) = if to_stdout {
         write(&tree, top, io::stdout().lock()).map_err(cannot("write", target))?
     } else {
         write_file(&tree, top, target)?
     };
-    note(format!("exported {root} at {zxid}: {nodes} node(s), without {ephemerals} ephemeral one(s)"));
+    note(format!(
+        "exported {root} at {zxid}: {nodes} node(s), without {ephemerals} ephemeral one(s)"
+    ));
     Ok(())
 }
 
 fn write_file(tree: &Tree, top: Node<'_>, target: &Path) -> Result<(u64, u64)> {
     let mut temporary = PathBuf::from(target);
-    temporary.as_mut_os_string().push(format!(".{}.tmp", std::process::id()));
-    let file = File::options().write(true).create_new(true).mode(0o600).open(&temporary);
+    temporary
+        .as_mut_os_string()
+        .push(format!(".{}.tmp", std::process::id()));
+    let file = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&temporary);
     let file = file.map_err(cannot("create", target))?;
     write(tree, top, &file)
         .and_then(|counts| file.sync_data().map(|()| counts))
@@ -60,10 +75,19 @@ fn write(tree: &Tree, top: Node<'_>, out: impl Write) -> io::Result<(u64, u64)> 
             ephemerals += 1;
             continue;
         };
-        let (data, acl) = (node.data().unwrap_or_default().to_vec(), node.acl().to_vec());
+        let (data, acl) = (
+            node.data().unwrap_or_default().to_vec(),
+            node.acl().to_vec(),
+        );
         progress.advance(path.len() + data.len());
         let has_children = node.num_children() > 0;
-        let entry = Entry { path: below(&root, &path).into(), data, acl, kind, has_children };
+        let entry = Entry {
+            path: below(&root, &path).into(),
+            data,
+            acl,
+            kind,
+            has_children,
+        };
         writer.write_with_stat(&entry, &node.stat())?;
         nodes += 1;
         let siblings = pending.len();

@@ -69,7 +69,10 @@ impl Connection {
 
     /// Reads what follows a SNAP packet.
     pub fn receive_snapshot(&mut self) -> io::Result<Tree> {
-        let (mut loader, progress) = (ImageLoader::new(tree_options()), Progress::new("Receiving a snapshot", None));
+        let (mut loader, progress) = (
+            ImageLoader::new(tree_options()),
+            Progress::new("Receiving a snapshot", None),
+        );
         while !loader.is_done() {
             if self.unread.is_empty() {
                 self.fill()?;
@@ -82,7 +85,11 @@ impl Connection {
         while self.unread.len() < length {
             self.fill()?;
         }
-        if !self.unread.split_to(length).ends_with(SNAP_SIGNATURE.as_bytes()) {
+        if !self
+            .unread
+            .split_to(length)
+            .ends_with(SNAP_SIGNATURE.as_bytes())
+        {
             return Err(io::Error::other("the snapshot lacks its signature"));
         }
         Ok(loader.finish().map_err(io::Error::other)?.tree)
@@ -97,9 +104,16 @@ impl Connection {
                 (self.unread, self.last_read) = (bytes.into(), Instant::now());
                 Ok(())
             }
-            Err(error) if !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Err(error),
+            Err(error)
+                if !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) =>
+            {
+                Err(error)
+            }
             Err(_) if self.last_read.elapsed() < self.timeout => Ok(()),
-            Err(_) => Err(io::Error::other(format!("no response for {:?}", self.timeout))),
+            Err(_) => Err(io::Error::other(format!(
+                "no response for {:?}",
+                self.timeout
+            ))),
         }
     }
 }

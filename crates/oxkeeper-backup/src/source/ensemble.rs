@@ -54,7 +54,11 @@ pub(super) struct Leader {
 }
 
 impl EnsembleSource {
-    pub fn new(config: &ServerConfig, ensemble: &EnsembleConfig, options: Options) -> Result<EnsembleSource> {
+    pub fn new(
+        config: &ServerConfig,
+        ensemble: &EnsembleConfig,
+        options: Options,
+    ) -> Result<EnsembleSource> {
         let tick = Duration::from_millis(config.sessions.tick_time_ms.into());
         Ok(EnsembleSource {
             options,
@@ -67,7 +71,14 @@ impl EnsembleSource {
     }
 
     pub(super) fn update_members(&self, text: Option<String>) {
-        if let Some(Ok(members)) = text.map(|text| Ensemble::from_text(&text, MemberRules { multi_address: true })) {
+        if let Some(Ok(members)) = text.map(|text| {
+            Ensemble::from_text(
+                &text,
+                MemberRules {
+                    multi_address: true,
+                },
+            )
+        }) {
             self.current.replace(members);
         }
     }
@@ -76,9 +87,14 @@ impl EnsembleSource {
         let mut all = BTreeMap::<_, BTreeSet<_>>::new();
         for (members, is_local) in [(&self.configured, true), (&*self.current.borrow(), false)] {
             for (id, member) in members.members() {
-                let places = member.addresses.iter().map(|at| Place { host: at.host.clone(), port: at.quorum_port });
+                let places = member.addresses.iter().map(|at| Place {
+                    host: at.host.clone(),
+                    port: at.quorum_port,
+                });
                 // A server may list itself as 0.0.0.0, which means this host only in our own file.
-                all.entry(*id).or_default().extend(places.filter(|place| is_local || !place.is_wildcard()));
+                all.entry(*id)
+                    .or_default()
+                    .extend(places.filter(|place| is_local || !place.is_wildcard()));
             }
         }
         all
@@ -86,9 +102,17 @@ impl EnsembleSource {
 
     fn find_leader(&self, epoch: Epoch) -> Result<Leader> {
         let members = self.addresses();
-        let range = if self.options.follow { 0 } else { IDS_PER_RANGE };
+        let range = if self.options.follow {
+            0
+        } else {
+            IDS_PER_RANGE
+        };
         let offset = range + oxkeeper_machine::process::random() as usize % IDS_PER_RANGE;
-        let id = (FIRST_ID..).map(ServerId).filter(|id| !members.contains_key(id)).nth(offset).expect("IDs abound");
+        let id = (FIRST_ID..)
+            .map(ServerId)
+            .filter(|id| !members.contains_key(id))
+            .nth(offset)
+            .expect("IDs abound");
         let (sender, results) = mpsc::channel();
         let searching = Arc::new(());
         // A thread per member, so that an unreachable host delays no other.
@@ -96,7 +120,12 @@ impl EnsembleSource {
             let (dialer, sender, timeout) = (self.dialer.clone(), sender.clone(), self.init_limit);
             let searching = Arc::downgrade(&searching);
             let dial = move || {
-                for (place, attempt) in places.iter().cycle().zip(1..).take_while(|_| searching.strong_count() > 0) {
+                for (place, attempt) in places
+                    .iter()
+                    .cycle()
+                    .zip(1..)
+                    .take_while(|_| searching.strong_count() > 0)
+                {
                     let _ = sender.send((place.clone(), introduce(&dialer, place, id, timeout)));
                     thread::sleep(Duration::from_millis(25) * u32::min(attempt, 40));
                 }
@@ -108,19 +137,32 @@ impl EnsembleSource {
         let mut has_noted = false;
         while started.elapsed() < self.options.timeout && !self.options.stop.load(Relaxed) {
             if started.elapsed() >= SILENT_WAIT && !std::mem::replace(&mut has_noted, true) {
-                note(format!("Waiting up to {:?} for a leader to accept the backup", self.options.timeout));
+                note(format!(
+                    "Waiting up to {:?} for a leader to accept the backup",
+                    self.options.timeout
+                ));
             }
-            let Ok((place, result)) = results.recv_timeout(POLL_INTERVAL) else { continue };
+            let Ok((place, result)) = results.recv_timeout(POLL_INTERVAL) else {
+                continue;
+            };
             let why = match result {
                 Ok(leader) if leader.epoch >= epoch => return Ok(leader),
                 // Probably deposed. If no newer leader appears, its data shows whether the ensemble was rebuilt.
-                Ok(leader) if started.elapsed() >= SILENT_WAIT.min(self.options.timeout / 2) => return Ok(leader),
-                Ok(leader) => format!("it leads epoch {}, but the archive has seen epoch {}", leader.epoch.0, epoch.0),
+                Ok(leader) if started.elapsed() >= SILENT_WAIT.min(self.options.timeout / 2) => {
+                    return Ok(leader);
+                }
+                Ok(leader) => format!(
+                    "it leads epoch {}, but the archive has seen epoch {}",
+                    leader.epoch.0, epoch.0
+                ),
                 Err(error) => error.to_string(),
             };
             failures.insert(place, why);
         }
-        let failures: String = failures.iter().map(|(place, why)| format!(" [{place}: {why}]")).collect();
+        let failures: String = failures
+            .iter()
+            .map(|(place, why)| format!(" [{place}: {why}]"))
+            .collect();
         Err(unavailable(format!(
             "no leader accepted the backup within {:?}. Check that the ensemble has a quorum, and that the configuration \
              has a member's TLS and SASL credentials.{failures}",
@@ -130,22 +172,50 @@ impl EnsembleSource {
 }
 
 /// Claims no epoch and no membership version, and so cannot influence an election in progress.
-fn introduce(dialer: &QuorumDialer, place: &Place, id: ServerId, timeout: Duration) -> io::Result<Leader> {
+fn introduce(
+    dialer: &QuorumDialer,
+    place: &Place,
+    id: ServerId,
+    timeout: Duration,
+) -> io::Result<Leader> {
     let mut connection = Connection::new(dialer.connect(place, CONNECT_TIMEOUT)?, timeout)?;
-    let info = LearnerInfo { server: Some(id), protocol_version: LEARNER_PROTOCOL, config_version: Zxid::ZERO };
-    connection.send(Packet::ObserverInfo { accepted_epoch: Epoch(0), info })?;
+    let info = LearnerInfo {
+        server: Some(id),
+        protocol_version: LEARNER_PROTOCOL,
+        config_version: Zxid::ZERO,
+    };
+    connection.send(Packet::ObserverInfo {
+        accepted_epoch: Epoch(0),
+        info,
+    })?;
     match connection.receive()? {
         Packet::LeaderInfo { epoch, .. } => {
-            let identity = connection.status.take().and_then(|status| status.next.or(status.identity));
-            Ok(Leader { address: place.clone(), epoch, identity: identity.map(|identity| identity.id), connection })
+            let identity = connection
+                .status
+                .take()
+                .and_then(|status| status.next.or(status.identity));
+            Ok(Leader {
+                address: place.clone(),
+                epoch,
+                identity: identity.map(|identity| identity.id),
+                connection,
+            })
         }
-        other => Err(io::Error::other(format!("expected LEADERINFO, got {}", other.name()))),
+        other => Err(io::Error::other(format!(
+            "expected LEADERINFO, got {}",
+            other.name()
+        ))),
     }
 }
 
 impl Source for EnsembleSource {
     fn names(&self) -> BTreeSet<String> {
-        self.addresses().values().flatten().filter(|place| !place.is_wildcard()).map(Place::to_string).collect()
+        self.addresses()
+            .values()
+            .flatten()
+            .filter(|place| !place.is_wildcard())
+            .map(Place::to_string)
+            .collect()
     }
 
     fn open(&self, after: Option<Zxid>, epoch: Epoch) -> Result<Box<dyn Stream + '_>> {

@@ -32,16 +32,34 @@ enum Phase {
 }
 
 impl<'a> Observer<'a> {
-    pub fn start(source: &'a EnsembleSource, leader: Leader, after: Option<Zxid>) -> Result<Observer<'a>> {
-        let mut observer = Observer { source, leader, snapshot: None, proposal: None, phase: Phase::AwaitingNewLeader };
-        let ack = AckEpoch { current_epoch: None, last_zxid: after.unwrap_or(Zxid::NONE), kept: None };
+    pub fn start(
+        source: &'a EnsembleSource,
+        leader: Leader,
+        after: Option<Zxid>,
+    ) -> Result<Observer<'a>> {
+        let mut observer = Observer {
+            source,
+            leader,
+            snapshot: None,
+            proposal: None,
+            phase: Phase::AwaitingNewLeader,
+        };
+        let ack = AckEpoch {
+            current_epoch: None,
+            last_zxid: after.unwrap_or(Zxid::NONE),
+            kept: None,
+        };
         let connection = &mut observer.leader.connection;
-        let first = connection.send(Packet::AckEpoch(ack)).and_then(|()| connection.receive());
+        let first = connection
+            .send(Packet::AckEpoch(ack))
+            .and_then(|()| connection.receive());
         match first.map_err(|error| observer.lost(error))? {
             Packet::Snap { zxid } if zxid >= Zxid::ZERO => observer.snapshot = Some(zxid),
             Packet::Diff { .. } if after.is_some() => {}
             Packet::Trunc { zxid } => {
-                return Err(Error::Inconsistent(format!("the leader lacks the archive's transactions after {zxid}")));
+                return Err(Error::Inconsistent(format!(
+                    "the leader lacks the archive's transactions after {zxid}"
+                )));
             }
             other => return Err(observer.lost(unexpected(&other))),
         }
@@ -49,32 +67,56 @@ impl<'a> Observer<'a> {
     }
 
     fn lost(&self, error: io::Error) -> Error {
-        unavailable(format!("lost the leader at {}: {error}", self.leader.address))
+        unavailable(format!(
+            "lost the leader at {}: {error}",
+            self.leader.address
+        ))
     }
 
     fn request_sync(&mut self) -> io::Result<()> {
         self.phase = Phase::AwaitingSync(Instant::now(), Time::now());
         let root = Bytes::from_static(b"\0\0\0\x01/");
-        let request = Forwarded { session: SessionId::NONE, xid: Xid(0), op: OpCode::Sync.number(), body: root };
-        self.leader.connection.send(Packet::Request { request, auth: [].into() })
+        let request = Forwarded {
+            session: SessionId::NONE,
+            xid: Xid(0),
+            op: OpCode::Sync.number(),
+            body: root,
+        };
+        self.leader.connection.send(Packet::Request {
+            request,
+            auth: [].into(),
+        })
     }
 
     fn poll(&mut self) -> io::Result<Event> {
         match self.phase {
-            Phase::Synced(at) if at.elapsed() >= self.source.options.interval => self.request_sync()?,
+            Phase::Synced(at) if at.elapsed() >= self.source.options.interval => {
+                self.request_sync()?
+            }
             // ZooKeeper queues without limit for a slow observer.
             Phase::AwaitingSync(sent, _) if sent.elapsed() > self.source.init_limit => {
-                return Err(io::Error::other("the backup fell behind by more than initLimit"));
+                return Err(io::Error::other(
+                    "the backup fell behind by more than initLimit",
+                ));
             }
             _ => {}
         }
         let connection = &mut self.leader.connection;
-        let Some(packet) = connection.poll()? else { return Ok(Event::Idle) };
+        let Some(packet) = connection.poll()? else {
+            return Ok(Event::Idle);
+        };
         match (packet, self.phase) {
-            (Packet::Proposal { zxid, txn }, _) if self.proposal.is_none() => self.proposal = Some((zxid, txn)),
+            (Packet::Proposal { zxid, txn }, _) if self.proposal.is_none() => {
+                self.proposal = Some((zxid, txn))
+            }
             (Packet::Commit { zxid }, _) => {
-                let proposal = self.proposal.take().filter(|(proposed, _)| *proposed == zxid);
-                return proposal.map(|(_, txn)| Event::Txn(txn)).ok_or_else(|| unexpected(&Packet::Commit { zxid }));
+                let proposal = self
+                    .proposal
+                    .take()
+                    .filter(|(proposed, _)| *proposed == zxid);
+                return proposal
+                    .map(|(_, txn)| Event::Txn(txn))
+                    .ok_or_else(|| unexpected(&Packet::Commit { zxid }));
             }
             (Packet::Inform { txn, .. } | Packet::InformAndActivate { txn, .. }, _) => {
                 self.source.update_members(proposed_members(&txn));
@@ -83,7 +125,9 @@ impl<'a> Observer<'a> {
             (Packet::NewLeader { epoch, config }, Phase::AwaitingNewLeader) => {
                 self.source.update_members(config);
                 self.phase = Phase::AwaitingUpToDate;
-                connection.send(Packet::Ack { zxid: Zxid::new(epoch, 0) })?;
+                connection.send(Packet::Ack {
+                    zxid: Zxid::new(epoch, 0),
+                })?;
             }
             (Packet::UpToDate { .. }, Phase::AwaitingUpToDate) => {
                 connection.timeout = self.source.sync_limit;
@@ -95,7 +139,10 @@ impl<'a> Observer<'a> {
             }
             // The leader accepts nothing before the ACK of NEWLEADER.
             (Packet::Ping { .. }, Phase::AwaitingNewLeader) => {}
-            (Packet::Ping { zxid, .. }, _) => connection.send(Packet::Ping { zxid, touched: Some(Vec::new()) })?,
+            (Packet::Ping { zxid, .. }, _) => connection.send(Packet::Ping {
+                zxid,
+                touched: Some(Vec::new()),
+            })?,
             (other, _) => return Err(unexpected(&other)),
         }
         Ok(Event::Idle)
@@ -120,7 +167,11 @@ impl Stream for Observer<'_> {
     }
 
     fn read_snapshot(&mut self) -> Result<Tree> {
-        let mut tree = self.leader.connection.receive_snapshot().map_err(|error| self.lost(error))?;
+        let mut tree = self
+            .leader
+            .connection
+            .receive_snapshot()
+            .map_err(|error| self.lost(error))?;
         tree.set_last_processed(self.snapshot.expect("the stream starts with a snapshot"));
         Ok(tree)
     }

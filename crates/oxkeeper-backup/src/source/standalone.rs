@@ -8,7 +8,9 @@ use crate::console::Progress;
 use crate::error::{Error, Result, fatal, unavailable};
 use crate::time::Time;
 use oxkeeper_config::Config;
-use oxkeeper_storage::log::format::{self, BODY_BYTES_MIN, HEADER_BYTES, RECORD_END, RECORD_HEAD_BYTES};
+use oxkeeper_storage::log::format::{
+    self, BODY_BYTES_MIN, HEADER_BYTES, RECORD_END, RECORD_HEAD_BYTES,
+};
 use oxkeeper_storage::names::{LogFile, list_logs, list_snapshots};
 use oxkeeper_storage::recovery::identity::read_id;
 use oxkeeper_storage::{Dirs, RealDisk, snapshot};
@@ -33,11 +35,22 @@ pub struct StandaloneSource {
 impl StandaloneSource {
     pub fn new(config: &Config, interval: Duration) -> Result<StandaloneSource> {
         let dirs = Dirs::new(&config.storage.data_dir, Some(&config.storage.data_log_dir));
-        let path = dirs.snapshots.read_dir().and_then(|_| dirs.snapshots.canonicalize()).map_err(|error| {
-            let advice = "Back up a standalone server on its own host, as its user";
-            fatal(format!("cannot read {}: {error}. {advice}", dirs.snapshots.display()))
-        })?;
-        Ok(StandaloneSource { dirs, name: path.display().to_string(), interval })
+        let path = dirs
+            .snapshots
+            .read_dir()
+            .and_then(|_| dirs.snapshots.canonicalize())
+            .map_err(|error| {
+                let advice = "Back up a standalone server on its own host, as its user";
+                fatal(format!(
+                    "cannot read {}: {error}. {advice}",
+                    dirs.snapshots.display()
+                ))
+            })?;
+        Ok(StandaloneSource {
+            dirs,
+            name: path.display().to_string(),
+            interval,
+        })
     }
 
     fn logs(&self) -> Result<Vec<LogFile>> {
@@ -46,7 +59,11 @@ impl StandaloneSource {
 
     /// The log in which the transaction after `zxid` would be.
     fn log_after(&self, zxid: Zxid) -> Result<Option<Log>> {
-        self.logs()?.into_iter().rfind(|log| log.first.0 - 1 <= zxid.0).map(Log::open).transpose()
+        self.logs()?
+            .into_iter()
+            .rfind(|log| log.first.0 - 1 <= zxid.0)
+            .map(Log::open)
+            .transpose()
     }
 }
 
@@ -56,10 +73,21 @@ impl Source for StandaloneSource {
     }
 
     fn open(&self, after: Option<Zxid>, _: Epoch) -> Result<Box<dyn Stream + '_>> {
-        let log = after.map(|after| self.log_after(after)).transpose()?.flatten();
+        let log = after
+            .map(|after| self.log_after(after))
+            .transpose()?
+            .flatten();
         let last = after.unwrap_or_default();
         let identity = read_id(&RealDisk, &self.dirs.snapshots).map_err(unavailable)?;
-        Ok(Box::new(Tail { source: self, identity, log, last, exact_at: last, round: None, caught_up: None }))
+        Ok(Box::new(Tail {
+            source: self,
+            identity,
+            log,
+            last,
+            exact_at: last,
+            round: None,
+            caught_up: None,
+        }))
     }
 }
 
@@ -86,9 +114,14 @@ struct Round {
 impl Tail<'_> {
     fn begin_round(&self) -> Result<Round> {
         let began = Time::now();
-        let snapshots = list_snapshots(&RealDisk, &self.source.dirs.snapshots).map_err(unavailable)?;
+        let snapshots =
+            list_snapshots(&RealDisk, &self.source.dirs.snapshots).map_err(unavailable)?;
         let mut logs = self.source.logs()?;
-        logs.retain(|later| self.log.as_ref().is_none_or(|log| later.first > log.name.first));
+        logs.retain(|later| {
+            self.log
+                .as_ref()
+                .is_none_or(|log| later.first > log.name.first)
+        });
         let newest_snapshot = snapshots.first().map_or(Zxid::ZERO, |file| file.zxid);
         let is_replaced = match (logs.first(), &self.log) {
             (Some(next), _) => next.first < self.last,
@@ -96,9 +129,17 @@ impl Tail<'_> {
             (None, None) => newest_snapshot < self.last,
         };
         if is_replaced {
-            return Err(unavailable(format!("the files in {} were replaced", self.source.name)));
+            return Err(unavailable(format!(
+                "the files in {} were replaced",
+                self.source.name
+            )));
         }
-        Ok(Round { began, newest_snapshot, later_logs: logs.into_iter(), is_complete: false })
+        Ok(Round {
+            began,
+            newest_snapshot,
+            later_logs: logs.into_iter(),
+            is_complete: false,
+        })
     }
 }
 
@@ -116,14 +157,20 @@ impl Stream for Tail<'_> {
     }
 
     fn read_snapshot(&mut self) -> Result<Tree> {
-        let mut failure = unavailable(format!("{} holds no snapshot; start the server first", self.source.name));
+        let mut failure = unavailable(format!(
+            "{} holds no snapshot; start the server first",
+            self.source.name
+        ));
         // ZooKeeper may still be writing the newest one.
         for file in list_snapshots(&RealDisk, &self.source.dirs.snapshots).map_err(unavailable)? {
             (self.log, self.last) = (self.source.log_after(file.zxid)?, file.zxid);
             let disk = Progress::new("Loading the server's snapshot", Some(file.length)).disk();
             match snapshot::load(&*disk, &file, tree_options()) {
                 Ok(loaded) => {
-                    self.exact_at = loaded.trailers.digest.map_or(file.zxid, |digest| digest.zxid);
+                    self.exact_at = loaded
+                        .trailers
+                        .digest
+                        .map_or(file.zxid, |digest| digest.zxid);
                     return Ok(loaded.tree);
                 }
                 Err(error) => failure = unavailable(error),
@@ -134,7 +181,10 @@ impl Stream for Tail<'_> {
 
     fn next(&mut self) -> Result<Event> {
         let Some(round) = &mut self.round else {
-            match self.caught_up.and_then(|at| self.source.interval.checked_sub(at.elapsed())) {
+            match self
+                .caught_up
+                .and_then(|at| self.source.interval.checked_sub(at.elapsed()))
+            {
                 Some(wait) => std::thread::sleep(wait.min(POLL_INTERVAL)),
                 None => self.round = Some(self.begin_round()?),
             }
@@ -154,7 +204,10 @@ impl Stream for Tail<'_> {
         }
         let (snapshot, began) = (round.newest_snapshot.max(self.exact_at), round.began);
         if snapshot > self.last {
-            return Err(Error::Inconsistent(format!("the logs end at {}, before snapshot {snapshot}", self.last)));
+            return Err(Error::Inconsistent(format!(
+                "the logs end at {}, before snapshot {snapshot}",
+                self.last
+            )));
         }
         // Otherwise a power failure could leave the archive ahead of the server. Read-only mounts may refuse, and need no sync.
         let _ = self.log.as_ref().map(|log| log.file.sync_data());
@@ -172,13 +225,21 @@ struct Log {
 impl Log {
     fn open(name: LogFile) -> Result<Log> {
         match File::open(&name.path) {
-            Ok(file) => Ok(Log { name, file, offset: HEADER_BYTES as u64 }),
-            Err(error) => Err(unavailable(format!("cannot open {}: {error}", name.path.display()))),
+            Ok(file) => Ok(Log {
+                name,
+                file,
+                offset: HEADER_BYTES as u64,
+            }),
+            Err(error) => Err(unavailable(format!(
+                "cannot open {}: {error}",
+                name.path.display()
+            ))),
         }
     }
 
     fn was_replaced(&self) -> bool {
-        self.name.path.metadata().ok().map(|meta| meta.ino()) != self.file.metadata().ok().map(|meta| meta.ino())
+        self.name.path.metadata().ok().map(|meta| meta.ino())
+            != self.file.metadata().ok().map(|meta| meta.ino())
     }
 
     /// `None` at the current end. Corruption must not pass for the end, or the backup would silently stop there.
@@ -187,10 +248,14 @@ impl Log {
         loop {
             match self.read_record() {
                 Ok(txn) => return Ok(txn),
-                Err(_) if started.elapsed() < WRITE_TIMEOUT => std::thread::sleep(Duration::from_millis(5)),
+                Err(_) if started.elapsed() < WRITE_TIMEOUT => {
+                    std::thread::sleep(Duration::from_millis(5))
+                }
                 Err(error) => {
                     let (path, offset) = (self.name.path.display(), self.offset);
-                    let text = format!("{path}, byte {offset}: {error}; run `oxkeeper verify` on the server");
+                    let text = format!(
+                        "{path}, byte {offset}: {error}; run `oxkeeper verify` on the server"
+                    );
                     return Err(Error::Inconsistent(text));
                 }
             }
@@ -213,8 +278,11 @@ impl Log {
             return Err(io::Error::other("invalid record length"));
         }
         let mut txn = vec![0; length + 1];
-        self.file.read_exact_at(&mut txn, self.offset + RECORD_HEAD_BYTES as u64)?;
-        if txn.pop() != Some(RECORD_END) || head[..8] != u64::from(format::adler32(&txn)).to_be_bytes() {
+        self.file
+            .read_exact_at(&mut txn, self.offset + RECORD_HEAD_BYTES as u64)?;
+        if txn.pop() != Some(RECORD_END)
+            || head[..8] != u64::from(format::adler32(&txn)).to_be_bytes()
+        {
             return Err(io::Error::other("invalid record checksum"));
         }
         self.offset = end;

@@ -28,7 +28,9 @@ enum Op {
 }
 
 #[derive(Parser)]
-#[command(about = "Lock load on ZooKeeper, or key-value load on etcd; the options are those of oxkeeper-load")]
+#[command(
+    about = "Lock load on ZooKeeper, or key-value load on etcd; the options are those of oxkeeper-load"
+)]
 struct Args {
     #[arg(long, required = true, value_delimiter = ',')]
     hosts: Vec<String>,
@@ -61,22 +63,36 @@ impl Caller {
         }
         let socket = tokio::net::TcpStream::connect(host).await?;
         socket.set_nodelay(true)?;
-        let (sender, connection) =
-            h2::client::Builder::new().initial_connection_window_size(4 << 20).handshake(socket).await?;
+        let (sender, connection) = h2::client::Builder::new()
+            .initial_connection_window_size(4 << 20)
+            .handshake(socket)
+            .await?;
         tokio::spawn(connection);
         Ok(Caller::Etcd(sender))
     }
 
     async fn call(&self, op: Op, root: &str, key: usize) -> Result<()> {
         let sender = match self {
-            Caller::ZooKeeper(client) => return Ok(Lock::new(client, root).acquire().await?.release().await?),
+            Caller::ZooKeeper(client) => {
+                return Ok(Lock::new(client, root).acquire().await?.release().await?);
+            }
             Caller::Etcd(sender) => sender,
         };
         let key = field(1, format!("{root}/key{}", key % KEYS).as_bytes());
         const SERIALIZABLE: [u8; 2] = [7 << 3, 1];
         if op == Op::Set {
-            grpc(sender, "http://etcd/etcdserverpb.KV/Put", &[key, field(2, &VALUE)].concat()).await?;
-        } else if grpc(sender, "http://etcd/etcdserverpb.KV/Range", &[&key[..], &SERIALIZABLE].concat()).await?
+            grpc(
+                sender,
+                "http://etcd/etcdserverpb.KV/Put",
+                &[key, field(2, &VALUE)].concat(),
+            )
+            .await?;
+        } else if grpc(
+            sender,
+            "http://etcd/etcdserverpb.KV/Range",
+            &[&key[..], &SERIALIZABLE].concat(),
+        )
+        .await?
             < VALUE.len()
         {
             return Err("etcd returned no value".into());
@@ -87,14 +103,29 @@ impl Caller {
 
 /// A protobuf field of fewer than 16,384 bytes.
 fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
-    [&[number << 3 | 2, bytes.len() as u8 | 0x80, (bytes.len() >> 7) as u8], bytes].concat()
+    [
+        &[
+            number << 3 | 2,
+            bytes.len() as u8 | 0x80,
+            (bytes.len() >> 7) as u8,
+        ],
+        bytes,
+    ]
+    .concat()
 }
 
 /// Returns the size of the response.
 async fn grpc(sender: &SendRequest<Bytes>, method: &str, message: &[u8]) -> Result<usize> {
-    let request = http::Request::post(method).header("content-type", "application/grpc").body(())?;
+    let request = http::Request::post(method)
+        .header("content-type", "application/grpc")
+        .body(())?;
     let (response, mut stream) = sender.clone().ready().await?.send_request(request, false)?;
-    stream.send_data([&[0][..], &(message.len() as u32).to_be_bytes(), message].concat().into(), true)?;
+    stream.send_data(
+        [&[0][..], &(message.len() as u32).to_be_bytes(), message]
+            .concat()
+            .into(),
+        true,
+    )?;
     let ((head, mut body), mut size) = (response.await?.into_parts(), 0);
     while let Some(data) = body.data().await.transpose()? {
         size += data.len();
@@ -110,14 +141,29 @@ async fn grpc(sender: &SendRequest<Bytes>, method: &str, message: &[u8]) -> Resu
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    let Args { hosts, op, conns, pipeline, secs, warmup, pids, root } = Args::parse();
+    let Args {
+        hosts,
+        op,
+        conns,
+        pipeline,
+        secs,
+        warmup,
+        pids,
+        root,
+    } = Args::parse();
     let mut callers = Vec::new();
     for host in hosts.iter().cycle().take(conns) {
         callers.extend(vec![Caller::connect(op, host).await?; pipeline]);
     }
     if op == Op::Get {
         // A write through each connection also brings its server up to date.
-        for (key, caller) in callers.iter().step_by(pipeline.max(1)).cycle().take(KEYS + conns).enumerate() {
+        for (key, caller) in callers
+            .iter()
+            .step_by(pipeline.max(1))
+            .cycle()
+            .take(KEYS + conns)
+            .enumerate()
+        {
             caller.call(Op::Set, &root, key).await?;
         }
     }
@@ -132,7 +178,11 @@ async fn main() -> Result<()> {
                 let sent = Instant::now();
                 key += 37;
                 caller.call(op, &root, key).await?;
-                latencies.extend((start..end).contains(&Instant::now()).then(|| sent.elapsed()));
+                latencies.extend(
+                    (start..end)
+                        .contains(&Instant::now())
+                        .then(|| sent.elapsed()),
+                );
             }
             Ok(latencies)
         });
@@ -143,7 +193,9 @@ async fn main() -> Result<()> {
     let after = Usage::of(&pids);
     let mut latency = Histogram::<u64>::new(3)?;
     for latencies in tasks.join_all().await {
-        latencies?.iter().try_for_each(|took| latency.record(took.as_micros() as u64))?;
+        latencies?
+            .iter()
+            .try_for_each(|took| latency.record(took.as_micros() as u64))?;
     }
     println!(
         "ops={:.0} p99_us={} server_cpu_us_per_op={:.2} rss_mb={:.1}",

@@ -75,7 +75,11 @@ fn main() -> io::Result<()> {
         let address = host.to_socket_addrs()?.next();
         hosts.push(address.ok_or_else(|| io::Error::other(format!("{host}: no address")))?);
     }
-    let pids: Vec<u32> = args.pids.split(',').filter_map(|p| p.trim().parse().ok()).collect();
+    let pids: Vec<u32> = args
+        .pids
+        .split(',')
+        .filter_map(|p| p.trim().parse().ok())
+        .collect();
     if args.op == "connect" {
         return connect(&args, &hosts, &pids);
     }
@@ -83,12 +87,17 @@ fn main() -> io::Result<()> {
     swarm.conns[0].create(&args.root, b"", 0, Instant::now());
     swarm.drain()?;
     let (name, parameter) = args.op.split_once(':').unwrap_or((&args.op, ""));
-    let number =
-        || parameter.parse::<usize>().map_err(|_| io::Error::other(format!("{}: a number after ':'", args.op)));
+    let number = || {
+        parameter
+            .parse::<usize>()
+            .map_err(|_| io::Error::other(format!("{}: a number after ':'", args.op)))
+    };
     let kind = match name {
         "get" => Kind::Mix { reads_percent: 100 },
         "set" => Kind::Mix { reads_percent: 0 },
-        "mix" => Kind::Mix { reads_percent: number()? as u64 },
+        "mix" => Kind::Mix {
+            reads_percent: number()? as u64,
+        },
         "create" => Kind::Create,
         "eph" => Kind::Ephemeral,
         "list" => Kind::List,
@@ -120,7 +129,8 @@ fn set_up(workload: &Workload, swarm: &mut Swarm) -> io::Result<()> {
 
 /// Runs the workload, and measures after the warm-up.
 fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32]) -> io::Result<()> {
-    let mut latency = Histogram::<u64>::new_with_bounds(1, 60_000_000, 3).expect("bounds of a histogram");
+    let mut latency =
+        Histogram::<u64>::new_with_bounds(1, 60_000_000, 3).expect("bounds of a histogram");
     let (mut errors, mut measuring) = (0u64, false);
     let start = Instant::now();
     let warm = start + Duration::from_secs_f64(args.warmup);
@@ -153,7 +163,9 @@ fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32])
                 swarm.conns[i].flush()?;
                 sent += 1;
             }
-            wait = due(sent).saturating_duration_since(Instant::now()).min(Duration::from_millis(1));
+            wait = due(sent)
+                .saturating_duration_since(Instant::now())
+                .min(Duration::from_millis(1));
         }
         swarm.step(wait, |conn, i, error, due| {
             let now = Instant::now();
@@ -194,7 +206,10 @@ fn connect(args: &Args, hosts: &[SocketAddr], pids: &[u32]) -> io::Result<()> {
             ready += 1;
         }
         if start.elapsed() > Duration::from_secs(120) {
-            return Err(io::Error::other(format!("{ready} of {} sessions after 120 s", args.conns)));
+            return Err(io::Error::other(format!(
+                "{ready} of {} sessions after 120 s",
+                args.conns
+            )));
         }
     }
     let (seconds, after) = (start.elapsed().as_secs_f64(), Usage::of(pids));
@@ -220,14 +235,23 @@ fn fill(args: &Args, count: usize, swarm: &mut Swarm, pids: &[u32]) -> io::Resul
     swarm.drain()?;
     let data = vec![b'v'; args.size];
     counted(args, count, swarm, pids, ErrorCode::Ok, |conn, n| {
-        conn.create(&format!("{}/d{}/n{n}", args.root, n / args.children), &data, 0, Instant::now());
+        conn.create(
+            &format!("{}/d{}/n{n}", args.root, n / args.children),
+            &data,
+            0,
+            Instant::now(),
+        );
     })
 }
 
 /// Sets `count` watches, each on its own missing node, so that only the watches take memory.
 fn register(args: &Args, count: usize, swarm: &mut Swarm, pids: &[u32]) -> io::Result<()> {
     counted(args, count, swarm, pids, ErrorCode::NoNode, |conn, n| {
-        conn.exists(&format!("{}/group-{:03}/node-{n:010}", args.root, n % 100), true, Instant::now());
+        conn.exists(
+            &format!("{}/group-{:03}/node-{n:010}", args.root, n % 100),
+            true,
+            Instant::now(),
+        );
     })
 }
 
@@ -274,7 +298,9 @@ fn counted(
 /// `watchers` one-shot watches on a set of nodes, each connection but the first on each node; then every node changes.
 fn watch(args: &Args, watchers: usize, swarm: &mut Swarm) -> io::Result<()> {
     let watching = swarm.conns.len() - 1;
-    let nodes: Vec<String> = (0..watchers.div_ceil(watching)).map(|n| format!("{}/w{n}", args.root)).collect();
+    let nodes: Vec<String> = (0..watchers.div_ceil(watching))
+        .map(|n| format!("{}/w{n}", args.root))
+        .collect();
     for node in &nodes {
         swarm.conns[0].create(node, b"", 0, Instant::now());
     }
@@ -282,7 +308,9 @@ fn watch(args: &Args, watchers: usize, swarm: &mut Swarm) -> io::Result<()> {
     let mut rounds = Vec::new();
     for _ in 0..args.rounds.get() {
         for conn in &mut swarm.conns[1..] {
-            nodes.iter().for_each(|node| conn.exists(node, true, Instant::now()));
+            nodes
+                .iter()
+                .for_each(|node| conn.exists(node, true, Instant::now()));
         }
         swarm.drain()?;
         let events = |s: &Swarm| s.conns.iter().map(|c| c.events).sum::<u64>();
@@ -298,6 +326,9 @@ fn watch(args: &Args, watchers: usize, swarm: &mut Swarm) -> io::Result<()> {
     }
     rounds.sort_by(f64::total_cmp);
     let total = (watching * nodes.len()) as f64;
-    println!("op=watch watchers={total} notifications_per_s={:.0}", total / rounds[rounds.len() / 2]);
+    println!(
+        "op=watch watchers={total} notifications_per_s={:.0}",
+        total / rounds[rounds.len() / 2]
+    );
     Ok(())
 }

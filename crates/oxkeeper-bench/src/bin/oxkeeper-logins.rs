@@ -65,7 +65,11 @@ impl Session {
         (exchange, token): (ClientExchange, Vec<u8>),
     ) -> Result<Session> {
         let mut socket = TcpStream::connect(host)?;
-        poll.registry().register(&mut socket, Token(slot), Interest::READABLE | Interest::WRITABLE)?;
+        poll.registry().register(
+            &mut socket,
+            Token(slot),
+            Interest::READABLE | Interest::WRITABLE,
+        )?;
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid::ZERO,
@@ -95,7 +99,11 @@ impl Session {
             self.respond()?;
         }
         if event.is_read_closed() {
-            return if self.closed { Ok(true) } else { Err("the server closed a connection early".into()) };
+            return if self.closed {
+                Ok(true)
+            } else {
+                Err("the server closed a connection early".into())
+            };
         }
         if !self.output.is_empty() {
             let written = or_zero(self.socket.write(&self.output))?;
@@ -105,7 +113,9 @@ impl Session {
     }
 
     fn respond(&mut self) -> Result<()> {
-        let Frame::Whole { body, .. } = frame::next(&self.input, TOKEN_BYTES_MAX) else { return Ok(()) };
+        let Frame::Whole { body, .. } = frame::next(&self.input, TOKEN_BYTES_MAX) else {
+            return Ok(());
+        };
         let mut token = self.first_token.take();
         if token.is_none() {
             let mut reader = Reader::unbounded(body);
@@ -117,14 +127,24 @@ impl Session {
                 self.closed = true;
                 return Ok(());
             }
-            token = self.exchange.step(SaslRequest::read(&mut reader)?.token.unwrap_or_default())?;
+            token = self
+                .exchange
+                .step(SaslRequest::read(&mut reader)?.token.unwrap_or_default())?;
         }
         self.input.clear();
         self.closing = token.is_none();
-        let op = if self.closing { OpCode::CloseSession } else { OpCode::Sasl };
+        let op = if self.closing {
+            OpCode::CloseSession
+        } else {
+            OpCode::Sasl
+        };
         frame::append(&mut self.output, |body| {
             let mut writer = Writer::new(body);
-            RequestHeader { xid: Xid(1), op: op.number() }.write(&mut writer);
+            RequestHeader {
+                xid: Xid(1),
+                op: op.number(),
+            }
+            .write(&mut writer);
             if token.is_some() {
                 writer.buffer(token.as_deref());
             }
@@ -134,17 +154,32 @@ impl Session {
 }
 
 fn or_zero(result: std::io::Result<usize>) -> std::io::Result<usize> {
-    result.or_else(|error| if error.kind() == ErrorKind::WouldBlock { Ok(0) } else { Err(error) })
+    result.or_else(|error| {
+        if error.kind() == ErrorKind::WouldBlock {
+            Ok(0)
+        } else {
+            Err(error)
+        }
+    })
 }
 
 fn run_batch(arguments: &Arguments, prepared: Vec<(ClientExchange, Vec<u8>)>) -> Result<()> {
-    let (mut poll, mut events, mut buffer) = (Poll::new()?, Events::with_capacity(1024), vec![0; TOKEN_BYTES_MAX]);
+    let (mut poll, mut events, mut buffer) = (
+        Poll::new()?,
+        Events::with_capacity(1024),
+        vec![0; TOKEN_BYTES_MAX],
+    );
     let mut remaining = prepared.len();
     let mut waiting = prepared.into_iter().zip(arguments.hosts.iter().cycle());
     let mut open = |poll: &Poll, slot: usize| {
-        waiting.next().map(|(login, host)| Session::open(poll, slot, *host, login)).transpose()
+        waiting
+            .next()
+            .map(|(login, host)| Session::open(poll, slot, *host, login))
+            .transpose()
     };
-    let mut slots = (0..usize::from(arguments.clients)).map(|slot| open(&poll, slot)).collect::<Result<Vec<_>>>()?;
+    let mut slots = (0..usize::from(arguments.clients))
+        .map(|slot| open(&poll, slot))
+        .collect::<Result<Vec<_>>>()?;
     while remaining > 0 {
         poll.poll(&mut events, Some(Duration::from_secs(60)))?;
         if events.is_empty() {

@@ -12,10 +12,18 @@ pub const COMMAND: Command = Command {
     words: (1, usize::MAX),
     about: "Add a persistent watch, recursive by default",
     examples: &[
-        ("addWatch /app", "report every creation, change and deletion in the subtree"),
-        ("addWatch -m PERSISTENT /app", "watch only the node and its list of children"),
+        (
+            "addWatch /app",
+            "report every creation, change and deletion in the subtree",
+        ),
+        (
+            "addWatch -m PERSISTENT /app",
+            "watch only the node and its list of children",
+        ),
     ],
-    ..Command::zkcli("addWatch", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::zkcli("addWatch", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
@@ -29,5 +37,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         return Err(Failure::new(COMMAND.usage()));
     }
     let path = shell.path(arguments.get(0).expect("it has a path"));
-    shell.ask(&path, |path| call::add_watch(path, recursive)).await
+    shell
+        .ask(&path, |path| call::add_watch(path, recursive))
+        .await
 }

@@ -24,8 +24,13 @@ pub const COMMAND: Command = Command {
     ]),
     lists_options: true,
     about: "Measure throughput and latency over one connection\nIt creates, sets, gets and deletes its own ephemeral nodes.",
-    examples: &[("bench", "64 requests in flight"), ("bench -c 1", "one request at a time")],
-    ..Command::extension("bench", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    examples: &[
+        ("bench", "64 requests in flight"),
+        ("bench -c 1", "one request at a time"),
+    ],
+    ..Command::extension("bench", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 struct Load {
@@ -41,7 +46,11 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let within = |name: &'static str, default: &str, max: u32| -> Result<u32, Failure> {
         let given: u32 = number(name, arguments.value(&name[1..]).unwrap_or(default))?;
         let is_right = (1..=max).contains(&given);
-        if is_right { Ok(given) } else { Err(Failure::new(format!("{name} {given}: expected 1 to {max}"))) }
+        if is_right {
+            Ok(given)
+        } else {
+            Err(Failure::new(format!("{name} {given}: expected 1 to {max}")))
+        }
     };
     let (seconds, window) = (within("-t", "4", 600)?, within("-c", "64", 10_000)?);
     let bytes = within("-b", "100", 1_000_000)?;
@@ -58,32 +67,57 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     if let Err(error) = client.delete_all(&load.dir).await
         && measured.is_ok()
     {
-        shell.printer.err(&format!("warning: cannot delete {}: {error}", load.dir));
+        shell
+            .printer
+            .err(&format!("warning: cannot delete {}: {error}", load.dir));
     }
     let _ = client.close().await;
     measured.map_err(|error| failed(&client, error))
 }
 
 async fn measure(shell: &Shell, load: &Load) -> Result<(), ClientError> {
-    let Load { client, dir, data, .. } = load;
+    let Load {
+        client, dir, data, ..
+    } = load;
     // An empty container is deleted automatically. Older servers have no containers.
     match client.create(dir, "", CreateMode::Container).await {
-        Err(error) if error.is(ErrorCode::Unimplemented) => client.create(dir, "", CreateMode::Persistent).await?,
+        Err(error) if error.is(ErrorCode::Unimplemented) => {
+            client.create(dir, "", CreateMode::Persistent).await?
+        }
         created => created?,
     };
     let path = |at: usize| format!("{dir}/{at}");
-    let head =
-        format!("{:<8}{:>10}{:>12}{:>10}{:>10}{:>10}", "", "requests", "per second", "p50 ms", "p99 ms", "max ms");
+    let head = format!(
+        "{:<8}{:>10}{:>12}{:>10}{:>10}{:>10}",
+        "", "requests", "per second", "p50 ms", "p99 ms", "max ms"
+    );
     if shell.printer.output() == crate::output::Output::Simple {
         shell.printer.out(&head);
     }
-    let created = load.run(NODES_MAX, |at| client.create(&path(at), data, CreateMode::Ephemeral)).await?;
+    let created = load
+        .run(NODES_MAX, |at| {
+            client.create(&path(at), data, CreateMode::Ephemeral)
+        })
+        .await?;
     let nodes = created.latencies.len();
     created.tell(shell, "create");
-    load.run(REQUESTS_MAX, |at| client.set(&path(at % nodes), data, -1)).await?.tell(shell, "set");
-    load.run(REQUESTS_MAX, |at| client.get(&path(at % nodes))).await?.tell(shell, "get");
-    let unbound = Load { client: client.clone(), dir: dir.clone(), data: Vec::new(), time: Duration::MAX, ..*load };
-    unbound.run(nodes, |at| client.delete(&path(at), -1)).await?.tell(shell, "delete");
+    load.run(REQUESTS_MAX, |at| client.set(&path(at % nodes), data, -1))
+        .await?
+        .tell(shell, "set");
+    load.run(REQUESTS_MAX, |at| client.get(&path(at % nodes)))
+        .await?
+        .tell(shell, "get");
+    let unbound = Load {
+        client: client.clone(),
+        dir: dir.clone(),
+        data: Vec::new(),
+        time: Duration::MAX,
+        ..*load
+    };
+    unbound
+        .run(nodes, |at| client.delete(&path(at), -1))
+        .await?
+        .tell(shell, "delete");
     Ok(())
 }
 
@@ -102,16 +136,24 @@ impl Load {
         let begin = Instant::now();
         let (mut count, mut open, mut latencies) = (0, VecDeque::new(), Vec::new());
         loop {
-            while open.len() < self.window && count < count_max && (count == 0 || begin.elapsed() < self.time) {
+            while open.len() < self.window
+                && count < count_max
+                && (count == 0 || begin.elapsed() < self.time)
+            {
                 open.push_back((Instant::now(), ask(count)));
                 count += 1;
             }
             // Responses arrive in request order.
-            let Some((sent, request)) = open.pop_front() else { break };
+            let Some((sent, request)) = open.pop_front() else {
+                break;
+            };
             request.await?;
             latencies.push(sent.elapsed().as_micros() as u32);
         }
-        Ok(Measured { took: begin.elapsed(), latencies })
+        Ok(Measured {
+            took: begin.elapsed(),
+            latencies,
+        })
     }
 }
 
@@ -119,18 +161,22 @@ impl Measured {
     fn tell(mut self, shell: &Shell, operation: &str) {
         self.latencies.sort_unstable();
         let count = self.latencies.len();
-        let at = |part: f64| f64::from(self.latencies[((count - 1) as f64 * part) as usize]) / 1000.0;
+        let at =
+            |part: f64| f64::from(self.latencies[((count - 1) as f64 * part) as usize]) / 1000.0;
         let rate = (count as f64 / self.took.as_secs_f64()).round();
         let (p50, p99, max) = (at(0.5), at(0.99), at(1.0));
-        shell.printer.row(&format!("{operation:<8}{count:>10}{rate:>12}{p50:>10.2}{p99:>10.2}{max:>10.2}"), || {
-            Fields::new()
-                .with("operation", operation)
-                .with("requests", count)
-                .with("per_second", rate)
-                .with("p50_ms", p50)
-                .with("p99_ms", p99)
-                .with("max_ms", max)
-        });
+        shell.printer.row(
+            &format!("{operation:<8}{count:>10}{rate:>12}{p50:>10.2}{p99:>10.2}{max:>10.2}"),
+            || {
+                Fields::new()
+                    .with("operation", operation)
+                    .with("requests", count)
+                    .with("per_second", rate)
+                    .with("p50_ms", p50)
+                    .with("p99_ms", p99)
+                    .with("max_ms", max)
+            },
+        );
         shell.printer.flush();
     }
 }

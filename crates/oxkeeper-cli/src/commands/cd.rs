@@ -33,7 +33,11 @@ pub const PWD: Command = Command {
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let path = place::or_here(shell, Some(arguments.get(0).unwrap_or("/")))?;
-    if shell.ask(&path, |path| call::exists(path, false)).await?.is_none() {
+    if shell
+        .ask(&path, |path| call::exists(path, false))
+        .await?
+        .is_none()
+    {
         return Err(Failure::new(format!("Node does not exist: {path}")));
     }
     shell.directory = path;
@@ -41,6 +45,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 }
 
 async fn pwd(shell: &mut Shell, _: Arguments) -> Outcome {
-    shell.printer.fields(&shell.directory, || Fields::new().with("path", shell.directory.as_str()));
+    shell.printer.fields(&shell.directory, || {
+        Fields::new().with("path", shell.directory.as_str())
+    });
     Ok(())
 }

@@ -18,14 +18,21 @@ pub const COMMAND: Command = Command {
     about: "Show who changed a node, when, and its old and new value\nNeeds all permissions on /.",
     examples: &[
         ("changes /app/config", "all changes in the retained logs"),
-        ("changes -R --since 2h /app", "the last two hours of a subtree"),
+        (
+            "changes -R --since 2h /app",
+            "the last two hours of a subtree",
+        ),
     ],
-    ..Command::extension("changes", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::extension("changes", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let query = Query::new("changes").with_path(shell, arguments.get(0).expect("it has a path"))?;
-    let query =
-        query.with("recursive", arguments.has("R")).with_options(&arguments, &["limit"]).with_since(&arguments)?;
+    let query = query
+        .with("recursive", arguments.has("R"))
+        .with_options(&arguments, &["limit"])
+        .with_since(&arguments)?;
     changes::print(&shell.printer, &query.scan(shell).await?)
 }

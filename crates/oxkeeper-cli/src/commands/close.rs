@@ -7,7 +7,9 @@ use crate::shell::Shell;
 
 pub const COMMAND: Command = Command {
     about: "Close the session",
-    ..Command::zkcli("close", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::zkcli("close", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, _: Arguments) -> Outcome {

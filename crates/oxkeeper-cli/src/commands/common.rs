@@ -10,19 +10,23 @@ use crate::terminal::escaped;
 use std::str::FromStr;
 
 /// A stat shows TTL and container nodes as persistent ones, so a client can neither preserve nor detect them.
-pub const NODE_TYPES_NOTE: &str = "note: any TTL or container nodes were copied as persistent nodes";
+pub const NODE_TYPES_NOTE: &str =
+    "note: any TTL or container nodes were copied as persistent nodes";
 
 /// The version after `-v`, or -1, which matches any.
 pub fn version(text: Option<&str>) -> Result<i32, Failure> {
     let Some(text) = text else { return Ok(-1) };
     text.parse().map_err(|_| {
-        Failure::new(format!("'{text}' is not a version: expected a number as `stat` shows it, or -1 for any"))
+        Failure::new(format!(
+            "'{text}' is not a version: expected a number as `stat` shows it, or -1 for any"
+        ))
     })
 }
 
 /// Parses the number in an option or argument.
 pub fn number<T: FromStr>(what: &str, text: &str) -> Result<T, Failure> {
-    text.parse().map_err(|_| Failure::new(format!("{what} {text}: expected a number, such as 10")))
+    text.parse()
+        .map_err(|_| Failure::new(format!("{what} {text}: expected a number, such as 10")))
 }
 
 /// A node's path and sizes. The sizes of an unreadable node are null.
@@ -37,11 +41,15 @@ pub fn node_fields(node: &Node) -> Fields {
 /// Names the nodes that a walk had to skip, and fails if there are any: the command's output is then incomplete.
 pub fn report_denied(shell: &Shell, walk: &Walk) -> Outcome {
     for path in &walk.denied {
-        shell.printer.err(&format!("Insufficient permission : {}", escaped(path)));
+        shell
+            .printer
+            .err(&format!("Insufficient permission : {}", escaped(path)));
     }
     match walk.denied.len() {
         0 => Ok(()),
-        count => Err(Failure::new(format!("skipped {count} subtree(s) without READ permission; see 'help addauth'"))),
+        count => Err(Failure::new(format!(
+            "skipped {count} subtree(s) without READ permission; see 'help addauth'"
+        ))),
     }
 }
 
@@ -50,9 +58,16 @@ pub fn tell_change(printer: &Printer, path: &str, change: &Change) {
     let name = printer.name(path);
     let (text, what) = match change {
         Change::Create { bytes } => (format!("create {name}  ({bytes} bytes)"), "create"),
-        Change::Data { before, after } => (format!("set {name}  ({before} -> {after} bytes)"), "set"),
+        Change::Data { before, after } => {
+            (format!("set {name}  ({before} -> {after} bytes)"), "set")
+        }
         Change::Acl => (format!("setAcl {name}"), "setAcl"),
-        Change::Sequence { before, after } => (format!("sequence {name}  ({before} -> {after})"), "sequence"),
+        Change::Sequence { before, after } => (
+            format!("sequence {name}  ({before} -> {after})"),
+            "sequence",
+        ),
     };
-    printer.row(&text, || Fields::new().with("change", what).with("path", path));
+    printer.row(&text, || {
+        Fields::new().with("change", what).with("path", path)
+    });
 }

@@ -20,15 +20,27 @@ pub const COMMAND: Command = Command {
         ("config", "print each member and the configuration version"),
         ("config -c", "print the version and a client connect string"),
     ],
-    ..Command::zkcli("config", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::zkcli("config", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     // The chroot does not apply to this node.
-    let answer = shell.client().call(call::get_data(CONFIG, arguments.has("w"))).await;
+    let answer = shell
+        .client()
+        .call(call::get_data(CONFIG, arguments.has("w")))
+        .await;
     let (data, stat) = answer.map_err(|error| Failure::of(error, CONFIG))?;
-    let text = data.map_or_else(|| "null".to_string(), |data| String::from_utf8_lossy(&data).into_owned());
-    shell.printer.out(&if arguments.has("c") { connect_string(&text)? } else { text });
+    let text = data.map_or_else(
+        || "null".to_string(),
+        |data| String::from_utf8_lossy(&data).into_owned(),
+    );
+    shell.printer.out(&if arguments.has("c") {
+        connect_string(&text)?
+    } else {
+        text
+    });
     if arguments.has("s") {
         shell.printer.stat(&stat);
     }
@@ -37,12 +49,27 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 
 /// The version and the client addresses. As in ZooKeeper, a member without one leaves an empty entry.
 fn connect_string(config: &str) -> Result<String, Failure> {
-    let version = config.lines().find_map(|line| line.trim().strip_prefix("version=")).unwrap_or_default();
-    let members = Ensemble::from_text(config, MemberRules { multi_address: true })
-        .map_err(|error| Failure::new(format!("the server's configuration cannot be read: {error}")))?;
+    let version = config
+        .lines()
+        .find_map(|line| line.trim().strip_prefix("version="))
+        .unwrap_or_default();
+    let members = Ensemble::from_text(
+        config,
+        MemberRules {
+            multi_address: true,
+        },
+    )
+    .map_err(|error| {
+        Failure::new(format!(
+            "the server's configuration cannot be read: {error}"
+        ))
+    })?;
     let address = |client: &HostPort| format!("{}:{}", client.host(), client.port());
-    let clients: Vec<String> =
-        members.members().values().map(|member| member.client.as_ref().map_or_else(String::new, address)).collect();
+    let clients: Vec<String> = members
+        .members()
+        .values()
+        .map(|member| member.client.as_ref().map_or_else(String::new, address))
+        .collect();
     Ok(format!("{version} {}", clients.join(",")))
 }
 
@@ -52,9 +79,11 @@ mod tests {
 
     #[test]
     fn a_connect_string_has_the_client_address_of_each_member() {
-        let config =
-            "server.1=a:2888:3888:participant;0.0.0.0:2181\nserver.2=b:2888:3888:participant;b:2182\nversion=100000000";
-        assert_eq!(connect_string(config).as_deref(), Ok("100000000 0.0.0.0:2181,b:2182"));
+        let config = "server.1=a:2888:3888:participant;0.0.0.0:2181\nserver.2=b:2888:3888:participant;b:2182\nversion=100000000";
+        assert_eq!(
+            connect_string(config).as_deref(),
+            Ok("100000000 0.0.0.0:2181,b:2182")
+        );
         assert_eq!(connect_string("").as_deref(), Ok(" "));
     }
 }

@@ -10,11 +10,18 @@ pub const COMMAND: Command = Command {
     words: (0, 1),
     needs: Needs::Nothing,
     about: "Start a new session",
-    examples: &[("connect zk1:2181,zk2:2181/app", "connect to either server, with /app as the chroot")],
-    ..Command::zkcli("connect", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    examples: &[(
+        "connect zk1:2181,zk2:2181/app",
+        "connect to either server, with /app as the chroot",
+    )],
+    ..Command::zkcli("connect", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let server = arguments.get(0).map_or_else(|| shell.server.clone(), str::to_string);
+    let server = arguments
+        .get(0)
+        .map_or_else(|| shell.server.clone(), str::to_string);
     shell.connect(&server).await
 }

@@ -23,8 +23,14 @@ pub const COMMAND: Command = Command {
     about: "Copy nodes with their data and ACLs\nEphemeral nodes are skipped. TTL and container nodes become persistent.",
     examples: &[
         ("cp /app/config /app/config.old", "copy one node"),
-        ("cp -r /app zk9:2181/app", "copy a subtree to another ensemble"),
-        ("cp -r -f -n /app /app2", "preview a copy over existing nodes"),
+        (
+            "cp -r /app zk9:2181/app",
+            "copy a subtree to another ensemble",
+        ),
+        (
+            "cp -r -f -n /app /app2",
+            "preview a copy over existing nodes",
+        ),
     ],
     ..Command::extension("cp", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
@@ -55,7 +61,11 @@ async fn places(shell: &Shell, arguments: &Arguments) -> Result<(Place, Place), 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let (from, to) = places(shell, &arguments).await?;
     let (printer, is_recursive) = (&shell.printer, arguments.has("r"));
-    let mode = Mode { is_dry: arguments.has("n"), overwrites: arguments.has("f"), ..Mode::default() };
+    let mode = Mode {
+        is_dry: arguments.has("n"),
+        overwrites: arguments.has("f"),
+        ..Mode::default()
+    };
     if !mode.overwrites && to.exists().await? {
         return Err(Failure::new(format!(
             "Node already exists: {}; -f copies over it, -f -n prints what would change",
@@ -63,18 +73,39 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         )));
     }
     if mode.overwrites && !mode.is_dry && shell.asks() {
-        let dry = Mode { is_dry: true, ..mode };
-        let tally = copy(&from, &to, is_recursive, dry, &printer.progress("Checking"), |_, _| {}).await?;
-        let question = format!("This makes {} change(s) to existing nodes at {}.", tally.overwritten, to.path);
+        let dry = Mode {
+            is_dry: true,
+            ..mode
+        };
+        let tally = copy(
+            &from,
+            &to,
+            is_recursive,
+            dry,
+            &printer.progress("Checking"),
+            |_, _| {},
+        )
+        .await?;
+        let question = format!(
+            "This makes {} change(s) to existing nodes at {}.",
+            tally.overwritten, to.path
+        );
         if tally.overwritten > 0 && !shell.confirm(&question) {
             return Ok(());
         }
     }
-    let tally = copy(&from, &to, is_recursive, mode, &printer.progress("Copying"), |path, change| {
-        if mode.is_dry {
-            tell_change(printer, path, change);
-        }
-    })
+    let tally = copy(
+        &from,
+        &to,
+        is_recursive,
+        mode,
+        &printer.progress("Copying"),
+        |path, change| {
+            if mode.is_dry {
+                tell_change(printer, path, change);
+            }
+        },
+    )
     .await?;
     if tally.ephemerals > 0 {
         printer.err(&format!("skipped {} ephemeral node(s)", tally.ephemerals));
@@ -89,25 +120,48 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 
 async fn mv(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let (from, to) = places(shell, &arguments).await?;
-    if ["/", "/zookeeper/", "/zookeeper/config/", "/zookeeper/quota/"].contains(&from.prefix().as_str()) {
-        return Err(Failure::new(format!("{} cannot be deleted, so it cannot be moved: use cp -r", from.path)));
+    if [
+        "/",
+        "/zookeeper/",
+        "/zookeeper/config/",
+        "/zookeeper/quota/",
+    ]
+    .contains(&from.prefix().as_str())
+    {
+        return Err(Failure::new(format!(
+            "{} cannot be deleted, so it cannot be moved: use cp -r",
+            from.path
+        )));
     }
     if to.exists().await? {
-        return Err(Failure::new(format!("Node already exists: {}; delete it first, or choose another path", to.path)));
+        return Err(Failure::new(format!(
+            "Node already exists: {}; delete it first, or choose another path",
+            to.path
+        )));
     }
     let printer = &shell.printer;
     let atomic = relocate::plan(&from, &to, &printer.progress("Checking")).await?;
     if let Some(atomic) = atomic {
         atomic.commit(&from, &to).await?;
     } else {
-        if !shell.confirm(&format!("{} cannot be moved atomically: it will be copied, then deleted.", from.path)) {
+        if !shell.confirm(&format!(
+            "{} cannot be moved atomically: it will be copied, then deleted.",
+            from.path
+        )) {
             return Ok(());
         }
-        let intact = format!("the source is intact, and {} may hold an incomplete copy", to.path);
+        let intact = format!(
+            "the source is intact, and {} may hold an incomplete copy",
+            to.path
+        );
         let copied = relocate::copy_source(&from, &to, &printer.progress("Copying")).await;
         let originals = copied.map_err(|failure| failure.followed_by(&intact))?;
-        let split = format!("keep {}, which holds the full copy, and diff it with what remains of the source", to.path);
-        let deleted = relocate::delete_source(&from, &originals, &printer.progress("Deleting")).await;
+        let split = format!(
+            "keep {}, which holds the full copy, and diff it with what remains of the source",
+            to.path
+        );
+        let deleted =
+            relocate::delete_source(&from, &originals, &printer.progress("Deleting")).await;
         deleted.map_err(|failure| failure.followed_by(&split))?;
     }
     printer.err(NODE_TYPES_NOTE);

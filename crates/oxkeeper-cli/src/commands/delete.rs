@@ -12,8 +12,13 @@ pub const COMMAND: Command = Command {
     takes: Takes::Options(&[CommandOption::value("v", "version")]),
     words: (1, 2),
     about: "Delete a node that has no children",
-    examples: &[("delete /app/old", "at any version"), ("delete -v 3 /app/old", "only if the node is at version 3")],
-    ..Command::zkcli("delete", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    examples: &[
+        ("delete /app/old", "at any version"),
+        ("delete -v 3 /app/old", "only if the node is at version 3"),
+    ],
+    ..Command::zkcli("delete", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

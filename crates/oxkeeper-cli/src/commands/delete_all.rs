@@ -18,7 +18,9 @@ pub const COMMAND: Command = Command {
         ("deleteall /app", "in transactions of up to 1000 nodes"),
         ("deleteall /app -b 0", "one node at a time"),
     ],
-    ..Command::zkcli("deleteall", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::zkcli("deleteall", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 /// The default number of nodes per transaction.
@@ -43,24 +45,39 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     })
     .await?;
     drop(listing);
-    if !shell.confirm(&format!("This deletes {path} and {} descendant(s).", nodes.len() - 1)) {
+    if !shell.confirm(&format!(
+        "This deletes {path} and {} descendant(s).",
+        nodes.len() - 1
+    )) {
         return Ok(());
     }
     // The deepest first.
-    nodes.sort_by_cached_key(|node| std::cmp::Reverse(node.bytes().filter(|byte| *byte == b'/').count()));
+    nodes.sort_by_cached_key(|node| {
+        std::cmp::Reverse(node.bytes().filter(|byte| *byte == b'/').count())
+    });
     let progress = shell.printer.progress("Deleting");
     progress.expect(nodes.len());
     let done = async |deleting: Committing| {
-        deleting.await.map(|results| progress.advance(results.len())).map_err(|error| {
-            Failure::new(format!("Failed to delete some node(s) in the subtree! {}", failed(shell.client(), error)))
-        })
+        deleting
+            .await
+            .map(|results| progress.advance(results.len()))
+            .map_err(|error| {
+                Failure::new(format!(
+                    "Failed to delete some node(s) in the subtree! {}",
+                    failed(shell.client(), error)
+                ))
+            })
     };
     let mut deleting = VecDeque::new();
     for batch in batches(shell.client(), &nodes, batch, String::as_str) {
         if deleting.len() == BATCHES_MAX {
             done(deleting.pop_front().expect("there are some")).await?;
         }
-        let batch = batch.iter().fold(shell.client().transaction(), |batch, node| batch.delete(node, -1));
+        let batch = batch
+            .iter()
+            .fold(shell.client().transaction(), |batch, node| {
+                batch.delete(node, -1)
+            });
         deleting.push_back(batch.commit());
     }
     for deleting in deleting {

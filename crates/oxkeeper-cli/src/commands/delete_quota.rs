@@ -20,8 +20,13 @@ pub const COMMAND: Command = Command {
     ]),
     words: (1, 1),
     about: "Remove a quota or one of its limits",
-    examples: &[("delquota -n /app", "remove the soft node limit"), ("delquota /app", "remove all limits")],
-    ..Command::zkcli("delquota", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    examples: &[
+        ("delquota -n /app", "remove the soft node limit"),
+        ("delquota /app", "remove all limits"),
+    ],
+    ..Command::zkcli("delquota", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
@@ -30,7 +35,9 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let root = shell.client().root();
     let limits = quota::limits(&full);
     let Some(mut track) = quota::read(&root, &limits).await? else {
-        shell.printer.out(&format!("Quota does not exist for {path}"));
+        shell
+            .printer
+            .out(&format!("Quota does not exist for {path}"));
         return Ok(());
     };
     let lift = [
@@ -43,7 +50,10 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         return remove(&root, &full).await;
     };
     set(&mut track, -1);
-    root.set(&limits, track.to_string(), -1).await.map(drop).map_err(|error| Failure::of(error, &path))
+    root.set(&limits, track.to_string(), -1)
+        .await
+        .map(drop)
+        .map_err(|error| Failure::of(error, &path))
 }
 
 /// Removes the quota and its empty ancestors.

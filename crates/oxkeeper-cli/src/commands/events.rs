@@ -12,14 +12,22 @@ use serde_json::Value;
 pub const COMMAND: Command = Command {
     usage: "[--since time] [--limit count]",
     takes: Takes::Options(&[
-        CommandOption::value("-since", "a duration such as 2h, or a time such as 14:25 or today"),
+        CommandOption::value(
+            "-since",
+            "a duration such as 2h, or a time such as 14:25 or today",
+        ),
         CommandOption::value("-limit", "show the newest events only (default 100)"),
     ]),
     lists_options: true,
     needs: Needs::Nothing,
     about: "List elections and their causes, stalls and repairs\nWorks without a quorum. Needs all permissions on /.",
-    examples: &[("events --since 12h", "what happened overnight, on all members")],
-    ..Command::extension("events", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    examples: &[(
+        "events --since 12h",
+        "what happened overnight, on all members",
+    )],
+    ..Command::extension("events", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 const COLUMNS: &[Column] = &[
@@ -31,7 +39,9 @@ const COLUMNS: &[Column] = &[
 ];
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let query = Query::new("events").with_options(&arguments, &["limit"]).with_since(&arguments)?;
+    let query = Query::new("events")
+        .with_options(&arguments, &["limit"])
+        .with_since(&arguments)?;
     print(&shell.printer, &query.send_without_session(shell).await?)
 }
 

@@ -18,15 +18,23 @@ use std::io::BufWriter;
 
 pub const EXPORT: Command = Command {
     usage: "[-R] path file",
-    takes: Takes::Options(&[CommandOption::flag("R", "export the subtree as JSON, with ACLs")]),
+    takes: Takes::Options(&[CommandOption::flag(
+        "R",
+        "export the subtree as JSON, with ACLs",
+    )]),
     words: (2, 2),
     lists_options: true,
     about: "Save a node's data, or a subtree as JSON\nThe file - is standard output.",
     examples: &[
         ("export /app/logo logo.png", "save the exact bytes"),
-        ("export -R /app app.json", "save all but ephemeral nodes, one per line"),
+        (
+            "export -R /app app.json",
+            "save all but ephemeral nodes, one per line",
+        ),
     ],
-    ..Command::extension("export", |shell, arguments, _| Box::pin(export(shell, arguments)))
+    ..Command::extension("export", |shell, arguments, _| {
+        Box::pin(export(shell, arguments))
+    })
 };
 
 pub const IMPORT: Command = Command {
@@ -42,9 +50,15 @@ pub const IMPORT: Command = Command {
     ]),
     about: "Load a node's data, or restore an exported subtree\nThe file - is standard input.",
     examples: &[
-        ("import /app/logo logo.png", "replace the data of an existing node"),
+        (
+            "import /app/logo logo.png",
+            "replace the data of an existing node",
+        ),
         ("import -R -n /app app.json", "preview a restore"),
-        ("import -R /copy app.json", "restore at another path; no node is deleted"),
+        (
+            "import -R /copy app.json",
+            "restore at another path; no node is deleted",
+        ),
     ],
     run: |shell, arguments, _| Box::pin(import(shell, arguments)),
     ..EXPORT
@@ -55,14 +69,21 @@ async fn export(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let file = arguments.get(1).expect("it has a file");
     let client = shell.client();
     if !arguments.has("R") {
-        let (data, _) = client.get(&path).await.map_err(|error| failed(client, error))?;
+        let (data, _) = client
+            .get(&path)
+            .await
+            .map_err(|error| failed(client, error))?;
         return files::write(shell, file, |out| out.write_all(&data));
     }
     let mut target = files::Target::open(shell, file)?;
     let wrong = |error| files::unwritable(file, error);
     let mut writer = json::Writer::begin(BufWriter::new(target.out()), &path).map_err(wrong)?;
     // A bar would be drawn into the JSON, or into the output of the program that reads it.
-    let progress = if file == "-" { Progress::hidden() } else { shell.printer.progress("Exporting") };
+    let progress = if file == "-" {
+        Progress::hidden()
+    } else {
+        shell.printer.progress("Exporting")
+    };
     let mut walk = Walk::new(client, &path, WHOLE).reporting(&progress);
     let (mut nodes, mut ephemerals, mut masked) = (0, 0, 0);
     while let Some(node) = walk.next().await.map_err(|error| failed(client, error))? {
@@ -77,8 +98,14 @@ async fn export(shell: &mut Shell, arguments: Arguments) -> Outcome {
     }
     writer.finish().map_err(wrong)?;
     target.finish().map_err(wrong)?;
-    let left_out = if ephemerals > 0 { format!(", without {ephemerals} ephemeral ones") } else { String::new() };
-    shell.printer.err(&format!("nodes written: {nodes}{left_out}\n{NODE_TYPES_NOTE}"));
+    let left_out = if ephemerals > 0 {
+        format!(", without {ephemerals} ephemeral ones")
+    } else {
+        String::new()
+    };
+    shell.printer.err(&format!(
+        "nodes written: {nodes}{left_out}\n{NODE_TYPES_NOTE}"
+    ));
     if masked > 0 {
         shell.printer.err(&format!(
             "warning: the ACLs of {masked} node(s) have masked digests and cannot be restored; \
@@ -105,38 +132,82 @@ async fn import(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let export = json::read(&bytes).map_err(|why| Failure::new(format!("{file}: {why}")))?;
     drop(bytes);
     let printer = &shell.printer;
-    let mode = Mode { is_dry, overwrites: true, is_forced, is_restore: true, ..Mode::default() };
-    let has_masked = !is_forced && export.entries.iter().any(|entry| entry.masked_id().is_some());
+    let mode = Mode {
+        is_dry,
+        overwrites: true,
+        is_forced,
+        is_restore: true,
+        ..Mode::default()
+    };
+    let has_masked = !is_forced
+        && export
+            .entries
+            .iter()
+            .any(|entry| entry.masked_id().is_some());
     if !is_dry && (shell.asks() || has_masked) {
-        let checked =
-            put(&target, &export, Mode { is_dry: true, ..mode }, printer.progress("Checking"), |_, _| {}).await;
-        let advice =
-            if has_masked { "nothing was imported (-f accepts masked digests)" } else { "nothing was imported" };
+        let checked = put(
+            &target,
+            &export,
+            Mode {
+                is_dry: true,
+                ..mode
+            },
+            printer.progress("Checking"),
+            |_, _| {},
+        )
+        .await;
+        let advice = if has_masked {
+            "nothing was imported (-f accepts masked digests)"
+        } else {
+            "nothing was imported"
+        };
         let tally = checked.map_err(|failure| failure.followed_by(advice))?;
-        let question = format!("{} of {} changes overwrite existing nodes.", tally.overwritten, tally.changes);
+        let question = format!(
+            "{} of {} changes overwrite existing nodes.",
+            tally.overwritten, tally.changes
+        );
         if tally.overwritten > 0 && !shell.confirm(&question) {
             return Ok(());
         }
     }
-    let tally = put(&target, &export, mode, printer.progress("Importing"), |path, change| {
-        if is_dry {
-            tell_change(printer, path, change);
-        }
-    })
+    let tally = put(
+        &target,
+        &export,
+        mode,
+        printer.progress("Importing"),
+        |path, change| {
+            if is_dry {
+                tell_change(printer, path, change);
+            }
+        },
+    )
     .await?;
     let done = if is_dry { ", none of them made" } else { "" };
-    printer.err(&format!("nodes read: {}, changes: {}{done}", tally.nodes, tally.changes));
+    printer.err(&format!(
+        "nodes read: {}, changes: {}{done}",
+        tally.nodes, tally.changes
+    ));
     Ok(())
 }
 
 async fn import_data(shell: &Shell, target: &Place, data: &[u8], is_dry: bool) -> Outcome {
     let Place { client, path, .. } = target;
-    let (old, stat) = client.get(path).await.map_err(|error| target.failed(error))?;
-    let change = format!("{path}: {} bytes would replace the current {}.", data.len(), old.len());
+    let (old, stat) = client
+        .get(path)
+        .await
+        .map_err(|error| target.failed(error))?;
+    let change = format!(
+        "{path}: {} bytes would replace the current {}.",
+        data.len(),
+        old.len()
+    );
     if is_dry {
         shell.printer.err(&change);
     } else if old.is_empty() || old == data || shell.confirm(&change) {
-        client.set(path, data, stat.version).await.map_err(|error| target.failed(error))?;
+        client
+            .set(path, data, stat.version)
+            .await
+            .map_err(|error| target.failed(error))?;
     }
     Ok(())
 }
@@ -150,6 +221,9 @@ pub(super) async fn put(
 ) -> Result<Tally, Failure> {
     progress.expect(entries.len());
     let with_counter = |entry: &Entry| (entry.clone(), sequences.get(&entry.path).copied());
-    let mut entries = entries.iter().inspect(|_| progress.advance(1)).map(with_counter);
+    let mut entries = entries
+        .iter()
+        .inspect(|_| progress.advance(1))
+        .map(with_counter);
     write(target, mode, async || Ok(entries.next()), report).await
 }

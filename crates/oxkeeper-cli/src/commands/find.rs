@@ -27,22 +27,34 @@ pub const COMMAND: Command = Command {
         ("find -b 10 /", "the ten largest nodes"),
         ("find -c 10 /", "the ten nodes with the most children"),
     ],
-    ..Command::extension("find", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::extension("find", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let path = place::or_here(shell, arguments.get(0))?;
-    let pattern = arguments.get(1).map(|text| NamePattern::new(text, arguments.has("i")));
+    let pattern = arguments
+        .get(1)
+        .map(|text| NamePattern::new(text, arguments.has("i")));
     let greatest = match (arguments.value("b"), arguments.value("c")) {
         (Some(count), _) => Some((true, number("-b", count)?)),
         (None, Some(count)) => Some((false, number("-c", count)?)),
         (None, None) => None,
     };
-    let mut greatest = greatest.map(|(by_bytes, count): (bool, u32)| (by_bytes, Greatest::new(count as usize)));
+    let mut greatest =
+        greatest.map(|(by_bytes, count): (bool, u32)| (by_bytes, Greatest::new(count as usize)));
     let mut walk = Walk::new(shell.client(), &path, Reads::default());
-    while let Some(node) = walk.next().await.map_err(|error| failed(shell.client(), error))? {
+    while let Some(node) = walk
+        .next()
+        .await
+        .map_err(|error| failed(shell.client(), error))?
+    {
         let is_ephemeral = || crate::subtree::entry::kind(&node.stat).is_none();
-        if pattern.as_ref().is_some_and(|pattern| !pattern.matches(&node.path)) || arguments.has("e") && !is_ephemeral()
+        if pattern
+            .as_ref()
+            .is_some_and(|pattern| !pattern.matches(&node.path))
+            || arguments.has("e") && !is_ephemeral()
         {
             continue;
         }
@@ -50,7 +62,9 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             Some(_) if node.is_denied => {}
             Some((true, greatest)) => greatest.offer(node.stat.data_length.into(), &node),
             Some((false, greatest)) => greatest.offer(node.stat.num_children.into(), &node),
-            None => shell.printer.row(&shell.printer.name(&node.path), || node_fields(&node)),
+            None => shell
+                .printer
+                .row(&shell.printer.name(&node.path), || node_fields(&node)),
         }
         if shell.printer.is_closed() {
             break;
@@ -60,7 +74,11 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         let measure = if by_bytes { "bytes" } else { "children" };
         for (count, path) in greatest.into_sorted() {
             let text = format!("{count:>10}  {}", shell.printer.name(&path));
-            shell.printer.row(&text, || Fields::new().with(measure, count).with("path", path.as_str()));
+            shell.printer.row(&text, || {
+                Fields::new()
+                    .with(measure, count)
+                    .with("path", path.as_str())
+            });
         }
     }
     report_denied(shell, &walk)

@@ -30,20 +30,30 @@ pub const COMMAND: Command = Command {
         ("get /app/config", "print as text"),
         ("get --linearizable /app/config", "never print stale data"),
         ("get -x /app/key", "print as a hex dump"),
-        ("get -o logo.png /app/logo", "save the exact bytes to a file"),
-        ("get -s -w /app", "also print the stat, and watch for the next change"),
+        (
+            "get -o logo.png /app/logo",
+            "save the exact bytes to a file",
+        ),
+        (
+            "get -s -w /app",
+            "also print the stat, and watch for the next change",
+        ),
     ],
     ..Command::zkcli("get", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
     if arguments.len() > 1 {
-        shell.printer.err("'get path [watch]' has been deprecated. Please use 'get [-s] [-w] path' instead.");
+        shell.printer.err(
+            "'get path [watch]' has been deprecated. Please use 'get [-s] [-w] path' instead.",
+        );
         arguments.turn_into_flag(1, "w");
     }
     let path = shell.path(arguments.get(0).expect("it has a path"));
     sync::before_read(shell, &arguments, &path).await?;
-    let (data, stat) = shell.ask(&path, |path| call::get_data(path, arguments.has("w"))).await?;
+    let (data, stat) = shell
+        .ask(&path, |path| call::get_data(path, arguments.has("w")))
+        .await?;
     let is_null = data.is_none();
     let data = data.unwrap_or_default();
     if let Some(file) = arguments.value("o") {
@@ -61,7 +71,9 @@ async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
     } else {
         String::from_utf8_lossy(&data).into_owned()
     };
-    shell.printer.fields(&text, || Fields::new().with("path", &*path).bytes(&data));
+    shell
+        .printer
+        .fields(&text, || Fields::new().with("path", &*path).bytes(&data));
     if arguments.has("s") {
         shell.printer.stat(&stat);
     }

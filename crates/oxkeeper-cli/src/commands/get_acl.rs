@@ -14,15 +14,22 @@ pub const COMMAND: Command = Command {
     takes: Takes::Options(&[CommandOption::flag("s", "stats")]),
     words: (1, 1),
     about: "Print the ACL of a node",
-    examples: &[("getAcl /app", "permissions are c create, d delete, r read, w write, a admin")],
-    ..Command::zkcli("getAcl", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    examples: &[(
+        "getAcl /app",
+        "permissions are c create, d delete, r read, w write, a admin",
+    )],
+    ..Command::zkcli("getAcl", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let path = shell.path(arguments.get(0).expect("it has a path"));
     let (acl, stat) = shell.ask(&path, call::get_acl).await?;
     let entries: Vec<String> = acl.iter().map(acl_text).collect();
-    shell.printer.fields(&print::acl(&acl), || Fields::new().with("path", &*path).with("acl", entries));
+    shell.printer.fields(&print::acl(&acl), || {
+        Fields::new().with("path", &*path).with("acl", entries)
+    });
     if arguments.has("s") {
         shell.printer.stat(&stat);
     }

@@ -13,12 +13,16 @@ pub const COMMAND: Command = Command {
     words: (1, 1),
     about: "Count the descendants of a node",
     examples: &[("getAllChildrenNumber /app", "count at every depth")],
-    ..Command::zkcli("getAllChildrenNumber", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::zkcli("getAllChildrenNumber", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let path = shell.path(arguments.get(0).expect("it has a path"));
     let number = shell.ask(&path, call::get_all_children_number).await?;
-    shell.printer.fields(&number.to_string(), || Fields::new().with("path", &*path).with("count", number));
+    shell.printer.fields(&number.to_string(), || {
+        Fields::new().with("path", &*path).with("count", number)
+    });
     Ok(())
 }

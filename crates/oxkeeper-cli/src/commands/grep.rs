@@ -12,15 +12,26 @@ use crate::terminal::{Colour, escaped};
 
 pub const COMMAND: Command = Command {
     usage: "[-i] [-l] expression [path]",
-    takes: Takes::Options(&[CommandOption::flag("i", "ignore case"), CommandOption::flag("l", "print only the paths")]),
+    takes: Takes::Options(&[
+        CommandOption::flag("i", "ignore case"),
+        CommandOption::flag("l", "print only the paths"),
+    ]),
     words: (1, 2),
     lists_options: true,
     about: "Search node data for a regular expression",
     examples: &[
-        ("grep timeout /app", "print path, line number and text of each match"),
-        ("grep -l -i \"^user *=\" /", "ignore case and print only the paths"),
+        (
+            "grep timeout /app",
+            "print path, line number and text of each match",
+        ),
+        (
+            "grep -l -i \"^user *=\" /",
+            "ignore case and print only the paths",
+        ),
     ],
-    ..Command::extension("grep", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::extension("grep", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
@@ -31,10 +42,24 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         ))
     })?;
     let path = place::or_here(shell, arguments.get(1))?;
-    let mut walk = Walk::new(shell.client(), &path, Reads { data: true, ..Reads::default() });
+    let mut walk = Walk::new(
+        shell.client(),
+        &path,
+        Reads {
+            data: true,
+            ..Reads::default()
+        },
+    );
     let mut is_found = false;
-    while let Some(node) = walk.next().await.map_err(|error| failed(shell.client(), error))? {
-        let name = shell.printer.colours.paint(Colour::Cyan, &shell.printer.name(&node.path));
+    while let Some(node) = walk
+        .next()
+        .await
+        .map_err(|error| failed(shell.client(), error))?
+    {
+        let name = shell
+            .printer
+            .colours
+            .paint(Colour::Cyan, &shell.printer.name(&node.path));
         for hit in hits(&node.data, &wanted) {
             is_found = true;
             let fields = Fields::new().with("path", node.path.as_str());
@@ -43,10 +68,14 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
                     shell.printer.row(&name, || fields);
                     break;
                 }
-                Hit::Line { number, text } => shell.printer.row(&format!("{name}:{number}:{}", escaped(&text)), || {
-                    fields.with("line", number).with("text", text.as_str())
-                }),
-                Hit::Binary => shell.printer.row(&format!("{name}: binary data matches"), || fields),
+                Hit::Line { number, text } => shell
+                    .printer
+                    .row(&format!("{name}:{number}:{}", escaped(&text)), || {
+                        fields.with("line", number).with("text", text.as_str())
+                    }),
+                Hit::Binary => shell
+                    .printer
+                    .row(&format!("{name}: binary data matches"), || fields),
             }
         }
         if shell.printer.is_closed() {
@@ -54,5 +83,9 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         }
     }
     super::common::report_denied(shell, &walk)?;
-    if is_found { Ok(()) } else { Err(Failure::new(format!("no match for '{text}' under {path}"))) }
+    if is_found {
+        Ok(())
+    } else {
+        Err(Failure::new(format!("no match for '{text}' under {path}")))
+    }
 }

@@ -11,7 +11,9 @@ pub const COMMAND: Command = Command {
     needs: Needs::Nothing,
     about: "List the commands, or explain one",
     examples: &[("help create", "print the options and examples of create")],
-    ..Command::extension("help", |shell, arguments, table| Box::pin(run(shell, arguments, table)))
+    ..Command::extension("help", |shell, arguments, table| {
+        Box::pin(run(shell, arguments, table))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments, table: Table) -> Outcome {
@@ -21,7 +23,9 @@ async fn run(shell: &mut Shell, arguments: Arguments, table: Table) -> Outcome {
 
 /// The list of commands, or the help for one.
 pub fn text(table: Table, name: Option<&str>) -> Result<String, Failure> {
-    let Some(name) = name else { return Ok(overview(table)) };
+    let Some(name) = name else {
+        return Ok(overview(table));
+    };
     table
         .find(name)
         .map(explain)
@@ -29,15 +33,29 @@ pub fn text(table: Table, name: Option<&str>) -> Result<String, Failure> {
 }
 
 fn overview(table: Table) -> String {
-    let width = table.iter().map(|command| command.name.len()).max().unwrap_or(0);
-    let lines = table
+    let width = table
         .iter()
-        .map(|command| format!("  {:width$}  {}\n", command.name, command.about.lines().next().unwrap_or_default()));
-    format!("{}\nRun 'help COMMAND' for options and examples.", lines.collect::<String>())
+        .map(|command| command.name.len())
+        .max()
+        .unwrap_or(0);
+    let lines = table.iter().map(|command| {
+        format!(
+            "  {:width$}  {}\n",
+            command.name,
+            command.about.lines().next().unwrap_or_default()
+        )
+    });
+    format!(
+        "{}\nRun 'help COMMAND' for options and examples.",
+        lines.collect::<String>()
+    )
 }
 
 fn explain(command: &Command) -> String {
-    let mut text = format!("{}\n\nUsage: {} {}\n", command.about, command.name, command.usage);
+    let mut text = format!(
+        "{}\n\nUsage: {} {}\n",
+        command.about, command.name, command.usage
+    );
     let options = command.takes.options();
     if !options.is_empty() {
         text += &format!("\n{}", option_list(options));

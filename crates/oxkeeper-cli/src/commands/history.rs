@@ -8,7 +8,9 @@ use crate::shell::Shell;
 pub const COMMAND: Command = Command {
     needs: Needs::Nothing,
     about: "Print the last eleven commands",
-    ..Command::zkcli("history", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::zkcli("history", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 /// The number of lines shown, including this command.

@@ -22,11 +22,16 @@ pub const COMMAND: Command = Command {
     about: "Slow down or block addresses, an identity or a session\n\
             Without arguments, list the limits. Needs all permissions on /.",
     examples: &[
-        ("limit --rate 100 --for 10m 10.0.3.7", "slow one host down; it keeps its sessions"),
+        (
+            "limit --rate 100 --for 10m 10.0.3.7",
+            "slow one host down; it keeps its sessions",
+        ),
         ("limit --block --for 1h digest:ann", "keep one user out"),
         ("limit --remove 10.0.3.7", "lift a limit"),
     ],
-    ..Command::extension("limit", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::extension("limit", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 const COLUMNS: &[Column] = &[
@@ -40,18 +45,35 @@ const COLUMNS: &[Column] = &[
 ];
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let flags = ["block", "remove", "force"].into_iter().filter(|flag| arguments.has(&format!("-{flag}")));
-    let has_options = flags.clone().next().is_some() || arguments.value("-rate").or(arguments.value("-for")).is_some();
+    let flags = ["block", "remove", "force"]
+        .into_iter()
+        .filter(|flag| arguments.has(&format!("-{flag}")));
+    let has_options = flags.clone().next().is_some()
+        || arguments
+            .value("-rate")
+            .or(arguments.value("-for"))
+            .is_some();
     let query = match arguments.get(0) {
-        None if has_options => return Err(Failure::new("name the address, identity or session ID to limit")),
+        None if has_options => {
+            return Err(Failure::new(
+                "name the address, identity or session ID to limit",
+            ));
+        }
         None => Query::new("limits"),
-        Some(target) => flags.fold(Query::new("limit").with("target", target), |query, flag| query.with(flag, true)),
+        Some(target) => flags.fold(Query::new("limit").with("target", target), |query, flag| {
+            query.with(flag, true)
+        }),
     };
-    let result = query.with_options(&arguments, &["rate", "for"]).send(shell).await?;
+    let result = query
+        .with_options(&arguments, &["rate", "for"])
+        .send(shell)
+        .await?;
     match arguments.get(0).filter(|_| rows(&result).is_empty()) {
         Some(target) => {
             let line = format!("{} has no limit now", text(&target.into()));
-            shell.printer.fields(&line, || Fields::new().with("target", target));
+            shell
+                .printer
+                .fields(&line, || Fields::new().with("target", target));
         }
         None => columns::print(&shell.printer, &result, COLUMNS),
     }

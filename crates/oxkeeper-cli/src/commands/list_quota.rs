@@ -13,7 +13,9 @@ pub const COMMAND: Command = Command {
     words: (1, 1),
     about: "Print the quota and usage of a subtree",
     examples: &[("listquota /app", "-1 means no limit")],
-    ..Command::zkcli("listquota", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::zkcli("listquota", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
@@ -24,8 +26,12 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let root = shell.client().root();
     let missing = || Failure::new(format!("quota for {path} does not exist."));
     let limits = quota::read(&root, &limits).await?.ok_or_else(missing)?;
-    shell.printer.out(&format!("Output quota for {path} {limits}"));
-    let used = quota::read(&root, &quota::stats(&full)).await?.ok_or_else(missing)?;
+    shell
+        .printer
+        .out(&format!("Output quota for {path} {limits}"));
+    let used = quota::read(&root, &quota::stats(&full))
+        .await?
+        .ok_or_else(missing)?;
     shell.printer.out(&format!("Output stat for {path} {used}"));
     Ok(())
 }

@@ -13,14 +13,21 @@ pub const COMMAND: Command = Command {
     takes: Takes::Options(&[]),
     words: (1, 1),
     about: "Transfer leadership without disconnecting clients",
-    examples: &[("move-leader 2", "make server 2 the leader; needs all permissions on /")],
-    ..Command::extension("move-leader", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    examples: &[(
+        "move-leader 2",
+        "make server 2 the leader; needs all permissions on /",
+    )],
+    ..Command::extension("move-leader", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let word = arguments.get(0).expect("it has an ID");
     let id: i64 = word.parse().map_err(|_| {
-        Failure::new(format!("The server ID must be a number, got {word:?}. The config command lists the servers."))
+        Failure::new(format!(
+            "The server ID must be a number, got {word:?}. The config command lists the servers."
+        ))
     })?;
     // The server replaces the path of this sync with the result. One without the feature echoes it.
     let request = MoveLeader(ServerId(id)).path();
@@ -30,11 +37,13 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         response = shell.client().call(call::sync(&request)).await;
     }
     let response = response.map_err(|error| Failure::of(error, ""))?;
-    let unsupported =
-        "this server runs ZooKeeper or an older Oxkeeper; stopping the leader starts an ordinary election";
+    let unsupported = "this server runs ZooKeeper or an older Oxkeeper; stopping the leader starts an ordinary election";
     let Err(reason) = MoveLeader::parse_result(&response).unwrap_or(Err(unsupported)) else {
         shell.printer.out(&format!("Server {id} is the leader"));
         return Ok(());
     };
-    Err(Failure::new(format!("Cannot move the leader to server {id}: {}", reason.escape_debug())))
+    Err(Failure::new(format!(
+        "Cannot move the leader to server {id}: {}",
+        reason.escape_debug()
+    )))
 }

@@ -12,7 +12,9 @@ pub const COMMAND: Command = Command {
     needs: Needs::Nothing,
     about: "Set the output format",
     examples: &[("output json", "print one JSON object per result or row")],
-    ..Command::extension("output", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::extension("output", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

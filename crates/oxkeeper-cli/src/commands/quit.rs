@@ -8,12 +8,19 @@ use crate::shell::Shell;
 pub const COMMAND: Command = Command {
     needs: Needs::Nothing,
     about: "Exit with the status of the last command",
-    ..Command::zkcli("quit", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::zkcli("quit", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 /// The name in Unix shells, and in ZooKeeper from 3.10.
-pub const EXIT: Command =
-    Command { name: "exit", origin: Origin::Ours, about: "Same as quit", examples: &[], ..COMMAND };
+pub const EXIT: Command = Command {
+    name: "exit",
+    origin: Origin::Ours,
+    about: "Same as quit",
+    examples: &[],
+    ..COMMAND
+};
 
 async fn run(shell: &mut Shell, _: Arguments) -> Outcome {
     shell.close().await;

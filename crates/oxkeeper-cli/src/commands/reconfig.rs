@@ -13,17 +13,28 @@ pub const COMMAND: Command = Command {
         CommandOption::flag("s", "stats"),
         CommandOption::value("v", "required current config version"),
         CommandOption::value("file", "path of config file to parse for membership"),
-        CommandOption::value("members", "comma-separated list of config strings for non-incremental reconfig"),
-        CommandOption::value("add", "comma-separated list of config strings for new servers"),
+        CommandOption::value(
+            "members",
+            "comma-separated list of config strings for non-incremental reconfig",
+        ),
+        CommandOption::value(
+            "add",
+            "comma-separated list of config strings for new servers",
+        ),
         CommandOption::value("remove", "comma-separated list of server IDs to remove"),
     ]),
     about: "Change the ensemble's membership",
     examples: &[
         ("reconfig -remove 3", "remove server 3"),
         ("reconfig -add server.4=zk4:2888:3888;2181", "add server 4"),
-        ("reconfig -v 100000003 -file new.cfg", "replace the membership, if the configuration is at that version"),
+        (
+            "reconfig -v 100000003 -file new.cfg",
+            "replace the membership, if the configuration is at that version",
+        ),
     ],
-    ..Command::zkcli("reconfig", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::zkcli("reconfig", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
@@ -32,10 +43,21 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     // ZooKeeper's messages name no path here.
     let answer = match &change.members {
         Some(members) => client.reconfig_to(members, change.version).await,
-        None => client.reconfig(change.joining.as_deref(), change.leaving.as_deref(), change.version).await,
+        None => {
+            client
+                .reconfig(
+                    change.joining.as_deref(),
+                    change.leaving.as_deref(),
+                    change.version,
+                )
+                .await
+        }
     };
     let (config, stat) = answer.map_err(|error| Failure::of(error, ""))?;
-    shell.printer.out(&format!("Committed new configuration:\n{}", String::from_utf8_lossy(&config)));
+    shell.printer.out(&format!(
+        "Committed new configuration:\n{}",
+        String::from_utf8_lossy(&config)
+    ));
     if arguments.has("s") {
         shell.printer.stat(&stat);
     }
@@ -55,15 +77,21 @@ impl Change {
     fn read(arguments: &Arguments) -> Result<Change, Failure> {
         let (file, members) = (arguments.value("file"), arguments.value("members"));
         let (joining, leaving) = (arguments.value("add"), arguments.value("remove"));
-        let (is_whole, is_incremental) = (file.or(members).is_some(), joining.or(leaving).is_some());
+        let (is_whole, is_incremental) =
+            (file.or(members).is_some(), joining.or(leaving).is_some());
         let refused = |why: &str| Err(Failure::new(why));
         if !is_whole && !is_incremental {
             return Err(Failure::new(COMMAND.usage()));
         }
-        let version = match arguments.value("v").map(|text| i64::from_str_radix(text, 16)) {
+        let version = match arguments
+            .value("v")
+            .map(|text| i64::from_str_radix(text, 16))
+        {
             None => -1,
             Some(Ok(version)) => version,
-            Some(Err(_)) => return refused("-v must be followed by a long (configuration version)"),
+            Some(Err(_)) => {
+                return refused("-v must be followed by a long (configuration version)");
+            }
         };
         if is_whole && is_incremental {
             return refused(
@@ -71,12 +99,15 @@ impl Change {
             );
         }
         if file.is_some() && members.is_some() {
-            return refused("Can't use -file and -members together (conflicting non-incremental modes)");
+            return refused(
+                "Can't use -file and -members together (conflicting non-incremental modes)",
+            );
         }
         let members = match file {
-            Some(file) => {
-                Some(members_of(file).map_err(|why| Failure::new(format!("Error processing {file}: {why}")))?)
-            }
+            Some(file) => Some(
+                members_of(file)
+                    .map_err(|why| Failure::new(format!("Error processing {file}: {why}")))?,
+            ),
             None => members.map(str::to_lowercase),
         };
         Ok(Change {
@@ -92,12 +123,22 @@ impl Change {
 fn members_of(file: &str) -> Result<String, String> {
     let text = std::fs::read(file).map_err(|error| error.to_string())?;
     let (text, _) = text::decode(&text).map_err(|error| error.to_string())?;
-    let entries = properties::parse(&text).map_err(|bad| format!("line {} has a malformed \\uXXXX", bad.line))?;
-    let entries = entries.iter().map(|entry| (entry.key.as_str(), entry.value.as_str()));
-    let members =
-        Ensemble::from_entries(entries, MemberRules { multi_address: true }).map_err(|error| error.to_string())?;
+    let entries = properties::parse(&text)
+        .map_err(|bad| format!("line {} has a malformed \\uXXXX", bad.line))?;
+    let entries = entries
+        .iter()
+        .map(|entry| (entry.key.as_str(), entry.value.as_str()));
+    let members = Ensemble::from_entries(
+        entries,
+        MemberRules {
+            multi_address: true,
+        },
+    )
+    .map_err(|error| error.to_string())?;
     if members.members().is_empty() {
-        return Err("no servers are listed; expected lines such as server.1=zk1:2888:3888;2181".to_string());
+        return Err(
+            "no servers are listed; expected lines such as server.1=zk1:2888:3888;2181".to_string(),
+        );
     }
     Ok(members.to_string())
 }

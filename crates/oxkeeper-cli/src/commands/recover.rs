@@ -20,10 +20,16 @@ const COMMANDS_MAX: usize = 20;
 pub const COMMAND: Command = Command {
     usage: "[-R | -a] [-n] [-f] path zxid",
     takes: Takes::Options(&[
-        CommandOption::flag("R", "recreate missing nodes of the subtree; change no others"),
+        CommandOption::flag(
+            "R",
+            "recreate missing nodes of the subtree; change no others",
+        ),
         CommandOption::flag("a", "restore the node's ACL instead of its value"),
         CommandOption::flag("n", "only show the changes"),
-        CommandOption::flag("f", "accept a recreated node, masked digests and costly counters"),
+        CommandOption::flag(
+            "f",
+            "accept a recreated node, masked digests and costly counters",
+        ),
     ]),
     words: (2, 2),
     lists_options: true,
@@ -32,30 +38,48 @@ pub const COMMAND: Command = Command {
         ("recover /app/config 0x100000a2f", "undo a set or a delete"),
         ("recover -R /app 0x100000a2f", "undo a deleteall"),
     ],
-    ..Command::extension("recover", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::extension("recover", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let (word, zxid) = (arguments.get(0).expect("it has a path"), arguments.get(1).expect("it has a zxid"));
-    let [is_recursive, restores_acl, is_dry, is_forced] = ["R", "a", "n", "f"].map(|option| arguments.has(option));
+    let (word, zxid) = (
+        arguments.get(0).expect("it has a path"),
+        arguments.get(1).expect("it has a zxid"),
+    );
+    let [is_recursive, restores_acl, is_dry, is_forced] =
+        ["R", "a", "n", "f"].map(|option| arguments.has(option));
     if is_recursive && restores_acl {
         return Err(COMMAND.misused(Failure::new("-R and -a exclude each other")));
     }
-    let query = Query::new("export_before").with_path(shell, word)?.with("recursive", is_recursive).with("zxid", zxid);
-    let (result, target, printer) = (query.scan(shell).await?, place::local(shell, word)?, &shell.printer);
+    let query = Query::new("export_before")
+        .with_path(shell, word)?
+        .with("recursive", is_recursive)
+        .with("zxid", zxid);
+    let (result, target, printer) = (
+        query.scan(shell).await?,
+        place::local(shell, word)?,
+        &shell.printer,
+    );
     let export = json::read(result["export"].as_str().unwrap_or_default().as_bytes());
-    let export = export.map_err(|why| Failure::new(format!("the server's export is invalid: {why}")))?;
+    let export =
+        export.map_err(|why| Failure::new(format!("the server's export is invalid: {why}")))?;
     let current = stat_of(&target, &target.path).await?;
     if current.is_none()
         && let Some(parent) = path::parent(&target.path)
         && stat_of(&target, parent).await?.is_none()
     {
-        return Err(Failure::new(format!("{parent} does not exist; recover it first, as `changes` shows for it")));
+        return Err(Failure::new(format!(
+            "{parent} does not exist; recover it first, as `changes` shows for it"
+        )));
     }
     let is_recreated = |stat: Stat| parse_hex(zxid.trim()).is_some_and(|zxid| stat.czxid.0 >= zxid);
     let refusal = match current {
         None if restores_acl => Some("does not exist; recover it without -a"),
-        Some(stat) if stat.ephemeral_owner != 0 => Some("is now an ephemeral node of a client; see `owner`"),
+        Some(stat) if stat.ephemeral_owner != 0 => {
+            Some("is now an ephemeral node of a client; see `owner`")
+        }
         Some(stat) if is_recreated(stat) && !is_recursive && !is_forced => {
             Some("has been created again since; check its current value, and add -f to replace it")
         }
@@ -65,23 +89,51 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         return Err(Failure::new(format!("{} {why}", target.path)));
     }
     let (keeps_data, keeps_acls) = (is_recursive || restores_acl, !restores_acl);
-    let mode = Mode { is_dry: true, overwrites: true, keeps_data, keeps_acls, is_forced, is_restore: true };
+    let mode = Mode {
+        is_dry: true,
+        overwrites: true,
+        keeps_data,
+        keeps_acls,
+        is_forced,
+        is_restore: true,
+    };
     let report = |path: &str, change: &_| tell_change(printer, path, change);
-    let planned = put(&target, &export, mode, printer.progress("Checking"), |path, change| {
-        if is_dry {
-            report(path, change);
-        }
-    });
-    let mut tally = planned.await.map_err(|failure| failure.followed_by("nothing was changed"))?;
+    let planned = put(
+        &target,
+        &export,
+        mode,
+        printer.progress("Checking"),
+        |path, change| {
+            if is_dry {
+                report(path, change);
+            }
+        },
+    );
+    let mut tally = planned
+        .await
+        .map_err(|failure| failure.followed_by("nothing was changed"))?;
     let kept = match current.filter(|_| is_recursive).and(parse_hex(zxid.trim())) {
         Some(before) => differences(shell, &target, &export, Zxid(before)).await?,
         None => Vec::new(),
     };
     if !is_dry {
         if tally.overwritten > 0 {
-            confirm_overwrite(shell, &target, current, if restores_acl { "ACL" } else { "value" }).await?;
+            confirm_overwrite(
+                shell,
+                &target,
+                current,
+                if restores_acl { "ACL" } else { "value" },
+            )
+            .await?;
         }
-        tally = put(&target, &export, Mode { is_dry, ..mode }, printer.progress("Recovering"), report).await?;
+        tally = put(
+            &target,
+            &export,
+            Mode { is_dry, ..mode },
+            printer.progress("Recovering"),
+            report,
+        )
+        .await?;
     }
     printer.end_answer();
     printer.err(&format!(
@@ -101,7 +153,12 @@ async fn differences(
     export: &json::Export,
     before: Zxid,
 ) -> Result<Vec<String>, Failure> {
-    let mode = Mode { is_dry: true, overwrites: true, is_forced: true, ..Mode::default() };
+    let mode = Mode {
+        is_dry: true,
+        overwrites: true,
+        is_forced: true,
+        ..Mode::default()
+    };
     let (mut values, mut acls, mut lines) = (0, 0, Vec::new());
     let note = |path: &str, change: &Change| {
         let (count, option) = match change {
@@ -114,7 +171,14 @@ async fn differences(
             lines.push(format!("  {}", recover_command(option, path, before)));
         }
     };
-    put(target, export, mode, shell.printer.progress("Comparing"), note).await?;
+    put(
+        target,
+        export,
+        mode,
+        shell.printer.progress("Comparing"),
+        note,
+    )
+    .await?;
     if values + acls > lines.len() {
         lines.push(format!(
             "  and {} more. To restore all, run `oxkeeper changes -R --export-before {before} DATA_DIR PATH >FILE` on a \
@@ -132,19 +196,39 @@ async fn differences(
 }
 
 async fn stat_of(target: &Place, path: &str) -> Result<Option<Stat>, Failure> {
-    target.client.exists(path).await.map_err(|error| target.failed(error))
+    target
+        .client
+        .exists(path)
+        .await
+        .map_err(|error| target.failed(error))
 }
 
 /// Fails if the node is no longer as `seen` once the operator has answered.
-async fn confirm_overwrite(shell: &Shell, target: &Place, seen: Option<Stat>, what: &str) -> Outcome {
-    let (path, versions) = (&target.path, |stat: Option<Stat>| stat.map(|stat| (stat.mzxid, stat.aversion)));
-    let written =
-        seen.map_or(String::new(), |stat| format!(", last written at {} ({})", time_text(stat.mtime), stat.mzxid));
-    if !shell.confirm_on_terminal(&format!("This replaces the current {what} of {path}{written}.")) {
+async fn confirm_overwrite(
+    shell: &Shell,
+    target: &Place,
+    seen: Option<Stat>,
+    what: &str,
+) -> Outcome {
+    let (path, versions) = (&target.path, |stat: Option<Stat>| {
+        stat.map(|stat| (stat.mzxid, stat.aversion))
+    });
+    let written = seen.map_or(String::new(), |stat| {
+        format!(
+            ", last written at {} ({})",
+            time_text(stat.mtime),
+            stat.mzxid
+        )
+    });
+    if !shell.confirm_on_terminal(&format!(
+        "This replaces the current {what} of {path}{written}."
+    )) {
         return Err(Failure::new("nothing was changed"));
     }
     if versions(stat_of(target, path).await?) != versions(seen) {
-        return Err(Failure::new(format!("another client has just changed {path}; nothing was changed")));
+        return Err(Failure::new(format!(
+            "another client has just changed {path}; nothing was changed"
+        )));
     }
     Ok(())
 }

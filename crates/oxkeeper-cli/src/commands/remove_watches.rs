@@ -21,8 +21,13 @@ pub const COMMAND: Command = Command {
     ]),
     words: (1, 1),
     about: "Remove this session's watches from a node",
-    examples: &[("removewatches /app", "remove all watches"), ("removewatches /app -d", "remove data watches")],
-    ..Command::zkcli("removewatches", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    examples: &[
+        ("removewatches /app", "remove all watches"),
+        ("removewatches /app -d", "remove data watches"),
+    ],
+    ..Command::zkcli("removewatches", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 /// The watcher type that matches all watches.
@@ -40,7 +45,10 @@ const TYPES: &[(&str, i32, &[WatchKind])] = &[
 const EVENTS: &[(&str, &[WatchKind])] = &[
     ("ChildWatchRemoved", &[WatchKind::Child]),
     ("DataWatchRemoved", &[WatchKind::Data, WatchKind::Exist]),
-    ("PersistentWatchRemoved", &[WatchKind::Persistent, WatchKind::Recursive]),
+    (
+        "PersistentWatchRemoved",
+        &[WatchKind::Persistent, WatchKind::Recursive],
+    ),
 ];
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
@@ -48,12 +56,21 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let (watcher_type, kinds) = TYPES
         .iter()
         .find(|(option, ..)| arguments.has(option))
-        .map_or((ANY, &WatchKind::ALL[..]), |(_, watcher_type, kinds)| (*watcher_type, *kinds));
+        .map_or((ANY, &WatchKind::ALL[..]), |(_, watcher_type, kinds)| {
+            (*watcher_type, *kinds)
+        });
     check_path(&path, false)?;
     let client = shell.client().clone();
-    let mut there = client.watches_at(&path).map_err(|error| Failure::of(error, &path))?;
+    let mut there = client
+        .watches_at(&path)
+        .map_err(|error| Failure::of(error, &path))?;
     there.retain(|kind| kinds.contains(kind));
-    let answer = client.call(call::remove_watches(&server_path(&client, &path)?, watcher_type)).await;
+    let answer = client
+        .call(call::remove_watches(
+            &server_path(&client, &path)?,
+            watcher_type,
+        ))
+        .await;
     let mut state = "SyncConnected";
     if there.is_empty() {
         return Err(Failure::new(keeper_error(ErrorCode::NoWatcher, &path)));
@@ -62,15 +79,18 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         if !arguments.has("l") {
             return Err(Failure::of(error, &path));
         }
-        if client.forget_watches(&path, watcher_type).is_ok() && !client.current_state().is_connected() {
+        if client.forget_watches(&path, watcher_type).is_ok()
+            && !client.current_state().is_connected()
+        {
             state = "Disconnected";
         }
     }
     for (event, kinds) in EVENTS {
         if there.iter().any(|kind| kinds.contains(kind)) {
-            shell.printer.event(&print::watched_event(state, event, &path, print::NO_ZXID), || {
-                Fields::new().with("event", *event).with("path", &*path)
-            });
+            shell.printer.event(
+                &print::watched_event(state, event, &path, print::NO_ZXID),
+                || Fields::new().with("event", *event).with("path", &*path),
+            );
         }
     }
     Ok(())

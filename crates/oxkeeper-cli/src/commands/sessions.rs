@@ -19,8 +19,13 @@ pub const SESSIONS: Command = Command {
     words: (0, 1),
     lists_options: true,
     about: "List the sessions on all members\nThe text filters by ID, address or identity. Needs all permissions on /.",
-    examples: &[("sessions 10.0.3.7", "the sessions of one host"), ("sessions --sort watches", "most watches first")],
-    ..Command::extension("sessions", |shell, arguments, _| Box::pin(sessions(shell, arguments)))
+    examples: &[
+        ("sessions 10.0.3.7", "the sessions of one host"),
+        ("sessions --sort watches", "most watches first"),
+    ],
+    ..Command::extension("sessions", |shell, arguments, _| {
+        Box::pin(sessions(shell, arguments))
+    })
 };
 
 pub const SESSION: Command = Command {
@@ -28,8 +33,13 @@ pub const SESSION: Command = Command {
     takes: Takes::Words,
     words: (1, 1),
     about: "Show a session's client, ephemeral nodes and watches\nNeeds all permissions on /.",
-    examples: &[("session 0x100000a1b2c0000", "the ID as `sessions` or `stat` shows it")],
-    ..Command::extension("session", |shell, arguments, _| Box::pin(session(shell, arguments)))
+    examples: &[(
+        "session 0x100000a1b2c0000",
+        "the ID as `sessions` or `stat` shows it",
+    )],
+    ..Command::extension("session", |shell, arguments, _| {
+        Box::pin(session(shell, arguments))
+    })
 };
 
 pub const OWNER: Command = Command {
@@ -38,8 +48,13 @@ pub const OWNER: Command = Command {
     words: (1, 1),
     lists_options: true,
     about: "Show who holds a lock or ephemeral node, and who waits\nNeeds all permissions on /.",
-    examples: &[("owner /locks/billing", "the holder, then the waiters in order")],
-    ..Command::extension("owner", |shell, arguments, _| Box::pin(owner(shell, arguments)))
+    examples: &[(
+        "owner /locks/billing",
+        "the holder, then the waiters in order",
+    )],
+    ..Command::extension("owner", |shell, arguments, _| {
+        Box::pin(owner(shell, arguments))
+    })
 };
 
 pub const KILL: Command = Command {
@@ -49,8 +64,13 @@ pub const KILL: Command = Command {
     lists_options: true,
     about: "Expire a session, which deletes its ephemeral nodes\n\
             Its client may still be working under a lock. Needs all permissions on /.",
-    examples: &[("kill-session 0x100000a1b2c0000", "release that session's locks")],
-    ..Command::extension("kill-session", |shell, arguments, _| Box::pin(kill(shell, arguments)))
+    examples: &[(
+        "kill-session 0x100000a1b2c0000",
+        "release that session's locks",
+    )],
+    ..Command::extension("kill-session", |shell, arguments, _| {
+        Box::pin(kill(shell, arguments))
+    })
 };
 
 const COLUMNS: &[Column] = &[
@@ -79,18 +99,32 @@ const OWNER_COLUMNS: &[Column] = &[
 
 async fn sessions(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let query = Query::new("sessions").with("q", arguments.get(0).unwrap_or_default());
-    let result = query.with_options(&arguments, &["sort", "limit"]).send(shell).await?;
+    let result = query
+        .with_options(&arguments, &["sort", "limit"])
+        .send(shell)
+        .await?;
     columns::print(&shell.printer, &result, COLUMNS);
-    if let Some(total) = result["total"].as_u64().filter(|total| *total > rows(&result).len() as u64) {
-        shell.printer.err(&format!("note: showing {} of {total} sessions; see --limit", rows(&result).len()));
+    if let Some(total) = result["total"]
+        .as_u64()
+        .filter(|total| *total > rows(&result).len() as u64)
+    {
+        shell.printer.err(&format!(
+            "note: showing {} of {total} sessions; see --limit",
+            rows(&result).len()
+        ));
     }
     incident::finish(&shell.printer, &result)
 }
 
 async fn session(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let result = Query::new("session").with("id", arguments.get(0).expect("it has an ID")).send(shell).await?;
+    let result = Query::new("session")
+        .with("id", arguments.get(0).expect("it has an ID"))
+        .send(shell)
+        .await?;
     let row = &result["rows"][0];
-    shell.printer.fields(&describe(row), || Fields::of_object(row));
+    shell
+        .printer
+        .fields(&describe(row), || Fields::of_object(row));
     incident::finish(&shell.printer, &result)
 }
 
@@ -103,14 +137,23 @@ fn describe(row: &Value) -> String {
             "watches" => &row["watched_paths"],
             _ => continue,
         };
-        lines.extend(paths.as_array().into_iter().flatten().map(|path| format!("{:12}{}", "", text(path))));
+        lines.extend(
+            paths
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(|path| format!("{:12}{}", "", text(path))),
+        );
     }
     lines.join("\n")
 }
 
 async fn owner(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let query = Query::new("owner").with_path(shell, arguments.get(0).expect("it has a path"))?;
-    let result = query.with_options(&arguments, &["limit"]).send(shell).await?;
+    let result = query
+        .with_options(&arguments, &["limit"])
+        .send(shell)
+        .await?;
     if !rows(&result).is_empty() {
         columns::print(&shell.printer, &result, OWNER_COLUMNS);
     }
@@ -128,11 +171,15 @@ async fn kill(shell: &mut Shell, arguments: Arguments) -> Outcome {
             return Err(Failure::new("the session was left open"));
         }
     }
-    let result = Query::new("kill_session").with("id", id).send(shell).await?;
+    let result = Query::new("kill_session")
+        .with("id", id)
+        .send(shell)
+        .await?;
     let row = &result["rows"][0];
     let [id, address, count] = ["session", "address", "ephemerals"].map(|field| text(&row[field]));
-    shell.printer.fields(&format!("Ended session {id} (address {address}, ephemeral nodes: {count})"), || {
-        Fields::of_object(row)
-    });
+    shell.printer.fields(
+        &format!("Ended session {id} (address {address}, ephemeral nodes: {count})"),
+        || Fields::of_object(row),
+    );
     incident::finish(&shell.printer, &result)
 }

@@ -21,10 +21,16 @@ pub const COMMAND: Command = Command {
     lists_options: true,
     about: "Set the data of a node",
     examples: &[
-        ("set /app/motto \"two words\"", "quote data that contains spaces"),
+        (
+            "set /app/motto \"two words\"",
+            "quote data that contains spaces",
+        ),
         ("set /app/count 5 -v 4", "only if the node is at version 4"),
         ("set /app/key aGVsbG8= -b", "binary data as base64"),
-        ("set /app/logo @logo.png", "read a file; write @@ for a literal @ (not as zkCli.sh)"),
+        (
+            "set /app/logo @logo.png",
+            "read a file; write @@ for a literal @ (not as zkCli.sh)",
+        ),
         ("set /app/config -", "read standard input (not as zkCli.sh)"),
     ],
     ..Command::zkcli("set", |shell, arguments, _| Box::pin(run(shell, arguments)))
@@ -34,7 +40,9 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let data = data(shell, &arguments)?;
     let version = version(arguments.value("v"))?;
     let path = shell.path(arguments.get(0).expect("it has a path"));
-    let stat = shell.ask(&path, |path| call::set_data(path, Some(&data), version)).await?;
+    let stat = shell
+        .ask(&path, |path| call::set_data(path, Some(&data), version))
+        .await?;
     if arguments.has("s") {
         shell.printer.stat(&stat);
     }
@@ -45,15 +53,18 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 pub fn data(shell: &Shell, arguments: &Arguments) -> Result<Vec<u8>, Failure> {
     let given = arguments.get(1).expect("it has data");
     match given.strip_prefix('@') {
-        _ if arguments.has("b") => {
-            STANDARD.decode(given).map_err(|error| Failure::new(format!("'{given}' is not base64: {error}")))
-        }
+        _ if arguments.has("b") => STANDARD
+            .decode(given)
+            .map_err(|error| Failure::new(format!("'{given}' is not base64: {error}"))),
         _ if shell.options.is_zkcli => Ok(given.as_bytes().to_vec()),
         _ if given == "-" => files::read(shell, "-"),
         // So that text can begin with it.
         Some(text) if text.starts_with('@') => Ok(text.as_bytes().to_vec()),
-        Some(file) if !file.is_empty() => files::read(shell, file)
-            .map_err(|failure| Failure::new(format!("{failure}; to store the text '{given}', write '@{given}'"))),
+        Some(file) if !file.is_empty() => files::read(shell, file).map_err(|failure| {
+            Failure::new(format!(
+                "{failure}; to store the text '{given}', write '@{given}'"
+            ))
+        }),
         _ => Ok(given.as_bytes().to_vec()),
     }
 }

@@ -19,10 +19,18 @@ pub const COMMAND: Command = Command {
     words: (2, 2),
     about: "Set the ACL of a node",
     examples: &[
-        ("setAcl /app world:anyone:r", "make the node read-only for everyone"),
-        ("setAcl -R /app auth::cdrwa", "restrict the subtree to this session's authenticated identities"),
+        (
+            "setAcl /app world:anyone:r",
+            "make the node read-only for everyone",
+        ),
+        (
+            "setAcl -R /app auth::cdrwa",
+            "restrict the subtree to this session's authenticated identities",
+        ),
     ],
-    ..Command::zkcli("setAcl", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::zkcli("setAcl", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
@@ -36,7 +44,9 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     if arguments.has("R") {
         return below(shell, &path, &acl, version).await;
     }
-    let stat = shell.ask(&path, |path| call::set_acl(path, &acl, version)).await?;
+    let stat = shell
+        .ask(&path, |path| call::set_acl(path, &acl, version))
+        .await?;
     if arguments.has("s") {
         shell.printer.stat(&stat);
     }
@@ -47,7 +57,10 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 async fn below(shell: &Shell, path: &str, acl: &[Acl], version: i32) -> Outcome {
     let mut refused = 0;
     visit(shell.client(), path, false, async |node: &str| {
-        if let Err(failure) = shell.ask(node, |path| call::set_acl(path, acl, version)).await {
+        if let Err(failure) = shell
+            .ask(node, |path| call::set_acl(path, acl, version))
+            .await
+        {
             shell.printer.err(&failure.message);
             refused += 1;
         }
@@ -55,7 +68,9 @@ async fn below(shell: &Shell, path: &str, acl: &[Acl], version: i32) -> Outcome 
     })
     .await?;
     if refused > 0 {
-        return Err(Failure::new(format!("could not set the ACL of {refused} node(s) under {path}")));
+        return Err(Failure::new(format!(
+            "could not set the ACL of {refused} node(s) under {path}"
+        )));
     }
     Ok(())
 }

@@ -25,10 +25,18 @@ pub const COMMAND: Command = Command {
     words: (1, 1),
     about: "Limit the nodes or bytes in a subtree",
     examples: &[
-        ("setquota -n 1000 /app", "soft limit: the server logs a warning above 1000 nodes"),
-        ("setquota -B 1000000 /app", "hard limit: with enforceQuota, writes beyond 1 MB are rejected"),
+        (
+            "setquota -n 1000 /app",
+            "soft limit: the server logs a warning above 1000 nodes",
+        ),
+        (
+            "setquota -B 1000000 /app",
+            "hard limit: with enforceQuota, writes beyond 1 MB are rejected",
+        ),
     ],
-    ..Command::zkcli("setquota", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::zkcli("setquota", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 /// The text of a quota without limits, and of usage that the server has not counted yet.
@@ -40,7 +48,9 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let limit = Limit::read(shell, &arguments)?;
     let full = server_path(shell.client(), &path)?;
     if full.starts_with(QUOTA) {
-        return Err(Failure::new(format!("cannot set a quota under the path: {QUOTA}")));
+        return Err(Failure::new(format!(
+            "cannot set a quota under the path: {QUOTA}"
+        )));
     }
     if full == "/" {
         return Err(Failure::new(
@@ -57,7 +67,9 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let limits = match quota::read(&root, &limits_node).await? {
         Some(limits) => {
             let limits = limit.put(limits);
-            root.set(&limits_node, limits.to_string(), -1).await.map_err(failed)?;
+            root.set(&limits_node, limits.to_string(), -1)
+                .await
+                .map_err(failed)?;
             limits
         }
         None => {
@@ -78,17 +90,28 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 /// Whichever member leads decides, so all need the setting.
 async fn warn_unless_enforced(shell: &Shell) {
     let status = Query::new("status").send(shell).await.unwrap_or_default();
-    let with = |value: Value| rows(&status).iter().filter(move |row| row["enforce_quota"] == value);
+    let with = |value: Value| {
+        rows(&status)
+            .iter()
+            .filter(move |row| row["enforce_quota"] == value)
+    };
     let lacking = Vec::from_iter(with(false.into()).map(|row| row["server"].to_string()));
     let advice = "hard limits apply only with enforceQuota=true on all servers";
     if !lacking.is_empty() {
-        let servers =
-            if rows(&status).len() > 1 { format!(" on server {}", lacking.join(", ")) } else { String::new() };
-        shell.printer.err(&format!("warning: enforceQuota is off{servers}; {advice}"));
+        let servers = if rows(&status).len() > 1 {
+            format!(" on server {}", lacking.join(", "))
+        } else {
+            String::new()
+        };
+        shell
+            .printer
+            .err(&format!("warning: enforceQuota is off{servers}; {advice}"));
     } else if (rows(&status).is_empty() || with(Value::Null).count() > 0)
         && (shell.is_interactive || shell.is_native_command())
     {
-        shell.printer.err(&format!("note: {advice}, which could not be checked"));
+        shell
+            .printer
+            .err(&format!("note: {advice}, which could not be checked"));
     }
 }
 
@@ -111,14 +134,23 @@ impl Limit {
             .find_map(|(option, set, counts)| Some((arguments.value(option)?, set, counts)))
             .expect("one of them is required");
         // A number of nodes is an int for ZooKeeper.
-        let value = text.parse::<i64>().ok().filter(|value| !counts || i32::try_from(*value).is_ok());
+        let value = text
+            .parse::<i64>()
+            .ok()
+            .filter(|value| !counts || i32::try_from(*value).is_ok());
         match value {
-            None if shell.is_interactive || shell.is_native_command() => {
-                Err(Failure::new(format!("'{text}' is not a valid limit: expected a number, such as 1000")))
+            None if shell.is_interactive || shell.is_native_command() => Err(Failure::new(
+                format!("'{text}' is not a valid limit: expected a number, such as 1000"),
+            )),
+            None => Err(Failure::new(
+                "NumberFormatException happens when parsing the option value",
+            )),
+            Some(value) if counts && value <= 0 => {
+                Err(Failure::new("the num quota must be greater than zero"))
             }
-            None => Err(Failure::new("NumberFormatException happens when parsing the option value")),
-            Some(value) if counts && value <= 0 => Err(Failure::new("the num quota must be greater than zero")),
-            Some(value) if value < 0 => Err(Failure::new("the bytes quota must be greater than or equal to zero")),
+            Some(value) if value < 0 => Err(Failure::new(
+                "the bytes quota must be greater than or equal to zero",
+            )),
             Some(value) => Ok(Limit { set, value }),
         }
     }
@@ -133,19 +165,31 @@ async fn check_relatives(root: &Client, full: &str, path: &str) -> Outcome {
     let mut ancestor = parent(full);
     while let Some(above) = ancestor.filter(|above| *above != "/") {
         if quota::read(root, &quota::limits(above)).await?.is_some() {
-            return Err(Failure::new(format!("{path} has a parent {above} which has a quota")));
+            return Err(Failure::new(format!(
+                "{path} has a parent {above} which has a quota"
+            )));
         }
         ancestor = parent(above);
     }
     let own = quota::node(full);
-    if root.exists(&own).await.map_err(|error| Failure::of(error, path))?.is_none() {
+    if root
+        .exists(&own)
+        .await
+        .map_err(|error| Failure::of(error, path))?
+        .is_none()
+    {
         return Ok(());
     }
     visit(root, &own, false, async |node: &str| {
-        match node.strip_suffix(QUOTA_LIMITS_NODE).map(|node| node.trim_end_matches('/')) {
+        match node
+            .strip_suffix(QUOTA_LIMITS_NODE)
+            .map(|node| node.trim_end_matches('/'))
+        {
             Some(below) if below != own => {
                 let child = quota::subject(below);
-                Err(Failure::new(format!("{path} has a child {child} which has a quota")))
+                Err(Failure::new(format!(
+                    "{path} has a child {child} which has a quota"
+                )))
             }
             _ => Ok(()),
         }
@@ -155,11 +199,33 @@ async fn check_relatives(root: &Client, full: &str, path: &str) -> Outcome {
 
 /// Creates a node and what is missing above it.
 async fn create(root: &Client, node: &str, data: &[u8]) -> Outcome {
-    let slashes = node.char_indices().skip(1).filter(|(_, c)| *c == '/').map(|(at, _)| &node[..at]);
+    let slashes = node
+        .char_indices()
+        .skip(1)
+        .filter(|(_, c)| *c == '/')
+        .map(|(at, _)| &node[..at]);
     for above in slashes {
-        made(root.call(call::create(above, None, &open_acl(), CreateMode::Persistent)).await, above)?;
+        made(
+            root.call(call::create(
+                above,
+                None,
+                &open_acl(),
+                CreateMode::Persistent,
+            ))
+            .await,
+            above,
+        )?;
     }
-    made(root.call(call::create(node, Some(data), &open_acl(), CreateMode::Persistent)).await, node)
+    made(
+        root.call(call::create(
+            node,
+            Some(data),
+            &open_acl(),
+            CreateMode::Persistent,
+        ))
+        .await,
+        node,
+    )
 }
 
 fn made(answer: Result<String, ClientError>, node: &str) -> Outcome {
@@ -171,15 +237,18 @@ fn made(answer: Result<String, ClientError>, node: &str) -> Outcome {
 
 /// Warns if the usage already exceeds a limit.
 fn warn(shell: &Shell, limits: &StatsTrack, used: &StatsTrack) {
-    let exceeds = |soft: i64, hard: i64, used: i64| (soft > -1 && soft < used) || (hard > -1 && hard < used);
+    let exceeds =
+        |soft: i64, hard: i64, used: i64| (soft > -1 && soft < used) || (hard > -1 && hard < used);
     if exceeds(limits.count(), limits.count_hard_limit(), used.count()) {
-        shell
-            .printer
-            .out(&format!("[Warning]: the count quota you create is less than the existing count:{}", used.count()));
+        shell.printer.out(&format!(
+            "[Warning]: the count quota you create is less than the existing count:{}",
+            used.count()
+        ));
     }
     if exceeds(limits.bytes(), limits.bytes_hard_limit(), used.bytes()) {
-        shell
-            .printer
-            .out(&format!("[Warning]: the bytes quota you create is less than the existing bytes:{}", used.bytes()));
+        shell.printer.out(&format!(
+            "[Warning]: the bytes quota you create is less than the existing bytes:{}",
+            used.bytes()
+        ));
     }
 }

@@ -15,15 +15,33 @@ use std::collections::BTreeSet;
 pub const STATUS: Command = Command {
     needs: Needs::Nothing,
     about: "Print the state of each server in the connect string\nExits with status 1 if any of them is not serving, and warns of other\nmembers that are not. Works without a quorum.",
-    examples: &[("status", "print ID, mode, zxid, lag, latency, connections, nodes and version")],
-    ..Command::extension("status", |shell, arguments, _| Box::pin(status(shell, arguments)))
+    examples: &[(
+        "status",
+        "print ID, mode, zxid, lag, latency, connections, nodes and version",
+    )],
+    ..Command::extension("status", |shell, arguments, _| {
+        Box::pin(status(shell, arguments))
+    })
 };
 
-const HEAD: [&str; 11] =
-    ["server", "id", "mode", "zxid", "lag", "latency ms", "requests/s", "connections", "znodes", "watches", "version"];
+const HEAD: [&str; 11] = [
+    "server",
+    "id",
+    "mode",
+    "zxid",
+    "lag",
+    "latency ms",
+    "requests/s",
+    "connections",
+    "znodes",
+    "watches",
+    "version",
+];
 /// For terminals that are too narrow for [`HEAD`].
-const COMPACT_HEAD: [&str; 11] =
-    ["server", "id", "mode", "zxid", "lag", "avg ms", "req/s", "conns", "znodes", "watches", "version"];
+const COMPACT_HEAD: [&str; 11] = [
+    "server", "id", "mode", "zxid", "lag", "avg ms", "req/s", "conns", "znodes", "watches",
+    "version",
+];
 const MODE: usize = 2;
 const LATENCY: usize = 5;
 const RATE: usize = 6;
@@ -38,8 +56,12 @@ async fn query(shell: &Shell, before: &[Report]) -> Result<Vec<Report>, Failure>
             && matches!(answer.mode.as_str(), "leader" | "follower" | "observer")
         {
             (answer.id, answer.members) = match before.get(at).map(|report| &report.answer) {
-                Some(Ok(earlier)) if earlier.mode == answer.mode => (earlier.id, earlier.members.clone()),
-                _ => server_id::query(shell, &report.server).await.unwrap_or_default(),
+                Some(Ok(earlier)) if earlier.mode == answer.mode => {
+                    (earlier.id, earlier.members.clone())
+                }
+                _ => server_id::query(shell, &report.server)
+                    .await
+                    .unwrap_or_default(),
             };
         }
     }
@@ -51,24 +73,45 @@ async fn status(shell: &mut Shell, _: Arguments) -> Outcome {
     show(shell, &reports, None);
     shell.printer.end_answer();
     for report in &reports {
-        if let Ok(Answer { warning: Some(warning), .. }) = &report.answer {
-            shell.printer.err(&escaped(&format!("warning: {}: {warning}", report.server)));
+        if let Ok(Answer {
+            warning: Some(warning),
+            ..
+        }) = &report.answer
+        {
+            shell
+                .printer
+                .err(&escaped(&format!("warning: {}: {warning}", report.server)));
         }
     }
     warn_of_members(shell, &reports).await;
-    let silent = reports.iter().filter(|report| report.answer.is_err()).count();
+    let silent = reports
+        .iter()
+        .filter(|report| report.answer.is_err())
+        .count();
     match silent {
         0 => Ok(()),
-        _ => Err(Failure::new(format!("{silent} of {} servers are not serving", reports.len()))),
+        _ => Err(Failure::new(format!(
+            "{silent} of {} servers are not serving",
+            reports.len()
+        ))),
     }
 }
 
 /// Covers the members that the table does not show as serving.
 async fn warn_of_members(shell: &Shell, reports: &[Report]) {
-    let answers = || reports.iter().filter_map(|report| report.answer.as_ref().ok());
+    let answers = || {
+        reports
+            .iter()
+            .filter_map(|report| report.answer.as_ref().ok())
+    };
     let members = BTreeSet::from_iter(answers().flat_map(|answer| &answer.members));
-    let unseen = Vec::from_iter(members.iter().filter(|id| answers().all(|answer| answer.id != Some(***id))));
-    let is_covered = unseen.is_empty() && !members.is_empty() || answers().any(|answer| answer.mode == "standalone");
+    let unseen = Vec::from_iter(
+        members
+            .iter()
+            .filter(|id| answers().all(|answer| answer.id != Some(***id))),
+    );
+    let is_covered = unseen.is_empty() && !members.is_empty()
+        || answers().any(|answer| answer.mode == "standalone");
     if is_covered && answers().count() == reports.len() {
         return;
     }
@@ -128,7 +171,10 @@ fn show(shell: &Shell, reports: &[Report], before: Option<&[Report]>) {
                 .with("zxid", format!("0x{:x}", answer.zxid))
                 .with("lag", behind(answer, reports))
                 .with("latency_ms", answer.latency.as_str())
-                .with("requests_per_second", requests_per_second(report, at, before))
+                .with(
+                    "requests_per_second",
+                    requests_per_second(report, at, before),
+                )
                 .with("connections", answer.connections)
                 .with("znodes", answer.znodes)
                 .with("watches", answer.watches)
@@ -147,21 +193,31 @@ fn table(shell: &Shell, reports: &[Report], before: Option<&[Report]>) -> String
             Err(why) => vec![server, escaped(why)],
             Ok(answer) => vec![
                 server,
-                answer.id.map_or_else(|| "-".to_owned(), |id| id.to_string()),
+                answer
+                    .id
+                    .map_or_else(|| "-".to_owned(), |id| id.to_string()),
                 answer.mode.clone(),
                 format!("0x{:x}", answer.zxid),
                 behind(answer, reports).to_string(),
                 answer.latency.clone(),
-                requests_per_second(report, at, before).map_or_else(|| "-".to_owned(), |rate| format!("{rate:.0}")),
+                requests_per_second(report, at, before)
+                    .map_or_else(|| "-".to_owned(), |rate| format!("{rate:.0}")),
                 answer.connections.to_string(),
                 answer.znodes.to_string(),
-                answer.watches.map_or_else(|| "-".to_owned(), |count| count.to_string()),
+                answer
+                    .watches
+                    .map_or_else(|| "-".to_owned(), |count| count.to_string()),
                 escaped(&answer.product),
             ],
         });
     }
     let least_useful = if before.is_some() { VERSION } else { RATE };
-    fit(shell.printer.colours, rows, least_useful, crate::terminal::columns().unwrap_or(usize::MAX))
+    fit(
+        shell.printer.colours,
+        rows,
+        least_useful,
+        crate::terminal::columns().unwrap_or(usize::MAX),
+    )
 }
 
 /// The full table if it fits. Otherwise a compact one: short headings, only the mean latency, and no `optional` column.
@@ -173,17 +229,34 @@ fn fit(colours: Colours, mut rows: Vec<Vec<String>>, optional: usize, width_max:
     }
     rows[0] = COMPACT_HEAD.map(str::to_owned).to_vec();
     for row in rows.iter_mut().filter(|row| row.len() == HEAD.len()) {
-        if let Some(mean) = row[LATENCY].split('/').nth(1).and_then(|mean| mean.parse::<f64>().ok()) {
+        if let Some(mean) = row[LATENCY]
+            .split('/')
+            .nth(1)
+            .and_then(|mean| mean.parse::<f64>().ok())
+        {
             row[LATENCY] = format!("{mean:.1}");
         }
     }
     let without = |dropped: &[usize]| {
-        let kept =
-            |row: &Vec<String>| (0..row.len()).filter(|at| !dropped.contains(at)).map(|at| row[at].clone()).collect();
-        columns(colours, &rows.iter().map(kept).collect::<Vec<_>>(), " ", width_max)
+        let kept = |row: &Vec<String>| {
+            (0..row.len())
+                .filter(|at| !dropped.contains(at))
+                .map(|at| row[at].clone())
+                .collect()
+        };
+        columns(
+            colours,
+            &rows.iter().map(kept).collect::<Vec<_>>(),
+            " ",
+            width_max,
+        )
     };
     let (compact, minimal) = (without(&[optional]), without(&[optional, WATCHES]));
-    if minimal.lines().count() == rows.len() && compact.lines().count() > rows.len() { minimal } else { compact }
+    if minimal.lines().count() == rows.len() && compact.lines().count() > rows.len() {
+        minimal
+    } else {
+        compact
+    }
 }
 
 fn requests_per_second(report: &Report, at: usize, before: Option<&[Report]>) -> Option<f64> {
@@ -192,17 +265,34 @@ fn requests_per_second(report: &Report, at: usize, before: Option<&[Report]>) ->
 
 /// How many transactions a server lags. In an older epoch, it lacks at least those of the newest epoch.
 fn behind(answer: &Answer, reports: &[Report]) -> i64 {
-    let zxids = reports.iter().filter_map(|report| report.answer.as_ref().ok()).map(|answer| answer.zxid);
+    let zxids = reports
+        .iter()
+        .filter_map(|report| report.answer.as_ref().ok())
+        .map(|answer| answer.zxid);
     let (zxid, newest) = (answer.zxid, zxids.max().unwrap_or(answer.zxid));
-    if zxid >> 32 == newest >> 32 { newest - zxid } else { newest & 0xffff_ffff }
+    if zxid >> 32 == newest >> 32 {
+        newest - zxid
+    } else {
+        newest & 0xffff_ffff
+    }
 }
 
 /// Aligns the cells; a shorter row ends in free text. Columns beyond `width_max` continue in further tables, each of
 /// which repeats the first column.
 fn columns(colours: Colours, rows: &[Vec<String>], gap: &str, width_max: usize) -> String {
     let is_full = |row: &&Vec<String>| row.len() == rows[0].len();
-    let width = |at: usize| rows.iter().filter(is_full).map(|row| row[at].chars().count()).max().unwrap_or(0);
-    let first = rows.iter().map(|row| row[0].chars().count()).max().unwrap_or(0);
+    let width = |at: usize| {
+        rows.iter()
+            .filter(is_full)
+            .map(|row| row[at].chars().count())
+            .max()
+            .unwrap_or(0)
+    };
+    let first = rows
+        .iter()
+        .map(|row| row[0].chars().count())
+        .max()
+        .unwrap_or(0);
     let (mut lines, mut from) = (Vec::new(), 1);
     while from < rows[0].len() {
         let (mut to, mut used) = (from, first);
@@ -213,7 +303,8 @@ fn columns(colours: Colours, rows: &[Vec<String>], gap: &str, width_max: usize) 
         for (at, row) in rows.iter().enumerate() {
             let mut line = format!("{:first$}", row[0]);
             if is_full(&row) {
-                (from..to).for_each(|at| line += &format!("{gap}{:width$}", row[at], width = width(at)));
+                (from..to)
+                    .for_each(|at| line += &format!("{gap}{:width$}", row[at], width = width(at)));
             } else if from == 1 {
                 line += &format!("{gap}{}", row[1]);
             } else {
@@ -226,7 +317,8 @@ fn columns(colours: Colours, rows: &[Vec<String>], gap: &str, width_max: usize) 
                 _ => None,
             };
             let line = line.trim_end();
-            lines.push(colour.map_or_else(|| line.to_owned(), |colour| colours.paint(colour, line)));
+            lines
+                .push(colour.map_or_else(|| line.to_owned(), |colour| colours.paint(colour, line)));
         }
         from = to;
     }
@@ -240,14 +332,25 @@ mod tests {
     #[test]
     fn a_busy_server_fits_in_80_columns() {
         let row = "192.168.10.11:2181 1 follower 0x1200a0b0c0 12 0/1.2345/1500 120000 2000 1500000 300000 3.9.5";
-        let rows = vec![HEAD.map(str::to_owned).to_vec(), row.split(' ').map(str::to_owned).collect()];
+        let rows = vec![
+            HEAD.map(str::to_owned).to_vec(),
+            row.split(' ').map(str::to_owned).collect(),
+        ];
         let table = fit(Colours::default(), rows, VERSION, 80);
-        assert!(table.lines().count() == 2 && table.lines().all(|line| line.len() <= 80), "{table}");
+        assert!(
+            table.lines().count() == 2 && table.lines().all(|line| line.len() <= 80),
+            "{table}"
+        );
     }
 
     #[test]
     fn columns_without_room_follow_below() {
-        let row = |first: &str| std::iter::once(first).chain(["22"; HEAD.len() - 1]).map(str::to_owned).collect();
+        let row = |first: &str| {
+            std::iter::once(first)
+                .chain(["22"; HEAD.len() - 1])
+                .map(str::to_owned)
+                .collect()
+        };
         let rows: [Vec<String>; 3] = [row("s"), row("one"), vec!["two".into(), "silent".into()]];
         let colours = Colours::default();
         assert_eq!(
@@ -255,6 +358,9 @@ mod tests {
             format!("s  {0}\none{0}\ntwo  silent", "  22".repeat(HEAD.len() - 1))
         );
         let part = |count: usize| format!("s  {0}\none{0}", "  22".repeat(count));
-        assert_eq!(columns(colours, &rows, "  ", 22), format!("{}\ntwo  silent\n{}\n{}", part(4), part(4), part(2)));
+        assert_eq!(
+            columns(colours, &rows, "  ", 22),
+            format!("{}\ntwo  silent\n{}\n{}", part(4), part(4), part(2))
+        );
     }
 }

@@ -12,12 +12,20 @@ pub const COMMAND: Command = Command {
     takes: Takes::Options(&[]),
     words: (1, 1),
     about: "Wait until the server has caught up with the leader",
-    examples: &[("sync /", "later reads see all earlier writes; the path does not matter")],
-    ..Command::zkcli("sync", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    examples: &[(
+        "sync /",
+        "later reads see all earlier writes; the path does not matter",
+    )],
+    ..Command::zkcli("sync", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
-pub(super) const LINEARIZABLE: CommandOption =
-    CommandOption::flag("-linearizable", "confirm with a quorum that the result is current").ours();
+pub(super) const LINEARIZABLE: CommandOption = CommandOption::flag(
+    "-linearizable",
+    "confirm with a quorum that the result is current",
+)
+.ours();
 
 /// Syncs before a read of `path`, if the command has [`LINEARIZABLE`].
 pub(super) async fn before_read(shell: &Shell, arguments: &Arguments, path: &str) -> Outcome {
@@ -37,7 +45,9 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         }
         Err(error) => {
             if let Some(code) = error.code() {
-                shell.printer.out(&format!("Sync has failed. rc={}", code.number()));
+                shell
+                    .printer
+                    .out(&format!("Sync has failed. rc={}", code.number()));
             }
             Err(Failure::of(error, &path))
         }

@@ -21,8 +21,14 @@ pub const COMMAND: Command = Command {
     takes: Takes::Options(&[
         CommandOption::value("s", "seconds between updates (default 2)"),
         CommandOption::value("n", "exit after this many updates"),
-        CommandOption::value("-sort", "requests (default), bytes, time, or growth of paths"),
-        CommandOption::value("-by", "group clients by session (default), address or identity"),
+        CommandOption::value(
+            "-sort",
+            "requests (default), bytes, time, or growth of paths",
+        ),
+        CommandOption::value(
+            "-by",
+            "group clients by session (default), address or identity",
+        ),
         CommandOption::value("-depth", "levels below the path (default 3)"),
         CommandOption::value("-limit", "rows to show (default 20)"),
     ]),
@@ -97,17 +103,31 @@ impl View {
             Some("paths") => &["sort", "depth", "limit"],
             Some(word) => return misused(format!("unknown view '{word}'")),
         };
-        if let Some(option) = options.iter().find(|name| arguments.has(&format!("-{name}")) && !allowed.contains(name))
+        if let Some(option) = options
+            .iter()
+            .find(|name| arguments.has(&format!("-{name}")) && !allowed.contains(name))
         {
-            return misused(format!("--{option} does not apply to {}", arguments.get(0).unwrap_or("servers")));
+            return misused(format!(
+                "--{option} does not apply to {}",
+                arguments.get(0).unwrap_or("servers")
+            ));
         }
-        let needed = [arguments.value("-sort").unwrap_or("requests"), arguments.value("-by").unwrap_or("session")];
-        let optional = OPTIONAL.iter().filter(|(_, value)| !needed.contains(value)).map(|(field, _)| *field).collect();
+        let needed = [
+            arguments.value("-sort").unwrap_or("requests"),
+            arguments.value("-by").unwrap_or("session"),
+        ];
+        let optional = OPTIONAL
+            .iter()
+            .filter(|(_, value)| !needed.contains(value))
+            .map(|(field, _)| *field)
+            .collect();
         match (arguments.get(0), arguments.get(1)) {
             (Some("paths"), None) => Ok(View::Traffic(query("top_paths"), PATHS, optional)),
-            (Some("paths"), Some(path)) => {
-                Ok(View::Traffic(query("top_paths").with_path(shell, path)?, PATHS, optional))
-            }
+            (Some("paths"), Some(path)) => Ok(View::Traffic(
+                query("top_paths").with_path(shell, path)?,
+                PATHS,
+                optional,
+            )),
             (_, Some(word)) => misused(format!("unexpected argument '{word}'")),
             (Some("clients"), None) => Ok(View::Traffic(query("top_clients"), CLIENTS, optional)),
             (_, None) => Ok(View::Servers(Monitor::default())),
@@ -115,29 +135,50 @@ impl View {
     }
 
     /// Returns the text if `is_screen`, and otherwise prints it. The outcome is a failure if the answer is partial.
-    async fn refresh(&mut self, shell: &Shell, is_screen: bool) -> Result<(String, Outcome), Failure> {
+    async fn refresh(
+        &mut self,
+        shell: &Shell,
+        is_screen: bool,
+    ) -> Result<(String, Outcome), Failure> {
         let (query, all, optional) = match self {
-            View::Servers(monitor) => return Ok((monitor.refresh(shell, is_screen).await?, Ok(()))),
+            View::Servers(monitor) => {
+                return Ok((monitor.refresh(shell, is_screen).await?, Ok(())));
+            }
             View::Traffic(query, all, optional) => (query, all, optional),
         };
         let result = query.send(shell).await?;
-        let columns = columns::fit(&result, all, optional, terminal::columns().unwrap_or(usize::MAX));
+        let columns = columns::fit(
+            &result,
+            all,
+            optional,
+            terminal::columns().unwrap_or(usize::MAX),
+        );
         let hidden = all.len() - columns.len();
-        let footer =
-            periods(&result) + &if hidden > 0 { format!("; {hidden} column(s) do not fit") } else { String::new() };
+        let footer = periods(&result)
+            + &if hidden > 0 {
+                format!("; {hidden} column(s) do not fit")
+            } else {
+                String::new()
+            };
         if !is_screen {
             columns::print(&shell.printer, &result, &columns);
             shell.printer.err(&footer);
             return Ok((String::new(), incident::finish(&shell.printer, &result)));
         }
-        let mut lines = vec![columns::table(shell.printer.colours, &result, &columns), footer];
+        let mut lines = vec![
+            columns::table(shell.printer.colours, &result, &columns),
+            footer,
+        ];
         lines.extend(incident::notes(&result));
         Ok((lines.join("\n"), incident::check_complete(&result)))
     }
 }
 
 fn periods(result: &Value) -> String {
-    let rates = format!("rates over the last {:.0} s", result["window_seconds"].as_f64().unwrap_or(0.0));
+    let rates = format!(
+        "rates over the last {:.0} s",
+        result["window_seconds"].as_f64().unwrap_or(0.0)
+    );
     match result["growth_seconds"].as_u64() {
         Some(seconds @ ..120) => format!("{rates}, growth over the last {seconds} s"),
         Some(seconds) => format!("{rates}, growth over the last {} min", seconds / 60),
@@ -148,11 +189,20 @@ fn periods(result: &Value) -> String {
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let seconds: f64 = number("-s", arguments.value("s").unwrap_or("2"))?;
     if !(0.1..=3600.0).contains(&seconds) {
-        return Err(Failure::new(format!("-s {seconds}: expected seconds between 0.1 and 3600")));
+        return Err(Failure::new(format!(
+            "-s {seconds}: expected seconds between 0.1 and 3600"
+        )));
     }
-    let count: Option<u64> = arguments.value("n").map(|text| number("-n", text)).transpose()?;
+    let count: Option<u64> = arguments
+        .value("n")
+        .map(|text| number("-n", text))
+        .transpose()?;
     let view = View::of(shell, &arguments)?;
-    let screen = if shell.printer.output() == Output::Simple { Screen::open(&shell.printer) } else { None };
+    let screen = if shell.printer.output() == Output::Simple {
+        Screen::open(&shell.printer)
+    } else {
+        None
+    };
     let Some(screen) = screen else {
         let is_single = matches!(view, View::Traffic(..)) && !arguments.has("s");
         return repeat(shell, view, seconds, count.or(is_single.then_some(1)), None).await;
@@ -160,7 +210,10 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     // The terminal must be restored before the shell exits.
     let mut signals = Signals::catch()?;
     let mut last = String::new();
-    let hint = shell.printer.colours.paint(Colour::Grey, &format!("every {seconds} s; q quits"));
+    let hint = shell
+        .printer
+        .colours
+        .paint(Colour::Grey, &format!("every {seconds} s; q quits"));
     let mut show = |text| {
         last = text;
         screen.show(&format!("{last}\n\n{hint}"));

@@ -18,32 +18,56 @@ pub const COMMAND: Command = Command {
     words: (0, 1),
     lists_options: true,
     about: "Draw a subtree",
-    examples: &[("tree /app", "draw all levels"), ("tree -d 1 -s /", "draw the first level, with sizes")],
-    ..Command::extension("tree", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    examples: &[
+        ("tree /app", "draw all levels"),
+        ("tree -d 1 -s /", "draw the first level, with sizes"),
+    ],
+    ..Command::extension("tree", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let path = place::or_here(shell, arguments.get(0))?;
-    let depth_max = arguments.value("d").map(|text| number("-d", text)).transpose()?;
-    let reads = Reads { depth_max: depth_max.map(|levels: u32| levels as usize), ..Reads::default() };
+    let depth_max = arguments
+        .value("d")
+        .map(|text| number("-d", text))
+        .transpose()?;
+    let reads = Reads {
+        depth_max: depth_max.map(|levels: u32| levels as usize),
+        ..Reads::default()
+    };
     let mut walk = Walk::new(shell.client(), &path, reads);
     // For each level, whether its node has later siblings, so that its vertical line continues.
     let mut lines: Vec<bool> = Vec::new();
-    while let Some(node) = walk.next().await.map_err(|error| failed(shell.client(), error))? {
+    while let Some(node) = walk
+        .next()
+        .await
+        .map_err(|error| failed(shell.client(), error))?
+    {
         let mut text = String::new();
         if node.depth == 0 {
             text += &node.path;
         } else {
             lines.truncate(node.depth - 1);
-            lines.iter().for_each(|goes_on| text += if *goes_on { "│   " } else { "    " });
-            text += if node.is_last { "└── " } else { "├── " };
+            lines
+                .iter()
+                .for_each(|goes_on| text += if *goes_on { "│   " } else { "    " });
+            text += if node.is_last {
+                "└── "
+            } else {
+                "├── "
+            };
             text += paths::name(&node.path);
             lines.push(!node.is_last);
         }
         if node.is_denied {
             text += "  (no READ permission)";
         } else if arguments.has("s") {
-            text += &format!("  ({} bytes, {} children)", node.stat.data_length, node.stat.num_children);
+            text += &format!(
+                "  ({} bytes, {} children)",
+                node.stat.data_length, node.stat.num_children
+            );
         }
         shell.printer.row(&text, || node_fields(&node));
         if shell.printer.is_closed() {

@@ -19,7 +19,10 @@ pub const COMMAND: Command = Command {
     words: (1, usize::MAX),
     about: "Run create, set, delete and check atomically\nPut each command in quotes.",
     examples: &[
-        ("txn \"check /app 3\" \"set /app/a 1\" \"delete /app/b\"", "only if /app is at version 3"),
+        (
+            "txn \"check /app 3\" \"set /app/a 1\" \"delete /app/b\"",
+            "only if /app is at version 3",
+        ),
         (
             "txn \"create /jobs/1 'two words'\" \"create -s /log/entry-\"",
             "use the other kind of quotes inside a command",
@@ -29,7 +32,9 @@ pub const COMMAND: Command = Command {
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let lines: Vec<&str> = (0..arguments.len()).filter_map(|at| arguments.get(at)).collect();
+    let lines: Vec<&str> = (0..arguments.len())
+        .filter_map(|at| arguments.get(at))
+        .collect();
     let mut transaction = shell.client().transaction();
     for (at, line) in lines.iter().enumerate() {
         transaction = add(shell, transaction, line)
@@ -38,7 +43,11 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let results = match transaction.commit().await {
         Ok(results) => results,
         Err(error) => {
-            let refused = if let ClientError::Refused { at, .. } = &error { lines.get(*at).copied() } else { None };
+            let refused = if let ClientError::Refused { at, .. } = &error {
+                lines.get(*at).copied()
+            } else {
+                None
+            };
             let failure = failed(shell.client(), error);
             return Err(match refused {
                 Some(line) => Failure::new(format!("{failure} ('{line}'): nothing was done")),
@@ -47,12 +56,19 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         }
     };
     for (line, result) in lines.iter().zip(results) {
-        let (text, fields) = (format!("done: {line}"), Fields::new().with("command", *line));
+        let (text, fields) = (
+            format!("done: {line}"),
+            Fields::new().with("command", *line),
+        );
         match result {
             MultiResult::Create { path } | MultiResult::Create2 { path, .. } => {
-                shell.printer.row(&format!("Created {path}"), || fields.with("path", path.as_str()));
+                shell.printer.row(&format!("Created {path}"), || {
+                    fields.with("path", path.as_str())
+                });
             }
-            MultiResult::SetData { stat } => shell.printer.row(&text, || fields.with("version", stat.version)),
+            MultiResult::SetData { stat } => shell
+                .printer
+                .row(&text, || fields.with("version", stat.version)),
             _ => shell.printer.row(&text, || fields),
         }
     }
@@ -62,28 +78,49 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 /// One command of a line, with the options that it has by itself.
 fn add(shell: &Shell, transaction: Transaction, line: &str) -> Result<Transaction, Failure> {
     let words = words::split(line);
-    let (name, rest) = words.split_first().ok_or_else(|| Failure::new("it is empty"))?;
+    let (name, rest) = words
+        .split_first()
+        .ok_or_else(|| Failure::new("it is empty"))?;
     let path = |arguments: &Arguments| place::or_here(shell, arguments.get(0));
     if name == "check" {
         let arguments = Arguments::read(Takes::Words, rest)?;
-        let version = arguments.get(1).map_or(Ok(-1), |text| number("version", text))?;
+        let version = arguments
+            .get(1)
+            .map_or(Ok(-1), |text| number("version", text))?;
         return Ok(transaction.check(&path(&arguments)?, version));
     }
-    let command = [create::COMMAND, set::COMMAND, delete::COMMAND].into_iter().find(|command| command.name == name);
+    let command = [create::COMMAND, set::COMMAND, delete::COMMAND]
+        .into_iter()
+        .find(|command| command.name == name);
     let command = command.ok_or_else(|| Failure::new("expected create, set, delete or check"))?;
-    let arguments = Arguments::read(command.takes, rest).map_err(|failure| command.misused(failure))?;
+    let arguments =
+        Arguments::read(command.takes, rest).map_err(|failure| command.misused(failure))?;
     if arguments.len() < command.words.0 || arguments.len() > command.words.1 {
         return Err(Failure::new(command.usage()));
     }
     Ok(match command.name {
-        "create" if arguments.has("p") => return Err(Failure::new("-p is not atomic; add a create for each parent")),
+        "create" if arguments.has("p") => {
+            return Err(Failure::new(
+                "-p is not atomic; add a create for each parent",
+            ));
+        }
         "create" => {
             let (mode, ttl) = create::mode(&arguments)?;
-            let acl = arguments.get(2).map_or_else(open_acl, |text| acl::parse(text, &shell.printer));
-            let options = NodeOptions { mode, acl, ttl: ttl.map(|ms| Duration::from_millis(ms as u64)) };
+            let acl = arguments
+                .get(2)
+                .map_or_else(open_acl, |text| acl::parse(text, &shell.printer));
+            let options = NodeOptions {
+                mode,
+                acl,
+                ttl: ttl.map(|ms| Duration::from_millis(ms as u64)),
+            };
             // A sequential node may be named by a slash alone.
             let word = arguments.get(0).expect("it has a path");
-            let path = if mode.is_sequential() { shell.path(word).into_owned() } else { path(&arguments)? };
+            let path = if mode.is_sequential() {
+                shell.path(word).into_owned()
+            } else {
+                path(&arguments)?
+            };
             transaction.create(&path, arguments.get(1).unwrap_or(""), options)
         }
         "set" => {

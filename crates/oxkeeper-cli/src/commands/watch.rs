@@ -20,10 +20,15 @@ pub const COMMAND: Command = Command {
     lists_options: true,
     about: "Print changes to a node until Ctrl-C",
     examples: &[
-        ("watch -R /app", "print type, path and zxid of each event in the subtree"),
+        (
+            "watch -R /app",
+            "print type, path and zxid of each event in the subtree",
+        ),
         ("watch -n 1 /app/ready", "wait for the next change"),
     ],
-    ..Command::extension("watch", |shell, arguments, _| Box::pin(run(shell, arguments)))
+    ..Command::extension("watch", |shell, arguments, _| {
+        Box::pin(run(shell, arguments))
+    })
 };
 
 /// Stops the shell from printing the same events itself, until the command ends or is cancelled.
@@ -45,10 +50,17 @@ impl Drop for Quiet {
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let path = place::or_here(shell, arguments.get(0))?;
-    let count_max: Option<u64> = arguments.value("n").map(|text| number("-n", text)).transpose()?;
+    let count_max: Option<u64> = arguments
+        .value("n")
+        .map(|text| number("-n", text))
+        .transpose()?;
     let _quiet = Quiet::new(&shell.printer);
     let client = shell.client();
-    let watch = if arguments.has("R") { client.watch(&path).recursive() } else { client.watch(&path).children() };
+    let watch = if arguments.has("R") {
+        client.watch(&path).recursive()
+    } else {
+        client.watch(&path).children()
+    };
     let mut changes = watch.await.map_err(|error| failed(client, error))?;
     // A script may start making changes once it sees this line.
     shell.printer.err(&format!("watching {path}"));
@@ -56,19 +68,33 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     while count_max.is_none_or(|max| count < max) {
         match changes.next().await {
             Some(Watched::Event(event)) => {
-                let text = format!("{:?} {} 0x{:x}", event.kind, shell.printer.name(&event.path), event.zxid.0);
+                let text = format!(
+                    "{:?} {} 0x{:x}",
+                    event.kind,
+                    shell.printer.name(&event.path),
+                    event.zxid.0
+                );
                 shell.printer.row(&text, || Fields::event(&event));
                 count += 1;
             }
-            Some(Watched::Gap) => shell.printer.row("Gap: events may have been missed while disconnected", || {
-                Fields::new().with("event", "Gap").with("path", path.as_str())
-            }),
+            Some(Watched::Gap) => shell.printer.row(
+                "Gap: events may have been missed while disconnected",
+                || {
+                    Fields::new()
+                        .with("event", "Gap")
+                        .with("path", path.as_str())
+                },
+            ),
             None if !client.current_state().is_final() => {
                 return Err(Failure::new(
                     "the watch ended with its connection, because zookeeper.disableAutoWatchReset is set",
                 ));
             }
-            None => return Err(Failure::new("the watch stopped because the session ended; connect again")),
+            None => {
+                return Err(Failure::new(
+                    "the watch stopped because the session ended; connect again",
+                ));
+            }
         }
         shell.printer.flush();
         if shell.printer.is_closed() {

@@ -28,7 +28,10 @@ pub(crate) struct Query {
 
 impl Query {
     pub fn new(name: &'static str) -> Query {
-        Query { name, parameters: Vec::new() }
+        Query {
+            name,
+            parameters: Vec::new(),
+        }
     }
 
     pub fn with(mut self, name: &'static str, value: impl ToString) -> Query {
@@ -38,7 +41,9 @@ impl Query {
 
     /// Passes on long options under their own names. The server validates them.
     pub fn with_options(self, arguments: &Arguments, names: &[&'static str]) -> Query {
-        let given = names.iter().filter_map(|name| Some((*name, arguments.value(&format!("-{name}"))?)));
+        let given = names
+            .iter()
+            .filter_map(|name| Some((*name, arguments.value(&format!("-{name}"))?)));
         given.fold(self, |query, (name, value)| query.with(name, value))
     }
 
@@ -46,17 +51,25 @@ impl Query {
         match shell.client().chroot() {
             "" => Ok(self.with("path", place::or_here(shell, Some(word))?)),
             // The results, and the commands in them, have full paths.
-            chroot => Err(Failure::new(format!("this command needs full paths; connect without the chroot {chroot}"))),
+            chroot => Err(Failure::new(format!(
+                "this command needs full paths; connect without the chroot {chroot}"
+            ))),
         }
     }
 
     /// Resolves `--since` here, because the server may be in another time zone.
     pub fn with_since(self, arguments: &Arguments) -> Result<Query, Failure> {
-        let Some(text) = arguments.value("-since") else { return Ok(self) };
-        Ok(match Since::parse(text).map_err(|why| Failure::new(format!("--since {text}: {why}")))? {
-            Since::Time(millis) => self.with("since", time_text(millis)),
-            Since::Zxid(zxid) => self.with("since", zxid),
-        })
+        let Some(text) = arguments.value("-since") else {
+            return Ok(self);
+        };
+        Ok(
+            match Since::parse(text)
+                .map_err(|why| Failure::new(format!("--since {text}: {why}")))?
+            {
+                Since::Time(millis) => self.with("since", time_text(millis)),
+                Since::Zxid(zxid) => self.with("since", zxid),
+            },
+        )
     }
 
     pub async fn send(&self, shell: &Shell) -> Result<Value, Failure> {
@@ -77,20 +90,23 @@ impl Query {
     }
 
     async fn exchange(&self, client: &Client) -> Result<Value, Failure> {
-        let parameters = form_urlencoded::Serializer::new(String::new()).extend_pairs(&self.parameters).finish();
+        let parameters = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(&self.parameters)
+            .finish();
         let request = IncidentQuery::path(self.name, &parameters);
         // The result replaces the path of this sync. A server without the feature echoes it.
         let body = [&(request.len() as u32).to_be_bytes(), request.as_bytes()].concat();
         let send = || client.call(call::raw(OpCode::Sync, "", body.clone()));
         let mut response = send().await;
-        if matches!(response, Err(ClientError::ConnectionLost { .. })) && !matches!(self.name, "kill_session" | "limit")
+        if matches!(response, Err(ClientError::ConnectionLost { .. }))
+            && !matches!(self.name, "kill_session" | "limit")
         {
             response = send().await;
         }
         let response = response.map_err(|error| Failure::of(error, "/"))?;
-        let unsupported =
-            "this server runs ZooKeeper or an older Oxkeeper, or has incidentCommands=false; connect to another member";
-        serde_json::from_slice(response.get(4..).unwrap_or_default()).map_err(|_| Failure::new(unsupported))
+        let unsupported = "this server runs ZooKeeper or an older Oxkeeper, or has incidentCommands=false; connect to another member";
+        serde_json::from_slice(response.get(4..).unwrap_or_default())
+            .map_err(|_| Failure::new(unsupported))
     }
 
     /// Sends a query that starts a scan of the logs, and waits for its result.
@@ -100,7 +116,9 @@ impl Query {
         let (mut signals, progress) = (Signals::catch()?, shell.printer.progress(""));
         let mut scan: Option<String> = None;
         loop {
-            let poll = scan.as_ref().map(|id| Query::new(self.name).with("scan", id));
+            let poll = scan
+                .as_ref()
+                .map(|id| Query::new(self.name).with("scan", id));
             let result = tokio::select! {
                 result = poll.as_ref().unwrap_or(self).send(shell) => result?,
                 signal = signals.next() => {
@@ -110,7 +128,9 @@ impl Query {
                     return Err(Failure::signalled(signal, "cancelled"));
                 }
             };
-            let Some(id) = result["scan"].as_str() else { return Ok(result) };
+            let Some(id) = result["scan"].as_str() else {
+                return Ok(result);
+            };
             let count = |name: &str| result["progress"][name].as_u64().unwrap_or(0);
             progress.show_scan(count("transactions"), count("bytes"), count("total_bytes"));
             scan = Some(id.to_owned());
@@ -121,7 +141,11 @@ impl Query {
 /// The rows of `status` for all members, if `server` reports them. It needs no quorum.
 pub async fn member_rows(builder: Builder, server: &str) -> Option<Vec<Value>> {
     let (session, password) = IncidentQuery::SESSIONLESS;
-    let client = builder.resume(session, password).impatient().start(&parse(server).ok()?).ok()?;
+    let client = builder
+        .resume(session, password)
+        .impatient()
+        .start(&parse(server).ok()?)
+        .ok()?;
     let result = timeout(SESSIONLESS_TIMEOUT, Query::new("status").exchange(&client)).await;
     client.abandon();
 
@@ -129,7 +153,11 @@ pub async fn member_rows(builder: Builder, server: &str) -> Option<Vec<Value>> {
 }
 
 fn checked(result: Value) -> Result<Value, Failure> {
-    if result["error"].is_null() { Ok(result) } else { Err(Failure::new(columns::text(&result["error"]))) }
+    if result["error"].is_null() {
+        Ok(result)
+    } else {
+        Err(Failure::new(columns::text(&result["error"])))
+    }
 }
 
 pub(crate) fn rows(result: &Value) -> &[Value] {
@@ -138,12 +166,19 @@ pub(crate) fn rows(result: &Value) -> &[Value] {
 
 /// One line each.
 pub(crate) fn notes(result: &Value) -> impl Iterator<Item = String> {
-    result["notes"].as_array().into_iter().flatten().map(|note| format!("note: {}", columns::text(note)))
+    result["notes"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|note| format!("note: {}", columns::text(note)))
 }
 
 pub(crate) fn check_complete(result: &Value) -> Outcome {
     match result["partial"] == true {
-        true => Err(Failure { message: "this answer is partial; see the notes above".into(), exit_code: EXIT_PARTIAL }),
+        true => Err(Failure {
+            message: "this answer is partial; see the notes above".into(),
+            exit_code: EXIT_PARTIAL,
+        }),
         false => Ok(()),
     }
 }

@@ -75,7 +75,9 @@ impl Helper {
             None => ("", typed.word.as_str()),
         };
         let full = resolve(&self.directory, dir);
-        let Some(names) = self.names.below(&full) else { return Vec::new() };
+        let Some(names) = self.names.below(&full) else {
+            return Vec::new();
+        };
         let range = beginning_with(&names, prefix);
         if let [name] = range {
             // A node with children continues the path; any other ends the word.
@@ -85,7 +87,10 @@ impl Helper {
             } else {
                 format!("{} ", quoted(&word))
             };
-            return vec![Pair { display: name.clone(), replacement }];
+            return vec![Pair {
+                display: name.clone(),
+                replacement,
+            }];
         }
         offered(dir, range)
     }
@@ -101,17 +106,26 @@ fn beginning_with<'a>(names: &'a [String], prefix: &str) -> &'a [String] {
 /// An unfinished word. Its quote, if it needs one, stays open.
 fn open(word: &str) -> String {
     let whole = quoted(word);
-    if whole == word { whole } else { whole[..whole.len() - 1].to_owned() }
+    if whole == word {
+        whole
+    } else {
+        whole[..whole.len() - 1].to_owned()
+    }
 }
 
 /// If any candidate needs a quote, all get the same one, because their common prefix is inserted into the line.
 fn offered(dir: &str, names: &[String]) -> Vec<Pair> {
-    let words: Vec<String> =
-        names.iter().take(OFFERED_MAX).chain(names.last()).map(|name| format!("{dir}{name}")).collect();
+    let words: Vec<String> = names
+        .iter()
+        .take(OFFERED_MAX)
+        .chain(names.last())
+        .map(|name| format!("{dir}{name}"))
+        .collect();
     // One word that holds every character of them decides.
     let needs_quote = words.iter().any(|word| quoted(word) != *word);
     let escapes = words.iter().any(|word| quoted(word).starts_with("$'"))
-        || words.iter().any(|word| word.contains('"')) && words.iter().any(|word| word.contains('\''));
+        || words.iter().any(|word| word.contains('"'))
+            && words.iter().any(|word| word.contains('\''));
     let opened = |word: &str| match () {
         () if !needs_quote => word.to_owned(),
         () if escapes => format!("$'{}", word.replace('\\', "\\\\").replace('\'', "\\'")),
@@ -121,43 +135,70 @@ fn offered(dir: &str, names: &[String]) -> Vec<Pair> {
     let mut pairs: Vec<Pair> = names
         .iter()
         .take(OFFERED_MAX)
-        .map(|name| Pair { display: quoted(name), replacement: opened(&format!("{dir}{name}")) })
+        .map(|name| Pair {
+            display: quoted(name),
+            replacement: opened(&format!("{dir}{name}")),
+        })
         .collect();
     if names.len() > OFFERED_MAX
         && let Some(last) = names.last()
     {
         let display = format!("... and {} more", names.len() - OFFERED_MAX);
-        pairs.push(Pair { display, replacement: opened(&format!("{dir}{last}")) });
+        pairs.push(Pair {
+            display,
+            replacement: opened(&format!("{dir}{last}")),
+        });
     }
     pairs
 }
 
 /// Whether the argument at this position is a path, according to the command's usage.
 fn takes_path(command: &Command, typed: &Typed) -> bool {
-    let at = typed.words.iter().skip(1).filter(|word| !word.starts_with('-')).count();
+    let at = typed
+        .words
+        .iter()
+        .skip(1)
+        .filter(|word| !word.starts_with('-'))
+        .count();
     let mut depth = 0;
     let mut words = command.usage.split(' ').filter(|word| {
         let is_option = depth > 0 || word.starts_with("[-") || word.starts_with('-');
-        depth = if is_option && !word.ends_with(']') && (depth > 0 || word.starts_with("[-")) { 1 } else { 0 };
+        depth = if is_option && !word.ends_with(']') && (depth > 0 || word.starts_with("[-")) {
+            1
+        } else {
+            0
+        };
         !is_option
     });
     let name = words.nth(at).unwrap_or("").trim_matches(['[', ']']);
     typed.word.starts_with('/') || ["path", "from", "to", "other", "prefix"].contains(&name)
 }
 
-fn words_beginning_with<'a>(typed: &Typed, words: impl Iterator<Item = (String, &'a str)>) -> Vec<Pair> {
+fn words_beginning_with<'a>(
+    typed: &Typed,
+    words: impl Iterator<Item = (String, &'a str)>,
+) -> Vec<Pair> {
     words
         .filter(|(word, _)| word.starts_with(&typed.word))
         .map(|(word, about)| {
-            let display = if about.is_empty() { word.clone() } else { format!("{word}  {about}") };
-            Pair { display, replacement: format!("{word} ") }
+            let display = if about.is_empty() {
+                word.clone()
+            } else {
+                format!("{word}  {about}")
+            };
+            Pair {
+                display,
+                replacement: format!("{word} "),
+            }
         })
         .collect()
 }
 
 /// The editor lists candidates in columns, from top to bottom, and writes row by row.
 fn last_shown(candidates: &[Pair], columns: usize) -> &str {
-    let Some(widest) = candidates.iter().map(|pair| width(&pair.display)).max() else { return "" };
+    let Some(widest) = candidates.iter().map(|pair| width(&pair.display)).max() else {
+        return "";
+    };
     let per_row = columns / (widest + 2).min(columns);
     let rows = candidates.len().div_ceil(per_row);
     &candidates[candidates.len() / rows * rows - 1].display
@@ -174,7 +215,10 @@ impl Completer for Helper {
             Some(Some(command)) if command.name == "help" => words_beginning_with(&typed, names()),
             Some(Some(command)) if typed.word.starts_with('-') => {
                 let options = command.takes.options().iter();
-                words_beginning_with(&typed, options.map(|option| (format!("-{}", option.name), option.about)))
+                words_beginning_with(
+                    &typed,
+                    options.map(|option| (format!("-{}", option.name), option.about)),
+                )
             }
             Some(Some(command)) if takes_path(command, &typed) => self.paths(&typed),
             _ => Vec::new(),
@@ -230,7 +274,9 @@ impl Highlighter for Helper {
     /// first. Empty rows make room for that.
     fn highlight_candidate<'c>(&self, candidate: &'c str, _: CompletionType) -> Cow<'c, str> {
         match self.more_rows.get() {
-            rows @ 1.. if *self.last_shown.borrow() == candidate => format!("{candidate}{}", "\n".repeat(rows)).into(),
+            rows @ 1.. if *self.last_shown.borrow() == candidate => {
+                format!("{candidate}{}", "\n".repeat(rows)).into()
+            }
             _ => candidate.into(),
         }
     }
@@ -249,7 +295,10 @@ mod tests {
     #[test]
     fn finds_the_last_printed_candidate() {
         let pairs: Vec<Pair> = ["one1", "two2", "3333", "four", "five"]
-            .map(|name| Pair { display: name.into(), replacement: name.into() })
+            .map(|name| Pair {
+                display: name.into(),
+                replacement: name.into(),
+            })
             .into();
         // In one row; in two columns, of which the first is longer; below each other.
         for (columns, last) in [(30, "five"), (14, "3333"), (3, "five")] {

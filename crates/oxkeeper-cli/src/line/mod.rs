@@ -36,7 +36,8 @@ pub fn read_lines(shell: &mut Shell) -> Result<(), String> {
         // `Colours` decides whether to use colours.
         .color_mode(ColorMode::Forced)
         .build();
-    let mut editor: Editor<Helper, FileHistory> = Editor::with_config(config).map_err(|error| error.to_string())?;
+    let mut editor: Editor<Helper, FileHistory> =
+        Editor::with_config(config).map_err(|error| error.to_string())?;
     shell.is_interactive = true;
     let mut history = history_file();
     if let Some(file) = &history {
@@ -44,12 +45,19 @@ pub fn read_lines(shell: &mut Shell) -> Result<(), String> {
         let _ = editor.load_history(file);
     }
     let colours = Colours::of_output();
-    editor.set_helper(Some(Helper::new(Names::new(shell.client().clone(), shell.runtime().clone()), colours)));
+    editor.set_helper(Some(Helper::new(
+        Names::new(shell.client().clone(), shell.runtime().clone()),
+        colours,
+    )));
     if let Ok(mut above) = editor.create_external_printer() {
         // Events come above the line that is being typed.
-        shell.printer.tell_above(Box::new(move |text| drop(above.print(text))));
+        shell
+            .printer
+            .tell_above(Box::new(move |text| drop(above.print(text))));
     }
-    shell.printer.out("Tab completes, 'help' lists the commands, Ctrl-D exits.");
+    shell
+        .printer
+        .out("Tab completes, 'help' lists the commands, Ctrl-D exits.");
     shell.printer.flush();
     while !shell.is_leaving {
         let helper = editor.helper_mut().expect("it was set above");
@@ -60,7 +68,10 @@ pub fn read_lines(shell: &mut Shell) -> Result<(), String> {
                 if let Err(error) = remember(&mut editor, &line, history.as_ref())
                     && let Some(file) = history.take()
                 {
-                    shell.printer.err(&format!("warning: cannot save the history to {}: {error}", file.display()));
+                    shell.printer.err(&format!(
+                        "warning: cannot save the history to {}: {error}",
+                        file.display()
+                    ));
                 }
                 run(shell, &line);
             }
@@ -87,25 +98,43 @@ fn run(shell: &mut Shell, line: &str) {
     });
     if !is_done {
         shell.exit_code = 130;
-        let text = Colours::of_errors().paint(Colour::Yellow, "interrupted; a write in flight may still be applied");
+        let text = Colours::of_errors().paint(
+            Colour::Yellow,
+            "interrupted; a write in flight may still be applied",
+        );
         shell.printer.err(&text);
     }
 }
 
-fn remember(editor: &mut Editor<Helper, FileHistory>, line: &str, file: Option<&PathBuf>) -> rustyline::Result<()> {
+fn remember(
+    editor: &mut Editor<Helper, FileHistory>,
+    line: &str,
+    file: Option<&PathBuf>,
+) -> rustyline::Result<()> {
     // Passwords must not be written to the history file.
     if line.trim_start().starts_with("addauth") || line.trim().is_empty() {
         return Ok(());
     }
     let is_new = editor.add_history_entry(line.trim_end()).unwrap_or(false);
-    file.filter(|_| is_new).map_or(Ok(()), |file| editor.append_history(file))
+    file.filter(|_| is_new)
+        .map_or(Ok(()), |file| editor.append_history(file))
 }
 
 /// Where lines are kept: `$XDG_STATE_HOME/oxkeeper/history`, with a directory that only its owner may read.
 fn history_file() -> Option<PathBuf> {
     use std::os::unix::fs::DirBuilderExt;
-    let set = |name: &str| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let dir = set("XDG_STATE_HOME").or_else(|| Some(set("HOME")?.join(".local/state")))?.join("oxkeeper");
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir).ok()?;
+    let set = |name: &str| {
+        env::var_os(name)
+            .filter(|value| !value.is_empty())
+            .map(PathBuf::from)
+    };
+    let dir = set("XDG_STATE_HOME")
+        .or_else(|| Some(set("HOME")?.join(".local/state")))?
+        .join("oxkeeper");
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(&dir)
+        .ok()?;
     Some(dir.join("history"))
 }

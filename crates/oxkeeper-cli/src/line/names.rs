@@ -30,7 +30,12 @@ pub struct Names {
 
 impl Names {
     pub fn new(client: Client, runtime: Handle) -> Names {
-        Names { client, runtime, known: Arc::default(), turn: Arc::default() }
+        Names {
+            client,
+            runtime,
+            known: Arc::default(),
+            turn: Arc::default(),
+        }
     }
 
     /// Clears the cache if the session has changed, since it may be with another ensemble.
@@ -46,20 +51,28 @@ impl Names {
         let (names, path) = (self.clone(), path.to_owned());
         // The request continues after the wait times out.
         let asked = self.runtime.spawn(async move { names.ask(path).await });
-        self.runtime.block_on(async { timeout(QUERY_TIMEOUT, asked).await }).ok()?.ok()?
+        self.runtime
+            .block_on(async { timeout(QUERY_TIMEOUT, asked).await })
+            .ok()?
+            .ok()?
     }
 
     /// Whether a node has children, if that is known in time.
     pub fn has_children(&self, path: &str) -> bool {
-        let stat = self.runtime.block_on(async { timeout(QUERY_TIMEOUT, self.client.exists(path)).await });
+        let stat = self
+            .runtime
+            .block_on(async { timeout(QUERY_TIMEOUT, self.client.exists(path)).await });
         matches!(stat, Ok(Ok(Some(stat))) if stat.num_children > 0)
     }
 
     async fn ask(&self, path: String) -> Option<Arc<Vec<String>>> {
         let _turn = self.turn.lock().await;
         let stat = self.client.exists(&path).await.ok()??;
-        let known =
-            self.lock().iter().find(|known| known.path == path && known.pzxid == stat.pzxid).map(|k| k.names.clone());
+        let known = self
+            .lock()
+            .iter()
+            .find(|known| known.path == path && known.pzxid == stat.pzxid)
+            .map(|k| k.names.clone());
         if known.is_some() {
             return known;
         }
@@ -69,7 +82,14 @@ impl Names {
         let mut all = self.lock();
         all.retain(|known| known.path != path);
         all.truncate(KEPT - 1);
-        all.insert(0, Directory { path, pzxid: stat.pzxid, names: names.clone() });
+        all.insert(
+            0,
+            Directory {
+                path,
+                pzxid: stat.pzxid,
+                names: names.clone(),
+            },
+        );
         Some(names)
     }
 

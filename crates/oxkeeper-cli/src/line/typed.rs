@@ -27,7 +27,11 @@ pub fn typed(line: &str) -> Typed {
         Some(rest) => words::unescape(rest),
         None => word.strip_prefix(['"', '\'']).unwrap_or(word).to_owned(),
     };
-    Typed { words: words::split(before), start: before.len(), word }
+    Typed {
+        words: words::split(before),
+        start: before.len(),
+        word,
+    }
 }
 
 #[cfg(test)]
@@ -47,7 +51,11 @@ mod tests {
             ("set \"/a b\"", vec!["set", "/a b"], 10, ""),
             ("get $'/it\\'s \"a", vec!["get"], 4, "/it's \"a"),
         ] {
-            let due = Typed { words: words.into_iter().map(str::to_owned).collect(), start, word: word.into() };
+            let due = Typed {
+                words: words.into_iter().map(str::to_owned).collect(),
+                start,
+                word: word.into(),
+            };
             assert_eq!(typed(line), due, "{line:?}");
         }
     }

@@ -27,8 +27,16 @@ pub fn check_unmasked(path: &str, entry: &Entry) -> Outcome {
 
 /// Advancing a sequence counter also reads the parent and deletes children.
 pub fn needs_grant(entry: &Entry) -> bool {
-    let is_open = |perm| entry.acl.iter().any(|acl| acl.id == Id::anyone() && acl.perms.grants_any(perm));
-    entry.has_children && ![Perms::CREATE, Perms::DELETE, Perms::READ].into_iter().all(is_open)
+    let is_open = |perm| {
+        entry
+            .acl
+            .iter()
+            .any(|acl| acl.id == Id::anyone() && acl.perms.grants_any(perm))
+    };
+    entry.has_children
+        && ![Perms::CREATE, Perms::DELETE, Perms::READ]
+            .into_iter()
+            .all(is_open)
 }
 
 /// Whether the server will replace an entry with the identities of the session that sets the ACL.
@@ -51,22 +59,47 @@ pub struct Access {
 
 impl Access {
     pub async fn open(place: &Place) -> Result<Access, Failure> {
-        let ids = place.client.who_am_i().await.map_err(|error| place.failed(error))?;
-        let (is_anonymous, has_digest) =
-            (ids.iter().all(|id| id.scheme == "ip"), ids.iter().any(|id| id.scheme == "digest"));
+        let ids = place
+            .client
+            .who_am_i()
+            .await
+            .map_err(|error| place.failed(error))?;
+        let (is_anonymous, has_digest) = (
+            ids.iter().all(|id| id.scheme == "ip"),
+            ids.iter().any(|id| id.scheme == "digest"),
+        );
         if !is_anonymous && !has_digest {
-            return Ok(Access { one_time: None, grant: session_grant(), is_anonymous });
+            return Ok(Access {
+                one_time: None,
+                grant: session_grant(),
+                is_anonymous,
+            });
         }
         let secret = format!("{ONE_TIME_USER}:{}", uuid::Uuid::new_v4());
         let connect = async {
-            let client = place.builder.clone().auth("digest", secret.as_bytes()).connect(&place.servers).await?;
+            let client = place
+                .builder
+                .clone()
+                .auth("digest", secret.as_bytes())
+                .connect(&place.servers)
+                .await?;
             client.sync("/").await.map(|()| client)
         };
         let client = connect.await.map_err(|error| {
-            Failure::new(format!("cannot open the authenticated session that protected nodes need: {error}"))
+            Failure::new(format!(
+                "cannot open the authenticated session that protected nodes need: {error}"
+            ))
         })?;
-        let grant = if is_anonymous { session_grant() } else { digest_grant(secret.as_bytes()) };
-        Ok(Access { one_time: Some(client), grant, is_anonymous })
+        let grant = if is_anonymous {
+            session_grant()
+        } else {
+            digest_grant(secret.as_bytes())
+        };
+        Ok(Access {
+            one_time: Some(client),
+            grant,
+            is_anonymous,
+        })
     }
 }
 
@@ -87,5 +120,13 @@ fn digest_grant(secret: &[u8]) -> Vec<Acl> {
         &md5::Md5::digest(secret),
     ]
     .map(|hash| BASE64_STANDARD.encode(hash));
-    hashes.iter().map(|hash| Acl::new(GRANTED, Id::new("digest", format!("{ONE_TIME_USER}:{hash}")))).collect()
+    hashes
+        .iter()
+        .map(|hash| {
+            Acl::new(
+                GRANTED,
+                Id::new("digest", format!("{ONE_TIME_USER}:{hash}")),
+            )
+        })
+        .collect()
 }

@@ -74,19 +74,38 @@ impl<'a> Changes<'a> {
     /// Writes the next entries, parents first, and returns the changes. After an error, others of the page may have been made.
     /// [`Changes::finish`] must follow in every case, including cancellation.
     pub async fn put(&mut self, entries: &[Entry]) -> Result<Vec<(String, Change)>, Failure> {
-        let found = self.find(entries).await.map_err(|error| self.target.failed(error))?;
+        let found = self
+            .find(entries)
+            .await
+            .map_err(|error| self.target.failed(error))?;
         let mut steps = Vec::new();
         for (entry, found) in entries.iter().zip(found) {
             let mut plan = |change, version| {
-                steps.push(Step { path: place(&self.target.path, &entry.path), entry, change, version })
+                steps.push(Step {
+                    path: place(&self.target.path, &entry.path),
+                    entry,
+                    change,
+                    version,
+                })
             };
             let Some((data, stat, acl)) = found else {
-                plan(Change::Create { bytes: entry.data.len() }, -1);
+                plan(
+                    Change::Create {
+                        bytes: entry.data.len(),
+                    },
+                    -1,
+                );
                 self.counters.note_created(&entry.path);
                 continue;
             };
             if !self.mode.keeps_data && data != entry.data {
-                plan(Change::Data { before: data.len(), after: entry.data.len() }, stat.version);
+                plan(
+                    Change::Data {
+                        before: data.len(),
+                        after: entry.data.len(),
+                    },
+                    stat.version,
+                );
             }
             if !self.mode.keeps_acls && !same_acl(&acl, &entry.acl) {
                 plan(Change::Acl, stat.aversion);
@@ -94,23 +113,42 @@ impl<'a> Changes<'a> {
         }
         self.prepare(&steps).await?;
         if !self.mode.is_dry {
-            self.apply(&steps).await.map_err(|error| self.target.failed(error))?;
+            self.apply(&steps)
+                .await
+                .map_err(|error| self.target.failed(error))?;
         }
-        Ok(steps.into_iter().map(|step| (step.path, step.change)).collect())
+        Ok(steps
+            .into_iter()
+            .map(|step| (step.path, step.change))
+            .collect())
     }
 
     /// Chooses the identity to write with, and refuses ACLs that no one could satisfy afterwards.
     async fn prepare(&mut self, steps: &[Step<'_>]) -> Outcome {
         if !self.mode.is_dry && self.access.is_none() && steps.iter().any(Step::needs_grant) {
             let access = self.access.insert(Access::open(self.target).await?);
-            self.client = access.one_time.as_ref().unwrap_or(&self.target.client).clone();
+            self.client = access
+                .one_time
+                .as_ref()
+                .unwrap_or(&self.target.client)
+                .clone();
         }
-        for Step { path, entry, .. } in steps.iter().filter(|step| !matches!(step.change, Change::Data { .. })) {
+        for Step { path, entry, .. } in steps
+            .iter()
+            .filter(|step| !matches!(step.change, Change::Data { .. }))
+        {
             if !self.mode.is_forced {
                 access::check_unmasked(path, entry)?;
             }
-            if self.access.as_ref().is_some_and(|access| access.is_anonymous) && access::names_session(&entry.acl) {
-                return Err(Failure::new(format!("Acl is not valid : {path}; the auth scheme needs addauth first")));
+            if self
+                .access
+                .as_ref()
+                .is_some_and(|access| access.is_anonymous)
+                && access::names_session(&entry.acl)
+            {
+                return Err(Failure::new(format!(
+                    "Acl is not valid : {path}; the auth scheme needs addauth first"
+                )));
             }
         }
         Ok(())
@@ -118,13 +156,21 @@ impl<'a> Changes<'a> {
 
     async fn apply(&mut self, steps: &[Step<'_>]) -> Result<(), ClientError> {
         let (mut creates, mut updates) = (Vec::new(), Vec::new());
-        for step @ Step { path, entry, change, version } in steps {
+        for step @ Step {
+            path,
+            entry,
+            change,
+            version,
+        } in steps
+        {
             match change {
                 Change::Create { .. } => {
                     let mut options = entry.options();
                     let grant = match &self.access {
                         // The user's own session must set such an ACL, or it would keep the one-time identity.
-                        Some(_) if access::names_session(&entry.acl) => Some(access::session_grant()),
+                        Some(_) if access::names_session(&entry.acl) => {
+                            Some(access::session_grant())
+                        }
                         Some(access) if step.needs_grant() => Some(access.grant.clone()),
                         _ => None,
                     };
@@ -135,15 +181,22 @@ impl<'a> Changes<'a> {
                     creates.push((path, self.client.create(path, &entry.data, options)));
                 }
                 Change::Data { .. } => updates.push(self.client.set(path, &entry.data, *version)),
-                Change::Acl if entry.has_children => self.deferred.push((path.clone(), entry.acl.clone())),
-                Change::Acl => updates.push(self.setter(&entry.acl).set_acl(path, &entry.acl, *version)),
+                Change::Acl if entry.has_children => {
+                    self.deferred.push((path.clone(), entry.acl.clone()))
+                }
+                Change::Acl => {
+                    updates.push(self.setter(&entry.acl).set_acl(path, &entry.acl, *version))
+                }
                 Change::Sequence { .. } => unreachable!("counters are advanced after all steps"),
             }
         }
         let mut outcome = Ok(());
         for (path, request) in creates {
             let result = request.await.map(drop);
-            if result.as_ref().is_err_and(|error| !error.may_have_happened()) {
+            if result
+                .as_ref()
+                .is_err_and(|error| !error.may_have_happened())
+            {
                 // A node at this path is not ours.
                 self.deferred.retain(|(deferred, _)| deferred != path);
             }
@@ -157,25 +210,46 @@ impl<'a> Changes<'a> {
 
     /// The session that sets this ACL.
     fn setter(&self, acl: &[Acl]) -> &Client {
-        if access::names_session(acl) { &self.target.client } else { &self.client }
+        if access::names_session(acl) {
+            &self.target.client
+        } else {
+            &self.client
+        }
     }
 
     /// Follows the last [`Changes::put`]. A counter that cannot be advanced does not hold up the others.
     pub async fn advance_counters(&self) -> Result<Vec<(String, Change)>, Failure> {
         let (mut changes, mut outcome) = (Vec::new(), Ok(()));
-        for Wanted { path, counter, created } in self.counters.wanted(self.mode.is_restore) {
+        for Wanted {
+            path,
+            counter,
+            created,
+        } in self.counters.wanted(self.mode.is_restore)
+        {
             let path = place(&self.target.path, path);
-            let found = sequence::read(&self.client, &path).await.map_err(|error| self.target.failed(error))?;
+            let found = sequence::read(&self.client, &path)
+                .await
+                .map_err(|error| self.target.failed(error))?;
             let before = found.unwrap_or(0) + if self.mode.is_dry { created } else { 0 };
             if before >= counter {
                 continue;
             }
-            let mut result = if self.mode.is_forced { Ok(()) } else { sequence::check_cost(&path, before, counter) };
+            let mut result = if self.mode.is_forced {
+                Ok(())
+            } else {
+                sequence::check_cost(&path, before, counter)
+            };
             if result.is_ok() && !self.mode.is_dry {
                 result = sequence::advance(self.target, &self.client, &path, counter).await;
             }
             outcome = outcome.and(result);
-            changes.push((path, Change::Sequence { before, after: counter }));
+            changes.push((
+                path,
+                Change::Sequence {
+                    before,
+                    after: counter,
+                },
+            ));
         }
         outcome.map(|()| changes)
     }
@@ -184,7 +258,10 @@ impl<'a> Changes<'a> {
     pub async fn finish(self) -> Outcome {
         let (mut unset, mut first_error) = (self.deferred.len(), None);
         'pages: for page in self.deferred.chunks(PAGE) {
-            let requests: Vec<_> = page.iter().map(|(path, acl)| self.setter(acl).set_acl(path, acl, -1)).collect();
+            let requests: Vec<_> = page
+                .iter()
+                .map(|(path, acl)| self.setter(acl).set_acl(path, acl, -1))
+                .collect();
             for ((path, acl), request) in page.iter().zip(requests) {
                 match answered(request, || self.setter(acl).set_acl(path, acl, -1)).await {
                     Err(error) if !error.is(ErrorCode::NoNode) => {
@@ -199,15 +276,20 @@ impl<'a> Changes<'a> {
             }
         }
         if let Some((path, error)) = first_error {
-            let advice =
-                format!("{unset} node(s) may lack their final ACL, starting at {path}: check them with getAcl");
+            let advice = format!(
+                "{unset} node(s) may lack their final ACL, starting at {path}: check them with getAcl"
+            );
             return Err(self.target.failed(error).followed_by(&advice));
         }
         if self.access.is_some_and(|access| access.one_time.is_some()) {
             // The session owns nothing, and expires if this fails.
             let _ = self.client.close().await;
             // The user's session may be on a server that has not applied these writes yet.
-            self.target.client.sync("/").await.map_err(|error| self.target.failed(error))?;
+            self.target
+                .client
+                .sync("/")
+                .await
+                .map_err(|error| self.target.failed(error))?;
         }
         Ok(())
     }
@@ -216,8 +298,14 @@ impl<'a> Changes<'a> {
         if !self.mode.overwrites {
             return Ok(vec![None; entries.len()]);
         }
-        let paths: Vec<String> = entries.iter().map(|entry| place(&self.target.path, &entry.path)).collect();
-        let asked: Vec<_> = paths.iter().map(|path| (self.client.get(path), self.client.get_acl(path))).collect();
+        let paths: Vec<String> = entries
+            .iter()
+            .map(|entry| place(&self.target.path, &entry.path))
+            .collect();
+        let asked: Vec<_> = paths
+            .iter()
+            .map(|path| (self.client.get(path), self.client.get_acl(path)))
+            .collect();
         let mut found = Vec::new();
         for (path, (data, acl)) in paths.iter().zip(asked) {
             let data = answered(data, || self.client.get(path)).await;

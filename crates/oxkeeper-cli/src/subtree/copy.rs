@@ -10,7 +10,13 @@ use crate::progress::Progress;
 use crate::signals::Signals;
 
 /// Everything about a node that can be copied.
-pub const WHOLE: Reads = Reads { data: true, acl: true, all: true, users_only: true, depth_max: None };
+pub const WHOLE: Reads = Reads {
+    data: true,
+    acl: true,
+    all: true,
+    users_only: true,
+    depth_max: None,
+};
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Tally {
@@ -25,7 +31,10 @@ pub struct Tally {
 impl Tally {
     pub fn count(&mut self, changes: &[(String, Change)]) {
         self.changes += changes.len() as u64;
-        self.overwritten += changes.iter().filter(|(_, change)| change.overwrites()).count() as u64;
+        self.overwritten += changes
+            .iter()
+            .filter(|(_, change)| change.overwrites())
+            .count() as u64;
     }
 }
 
@@ -38,7 +47,10 @@ pub async fn copy(
     progress: &Progress,
     report: impl FnMut(&str, &Change),
 ) -> Result<Tally, Failure> {
-    let reads = Reads { depth_max: if is_recursive { None } else { Some(0) }, ..WHOLE };
+    let reads = Reads {
+        depth_max: if is_recursive { None } else { Some(0) },
+        ..WHOLE
+    };
     let mut walk = Walk::new(&from.client, &from.path, reads).reporting(progress);
     let mut ephemerals = 0;
     let next = async || {
@@ -46,7 +58,13 @@ pub async fn copy(
             let counter = Some(sequence::counter(&node.stat));
             match node.into_entry(&from.path) {
                 Some(entry) => {
-                    return Ok(Some((Entry { has_children: entry.has_children && is_recursive, ..entry }, counter)));
+                    return Ok(Some((
+                        Entry {
+                            has_children: entry.has_children && is_recursive,
+                            ..entry
+                        },
+                        counter,
+                    )));
                 }
                 None => ephemerals += 1,
             }
@@ -54,7 +72,10 @@ pub async fn copy(
         Ok(None)
     };
     let tally = write(to, mode, next, report).await?;
-    Ok(Tally { ephemerals, ..tally })
+    Ok(Tally {
+        ephemerals,
+        ..tally
+    })
 }
 
 /// Writes the entries that `next` yields, parents first, each with its sequence counter if that is known.
@@ -81,7 +102,11 @@ pub async fn write(
                 bytes += entry.data.len();
                 page.push(entry);
             }
-            let made = if page.is_empty() { changes.advance_counters().await? } else { changes.put(&page).await? };
+            let made = if page.is_empty() {
+                changes.advance_counters().await?
+            } else {
+                changes.put(&page).await?
+            };
             made.iter().for_each(|(path, change)| report(path, change));
             tally.nodes += page.len() as u64;
             tally.count(&made);

@@ -12,7 +12,11 @@ use std::cmp::Ordering;
 pub enum Difference {
     OnlyLeft(String),
     OnlyRight(String),
-    Data { path: String, left: Vec<u8>, right: Vec<u8> },
+    Data {
+        path: String,
+        left: Vec<u8>,
+        right: Vec<u8>,
+    },
     Acl(String),
 }
 
@@ -25,7 +29,13 @@ struct Side {
 
 impl Side {
     fn new(client: &Client, root: &str, progress: &Progress) -> Side {
-        let reads = Reads { data: true, acl: true, all: true, users_only: true, depth_max: None };
+        let reads = Reads {
+            data: true,
+            acl: true,
+            all: true,
+            users_only: true,
+            depth_max: None,
+        };
         Side {
             walk: Walk::new(client, root, reads).reporting(progress),
             root: root.to_owned(),
@@ -45,7 +55,9 @@ impl Side {
     }
     fn take(&mut self) -> Option<(String, Node)> {
         self.is_read = false;
-        self.next.take().map(|node| (below(&self.root, &node.path).to_owned(), node))
+        self.next
+            .take()
+            .map(|node| (below(&self.root, &node.path).to_owned(), node))
     }
 }
 
@@ -58,7 +70,11 @@ pub struct Diff {
 
 impl Diff {
     pub fn new(left: (&Client, &str), right: (&Client, &str), progress: &Progress) -> Diff {
-        Diff { left: Side::new(left.0, left.1, progress), right: Side::new(right.0, right.1, progress), waiting: None }
+        Diff {
+            left: Side::new(left.0, left.1, progress),
+            right: Side::new(right.0, right.1, progress),
+            waiting: None,
+        }
     }
 
     /// The next difference in path order, or `None` at the end.
@@ -75,14 +91,27 @@ impl Diff {
                 (None, Some(_)) => Ordering::Greater,
                 (Some(left), Some(right)) => in_walk(left, right),
             };
-            let left = if order.is_le() { self.left.take() } else { None };
-            let right = if order.is_ge() { self.right.take() } else { None };
+            let left = if order.is_le() {
+                self.left.take()
+            } else {
+                None
+            };
+            let right = if order.is_ge() {
+                self.right.take()
+            } else {
+                None
+            };
             match (left, right) {
                 (Some((path, left)), Some((_, right))) => {
-                    let acl = (!same_acl(&left.acl, &right.acl)).then(|| Difference::Acl(path.clone()));
+                    let acl =
+                        (!same_acl(&left.acl, &right.acl)).then(|| Difference::Acl(path.clone()));
                     if left.data != right.data {
                         self.waiting = acl;
-                        return Ok(Some(Difference::Data { path, left: left.data, right: right.data }));
+                        return Ok(Some(Difference::Data {
+                            path,
+                            left: left.data,
+                            right: right.data,
+                        }));
                     }
                     if acl.is_some() {
                         return Ok(acl);

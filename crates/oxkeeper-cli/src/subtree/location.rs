@@ -18,12 +18,21 @@ impl Place {
     }
 
     pub async fn exists(&self) -> Result<bool, Failure> {
-        Ok(self.client.exists(&self.path).await.map_err(|error| self.failed(error))?.is_some())
+        Ok(self
+            .client
+            .exists(&self.path)
+            .await
+            .map_err(|error| self.failed(error))?
+            .is_some())
     }
 
     /// The path including the chroot, with a trailing slash.
     pub fn prefix(&self) -> String {
-        format!("{}{}/", self.client.chroot(), self.path.trim_end_matches('/'))
+        format!(
+            "{}{}/",
+            self.client.chroot(),
+            self.path.trim_end_matches('/')
+        )
     }
 
     /// Whether `other` is this node or a descendant, whatever addresses the two connect to.
@@ -34,7 +43,9 @@ impl Place {
         if self.servers == other.servers {
             return Ok(true);
         }
-        is_same_ensemble(&other.client, &self.client).await.map_err(|error| other.failed(error))
+        is_same_ensemble(&other.client, &self.client)
+            .await
+            .map_err(|error| other.failed(error))
     }
 }
 
@@ -54,7 +65,11 @@ async fn is_same_ensemble(writer: &Client, reader: &Client) -> Result<bool, Clie
             Ok(_) | Err(ClientError::Refused { .. }) => {}
             Err(error) => return Err(error),
         }
-        let (before, seen, after) = (latest(writer).await?, latest(reader).await?, latest(writer).await?);
+        let (before, seen, after) = (
+            latest(writer).await?,
+            latest(reader).await?,
+            latest(writer).await?,
+        );
         if !(before..=after).contains(&seen) {
             return Ok(false);
         }

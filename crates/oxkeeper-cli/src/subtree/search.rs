@@ -26,13 +26,22 @@ impl NamePattern {
         if text.contains(['*', '?']) {
             pattern = format!("^{pattern}$");
         }
-        let regex = RegexBuilder::new(&pattern).case_insensitive(ignore_case).build();
+        let regex = RegexBuilder::new(&pattern)
+            .case_insensitive(ignore_case)
+            .build();
         let regex = regex.expect("an escaped pattern is one");
-        NamePattern { regex, of_path: text.contains('/') }
+        NamePattern {
+            regex,
+            of_path: text.contains('/'),
+        }
     }
 
     pub fn matches(&self, path: &str) -> bool {
-        self.regex.is_match(if self.of_path { path } else { oxkeeper_types::path::name(path) })
+        self.regex.is_match(if self.of_path {
+            path
+        } else {
+            oxkeeper_types::path::name(path)
+        })
     }
 }
 
@@ -49,7 +58,10 @@ pub enum Hit {
 
 /// Compiles a regular expression.
 pub fn expression(text: &str, ignore_case: bool) -> Result<Regex, String> {
-    RegexBuilder::new(text).case_insensitive(ignore_case).build().map_err(|error| error.to_string())
+    RegexBuilder::new(text)
+        .case_insensitive(ignore_case)
+        .build()
+        .map_err(|error| error.to_string())
 }
 
 /// The matching lines, or for binary data whether there is a match.
@@ -59,10 +71,15 @@ pub fn hits(data: &[u8], wanted: &Regex) -> Vec<Hit> {
             .lines()
             .enumerate()
             .filter(|(_, line)| wanted.is_match(line))
-            .map(|(at, line)| Hit::Line { number: at + 1, text: line.to_owned() })
+            .map(|(at, line)| Hit::Line {
+                number: at + 1,
+                text: line.to_owned(),
+            })
             .collect(),
         _ => {
-            let found = String::from_utf8_lossy(data).split('\n').any(|line| wanted.is_match(line));
+            let found = String::from_utf8_lossy(data)
+                .split('\n')
+                .any(|line| wanted.is_match(line));
             if found { vec![Hit::Binary] } else { Vec::new() }
         }
     }
@@ -76,11 +93,20 @@ pub struct Greatest {
 
 impl Greatest {
     pub fn new(count: usize) -> Greatest {
-        Greatest { count, kept: BinaryHeap::new() }
+        Greatest {
+            count,
+            kept: BinaryHeap::new(),
+        }
     }
     pub fn offer(&mut self, measure: i64, node: &Node) {
-        if self.kept.len() < self.count || self.kept.peek().is_some_and(|Reverse((least, _))| measure > *least) {
-            self.kept.push(Reverse((measure, Reverse(node.path.clone()))));
+        if self.kept.len() < self.count
+            || self
+                .kept
+                .peek()
+                .is_some_and(|Reverse((least, _))| measure > *least)
+        {
+            self.kept
+                .push(Reverse((measure, Reverse(node.path.clone()))));
         }
         if self.kept.len() > self.count {
             self.kept.pop();
@@ -88,7 +114,11 @@ impl Greatest {
     }
     /// The greatest first; where they are equal, by path.
     pub fn into_sorted(self) -> Vec<(i64, String)> {
-        self.kept.into_sorted_vec().into_iter().map(|Reverse((measure, Reverse(path)))| (measure, path)).collect()
+        self.kept
+            .into_sorted_vec()
+            .into_iter()
+            .map(|Reverse((measure, Reverse(path)))| (measure, path))
+            .collect()
     }
 }
 
@@ -109,7 +139,11 @@ mod tests {
             ("/app/*", "/app/config", true),
             ("CONF", "/app/config", false),
         ] {
-            assert_eq!(NamePattern::new(pattern, false).matches(path), due, "{pattern} {path}");
+            assert_eq!(
+                NamePattern::new(pattern, false).matches(path),
+                due,
+                "{pattern} {path}"
+            );
         }
         assert!(NamePattern::new("CONF", true).matches("/app/config"));
     }
@@ -117,8 +151,14 @@ mod tests {
     #[test]
     fn text_is_found_by_line_and_binary_data_as_a_whole() {
         let wanted = expression("b+", false).unwrap();
-        let line = |number, text: &str| Hit::Line { number, text: text.into() };
-        assert_eq!(hits(b"a\nabb\nc\nb", &wanted), [line(2, "abb"), line(4, "b")]);
+        let line = |number, text: &str| Hit::Line {
+            number,
+            text: text.into(),
+        };
+        assert_eq!(
+            hits(b"a\nabb\nc\nb", &wanted),
+            [line(2, "abb"), line(4, "b")]
+        );
         assert_eq!(hits(b"\0\xffb", &wanted), [Hit::Binary]);
         assert_eq!(hits(b"\0\xffc", &wanted), []);
         assert!(expression("(", false).is_err());
@@ -129,9 +169,20 @@ mod tests {
         let mut greatest = Greatest::new(3);
         for (measure, path) in [(1, "/a"), (5, "/b"), (3, "/d"), (3, "/c"), (2, "/e")] {
             let (path, acl, data) = (path.to_owned(), Vec::new(), Vec::new());
-            let node = Node { path, depth: 1, is_last: false, is_denied: false, stat: Default::default(), data, acl };
+            let node = Node {
+                path,
+                depth: 1,
+                is_last: false,
+                is_denied: false,
+                stat: Default::default(),
+                data,
+                acl,
+            };
             greatest.offer(measure, &node);
         }
-        assert_eq!(greatest.into_sorted(), [(5, "/b".into()), (3, "/c".into()), (3, "/d".into())]);
+        assert_eq!(
+            greatest.into_sorted(),
+            [(5, "/b".into()), (3, "/c".into()), (3, "/d".into())]
+        );
     }
 }

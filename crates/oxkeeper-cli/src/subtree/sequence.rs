@@ -40,13 +40,26 @@ fn step_bytes(parent: &str) -> usize {
 /// Raises a counter to at least `wanted`. `client` is connected to `target` and may create and delete children of `path`.
 pub async fn advance(target: &Place, client: &Client, path: &str, wanted: u32) -> Outcome {
     let placeholder = paths::join(path, PLACEHOLDER);
-    let mut batch = (TRANSACTION_BYTES_MAX / step_bytes(&format!("{}{path}", client.chroot()))).max(1);
-    let failed = |error| target.failed(error).followed_by(&format!("the sequence counter of {path} is below {wanted}"));
+    let mut batch =
+        (TRANSACTION_BYTES_MAX / step_bytes(&format!("{}{path}", client.chroot()))).max(1);
+    let failed = |error| {
+        target
+            .failed(error)
+            .followed_by(&format!("the sequence counter of {path} is below {wanted}"))
+    };
     // Read again each time: other clients may be using the node, and a lost connection leaves the last batch in doubt.
-    while let Some(now) = read(client, path).await.map_err(failed)?.filter(|now| *now < wanted) {
-        let steps = (now..wanted).take(batch).fold(client.transaction(), |transaction, _| {
-            transaction.create(&placeholder, b"", CreateMode::Persistent).delete(&placeholder, -1)
-        });
+    while let Some(now) = read(client, path)
+        .await
+        .map_err(failed)?
+        .filter(|now| *now < wanted)
+    {
+        let steps = (now..wanted)
+            .take(batch)
+            .fold(client.transaction(), |transaction, _| {
+                transaction
+                    .create(&placeholder, b"", CreateMode::Persistent)
+                    .delete(&placeholder, -1)
+            });
         match steps.commit().await {
             // The server may remove an empty container at any time.
             Err(error) if error.is(ErrorCode::NoNode) => break,

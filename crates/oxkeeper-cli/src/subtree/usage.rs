@@ -20,16 +20,26 @@ pub struct Sums {
 
 impl Sums {
     pub fn new(depth: usize) -> Sums {
-        Sums { depth, open: Vec::new() }
+        Sums {
+            depth,
+            open: Vec::new(),
+        }
     }
 
     /// Adds the next node, and returns the subtrees that it completes, deepest first. Leaves do not count as subtrees.
     pub fn add(&mut self, node: &Node) -> Vec<Usage> {
         let mut complete = self.close_to(node.depth);
         if node.depth <= self.depth {
-            self.open.push(Usage { path: node.path.clone(), nodes: 0, bytes: 0 });
+            self.open.push(Usage {
+                path: node.path.clone(),
+                nodes: 0,
+                bytes: 0,
+            });
         }
-        let last = self.open.last_mut().expect("the first node has depth 0, which is open");
+        let last = self
+            .open
+            .last_mut()
+            .expect("the first node has depth 0, which is open");
         last.nodes += 1;
         last.bytes += node.stat.data_length as u64;
         complete.retain(|usage| usage.nodes > 1);
@@ -69,13 +79,34 @@ mod tests {
     fn reports_each_complete_subtree_and_then_the_total() {
         let mut sums = Sums::new(1);
         let mut told = Vec::new();
-        for (path, depth, bytes) in [("/a", 0, 1), ("/a/b", 1, 2), ("/a/b/c", 2, 4), ("/a/d", 1, 8), ("/a/e", 1, 16)] {
-            let stat = Stat { data_length: bytes, ..Stat::default() };
+        for (path, depth, bytes) in [
+            ("/a", 0, 1),
+            ("/a/b", 1, 2),
+            ("/a/b/c", 2, 4),
+            ("/a/d", 1, 8),
+            ("/a/e", 1, 16),
+        ] {
+            let stat = Stat {
+                data_length: bytes,
+                ..Stat::default()
+            };
             let (path, acl, data) = (path.to_owned(), Vec::new(), Vec::new());
-            told.extend(sums.add(&Node { path, depth, is_last: false, is_denied: false, stat, data, acl }));
+            told.extend(sums.add(&Node {
+                path,
+                depth,
+                is_last: false,
+                is_denied: false,
+                stat,
+                data,
+                acl,
+            }));
         }
         told.extend(sums.finish());
-        let usage = |path: &str, nodes, bytes| Usage { path: path.into(), nodes, bytes };
+        let usage = |path: &str, nodes, bytes| Usage {
+            path: path.into(),
+            nodes,
+            bytes,
+        };
         assert_eq!(told, [usage("/a/b", 2, 6), usage("/a", 5, 31)]);
     }
 }

@@ -53,7 +53,13 @@ impl Node {
     pub fn into_entry(self, root: &str) -> Option<Entry> {
         let kind = entry::kind(&self.stat)?;
         let path = entry::below(root, &self.path).to_owned();
-        Some(Entry { path, data: self.data, acl: self.acl, kind, has_children: self.stat.num_children > 0 })
+        Some(Entry {
+            path,
+            data: self.data,
+            acl: self.acl,
+            kind,
+            has_children: self.stat.num_children > 0,
+        })
     }
 }
 
@@ -102,7 +108,11 @@ impl Walk {
     /// Starts at `root`, which must exist.
     pub fn new(client: &Client, root: &str, reads: Reads) -> Walk {
         let parent = paths::parent(root).unwrap_or("/").into();
-        let first = Item::Names { parent, depth: 0, names: vec![paths::name(root).to_owned()] };
+        let first = Item::Names {
+            parent,
+            depth: 0,
+            names: vec![paths::name(root).to_owned()],
+        };
         let page = if reads.data { DATA_PAGE } else { PAGE };
         Walk {
             client: client.clone(),
@@ -117,7 +127,10 @@ impl Walk {
     /// Counts nodes in `progress`. The total grows as children are discovered, which costs no extra request.
     pub fn reporting(self, progress: &Progress) -> Walk {
         progress.expect(1);
-        Walk { progress: progress.clone(), ..self }
+        Walk {
+            progress: progress.clone(),
+            ..self
+        }
     }
 
     /// The next node, or `None` at the end. Nodes that are created or deleted meanwhile may be missed. Not cancel safe:
@@ -127,7 +140,9 @@ impl Walk {
             match self.queue.front() {
                 None => return Ok(None),
                 Some(Item::Ready(_)) => {
-                    let Some(Item::Ready(node)) = self.queue.pop_front() else { unreachable!("it was just seen") };
+                    let Some(Item::Ready(node)) = self.queue.pop_front() else {
+                        unreachable!("it was just seen")
+                    };
                     self.progress.advance(1);
                     return Ok(Some(node));
                 }
@@ -144,7 +159,12 @@ impl Walk {
     async fn list(&mut self) -> Result<(), ClientError> {
         let (mut asked, mut names_wanted) = (Vec::new(), 0);
         for (at, item) in self.queue.iter().enumerate().take(READY_MAX) {
-            if let Item::Closed { path, depth, children } = item {
+            if let Item::Closed {
+                path,
+                depth,
+                children,
+            } = item
+            {
                 names_wanted += children;
                 if !asked.is_empty() && (names_wanted > NAMES_MAX || asked.len() == PAGE) {
                     break;
@@ -165,7 +185,11 @@ impl Walk {
                 names.retain(|name| name != paths::name(paths::SYSTEM));
             }
             self.progress.expect(names.len());
-            self.queue[at] = Item::Names { parent, depth: depth + 1, names };
+            self.queue[at] = Item::Names {
+                parent,
+                depth: depth + 1,
+                names,
+            };
         }
         Ok(())
     }
@@ -182,14 +206,19 @@ impl Walk {
             while let Some((_, item)) = front.next_if(|(at, _)| *at < wanted.at) {
                 filled.push(item);
             }
-            let Some(node) = self.node(wanted, asked).await? else { continue };
+            let Some(node) = self.node(wanted, asked).await? else {
+                continue;
+            };
             largest = largest.max(node.data.len());
             let (depth, children) = (node.depth, node.stat.num_children as usize);
-            let closed = (children > 0 && self.reads.depth_max.is_none_or(|max| depth < max)).then(|| Item::Closed {
-                path: node.path.as_str().into(),
-                depth,
-                children,
-            });
+            let closed =
+                (children > 0 && self.reads.depth_max.is_none_or(|max| depth < max)).then(|| {
+                    Item::Closed {
+                        path: node.path.as_str().into(),
+                        depth,
+                        children,
+                    }
+                });
             filled.push(Item::Ready(node));
             filled.extend(closed);
         }
@@ -197,7 +226,10 @@ impl Walk {
         if self.reads.data {
             self.page = (BYTES_MAX / largest).clamp(1, DATA_PAGE);
         }
-        filled.into_iter().rev().for_each(|item| self.queue.push_front(item));
+        filled
+            .into_iter()
+            .rev()
+            .for_each(|item| self.queue.push_front(item));
         Ok(())
     }
 
@@ -209,14 +241,30 @@ impl Walk {
                 (ready, bytes) = (ready + 1, bytes + node.data.len());
             }
         }
-        let room = if bytes > BYTES_MAX / 2 { 1 } else { self.page.min(READY_MAX - ready).max(1) };
+        let room = if bytes > BYTES_MAX / 2 {
+            1
+        } else {
+            self.page.min(READY_MAX - ready).max(1)
+        };
         let mut wanted = Vec::new();
         for (at, item) in front.iter_mut().enumerate() {
-            let Item::Names { parent, depth, names } = item else { continue };
+            let Item::Names {
+                parent,
+                depth,
+                names,
+            } = item
+            else {
+                continue;
+            };
             while wanted.len() < room
                 && let Some(name) = names.pop()
             {
-                wanted.push(Planned { at, path: paths::join(parent, &name), depth: *depth, is_last: names.is_empty() });
+                wanted.push(Planned {
+                    at,
+                    path: paths::join(parent, &name),
+                    depth: *depth,
+                    is_last: names.is_empty(),
+                });
             }
         }
         wanted
@@ -231,14 +279,35 @@ impl Walk {
     }
 
     /// `None` if the node has been deleted meanwhile.
-    async fn node(&mut self, wanted: Planned, asked: Requests) -> Result<Option<Node>, ClientError> {
-        let Planned { path, depth, is_last, .. } = wanted;
+    async fn node(
+        &mut self,
+        wanted: Planned,
+        asked: Requests,
+    ) -> Result<Option<Node>, ClientError> {
+        let Planned {
+            path,
+            depth,
+            is_last,
+            ..
+        } = wanted;
         let (data, acl) = (Vec::new(), Vec::new());
-        let mut node = Node { path, depth, is_last, is_denied: false, stat: Stat::default(), data, acl };
+        let mut node = Node {
+            path,
+            depth,
+            is_last,
+            is_denied: false,
+            stat: Stat::default(),
+            data,
+            acl,
+        };
         match fill(&self.client, &mut node, asked).await {
             Ok(()) => {}
             Err(error) if error.is(ErrorCode::NoNode) => {
-                return if depth == 0 { Err(missing(node.path)) } else { Ok(None) };
+                return if depth == 0 {
+                    Err(missing(node.path))
+                } else {
+                    Ok(None)
+                };
             }
             // Since ZooKeeper 3.9.2, even `exists` needs READ permission.
             Err(error) => {
@@ -269,7 +338,9 @@ async fn fill(client: &Client, node: &mut Node, asked: Requests) -> Result<(), C
         (node.data, node.stat) = answered(request, || client.get(path)).await?;
     }
     if let Some(request) = asked.stat {
-        node.stat = answered(request, || client.exists(path)).await?.ok_or_else(|| missing(path.clone()))?;
+        node.stat = answered(request, || client.exists(path))
+            .await?
+            .ok_or_else(|| missing(path.clone()))?;
     }
     if let Some(request) = asked.acl {
         node.acl = answered(request, || client.get_acl(path)).await?.0;
@@ -279,11 +350,19 @@ async fn fill(client: &Client, node: &mut Node, asked: Requests) -> Result<(), C
 
 /// The server's error for a missing node.
 pub fn missing(path: String) -> ClientError {
-    ClientError::Server { code: ErrorCode::NoNode.number(), op: OpCode::Exists, path, zxid: Zxid(0) }
+    ClientError::Server {
+        code: ErrorCode::NoNode.number(),
+        op: OpCode::Exists,
+        path,
+        zxid: Zxid(0),
+    }
 }
 
 /// Awaits a read, and retries it after a connection loss.
-pub async fn answered<T>(request: Request<T>, again: impl FnMut() -> Request<T>) -> Result<T, ClientError> {
+pub async fn answered<T>(
+    request: Request<T>,
+    again: impl FnMut() -> Request<T>,
+) -> Result<T, ClientError> {
     match request.await {
         Err(ClientError::ConnectionLost { .. }) => retry(again).await,
         answer => answer,

@@ -31,7 +31,11 @@ impl Client {
 
     /// Like [`Client::connect`], and logs in with SASL on every connection.
     #[cfg(feature = "sasl")]
-    pub fn connect_with_login(servers: &str, options: Options, login: crate::Login) -> Result<Client, ClientError> {
+    pub fn connect_with_login(
+        servers: &str,
+        options: Options,
+        login: crate::Login,
+    ) -> Result<Client, ClientError> {
         let client = Client::spawn(servers, options, Some(Box::new(login)))?;
         client.driver.wait_connected()?;
         Ok(client)
@@ -42,11 +46,19 @@ impl Client {
         Client::spawn(servers, options, None)
     }
 
-    fn spawn(servers: &str, options: Options, login: Option<Box<dyn Authenticator>>) -> Result<Client, ClientError> {
+    fn spawn(
+        servers: &str,
+        options: Options,
+        login: Option<Box<dyn Authenticator>>,
+    ) -> Result<Client, ClientError> {
         let connect = ConnectString::parse(servers)?;
         let auth = options.auth.clone();
         let (driver, threads) = Driver::start(&connect, options, login)?;
-        let client = Client { driver, threads: Mutex::new(threads), chroot: connect.chroot };
+        let client = Client {
+            driver,
+            threads: Mutex::new(threads),
+            chroot: connect.chroot,
+        };
         for (scheme, data) in auth {
             drop(client.driver.send(call::auth(&scheme, &data))?);
         }
@@ -78,8 +90,15 @@ impl Client {
     }
 
     /// Creates a node with an open ACL and returns its path, including any sequence number.
-    pub fn create(&self, path: &str, data: impl AsRef<[u8]>, mode: CreateMode) -> Result<String, ClientError> {
-        Ok(self.create_with(path, Some(data.as_ref()), &open_acl(), mode)?.0)
+    pub fn create(
+        &self,
+        path: &str,
+        data: impl AsRef<[u8]>,
+        mode: CreateMode,
+    ) -> Result<String, ClientError> {
+        Ok(self
+            .create_with(path, Some(data.as_ref()), &open_acl(), mode)?
+            .0)
     }
     /// Like [`Client::create`], with nullable data and an ACL. Also returns the stat.
     pub fn create_with(
@@ -101,7 +120,8 @@ impl Client {
         mode: CreateMode,
         ttl_ms: i64,
     ) -> Result<(String, Stat), ClientError> {
-        let (path, stat) = self.call(call::create_ttl(&self.full(path), data, acl, mode, ttl_ms))?;
+        let (path, stat) =
+            self.call(call::create_ttl(&self.full(path), data, acl, mode, ttl_ms))?;
         Ok((self.local(path), stat))
     }
     /// Deletes a node. Version -1 matches any.
@@ -117,8 +137,17 @@ impl Client {
         self.call(call::get_data(&self.full(path), watch))
     }
     /// Sets the node's data. Version -1 matches any.
-    pub fn set(&self, path: &str, data: impl AsRef<[u8]>, version: i32) -> Result<Stat, ClientError> {
-        self.call(call::set_data(&self.full(path), Some(data.as_ref()), version))
+    pub fn set(
+        &self,
+        path: &str,
+        data: impl AsRef<[u8]>,
+        version: i32,
+    ) -> Result<Stat, ClientError> {
+        self.call(call::set_data(
+            &self.full(path),
+            Some(data.as_ref()),
+            version,
+        ))
     }
     /// Returns the node's ACL and stat.
     pub fn get_acl(&self, path: &str) -> Result<(Vec<Acl>, Stat), ClientError> {
@@ -137,7 +166,10 @@ impl Client {
         Ok(self.local(self.call(call::sync(&self.full(path)))?))
     }
     /// Runs `read` after a `sync`, with the guarantee of [`crate::Client::linearizable`].
-    pub fn linearizable<T>(&self, read: impl FnOnce(&Client) -> Result<T, ClientError>) -> Result<T, ClientError> {
+    pub fn linearizable<T>(
+        &self,
+        read: impl FnOnce(&Client) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
         self.sync("/")?;
         read(self)
     }
@@ -195,7 +227,12 @@ impl Client {
         new_members: Option<&str>,
         config_version: i64,
     ) -> Result<(Option<Vec<u8>>, Stat), ClientError> {
-        self.call(call::reconfig(joining, leaving, new_members, config_version))
+        self.call(call::reconfig(
+            joining,
+            leaving,
+            new_members,
+            config_version,
+        ))
     }
     /// Sends a ping, for measuring latency. Keep-alive pings are automatic.
     pub fn ping(&self) -> Result<(), ClientError> {

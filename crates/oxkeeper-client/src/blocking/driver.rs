@@ -83,7 +83,12 @@ pub trait Connector: Send + Sync {
     }
 
     /// Connects to one address of `host`. Implement this together with [`Connector::addresses`].
-    fn connect_address(&self, host: &str, address: SocketAddr, timeout: Duration) -> io::Result<Wire> {
+    fn connect_address(
+        &self,
+        host: &str,
+        address: SocketAddr,
+        timeout: Duration,
+    ) -> io::Result<Wire> {
         self.connect(host, address.port(), timeout)
     }
 }
@@ -100,7 +105,12 @@ impl Connector for TcpConnector {
         Ok((host, port).to_socket_addrs()?.collect())
     }
 
-    fn connect_address(&self, _host: &str, address: SocketAddr, timeout: Duration) -> io::Result<Wire> {
+    fn connect_address(
+        &self,
+        _host: &str,
+        address: SocketAddr,
+        timeout: Duration,
+    ) -> io::Result<Wire> {
         plain_wire(connect_tcp(address, timeout)?)
     }
 }
@@ -108,11 +118,18 @@ impl Connector for TcpConnector {
 fn plain_wire(stream: TcpStream) -> io::Result<Wire> {
     let (reader, writer) = (stream.try_clone()?, stream.try_clone()?);
     let shutdown = Box::new(move || drop(stream.shutdown(Shutdown::Both)));
-    Ok(Wire { reader: Box::new(reader), writer: Box::new(writer), shutdown })
+    Ok(Wire {
+        reader: Box::new(reader),
+        writer: Box::new(writer),
+        shutdown,
+    })
 }
 
 /// Connects to the first address that accepts.
-pub(crate) fn connect_tcp(addresses: impl ToSocketAddrs, timeout: Duration) -> io::Result<TcpStream> {
+pub(crate) fn connect_tcp(
+    addresses: impl ToSocketAddrs,
+    timeout: Duration,
+) -> io::Result<TcpStream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
     for address in addresses.to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, timeout) {
@@ -161,7 +178,9 @@ pub(crate) struct Driver {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // The thread that panicked reports it, and the data is still consistent.
-    mutex.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+    mutex
+        .lock()
+        .unwrap_or_else(|poisoned| poisoned.into_inner())
 }
 
 impl Driver {
@@ -172,7 +191,10 @@ impl Driver {
     ) -> Result<(Arc<Driver>, Vec<JoinHandle<()>>), ClientError> {
         let Servers::Hosts(servers) = &connect.servers else {
             let reason = "the blocking client does not support dns-srv://".to_string();
-            return Err(ClientError::ConnectString { text: connect.servers.to_string(), reason });
+            return Err(ClientError::ConnectString {
+                text: connect.servers.to_string(),
+                reason,
+            });
         };
         let session = Session::new(SessionOptions {
             timeout_ms: i32::try_from(options.session_timeout.as_millis()).unwrap_or(i32::MAX),
@@ -203,7 +225,10 @@ impl Driver {
             started: Instant::now(),
         });
         let spawn = |name: &str, run: Box<dyn FnOnce() + Send>| {
-            std::thread::Builder::new().name(name.to_string()).spawn(run).expect("the system can start a thread")
+            std::thread::Builder::new()
+                .name(name.to_string())
+                .spawn(run)
+                .expect("the system can start a thread")
         };
         let (reader, keeper) = (driver.clone(), driver.clone());
         let threads = vec![
@@ -229,13 +254,20 @@ impl Driver {
             ticket
         };
         self.flush();
-        Ok(Pending { driver: self.clone(), slot, ticket, reader })
+        Ok(Pending {
+            driver: self.clone(),
+            slot,
+            ticket,
+            reader,
+        })
     }
 
     /// Writes the pending output. If another thread is writing, it writes ours too.
     fn flush(&self) {
         while lock(&self.state).session.has_output() {
-            let Ok(mut writer) = self.writer.try_lock() else { return };
+            let Ok(mut writer) = self.writer.try_lock() else {
+                return;
+            };
             let Some(wire) = writer.as_mut() else { return };
             let bytes = lock(&self.state).session.take_output();
             if wire.write_all(&bytes).and_then(|()| wire.flush()).is_err() {
@@ -263,9 +295,14 @@ impl Driver {
                     return;
                 }
                 match self.options.connector.addresses(&host, port) {
-                    Ok(found) => self.attempt(&addresses.begin(&(host, port), found), &mut hosts, &mut addresses),
+                    Ok(found) => self.attempt(
+                        &addresses.begin(&(host, port), found),
+                        &mut hosts,
+                        &mut addresses,
+                    ),
                     Err(e) => {
-                        lock(&self.state).last_failure = format!("{host}:{port}: cannot resolve the host name: {e}")
+                        lock(&self.state).last_failure =
+                            format!("{host}:{port}: cannot resolve the host name: {e}")
                     }
                 }
             }
@@ -280,10 +317,15 @@ impl Driver {
     fn attempt(&self, target: &Target, hosts: &mut Hosts, addresses: &mut Addresses) {
         // Leave time to try the other servers before the session expires.
         let shares = hosts.all().len() + usize::from(!addresses.is_exhausted());
-        let timeout = Duration::from_millis((self.look(Session::silence_ms_max) / shares as i64).max(50) as u64);
+        let timeout = Duration::from_millis(
+            (self.look(Session::silence_ms_max) / shares as i64).max(50) as u64,
+        );
         let (host, port) = &target.server;
         let connected = match target.address {
-            Some(address) => self.options.connector.connect_address(host, address, timeout),
+            Some(address) => self
+                .options
+                .connector
+                .connect_address(host, address, timeout),
             None => self.options.connector.connect(host, *port, timeout),
         };
         match connected.and_then(|wire| self.prepare_login(target).map(|()| wire)) {
@@ -302,9 +344,14 @@ impl Driver {
     }
 
     fn prepare_login(&self, target: &Target) -> io::Result<()> {
-        let Some(login) = &self.login else { return Ok(()) };
+        let Some(login) = &self.login else {
+            return Ok(());
+        };
         let (sender, receiver) = channel();
-        login.prepare(target, Box::new(move |prepared| drop(sender.send(prepared))));
+        login.prepare(
+            target,
+            Box::new(move |prepared| drop(sender.send(prepared))),
+        );
         let prepared = loop {
             match receiver.recv_timeout(STOP_POLL) {
                 Err(RecvTimeoutError::Timeout) if !self.look(Session::state).is_final() => {
@@ -313,7 +360,8 @@ impl Driver {
                 result => break result.ok(),
             }
         };
-        self.deliver(|session| authenticator::install(session, prepared)).map_err(io::Error::other)
+        self.deliver(|session| authenticator::install(session, prepared))
+            .map_err(io::Error::other)
     }
 
     /// Reads from a connection until it ends. Returns whether a session was established.
@@ -392,11 +440,19 @@ impl Driver {
             if state.stop {
                 return false;
             }
-            let left = deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero());
-            let Some(left) = left.filter(|_| !(wake_to_flush && std::mem::take(&mut state.flush_wanted))) else {
+            let left = deadline
+                .checked_duration_since(Instant::now())
+                .filter(|left| !left.is_zero());
+            let Some(left) =
+                left.filter(|_| !(wake_to_flush && std::mem::take(&mut state.flush_wanted)))
+            else {
                 return true;
             };
-            state = self.changed.wait_timeout(state, left).unwrap_or_else(|p| p.into_inner()).0;
+            state = self
+                .changed
+                .wait_timeout(state, left)
+                .unwrap_or_else(|p| p.into_inner())
+                .0;
         }
     }
 
@@ -436,7 +492,11 @@ impl Driver {
         loop {
             match state.session.state() {
                 SessionState::Connected | SessionState::ConnectedReadOnly => return Ok(()),
-                SessionState::Expired => return Err(ClientError::SessionExpired { session: state.session.id() }),
+                SessionState::Expired => {
+                    return Err(ClientError::SessionExpired {
+                        session: state.session.id(),
+                    });
+                }
                 SessionState::AuthFailed => return Err(state.session.end_reason()),
                 SessionState::Closed => return Err(ClientError::Closed),
                 SessionState::Disconnected | SessionState::Handshake => {}
@@ -448,7 +508,11 @@ impl Driver {
                     last: state.last_failure.clone(),
                 });
             };
-            state = self.changed.wait_timeout(state, left).unwrap_or_else(|p| p.into_inner()).0;
+            state = self
+                .changed
+                .wait_timeout(state, left)
+                .unwrap_or_else(|p| p.into_inner())
+                .0;
         }
     }
 
@@ -463,7 +527,11 @@ impl Driver {
             if left.is_zero() || state.session.state().is_final() {
                 return None;
             }
-            state = self.changed.wait_timeout(state, left).unwrap_or_else(|p| p.into_inner()).0;
+            state = self
+                .changed
+                .wait_timeout(state, left)
+                .unwrap_or_else(|p| p.into_inner())
+                .0;
         }
     }
 
@@ -510,7 +578,10 @@ impl<T> Pending<T> {
     }
 
     /// Like [`Pending::wait_for`], and also returns the zxid in the response header.
-    pub fn wait_with_zxid(self, timeout: Duration) -> Result<(T, oxkeeper_types::Zxid), ClientError> {
+    pub fn wait_with_zxid(
+        self,
+        timeout: Duration,
+    ) -> Result<(T, oxkeeper_types::Zxid), ClientError> {
         let reply = self.reply(timeout)?;
         Ok((self.reader.read(&reply, &self.driver.hosts)?, reply.zxid))
     }
@@ -527,8 +598,18 @@ impl<T> Pending<T> {
             if let Some(result) = result.take() {
                 return result;
             }
-            match deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero()) {
-                Some(left) => result = self.slot.filled.wait_timeout(result, left).unwrap_or_else(|p| p.into_inner()).0,
+            match deadline
+                .checked_duration_since(Instant::now())
+                .filter(|left| !left.is_zero())
+            {
+                Some(left) => {
+                    result = self
+                        .slot
+                        .filled
+                        .wait_timeout(result, left)
+                        .unwrap_or_else(|p| p.into_inner())
+                        .0
+                }
                 None => break,
             }
         }
@@ -542,6 +623,11 @@ impl<T> Pending<T> {
             return result;
         }
         let after_ms = timeout.as_millis() as i64;
-        Err(ClientError::Timeout { op: self.reader.op, path: self.reader.path.clone(), after_ms, sent: !never_sent })
+        Err(ClientError::Timeout {
+            op: self.reader.op,
+            path: self.reader.path.clone(),
+            after_ms,
+            sent: !never_sent,
+        })
     }
 }

@@ -158,7 +158,10 @@ impl Builder {
     }
     /// Starts every connection with a SASL exchange. `mechanism` is called once per client. ACLs refer to the resulting
     /// identity with the `sasl` scheme.
-    pub fn sasl(mut self, mechanism: impl Fn() -> Box<dyn Sasl> + Send + Sync + 'static) -> Builder {
+    pub fn sasl(
+        mut self,
+        mechanism: impl Fn() -> Box<dyn Sasl> + Send + Sync + 'static,
+    ) -> Builder {
         self.sasl = Some(Arc::new(mechanism));
         self
     }
@@ -208,8 +211,18 @@ impl Builder {
             None => session,
         };
         session.restores_watches = self.restore_watches;
-        let source = Source::new(&servers.servers, self.in_order, self.srv_lookup, self.srv_refresh);
-        let shared = Arc::new(Shared::new(session, servers.servers.to_string(), self.request_timeout, self.impatient));
+        let source = Source::new(
+            &servers.servers,
+            self.in_order,
+            self.srv_lookup,
+            self.srv_refresh,
+        );
+        let shared = Arc::new(Shared::new(
+            session,
+            servers.servers.to_string(),
+            self.request_timeout,
+            self.impatient,
+        ));
         for (scheme, data) in &self.auth {
             shared.submit_silently(call::auth(scheme, data).request);
         }
@@ -217,10 +230,17 @@ impl Builder {
         runtime.spawn(connection::run(
             shared.clone(),
             source,
-            if self.shuffle_dns_response { Addresses::fully_shuffled() } else { Addresses::new(!self.in_order) },
+            if self.shuffle_dns_response {
+                Addresses::fully_shuffled()
+            } else {
+                Addresses::new(!self.in_order)
+            },
             self.transport,
             self.login,
         ));
-        Ok(Client { handle: Arc::new(Handle { shared, runtime }), chroot: servers.chroot.as_str().into() })
+        Ok(Client {
+            handle: Arc::new(Handle { shared, runtime }),
+            chroot: servers.chroot.as_str().into(),
+        })
     }
 }

@@ -49,28 +49,49 @@ pub async fn run(
 ) {
     loop {
         // An unresponsive server gets a third of the session timeout.
-        let limit = Duration::from_millis((shared.lock().session.silence_ms_max() / 2).max(50) as u64);
+        let limit =
+            Duration::from_millis((shared.lock().session.silence_ms_max() / 2).max(50) as u64);
         let target = match addresses.pending(source.is_between_rounds()) {
             Some(target) => Ok(target),
             None => {
-                let Some(server) = next_server(&shared, &mut source, limit).await else { return };
+                let Some(server) = next_server(&shared, &mut source, limit).await else {
+                    return;
+                };
                 let (host, port) = &server;
-                let Some(found) = unless_closed(&shared, within(limit, transport.addresses(host, *port))).await else {
+                let Some(found) =
+                    unless_closed(&shared, within(limit, transport.addresses(host, *port))).await
+                else {
                     return;
                 };
                 found
                     .map(|found| addresses.begin(&server, found))
-                    .map_err(|error| format!("{host}:{port}: cannot resolve the host name: {error}"))
+                    .map_err(|error| {
+                        format!("{host}:{port}: cannot resolve the host name: {error}")
+                    })
             }
         };
         let failure = match target {
             Err(why) => Some(why),
             Ok(target) => {
-                match unless_closed(&shared, open(&shared, &target, &*transport, login.as_deref(), limit)).await {
+                match unless_closed(
+                    &shared,
+                    open(&shared, &target, &*transport, login.as_deref(), limit),
+                )
+                .await
+                {
                     None => return,
-                    Some(Err(error)) => addresses.failed(&target, &error).then(|| format!("{target}: {error}")),
+                    Some(Err(error)) => addresses
+                        .failed(&target, &error)
+                        .then(|| format!("{target}: {error}")),
                     Some(Ok(connection)) => {
-                        let served = serve(&shared, connection, &target.to_string(), source.hosts(), &transport).await;
+                        let served = serve(
+                            &shared,
+                            connection,
+                            &target.to_string(),
+                            source.hosts(),
+                            &transport,
+                        )
+                        .await;
                         if served.had_session {
                             source.hosts().connected();
                             addresses.restart(&target, served.better);
@@ -100,7 +121,9 @@ pub async fn run(
 async fn next_server(shared: &Shared, source: &mut Source, limit: Duration) -> Option<Server> {
     loop {
         let next = unless_closed(shared, source.next(limit)).await?;
-        let pause_ms = next.as_ref().map_or(LOOKUP_PAUSE_MS, |(_, pause_ms)| *pause_ms);
+        let pause_ms = next
+            .as_ref()
+            .map_or(LOOKUP_PAUSE_MS, |(_, pause_ms)| *pause_ms);
         if pause_ms > 0 && shared.lock().session.is_closing() {
             // No server is available to receive the close.
             shared.abandon();
@@ -129,10 +152,15 @@ async fn open(
     if let Some(login) = login {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         login.prepare(target, Box::new(|prepared| drop(sender.send(prepared))));
-        let earlier = std::mem::replace(&mut shared.lock().last_failure, authenticator::WAITING.to_owned());
+        let earlier = std::mem::replace(
+            &mut shared.lock().last_failure,
+            authenticator::WAITING.to_owned(),
+        );
         let prepared = receiver.await.ok();
         shared.lock().last_failure = earlier;
-        shared.step(|session, _| authenticator::install(session, prepared)).map_err(io::Error::other)?;
+        shared
+            .step(|session, _| authenticator::install(session, prepared))
+            .map_err(io::Error::other)?;
     }
     Ok(connection)
 }
@@ -145,8 +173,16 @@ fn connect<'a>(target: &'a Target, transport: &'a dyn Transport) -> Connecting<'
     }
 }
 
-async fn within<T>(limit: Duration, operation: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let timed_out = |_| io::Error::new(ErrorKind::TimedOut, format!("timed out after {} ms", limit.as_millis()));
+async fn within<T>(
+    limit: Duration,
+    operation: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    let timed_out = |_| {
+        io::Error::new(
+            ErrorKind::TimedOut,
+            format!("timed out after {} ms", limit.as_millis()),
+        )
+    };
     timeout(limit, operation).await.map_err(timed_out)?
 }
 
@@ -181,10 +217,15 @@ async fn serve(
     shared.step(|session, now| session.on_connected(name, now));
     let mut input = vec![0; READ_BYTES];
     let (mut output, mut at, mut kept_back) = (Vec::new(), 0, false);
-    let mut tick =
-        interval(Duration::from_millis(shared.lock().session.ping_ms().clamp(4, TICK_MS_MAX) as u64 / 4 + 1));
+    let mut tick = interval(Duration::from_millis(
+        shared.lock().session.ping_ms().clamp(4, TICK_MS_MAX) as u64 / 4 + 1,
+    ));
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut served = Served { why: String::new(), had_session: false, better: None };
+    let mut served = Served {
+        why: String::new(),
+        had_session: false,
+        better: None,
+    };
     let search = search(shared, hosts, transport);
     tokio::pin!(search);
     loop {
@@ -245,7 +286,10 @@ fn send(
     if !output.is_empty() {
         n = ready!(writer.as_mut().poll_write(cx, output))?;
         if n == 0 {
-            return Poll::Ready(Err(io::Error::new(ErrorKind::WriteZero, "the connection accepts no more data")));
+            return Poll::Ready(Err(io::Error::new(
+                ErrorKind::WriteZero,
+                "the connection accepts no more data",
+            )));
         }
         *kept_back = true;
     }
@@ -268,7 +312,10 @@ async fn search(shared: &Shared, hosts: &Hosts, transport: &Arc<dyn Transport>) 
             continue;
         }
         for server in hosts.all() {
-            let Ok(found) = within(PROBE_TIMEOUT, transport.addresses(&server.0, server.1)).await else { continue };
+            let Ok(found) = within(PROBE_TIMEOUT, transport.addresses(&server.0, server.1)).await
+            else {
+                continue;
+            };
             for target in Target::all(server, &found) {
                 if let Ok(true) = timeout(PROBE_TIMEOUT, is_writable(&target, transport)).await {
                     return target;
@@ -280,7 +327,9 @@ async fn search(shared: &Shared, hosts: &Hosts, transport: &Arc<dyn Transport>) 
 }
 
 async fn is_writable(target: &Target, transport: &Arc<dyn Transport>) -> bool {
-    let Ok(mut connection) = connect(target, &**transport).await else { return false };
+    let Ok(mut connection) = connect(target, &**transport).await else {
+        return false;
+    };
     let mut answer = [0; 2];
     let asked = connection.write_all(b"isro").await.is_ok() && connection.flush().await.is_ok();
     asked && connection.read_exact(&mut answer).await.is_ok() && answer == *b"rw"

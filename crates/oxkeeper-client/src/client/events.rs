@@ -34,7 +34,10 @@ pub struct EventStream {
 
 impl EventStream {
     pub(super) fn new(client: &Client) -> EventStream {
-        EventStream { client: client.clone(), events: client.shared().events() }
+        EventStream {
+            client: client.clone(),
+            events: client.shared().events(),
+        }
     }
 
     /// Returns the next event, or `None` after a final state. Cancel safe.
@@ -44,7 +47,9 @@ impl EventStream {
 
     /// The polling form of [`EventStream::next`].
     pub fn poll_next(&mut self, cx: &mut Context) -> Poll<Option<Event>> {
-        self.events.poll(cx).map(|event| event.map(|event| self.localised(event)))
+        self.events
+            .poll(cx)
+            .map(|event| event.map(|event| self.localised(event)))
     }
 
     /// Returns the next event if one is queued. Does not disturb a task waiting in [`EventStream::poll_next`].
@@ -55,7 +60,10 @@ impl EventStream {
 
     fn localised(&self, event: Event) -> Event {
         match event {
-            Event::Watch(event) => Event::Watch(WatchEvent { path: local(&self.client.chroot, event.path), ..event }),
+            Event::Watch(event) => Event::Watch(WatchEvent {
+                path: local(&self.client.chroot, event.path),
+                ..event
+            }),
             event => event,
         }
     }

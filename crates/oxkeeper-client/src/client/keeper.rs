@@ -31,26 +31,49 @@ impl Client {
     /// `NoAuth` if a filter is set and any child is unreadable.
     ///
     /// The fallback is not atomic: it lists the children, reads each of them, and leaves out those deleted meanwhile.
-    pub async fn children_filtered(&self, path: &str, filter: ChildFilter) -> Result<(Vec<String>, Stat), ClientError> {
+    pub async fn children_filtered(
+        &self,
+        path: &str,
+        filter: ChildFilter,
+    ) -> Result<(Vec<String>, Stat), ClientError> {
         if filter == ChildFilter::All {
             return self.children(path).await;
         }
-        if let Some(list) = self.try_list(keeper::filtered_list(&self.checked(path)?, filter, false)).await? {
+        if let Some(list) = self
+            .try_list(keeper::filtered_list(&self.checked(path)?, filter, false))
+            .await?
+        {
             return Ok(list);
         }
         let (children, stat) = self.read_children(path, |child| self.exists(child)).await?;
-        let admitted = children.into_iter().filter(|(_, stat)| stat.is_some_and(|stat| filter.admits(&stat)));
+        let admitted = children
+            .into_iter()
+            .filter(|(_, stat)| stat.is_some_and(|stat| filter.admits(&stat)));
         Ok((admitted.map(|(name, _)| name).collect(), stat))
     }
 
     /// Like [`Client::children_filtered`], with each child's data and stat. It needs READ on all children.
-    pub async fn children_with_data(&self, path: &str, filter: ChildFilter) -> Result<(Vec<Child>, Stat), ClientError> {
-        if let Some(list) = self.try_list(keeper::list_with_data(&self.checked(path)?, filter, false)).await? {
+    pub async fn children_with_data(
+        &self,
+        path: &str,
+        filter: ChildFilter,
+    ) -> Result<(Vec<Child>, Stat), ClientError> {
+        if let Some(list) = self
+            .try_list(keeper::list_with_data(&self.checked(path)?, filter, false))
+            .await?
+        {
             return Ok(list);
         }
         let (children, stat) = self.read_children(path, |child| self.get(child)).await?;
-        let children = children.into_iter().map(|(name, (data, stat))| Child { name, data, stat });
-        Ok((children.filter(|child| filter.admits(&child.stat)).collect(), stat))
+        let children = children
+            .into_iter()
+            .map(|(name, (data, stat))| Child { name, data, stat });
+        Ok((
+            children
+                .filter(|child| filter.admits(&child.stat))
+                .collect(),
+            stat,
+        ))
     }
 
     /// Creates a node unless it exists. An existing node keeps its data, ACL and owner. Fails like [`Client::create`],
@@ -64,11 +87,17 @@ impl Client {
         let (options, full) = (options.into(), self.checked(path)?);
         if options.mode.is_sequential() {
             let code = ErrorCode::BadArguments.number();
-            return Err(ClientError::Server { code, op: OpCode::Create, path: full.into_owned(), zxid: Zxid::ZERO });
+            return Err(ClientError::Server {
+                code,
+                op: OpCode::Create,
+                path: full.into_owned(),
+                zxid: Zxid::ZERO,
+            });
         }
         // The extension has no field for a TTL.
         if options.ttl.is_none() {
-            let call = keeper::create_if_not_exists(&full, data.as_ref(), &options.acl, options.mode);
+            let call =
+                keeper::create_if_not_exists(&full, data.as_ref(), &options.acl, options.mode);
             if self.try_extended(call).await?.is_some() {
                 return Ok(());
             }
@@ -80,19 +109,29 @@ impl Client {
     }
 
     /// `None` if the connection lacks the extension.
-    async fn try_extended<T>(&self, (extended, reader): (Extended, ReplyReader<T>)) -> Result<Option<T>, ClientError> {
+    async fn try_extended<T>(
+        &self,
+        (extended, reader): (Extended, ReplyReader<T>),
+    ) -> Result<Option<T>, ClientError> {
         if self.shared().lock().session.keeper_flags().is_none() {
             match self.call(keeper::read_flags()).await {
                 Ok(_) | Err(ClientError::Server { .. } | ClientError::ConnectionLost { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
-        let Some(sent) = self.shared().submit_extended(extended)? else { return Ok(None) };
-        Request::sent(self.shared(), sent, reader, &self.chroot, |_, value| value).await.map(Some)
+        let Some(sent) = self.shared().submit_extended(extended)? else {
+            return Ok(None);
+        };
+        Request::sent(self.shared(), sent, reader, &self.chroot, |_, value| value)
+            .await
+            .map(Some)
     }
 
     /// Also `None` if the list is too large for one response.
-    async fn try_list<T>(&self, call: (Extended, ReplyReader<T>)) -> Result<Option<T>, ClientError> {
+    async fn try_list<T>(
+        &self,
+        call: (Extended, ReplyReader<T>),
+    ) -> Result<Option<T>, ClientError> {
         match self.try_extended(call).await {
             Err(error) if error.is(ErrorCode::BadArguments) => Ok(None),
             result => result,
@@ -107,7 +146,10 @@ impl Client {
         let (names, stat) = self.children(path).await?;
         let (parent, mut children) = (path.trim_end_matches('/'), Vec::with_capacity(names.len()));
         for batch in names.chunks(PIPELINE_DEPTH) {
-            let requests: Vec<Request<T>> = batch.iter().map(|name| read(&format!("{parent}/{name}"))).collect();
+            let requests: Vec<Request<T>> = batch
+                .iter()
+                .map(|name| read(&format!("{parent}/{name}")))
+                .collect();
             for (name, request) in batch.iter().zip(requests) {
                 match request.await {
                     Ok(value) => children.push((name.clone(), value)),

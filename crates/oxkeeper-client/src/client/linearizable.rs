@@ -18,7 +18,10 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn linearizable<'a, T, F>(&'a self, read: impl FnOnce(&'a Client) -> F) -> Result<T, ClientError>
+    pub async fn linearizable<'a, T, F>(
+        &'a self,
+        read: impl FnOnce(&'a Client) -> F,
+    ) -> Result<T, ClientError>
     where
         F: Future<Output = Result<T, ClientError>>,
     {

@@ -27,13 +27,21 @@ struct Inner<T> {
 
 impl<T> Clone for Mailbox<T> {
     fn clone(&self) -> Mailbox<T> {
-        Mailbox { inner: self.inner.clone() }
+        Mailbox {
+            inner: self.inner.clone(),
+        }
     }
 }
 
 impl<T> Default for Mailbox<T> {
     fn default() -> Mailbox<T> {
-        Mailbox { inner: Arc::new(Mutex::new(Inner { items: VecDeque::new(), reader: None, closed: false })) }
+        Mailbox {
+            inner: Arc::new(Mutex::new(Inner {
+                items: VecDeque::new(),
+                reader: None,
+                closed: false,
+            })),
+        }
     }
 }
 
@@ -73,7 +81,10 @@ impl<T> Mailbox<T> {
     }
 
     pub fn inbox(&self) -> Inbox<T> {
-        Inbox { mailbox: self.clone(), taken: VecDeque::new() }
+        Inbox {
+            mailbox: self.clone(),
+            taken: VecDeque::new(),
+        }
     }
 }
 

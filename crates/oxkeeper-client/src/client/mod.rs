@@ -102,14 +102,21 @@ pub struct NodeOptions {
 
 impl From<CreateMode> for NodeOptions {
     fn from(mode: CreateMode) -> NodeOptions {
-        NodeOptions { mode, acl: open_acl(), ttl: None }
+        NodeOptions {
+            mode,
+            acl: open_acl(),
+            ttl: None,
+        }
     }
 }
 
 impl NodeOptions {
     /// Options for a TTL node. `mode` must be one of the two TTL modes.
     pub fn with_ttl(mode: CreateMode, ttl: Duration) -> NodeOptions {
-        NodeOptions { ttl: Some(ttl), ..mode.into() }
+        NodeOptions {
+            ttl: Some(ttl),
+            ..mode.into()
+        }
     }
     /// Replaces the default open ACL.
     pub fn acl(mut self, acl: Vec<Acl>) -> NodeOptions {
@@ -146,11 +153,17 @@ impl Client {
     pub fn at(&self, path: &str) -> Result<Client, ClientError> {
         let full = self.checked(path)?;
         let chroot = if full == "/" { "" } else { &full[..] };
-        Ok(Client { handle: self.handle.clone(), chroot: chroot.into() })
+        Ok(Client {
+            handle: self.handle.clone(),
+            chroot: chroot.into(),
+        })
     }
     /// The same session without any chroot.
     pub fn root(&self) -> Client {
-        Client { handle: self.handle.clone(), chroot: "".into() }
+        Client {
+            handle: self.handle.clone(),
+            chroot: "".into(),
+        }
     }
     /// The prefix added to every path, or an empty string.
     pub fn chroot(&self) -> &str {
@@ -169,13 +182,19 @@ impl Client {
     pub fn watches_at(&self, path: &str) -> Result<Vec<WatchKind>, ClientError> {
         let full = self.checked(path)?;
         let inner = self.shared().lock();
-        Ok(WatchKind::ALL.into_iter().filter(|kind| inner.session.watches().has(*kind, &full)).collect())
+        Ok(WatchKind::ALL
+            .into_iter()
+            .filter(|kind| inner.session.watches().has(*kind, &full))
+            .collect())
     }
     /// Removes watches locally. The server may keep sending their events until the next reconnect. For `watcher_type`,
     /// see [`call::check_watches`].
     pub fn forget_watches(&self, path: &str, watcher_type: i32) -> Result<(), ClientError> {
         let full = self.checked(path)?;
-        self.shared().lock().session.forget_watches(watcher_type, &full);
+        self.shared()
+            .lock()
+            .session
+            .forget_watches(watcher_type, &full);
         Ok(())
     }
     /// The current session state.
@@ -316,7 +335,9 @@ impl Client {
             Some(ttl) => call::create_ttl(&full, data, &acl, mode, ttl.as_millis() as i64),
             None => call::create2(&full, data, &acl, mode),
         };
-        self.submit(call, None, |chroot, (path, stat)| (local(chroot, path), stat))
+        self.submit(call, None, |chroot, (path, stat)| {
+            (local(chroot, path), stat)
+        })
     }
     /// Deletes a node. Version -1 matches any. Fails with `NoNode`, `BadVersion` or `NotEmpty`.
     pub fn delete(&self, path: &str, version: i32) -> Request<()> {
@@ -340,7 +361,9 @@ impl Client {
     }
     /// Sets the node's data. Version -1 matches any. Fails with `NoNode` or `BadVersion`.
     pub fn set(&self, path: &str, data: impl AsRef<[u8]>, version: i32) -> Request<Stat> {
-        self.on(path, |path| call::set_data(path, Some(data.as_ref()), version))
+        self.on(path, |path| {
+            call::set_data(path, Some(data.as_ref()), version)
+        })
     }
     /// Returns the child names, unsorted, and the node's stat. Fails with `NoNode`.
     pub fn children(&self, path: &str) -> Request<(Vec<String>, Stat)> {
@@ -348,7 +371,9 @@ impl Client {
     }
     /// Like [`Client::children`], and watches for the next change to the list.
     pub fn children_and_watch(&self, path: &str) -> WatchRequest<(Vec<String>, Stat)> {
-        self.watching(path, OneShotKind::Children, |path| call::get_children2(path, true))
+        self.watching(path, OneShotKind::Children, |path| {
+            call::get_children2(path, true)
+        })
     }
     /// Returns the node's ACL and stat. Fails with `NoNode`.
     pub fn get_acl(&self, path: &str) -> Request<(Vec<Acl>, Stat)> {
@@ -401,12 +426,25 @@ impl Client {
     /// Changes the membership incrementally and returns the new configuration. `joining` holds `server.N=` lines and
     /// `leaving` server ids, both comma-separated. Version -1 matches any. Fails with `ReconfigDisabled`, `NoAuth`,
     /// `BadVersion`, `NewConfigNoQuorum` or `ReconfigInProgress`.
-    pub fn reconfig(&self, joining: Option<&str>, leaving: Option<&str>, version: i64) -> Request<(Vec<u8>, Stat)> {
-        self.submit(call::reconfig(joining, leaving, None, version).decoded(call::data), None, |_, value| value)
+    pub fn reconfig(
+        &self,
+        joining: Option<&str>,
+        leaving: Option<&str>,
+        version: i64,
+    ) -> Request<(Vec<u8>, Stat)> {
+        self.submit(
+            call::reconfig(joining, leaving, None, version).decoded(call::data),
+            None,
+            |_, value| value,
+        )
     }
     /// Like [`Client::reconfig`], but replaces the whole membership.
     pub fn reconfig_to(&self, members: &str, version: i64) -> Request<(Vec<u8>, Stat)> {
-        self.submit(call::reconfig(None, None, Some(members), version).decoded(call::data), None, |_, value| value)
+        self.submit(
+            call::reconfig(None, None, Some(members), version).decoded(call::data),
+            None,
+            |_, value| value,
+        )
     }
     /// Sends a low-level request from [`crate::call`]. The chroot is not applied.
     pub fn call<T>(&self, call: Call<T>) -> Request<T> {
@@ -416,19 +454,34 @@ impl Client {
     fn on<T>(&self, path: &str, call: impl FnOnce(&str) -> Call<T>) -> Request<T> {
         self.localised(path, call, |_, value| value)
     }
-    fn localised<T>(&self, path: &str, call: impl FnOnce(&str) -> Call<T>, localise: fn(&str, T) -> T) -> Request<T> {
+    fn localised<T>(
+        &self,
+        path: &str,
+        call: impl FnOnce(&str) -> Call<T>,
+        localise: fn(&str, T) -> T,
+    ) -> Request<T> {
         match self.checked(path) {
             Ok(full) => self.submit(call(&full), None, localise),
             Err(error) => Request::refused(error),
         }
     }
-    fn watching<T>(&self, path: &str, kind: OneShotKind, call: impl FnOnce(&str) -> Call<T>) -> WatchRequest<T> {
+    fn watching<T>(
+        &self,
+        path: &str,
+        kind: OneShotKind,
+        call: impl FnOnce(&str) -> Call<T>,
+    ) -> WatchRequest<T> {
         match self.checked(path) {
             Ok(full) => WatchRequest::new(self, call(&full), kind),
             Err(error) => WatchRequest::refused(error),
         }
     }
-    fn submit<T>(&self, call: Call<T>, watch: Option<NewWatch>, localise: fn(&str, T) -> T) -> Request<T> {
+    fn submit<T>(
+        &self,
+        call: Call<T>,
+        watch: Option<NewWatch>,
+        localise: fn(&str, T) -> T,
+    ) -> Request<T> {
         let reader = call.reader();
         match self.shared().submit(call.request, watch) {
             Ok(sent) => Request::sent(self.shared(), sent, reader, &self.chroot, localise),
@@ -440,8 +493,15 @@ impl Client {
     fn checked<'a>(&self, path: &'a str) -> Result<Cow<'a, str>, ClientError> {
         self.checked_for(path, false)
     }
-    fn checked_for<'a>(&self, path: &'a str, sequential: bool) -> Result<Cow<'a, str>, ClientError> {
-        paths::validate(path, sequential).map_err(|error| ClientError::Path { path: path.to_string(), error })?;
+    fn checked_for<'a>(
+        &self,
+        path: &'a str,
+        sequential: bool,
+    ) -> Result<Cow<'a, str>, ClientError> {
+        paths::validate(path, sequential).map_err(|error| ClientError::Path {
+            path: path.to_string(),
+            error,
+        })?;
         Ok(match path {
             _ if self.chroot.is_empty() => path.into(),
             "/" if !sequential => self.chroot.to_string().into(),

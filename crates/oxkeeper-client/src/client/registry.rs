@@ -108,7 +108,10 @@ impl Registry {
             }
             NewWatch::Stream(kind, mailbox) => {
                 if !mailbox.is_closed() {
-                    self.streams.entry(path.to_string()).or_default().push((kind, mailbox));
+                    self.streams
+                        .entry(path.to_string())
+                        .or_default()
+                        .push((kind, mailbox));
                 }
             }
         }
@@ -127,9 +130,16 @@ impl Registry {
                 StreamKind::Children => is_node,
                 StreamKind::Recursive => event.kind != EventType::NodeChildrenChanged,
             };
-            for (_, mailbox) in self.streams.get(at).into_iter().flatten().filter(|(kind, _)| is_told(*kind)) {
+            for (_, mailbox) in self
+                .streams
+                .get(at)
+                .into_iter()
+                .flatten()
+                .filter(|(kind, _)| is_told(*kind))
+            {
                 if let Some(before) = last.replace(mailbox) {
-                    due.readers.extend(put(before, Watched::Event(event.clone())));
+                    due.readers
+                        .extend(put(before, Watched::Event(event.clone())));
                 }
             }
         }
@@ -140,14 +150,21 @@ impl Registry {
     }
 
     fn fire_one_shots(&mut self, event: &WatchEvent, due: &mut Due) {
-        let Some(one_shots) = self.one_shots.get_mut(&event.path) else { return };
+        let Some(one_shots) = self.one_shots.get_mut(&event.path) else {
+            return;
+        };
         let fires = |one_shot: &mut OneShot| match event.kind {
             EventType::NodeCreated => one_shot.kind == OneShotKind::Node,
             EventType::NodeDataChanged => one_shot.kind == OneShotKind::Node,
             EventType::NodeDeleted => !one_shot.absent,
             EventType::NodeChildrenChanged => one_shot.kind == OneShotKind::Children,
         };
-        due.fired.extend(one_shots.set.extract_if(.., fires).map(|one_shot| (one_shot.fire, event.clone())));
+        due.fired.extend(
+            one_shots
+                .set
+                .extract_if(.., fires)
+                .map(|one_shot| (one_shot.fire, event.clone())),
+        );
     }
 
     /// Counts a requested one-shot watch.
@@ -161,14 +178,17 @@ impl Registry {
     /// Forgets a dropped watch, and returns whether the server's watch can be removed: it was the last of its kind on
     /// this path, and no stream is there, whose watch older servers would remove too.
     pub fn forget_one_shot(&mut self, path: &str, kind: OneShotKind) -> bool {
-        let Some(one_shots) = self.one_shots.get_mut(path) else { return false };
+        let Some(one_shots) = self.one_shots.get_mut(path) else {
+            return false;
+        };
         one_shots.wanted[kind as usize] -= 1;
         let is_last = one_shots.wanted[kind as usize] == 0;
         one_shots.set.retain(|one_shot| !one_shot.fire.is_closed());
         if one_shots.wanted == [0, 0] {
             self.one_shots.remove(path);
         }
-        let is_streamed = |is_recursive| self.wanted.contains_key(&(path.to_string(), is_recursive));
+        let is_streamed =
+            |is_recursive| self.wanted.contains_key(&(path.to_string(), is_recursive));
         is_last && (self.wanted.is_empty() || !(is_streamed(false) || is_streamed(true)))
     }
 
@@ -181,7 +201,10 @@ impl Registry {
 
     /// Counts a stream's requested watch.
     pub fn want(&mut self, path: &str, kind: StreamKind) {
-        *self.wanted.entry((path.to_string(), kind.is_recursive())).or_default() += 1;
+        *self
+            .wanted
+            .entry((path.to_string(), kind.is_recursive()))
+            .or_default() += 1;
     }
 
     /// Removes a stream, and returns whether it was the last of its kind on this path.
@@ -194,7 +217,9 @@ impl Registry {
             }
         }
         let key = (path.to_string(), kind.is_recursive());
-        let Some(count) = self.wanted.get_mut(&key) else { return false };
+        let Some(count) = self.wanted.get_mut(&key) else {
+            return false;
+        };
         *count -= 1;
         let is_last = *count == 0;
         if is_last {
@@ -212,8 +237,13 @@ impl Registry {
 
     /// Ends the registered watches. The counts stay, since handles and unsent requests still refer to them.
     pub fn drop_watches(&mut self) {
-        self.one_shots.values_mut().for_each(|one_shots| one_shots.set.clear());
-        self.streams.drain().flat_map(|(_, list)| list).for_each(|(_, mailbox)| mailbox.close());
+        self.one_shots
+            .values_mut()
+            .for_each(|one_shots| one_shots.set.clear());
+        self.streams
+            .drain()
+            .flat_map(|(_, list)| list)
+            .for_each(|(_, mailbox)| mailbox.close());
     }
 }
 

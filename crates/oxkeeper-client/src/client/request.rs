@@ -64,7 +64,9 @@ impl<T> Unpin for Request<T> {}
 
 impl<T> Request<T> {
     pub(super) fn refused(error: ClientError) -> Request<T> {
-        Request { stage: Stage::Refused(Some(error)) }
+        Request {
+            stage: Stage::Refused(Some(error)),
+        }
     }
 
     pub(super) fn sent(
@@ -75,7 +77,17 @@ impl<T> Request<T> {
         localise: fn(&str, T) -> T,
     ) -> Request<T> {
         let (shared, chroot) = (shared.clone(), chroot.clone());
-        Request { stage: Stage::Sent(Sent { shared, ticket, answer, reader, localise, chroot, deadline: None }) }
+        Request {
+            stage: Stage::Sent(Sent {
+                shared,
+                ticket,
+                answer,
+                reader,
+                localise,
+                chroot,
+                deadline: None,
+            }),
+        }
     }
 
     /// Fails with [`ClientError::Timeout`] after this duration, or after the client's request timeout if that comes
@@ -103,7 +115,9 @@ impl<T> Future for Request<T> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context) -> Poll<Self::Output> {
         let sent = match &mut self.stage {
             Stage::Refused(error) => {
-                return Poll::Ready(Err(error.take().expect("a future is not polled once it is done")));
+                return Poll::Ready(Err(error
+                    .take()
+                    .expect("a future is not polled once it is done")));
             }
             Stage::Sent(sent) => sent,
         };
@@ -113,7 +127,9 @@ impl<T> Future for Request<T> {
             let value = sent.reader.read(&reply, &sent.shared.hosts)?;
             return Poll::Ready(Ok((sent.localise)(&sent.chroot, value)));
         }
-        let Some((deadline, patience)) = &mut sent.deadline else { return Poll::Pending };
+        let Some((deadline, patience)) = &mut sent.deadline else {
+            return Poll::Pending;
+        };
         ready!(deadline.as_mut().poll(cx));
         match sent.shared.give_up(sent.ticket, *patience) {
             Some(error) => Poll::Ready(Err(error)),

@@ -37,7 +37,13 @@ pub async fn start(
 ) -> Result<watch::Sender<()>, ClientError> {
     let (feeding, stream) = watch::channel(());
     let (client, path, mailbox) = (client.root(), path.to_string(), mailbox.clone());
-    let rewatch = Rewatch { client, path, kind, mailbox, stream };
+    let rewatch = Rewatch {
+        client,
+        path,
+        kind,
+        mailbox,
+        stream,
+    };
     let (first, below) = rewatch.grow(false).await?;
     tokio::spawn(rewatch.follow(first, below));
     Ok(feeding)
@@ -45,7 +51,8 @@ pub async fn start(
 
 /// The watched children by name. Dropping a sender stops that child's task.
 type Followed = BTreeMap<String, watch::Sender<()>>;
-type Registering<'a> = Pin<Box<dyn Future<Output = Result<(Observation, Followed), ClientError>> + Send + 'a>>;
+type Registering<'a> =
+    Pin<Box<dyn Future<Output = Result<(Observation, Followed), ClientError>> + Send + 'a>>;
 
 /// The node's state when the watches were set.
 struct Observation {
@@ -64,15 +71,25 @@ impl Rewatch {
                 result => result?,
             };
             if stat.is_none() || self.kind == StreamKind::Node {
-                return Ok(Observation { stat, changed, children: None });
+                return Ok(Observation {
+                    stat,
+                    changed,
+                    children: None,
+                });
             }
             match self.client.children_and_watch(&self.path).await {
                 Ok(((names, _), watch)) => {
                     let children = Some((names.into_iter().collect(), watch));
-                    return Ok(Observation { stat, changed, children });
+                    return Ok(Observation {
+                        stat,
+                        changed,
+                        children,
+                    });
                 }
                 // The node was deleted between the two reads; retry.
-                Err(error) if error.is(ErrorCode::NoNode) || matches!(error, ClientError::ConnectionLost { .. }) => {}
+                Err(error)
+                    if error.is(ErrorCode::NoNode)
+                        || matches!(error, ClientError::ConnectionLost { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -90,7 +107,11 @@ impl Rewatch {
 
     /// Runs until the stream or the session ends. A deleted child stays watched while its parent lists it, because it
     /// may be recreated before the parent is read again.
-    fn follow(self, first: Observation, mut followed: Followed) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    fn follow(
+        self,
+        first: Observation,
+        mut followed: Followed,
+    ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         Box::pin(async move {
             let (mut look, mut stream) = (first, self.stream.clone());
             loop {
@@ -107,7 +128,9 @@ impl Rewatch {
                     fired = listed => fired,
                     _ = stream.changed() => return,
                 };
-                let Ok(event) = fired else { return self.mailbox.close() };
+                let Ok(event) = fired else {
+                    return self.mailbox.close();
+                };
                 let next = loop {
                     match self.look().await {
                         Err(error) if error.is_of_the_connection() => {}
@@ -116,7 +139,11 @@ impl Rewatch {
                     }
                 };
                 self.report(event, &look, &next);
-                if self.follow_listed(&mut followed, &next, true).await.is_err() {
+                if self
+                    .follow_listed(&mut followed, &next, true)
+                    .await
+                    .is_err()
+                {
                     return self.mailbox.close();
                 }
                 look = next;
@@ -138,7 +165,11 @@ impl Rewatch {
         let steps = match (was, is) {
             (Some(was), Some(is)) if was.czxid != is.czxid => 2,
             (Some(was), Some(is)) => {
-                let lists = if self.kind == StreamKind::Node { 0 } else { is.cversion.wrapping_sub(was.cversion) };
+                let lists = if self.kind == StreamKind::Node {
+                    0
+                } else {
+                    is.cversion.wrapping_sub(was.cversion)
+                };
                 is.version.wrapping_sub(was.version).wrapping_add(lists)
             }
             (None, Some(is)) => 1 + is.version,
@@ -167,11 +198,23 @@ impl Rewatch {
             if followed.contains_key(name) {
                 continue;
             }
-            let path = if self.path == "/" { format!("/{name}") } else { format!("{}/{name}", self.path) };
+            let path = if self.path == "/" {
+                format!("/{name}")
+            } else {
+                format!("{}/{name}", self.path)
+            };
             let (feeding, stream) = watch::channel(());
-            let child = Rewatch { path, stream, ..self.clone() };
+            let child = Rewatch {
+                path,
+                stream,
+                ..self.clone()
+            };
             if are_new {
-                let event = WatchEvent { kind: EventType::NodeCreated, path: child.path.clone(), zxid: Zxid::NONE };
+                let event = WatchEvent {
+                    kind: EventType::NodeCreated,
+                    path: child.path.clone(),
+                    zxid: Zxid::NONE,
+                };
                 self.tell(Watched::Event(event));
             }
             let (first, below) = child.grow(are_new).await?;

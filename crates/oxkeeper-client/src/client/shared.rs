@@ -58,7 +58,12 @@ struct Waiting {
 }
 
 impl Shared {
-    pub fn new(session: Session, hosts: String, request_timeout: Duration, is_impatient: bool) -> Shared {
+    pub fn new(
+        session: Session,
+        hosts: String,
+        request_timeout: Duration,
+        is_impatient: bool,
+    ) -> Shared {
         Shared {
             inner: Mutex::new(Inner {
                 session,
@@ -92,16 +97,26 @@ impl Shared {
     }
 
     /// Queues a request. Its watch is registered when the response arrives.
-    pub fn submit(&self, request: Request, watch: Option<NewWatch>) -> Result<(Ticket, Answer), ClientError> {
+    pub fn submit(
+        &self,
+        request: Request,
+        watch: Option<NewWatch>,
+    ) -> Result<(Ticket, Answer), ClientError> {
         let sent = self.lock().submit(request, watch, self.now())?;
         self.wake.notify_one();
         Ok(sent)
     }
 
     /// Sends a request that uses Keeper's extensions. `None` if the current connection lacks them.
-    pub fn submit_extended(&self, extended: Extended) -> Result<Option<(Ticket, Answer)>, ClientError> {
+    pub fn submit_extended(
+        &self,
+        extended: Extended,
+    ) -> Result<Option<(Ticket, Answer)>, ClientError> {
         let (mut inner, now) = (self.lock(), self.now());
-        let (ticket, named) = (inner.take_ticket(), (extended.request.op, extended.request.path.clone()));
+        let (ticket, named) = (
+            inner.take_ticket(),
+            (extended.request.op, extended.request.path.clone()),
+        );
         if !inner.session.submit_extended(ticket, extended, now)? {
             return Ok(None);
         }
@@ -118,7 +133,13 @@ impl Shared {
 
     /// Removes a stream, and the server's watch if it was the last of its kind. The lock is held until the removal is
     /// queued, so that a concurrent request for the same watch is sent after it.
-    pub fn forget_stream(&self, path: &str, kind: StreamKind, mailbox: &Mailbox<Watched>, is_fed: bool) {
+    pub fn forget_stream(
+        &self,
+        path: &str,
+        kind: StreamKind,
+        mailbox: &Mailbox<Watched>,
+        is_fed: bool,
+    ) {
         let mut inner = self.lock();
         if inner.registry.forget(path, kind, mailbox) && !is_fed {
             self.remove_server_watch(inner, path, kind.watcher_type());
@@ -143,7 +164,11 @@ impl Shared {
             inner.session.forget_watches(watcher_type, path);
         } else if !inner.registry.keeps_watches {
             // The result is ignored, as in `submit_silently`.
-            let _ = inner.submit(call::remove_watches(path, watcher_type).request, None, self.now());
+            let _ = inner.submit(
+                call::remove_watches(path, watcher_type).request,
+                None,
+                self.now(),
+            );
             drop(inner);
             self.wake.notify_one();
         }
@@ -173,7 +198,12 @@ impl Shared {
         let mut inner = self.lock();
         let (timeout, now) = (self.request_timeout, self.now());
         let is_late = |waiting: &Waiting| (now - waiting.since).0 > timeout.as_millis() as i64;
-        let late: Vec<Ticket> = inner.waiting.iter().filter(|(_, waiting)| is_late(waiting)).map(|(t, _)| *t).collect();
+        let late: Vec<Ticket> = inner
+            .waiting
+            .iter()
+            .filter(|(_, waiting)| is_late(waiting))
+            .map(|(t, _)| *t)
+            .collect();
         for ticket in late {
             if let Some((answer, error)) = inner.give_up(ticket, timeout) {
                 // The future may have been dropped.
@@ -193,7 +223,10 @@ impl Shared {
         let mailbox = Mailbox::default();
         let mut inner = self.lock();
         let state = inner.session.state();
-        assert!(mailbox.put(state, 1, |_| {}).is_none(), "nobody can wait for what has just been made");
+        assert!(
+            mailbox.put(state, 1, |_| {}).is_none(),
+            "nobody can wait for what has just been made"
+        );
         if state.is_final() {
             mailbox.close();
         } else {
@@ -211,7 +244,10 @@ impl Shared {
         let mailbox = Mailbox::default();
         let mut inner = self.lock();
         let state = inner.session.state();
-        assert!(mailbox.put(Event::State(state), 1, |_| {}).is_none(), "nobody can wait for what has just been made");
+        assert!(
+            mailbox.put(Event::State(state), 1, |_| {}).is_none(),
+            "nobody can wait for what has just been made"
+        );
         if state.is_final() {
             mailbox.close();
         } else {
@@ -238,7 +274,11 @@ impl Shared {
                 let after_ms = (self.now() - waiting.since).0;
                 let (hosts, last) = (self.hosts.clone(), inner.last_failure.clone());
                 // The future may have been dropped.
-                let _ = waiting.answer.send(Err(ClientError::Unreachable { hosts, after_ms, last }));
+                let _ = waiting.answer.send(Err(ClientError::Unreachable {
+                    hosts,
+                    after_ms,
+                    last,
+                }));
             }
         }
     }
@@ -269,26 +309,49 @@ impl Inner {
         now: Millis,
     ) -> Answer {
         let (answer, receiver) = oneshot::channel();
-        self.waiting.insert(ticket, Waiting { answer, watch, since: now, op, path });
+        self.waiting.insert(
+            ticket,
+            Waiting {
+                answer,
+                watch,
+                since: now,
+                op,
+                path,
+            },
+        );
         receiver
     }
 
     /// A late response may still set a watch. The session keeps it, without a receiver.
     fn give_up(&mut self, ticket: Ticket, after: Duration) -> Option<(Asker, ClientError)> {
-        let Waiting { answer, op, path, .. } = self.waiting.remove(&ticket)?;
+        let Waiting {
+            answer, op, path, ..
+        } = self.waiting.remove(&ticket)?;
         let never_sent = self.session.withdraw(ticket);
-        Some((answer, ClientError::Timeout { op, path, after_ms: after.as_millis() as i64, sent: !never_sent }))
+        Some((
+            answer,
+            ClientError::Timeout {
+                op,
+                path,
+                after_ms: after.as_millis() as i64,
+                sent: !never_sent,
+            },
+        ))
     }
 
     fn finish(&mut self, ticket: Ticket, result: Result<Reply, ClientError>, due: &mut Due) {
-        let Some(waiting) = self.waiting.remove(&ticket) else { return };
+        let Some(waiting) = self.waiting.remove(&ticket) else {
+            return;
+        };
         if let (Some(watch), Ok(reply)) = (waiting.watch, &result) {
             let absent = waiting.op == OpCode::Exists && reply.error == ErrorCode::NoNode.number();
             if reply.error == 0 || absent {
                 self.registry.begin(&waiting.path, watch, absent);
             }
         }
-        let is_unimplemented = result.as_ref().is_ok_and(|reply| reply.error == ErrorCode::Unimplemented.number());
+        let is_unimplemented = result
+            .as_ref()
+            .is_ok_and(|reply| reply.error == ErrorCode::Unimplemented.number());
         self.registry.keeps_watches |= waiting.op == OpCode::RemoveWatches && is_unimplemented;
         due.answers.push((waiting.answer, result));
     }
@@ -296,7 +359,10 @@ impl Inner {
     fn dispatch_outcome(&mut self, outcome: Outcome, due: &mut Due) {
         if let Outcome::Event(event) = &outcome {
             for mailbox in &self.events {
-                due.readers.extend(mailbox.put(event.clone(), EVENTS_WAITING_MAX, |last| *last = event.clone()));
+                due.readers
+                    .extend(mailbox.put(event.clone(), EVENTS_WAITING_MAX, |last| {
+                        *last = event.clone()
+                    }));
             }
         }
         match outcome {
@@ -306,7 +372,8 @@ impl Inner {
             Outcome::Event(Event::Rewatched { missed: false }) => {}
             Outcome::Event(Event::State(state)) => {
                 for mailbox in &self.states {
-                    due.readers.extend(mailbox.put(state, STATES_WAITING_MAX, |last| *last = state));
+                    due.readers
+                        .extend(mailbox.put(state, STATES_WAITING_MAX, |last| *last = state));
                 }
                 if state.is_final() {
                     self.states.drain(..).for_each(|mailbox| mailbox.close());

@@ -28,16 +28,33 @@ struct Service {
 }
 
 impl Source {
-    pub fn new(servers: &Servers, in_order: bool, lookup: Arc<dyn SrvLookup>, refresh: Duration) -> Source {
+    pub fn new(
+        servers: &Servers,
+        in_order: bool,
+        lookup: Arc<dyn SrvLookup>,
+        refresh: Duration,
+    ) -> Source {
         let (sender, refreshed) = watch::channel(Vec::new());
         match servers {
-            Servers::Hosts(list) => Source { hosts: Some(hosts(list.clone(), in_order)), service: None, refreshed },
+            Servers::Hosts(list) => Source {
+                hosts: Some(hosts(list.clone(), in_order)),
+                service: None,
+                refreshed,
+            },
             Servers::Srv(name) => {
-                let service = Service { name: name.clone(), lookup, in_order };
+                let service = Service {
+                    name: name.clone(),
+                    lookup,
+                    in_order,
+                };
                 if !refresh.is_zero() {
                     tokio::spawn(service.clone().refresh(refresh, sender));
                 }
-                Source { hosts: None, service: Some(service), refreshed }
+                Source {
+                    hosts: None,
+                    service: Some(service),
+                    refreshed,
+                }
             }
         }
     }
@@ -51,7 +68,10 @@ impl Source {
                 hosts.replace(found.clone());
             }
         }
-        let due = self.service.as_ref().filter(|_| self.hosts.as_ref().is_none_or(Hosts::is_between_rounds));
+        let due = self
+            .service
+            .as_ref()
+            .filter(|_| self.hosts.as_ref().is_none_or(Hosts::is_between_rounds));
         if let Some(service) = due {
             match service.find(limit).await {
                 Ok(found) => match &mut self.hosts {
@@ -63,7 +83,11 @@ impl Source {
                 Err(_) => {}
             }
         }
-        Ok(self.hosts.as_mut().expect("known, or found just now").next_server())
+        Ok(self
+            .hosts
+            .as_mut()
+            .expect("known, or found just now")
+            .next_server())
     }
 
     /// Whether every server has been tried since the last working connection.
@@ -73,7 +97,9 @@ impl Source {
 
     /// The current server list.
     pub fn hosts(&mut self) -> &mut Hosts {
-        self.hosts.as_mut().expect("asked for behind a connection only")
+        self.hosts
+            .as_mut()
+            .expect("asked for behind a connection only")
     }
 }
 
@@ -94,22 +120,36 @@ impl Service {
         let mut found = match timeout(limit, self.lookup.lookup(name)).await {
             Ok(Ok(found)) => found,
             Ok(Err(error)) => return Err(format!("dns-srv://{name}: {error}")),
-            Err(_) => return Err(format!("dns-srv://{name}: lookup timed out after {} ms", limit.as_millis())),
+            Err(_) => {
+                return Err(format!(
+                    "dns-srv://{name}: lookup timed out after {} ms",
+                    limit.as_millis()
+                ));
+            }
         };
         found.retain(|record| record.port != 0 && !record.host.is_empty());
         if found.is_empty() {
-            return Err(format!("dns-srv://{name}: there is no server in the SRV records of this name"));
+            return Err(format!(
+                "dns-srv://{name}: there is no server in the SRV records of this name"
+            ));
         }
         if !self.in_order {
             let random = RandomState::new();
             found.sort_by_cached_key(|record| random.hash_one((&record.host, record.port)));
         }
         found.sort_by_key(|record| record.priority);
-        Ok(found.into_iter().map(|SrvRecord { host, port, .. }| (host, port)).collect())
+        Ok(found
+            .into_iter()
+            .map(|SrvRecord { host, port, .. }| (host, port))
+            .collect())
     }
 }
 
 fn hosts(list: Vec<Server>, in_order: bool) -> Hosts {
     let seed = RandomState::new().hash_one(&list);
-    if in_order { Hosts::in_order(list) } else { Hosts::shuffled(list, seed) }
+    if in_order {
+        Hosts::in_order(list)
+    } else {
+        Hosts::shuffled(list, seed)
+    }
 }

@@ -49,22 +49,28 @@ pub trait SrvLookup: Send + Sync + 'static {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Dns {
     /// `None` uses the system's name servers.
-    #[cfg_attr(not(feature = "dns-srv"), expect(dead_code, reason = "only who asks needs to know whom"))]
+    #[cfg_attr(
+        not(feature = "dns-srv"),
+        expect(dead_code, reason = "only who asks needs to know whom")
+    )]
     server: Option<std::net::SocketAddr>,
 }
 
 impl Dns {
     /// Uses the given name server.
     pub fn at(server: std::net::SocketAddr) -> Dns {
-        Dns { server: Some(server) }
+        Dns {
+            server: Some(server),
+        }
     }
 }
 
 #[cfg(not(feature = "dns-srv"))]
 impl SrvLookup for Dns {
     fn lookup<'a>(&'a self, name: &'a str) -> LookingUp<'a> {
-        let why =
-            format!("cannot look up {name}: enable the dns-srv feature of oxkeeper-client, or supply a SrvLookup");
+        let why = format!(
+            "cannot look up {name}: enable the dns-srv feature of oxkeeper-client, or supply a SrvLookup"
+        );
         Box::pin(async { Err(io::Error::new(io::ErrorKind::Unsupported, why)) })
     }
 }
@@ -82,13 +88,20 @@ impl SrvLookup for Dns {
                 None => TokioResolver::builder_tokio().map_err(io::Error::other)?,
                 Some(server) => {
                     let mut connections = [ConnectionConfig::udp(), ConnectionConfig::tcp()];
-                    connections.iter_mut().for_each(|connection| connection.port = server.port());
+                    connections
+                        .iter_mut()
+                        .for_each(|connection| connection.port = server.port());
                     let server = NameServerConfig::new(server.ip(), true, connections.into());
                     let config = ResolverConfig::from_parts(None, Vec::new(), vec![server]);
                     TokioResolver::builder_with_config(config, TokioRuntimeProvider::default())
                 }
             };
-            let found = builder.build().map_err(io::Error::other)?.srv_lookup(name).await.map_err(io::Error::other)?;
+            let found = builder
+                .build()
+                .map_err(io::Error::other)?
+                .srv_lookup(name)
+                .await
+                .map_err(io::Error::other)?;
             let record = |data: &RData| match data {
                 RData::SRV(srv) => Some(SrvRecord {
                     // Some resolvers reject the trailing dot of a fully qualified name.
@@ -98,7 +111,11 @@ impl SrvLookup for Dns {
                 }),
                 _ => None,
             };
-            Ok(found.answers().iter().filter_map(|answer| record(&answer.data)).collect())
+            Ok(found
+                .answers()
+                .iter()
+                .filter_map(|answer| record(&answer.data))
+                .collect())
         })
     }
 }

@@ -26,7 +26,10 @@ pub struct StateStream {
 
 impl StateStream {
     pub(super) fn new(client: &Client) -> StateStream {
-        StateStream { client: client.clone(), states: client.shared().states() }
+        StateStream {
+            client: client.clone(),
+            states: client.shared().states(),
+        }
     }
 
     /// Returns the next state, or `None` after a final one. Cancel safe.

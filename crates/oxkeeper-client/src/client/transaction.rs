@@ -5,8 +5,8 @@ use super::{Client, NodeOptions, local};
 use crate::ClientError;
 use crate::core::call;
 use oxkeeper_proto::client::{
-    CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, MultiOp, MultiResult, PathWatchRequest,
-    SetDataRequest, read_multi_results,
+    CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, MultiOp, MultiResult,
+    PathWatchRequest, SetDataRequest, read_multi_results,
 };
 use oxkeeper_types::{OpCode, Stat};
 use std::future::Future;
@@ -16,16 +16,34 @@ use std::task::{Context, Poll};
 /// One write, with the chroot applied to its path.
 #[derive(Clone, Debug)]
 enum Write {
-    Create { path: String, data: Vec<u8>, options: NodeOptions },
-    Set { path: String, data: Vec<u8>, version: i32 },
-    Delete { path: String, version: i32 },
-    Check { path: String, version: i32 },
+    Create {
+        path: String,
+        data: Vec<u8>,
+        options: NodeOptions,
+    },
+    Set {
+        path: String,
+        data: Vec<u8>,
+        version: i32,
+    },
+    Delete {
+        path: String,
+        version: i32,
+    },
+    Check {
+        path: String,
+        version: i32,
+    },
 }
 
 impl Write {
     fn to_op(&self) -> MultiOp<'_> {
         match self {
-            Write::Create { path, data, options: NodeOptions { mode, acl, ttl } } => {
+            Write::Create {
+                path,
+                data,
+                options: NodeOptions { mode, acl, ttl },
+            } => {
                 let (path, data, acl) = (path.as_str().into(), Some(&data[..]), Some(acl.clone()));
                 match ttl {
                     Some(ttl) => MultiOp::CreateTtl(CreateTtlRequest {
@@ -37,17 +55,32 @@ impl Write {
                     }),
                     None => MultiOp::Create {
                         op: call::create_op(*mode),
-                        request: CreateRequest { path, data, acl, flags: mode.flag() },
+                        request: CreateRequest {
+                            path,
+                            data,
+                            acl,
+                            flags: mode.flag(),
+                        },
                     },
                 }
             }
-            Write::Set { path, data, version } => {
-                MultiOp::SetData(SetDataRequest { path: path.into(), data: Some(data), version: *version })
-            }
-            Write::Delete { path, version } => MultiOp::Delete(DeleteRequest { path: path.into(), version: *version }),
-            Write::Check { path, version } => {
-                MultiOp::Check(CheckVersionRequest { path: path.into(), version: *version })
-            }
+            Write::Set {
+                path,
+                data,
+                version,
+            } => MultiOp::SetData(SetDataRequest {
+                path: path.into(),
+                data: Some(data),
+                version: *version,
+            }),
+            Write::Delete { path, version } => MultiOp::Delete(DeleteRequest {
+                path: path.into(),
+                version: *version,
+            }),
+            Write::Check { path, version } => MultiOp::Check(CheckVersionRequest {
+                path: path.into(),
+                version: *version,
+            }),
         }
     }
 }
@@ -78,10 +111,19 @@ pub struct Transaction {
 
 impl Transaction {
     pub(super) fn new(client: &Client) -> Transaction {
-        Transaction { client: client.clone(), writes: Vec::new(), wrong: None }
+        Transaction {
+            client: client.clone(),
+            writes: Vec::new(),
+            wrong: None,
+        }
     }
 
-    fn with(mut self, path: &str, sequential: bool, write: impl FnOnce(String) -> Write) -> Transaction {
+    fn with(
+        mut self,
+        path: &str,
+        sequential: bool,
+        write: impl FnOnce(String) -> Write,
+    ) -> Transaction {
         match self.client.checked_for(path, sequential) {
             Ok(path) => self.writes.push(write(path.into_owned())),
             Err(error) => self.wrong = self.wrong.or(Some(error)),
@@ -90,14 +132,27 @@ impl Transaction {
     }
 
     /// Adds a create. See [`Client::create`].
-    pub fn create(self, path: &str, data: impl AsRef<[u8]>, options: impl Into<NodeOptions>) -> Transaction {
+    pub fn create(
+        self,
+        path: &str,
+        data: impl AsRef<[u8]>,
+        options: impl Into<NodeOptions>,
+    ) -> Transaction {
         let (data, options) = (data.as_ref().to_vec(), options.into());
-        self.with(path, options.mode.is_sequential(), |path| Write::Create { path, data, options })
+        self.with(path, options.mode.is_sequential(), |path| Write::Create {
+            path,
+            data,
+            options,
+        })
     }
     /// Adds a data update. See [`Client::set`].
     pub fn set(self, path: &str, data: impl AsRef<[u8]>, version: i32) -> Transaction {
         let data = data.as_ref().to_vec();
-        self.with(path, false, |path| Write::Set { path, data, version })
+        self.with(path, false, |path| Write::Set {
+            path,
+            data,
+            version,
+        })
     }
     /// Adds a delete. See [`Client::delete`].
     pub fn delete(self, path: &str, version: i32) -> Transaction {
@@ -111,13 +166,23 @@ impl Transaction {
     /// Sends the transaction and returns one result per operation. [`ClientError::Refused`] identifies the operation
     /// that failed.
     pub fn commit(self) -> Committing {
-        let Transaction { client, writes, wrong } = self;
+        let Transaction {
+            client,
+            writes,
+            wrong,
+        } = self;
         let operations: Vec<MultiOp> = writes.iter().map(Write::to_op).collect();
-        let named = operations.iter().map(|op| (op.op(), op.path().to_string())).collect();
+        let named = operations
+            .iter()
+            .map(|op| (op.op(), op.path().to_string()))
+            .collect();
         let request = match wrong {
             Some(error) => Request::refused(error),
             None => client.submit(call::multi(&operations), None, |chroot, results| {
-                results.into_iter().map(|result| localised(chroot, result)).collect()
+                results
+                    .into_iter()
+                    .map(|result| localised(chroot, result))
+                    .collect()
             }),
         };
         Committing { request, named }
@@ -137,16 +202,32 @@ impl Future for Committing {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context) -> Poll<Self::Output> {
         let results = std::task::ready!(Pin::new(&mut self.request).poll(cx))?;
-        let Some((at, code)) = call::multi_failure(&results) else { return Poll::Ready(Ok(results)) };
-        let (op, path) = self.named.get(at).cloned().unwrap_or((OpCode::Multi, String::new()));
-        Poll::Ready(Err(ClientError::Refused { at, code: code.number(), op, path }))
+        let Some((at, code)) = call::multi_failure(&results) else {
+            return Poll::Ready(Ok(results));
+        };
+        let (op, path) = self
+            .named
+            .get(at)
+            .cloned()
+            .unwrap_or((OpCode::Multi, String::new()));
+        Poll::Ready(Err(ClientError::Refused {
+            at,
+            code: code.number(),
+            op,
+            path,
+        }))
     }
 }
 
 fn localised(chroot: &str, result: MultiResult) -> MultiResult {
     match result {
-        MultiResult::Create { path } => MultiResult::Create { path: local(chroot, path) },
-        MultiResult::Create2 { path, stat } => MultiResult::Create2 { path: local(chroot, path), stat },
+        MultiResult::Create { path } => MultiResult::Create {
+            path: local(chroot, path),
+        },
+        MultiResult::Create2 { path, stat } => MultiResult::Create2 {
+            path: local(chroot, path),
+            stat,
+        },
         other => other,
     }
 }
@@ -182,7 +263,11 @@ pub enum ReadAnswer {
 
 impl MultiRead {
     pub(super) fn new(client: &Client) -> MultiRead {
-        MultiRead { client: client.clone(), reads: Vec::new(), wrong: None }
+        MultiRead {
+            client: client.clone(),
+            reads: Vec::new(),
+            wrong: None,
+        }
     }
     fn with(mut self, path: &str, children: bool) -> MultiRead {
         match self.client.checked(path) {
@@ -202,11 +287,18 @@ impl MultiRead {
     /// Sends the batch. Oxkeeper rejects it with `MarshallingError` if the response would exceed its size limit, or with
     /// `BadArguments` on a connection that uses [Keeper's extensions](Client::children_filtered).
     pub fn fetch(self) -> Request<Vec<ReadAnswer>> {
-        let MultiRead { client, reads, wrong } = self;
+        let MultiRead {
+            client,
+            reads,
+            wrong,
+        } = self;
         if let Some(error) = wrong {
             return Request::refused(error);
         }
-        let request = |path: &str| PathWatchRequest { path: path.to_string().into(), watch: false };
+        let request = |path: &str| PathWatchRequest {
+            path: path.to_string().into(),
+            watch: false,
+        };
         let operations: Vec<MultiOp> = reads
             .iter()
             .map(|(path, children)| match children {
@@ -214,7 +306,8 @@ impl MultiRead {
                 false => MultiOp::GetData(request(path)),
             })
             .collect();
-        let call = call::multi_read(&operations).decoded(|r| Ok(read_answers(read_multi_results(r)?)));
+        let call =
+            call::multi_read(&operations).decoded(|r| Ok(read_answers(read_multi_results(r)?)));
         client.submit(call, None, |_, answers| answers)
     }
 }

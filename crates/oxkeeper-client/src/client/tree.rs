@@ -50,7 +50,9 @@ impl Client {
                 Err(error) if error.is(ErrorCode::NotEmpty) => {
                     let below = if node == "/" { "" } else { node };
                     let children: Vec<String> = match retry(|| self.children(node)).await {
-                        Ok((names, _)) => names.iter().map(|name| format!("{below}/{name}")).collect(),
+                        Ok((names, _)) => {
+                            names.iter().map(|name| format!("{below}/{name}")).collect()
+                        }
                         Err(error) if error.is(ErrorCode::NoNode) => Vec::new(),
                         Err(error) => return Err(error),
                     };
@@ -72,15 +74,25 @@ mod tests {
     #[tokio::test]
     async fn retries_only_after_a_connection_loss() {
         let (op, path) = (OpCode::GetData, "/a".to_string());
-        let lost = ClientError::ConnectionLost { op, path: path.clone(), host: "h:1".into() };
-        let late = ClientError::Timeout { op, path, after_ms: 1, sent: true };
+        let lost = ClientError::ConnectionLost {
+            op,
+            path: path.clone(),
+            host: "h:1".into(),
+        };
+        let late = ClientError::Timeout {
+            op,
+            path,
+            after_ms: 1,
+            sent: true,
+        };
         for (answers, due) in [
             (vec![Ok(1), Ok(2)], Ok(1)),
             (vec![Err(lost.clone()), Err(lost.clone()), Ok(3)], Ok(3)),
             (vec![Err(lost), Err(late.clone()), Ok(4)], Err(late)),
         ] {
             let mut answers = answers.into_iter();
-            let asked = retry(|| std::future::ready(answers.next().expect("it stops at the first answer")));
+            let asked =
+                retry(|| std::future::ready(answers.next().expect("it stops at the first answer")));
             assert_eq!(asked.await, due);
         }
     }

@@ -32,7 +32,9 @@ pub struct OneShotWatch {
 impl Drop for OneShotWatch {
     fn drop(&mut self) {
         self.fired.close();
-        self.client.shared().forget_one_shot(&self.path, self.kind, self.is_answered);
+        self.client
+            .shared()
+            .forget_one_shot(&self.path, self.kind, self.is_answered);
     }
 }
 
@@ -43,7 +45,9 @@ impl Future for OneShotWatch {
         Pin::new(&mut self.fired).poll(cx).map(|fired| match fired {
             Ok(event) => Ok(localised(&self.client.chroot, event)),
             Err(_) if self.client.current_state().is_final() => Err(self.client.end_reason()),
-            Err(_) => Err(ClientError::WatchLost { path: local(&self.client.chroot, self.path.clone()) }),
+            Err(_) => Err(ClientError::WatchLost {
+                path: local(&self.client.chroot, self.path.clone()),
+            }),
         })
     }
 }
@@ -65,11 +69,20 @@ impl<T> WatchRequest<T> {
         let request = client.submit(call, Some(NewWatch::OneShot(kind, fire)), |_, value| value);
         WatchRequest {
             request,
-            watch: Some(OneShotWatch { fired, client: client.clone(), path, kind, is_answered: false }),
+            watch: Some(OneShotWatch {
+                fired,
+                client: client.clone(),
+                path,
+                kind,
+                is_answered: false,
+            }),
         }
     }
     pub(super) fn refused(error: ClientError) -> WatchRequest<T> {
-        WatchRequest { request: Request::refused(error), watch: None }
+        WatchRequest {
+            request: Request::refused(error),
+            watch: None,
+        }
     }
 }
 
@@ -81,8 +94,13 @@ impl<T> Future for WatchRequest<T> {
             let mut watch = self.watch.take();
             // The response to a request that timed out may still arrive.
             let is_answered = !matches!(result, Err(ClientError::Timeout { .. }));
-            watch.iter_mut().for_each(|watch| watch.is_answered = is_answered);
-            Ok((result?, watch.expect("a future is not polled once it is done")))
+            watch
+                .iter_mut()
+                .for_each(|watch| watch.is_answered = is_answered);
+            Ok((
+                result?,
+                watch.expect("a future is not polled once it is done"),
+            ))
         })
     }
 }
@@ -100,7 +118,11 @@ pub struct Watch {
 
 impl Watch {
     pub(super) fn new(client: &Client, path: &str) -> Watch {
-        Watch { client: client.clone(), path: path.to_string(), kind: StreamKind::Node }
+        Watch {
+            client: client.clone(),
+            path: path.to_string(),
+            kind: StreamKind::Node,
+        }
     }
     /// Also reports changes to the list of children ([`NodeChildrenChanged`](crate::EventType::NodeChildrenChanged)).
     pub fn children(mut self) -> Watch {
@@ -117,15 +139,27 @@ impl Watch {
         let Watch { client, path, kind } = self;
         let full = client.checked(&path)?.into_owned();
         let mailbox = Mailbox::default();
-        let mut stream = WatchStream { client, path: full, kind, events: mailbox.inbox(), fed: None };
+        let mut stream = WatchStream {
+            client,
+            path: full,
+            kind,
+            events: mailbox.inbox(),
+            fed: None,
+        };
         let call = call::add_watch(&stream.path, kind.is_recursive());
         let new = NewWatch::Stream(kind, mailbox.clone());
-        stream.client.shared().lock().registry.want(&stream.path, kind);
+        stream
+            .client
+            .shared()
+            .lock()
+            .registry
+            .want(&stream.path, kind);
         match stream.client.submit(call, Some(new), |_, ()| ()).await {
             Ok(()) => Ok(stream),
             Err(error) if error.is(ErrorCode::Unimplemented) => {
                 // A server before 3.6 has only one-shot watches, and has closed the connection over this request.
-                stream.fed = Some(rewatch::start(&stream.client, &stream.path, kind, &mailbox).await?);
+                stream.fed =
+                    Some(rewatch::start(&stream.client, &stream.path, kind, &mailbox).await?);
                 Ok(stream)
             }
             Err(error) => Err(error),
@@ -193,10 +227,18 @@ impl Stream for WatchStream {
 
 impl Drop for WatchStream {
     fn drop(&mut self) {
-        self.client.shared().forget_stream(&self.path, self.kind, self.events.mailbox(), self.fed.is_some());
+        self.client.shared().forget_stream(
+            &self.path,
+            self.kind,
+            self.events.mailbox(),
+            self.fed.is_some(),
+        );
     }
 }
 
 fn localised(chroot: &str, event: WatchEvent) -> WatchEvent {
-    WatchEvent { path: local(chroot, event.path), ..event }
+    WatchEvent {
+        path: local(chroot, event.path),
+        ..event
+    }
 }

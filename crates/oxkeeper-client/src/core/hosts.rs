@@ -42,7 +42,10 @@ impl fmt::Display for Servers {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         match self {
             Servers::Hosts(hosts) => {
-                let names: Vec<String> = hosts.iter().map(|(host, port)| format!("{host}:{port}")).collect();
+                let names: Vec<String> = hosts
+                    .iter()
+                    .map(|(host, port)| format!("{host}:{port}"))
+                    .collect();
                 f.write_str(&names.join(","))
             }
             Servers::Srv(name) => write!(f, "{SRV}{name}"),
@@ -52,7 +55,10 @@ impl fmt::Display for Servers {
 
 impl ConnectString {
     pub fn parse(text: &str) -> Result<ConnectString, ClientError> {
-        let wrong = |reason: String| ClientError::ConnectString { text: text.to_string(), reason };
+        let wrong = |reason: String| ClientError::ConnectString {
+            text: text.to_string(),
+            reason,
+        };
         let service = text.strip_prefix(SRV);
         let rest = service.unwrap_or(text);
         let (servers, chroot) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
@@ -66,7 +72,10 @@ impl ConnectString {
             if name.is_empty() || name.contains([',', ' ']) {
                 return Err(wrong(format!("'{name}' is not a valid service name")));
             }
-            return Ok(ConnectString { servers: Servers::Srv(name.to_string()), chroot });
+            return Ok(ConnectString {
+                servers: Servers::Srv(name.to_string()),
+                chroot,
+            });
         }
         let mut hosts = Vec::new();
         for part in servers.split(',').map(str::trim).filter(|p| !p.is_empty()) {
@@ -75,7 +84,10 @@ impl ConnectString {
         if hosts.is_empty() {
             return Err(wrong("no server is listed".to_string()));
         }
-        Ok(ConnectString { servers: Servers::Hosts(hosts), chroot })
+        Ok(ConnectString {
+            servers: Servers::Hosts(hosts),
+            chroot,
+        })
     }
 }
 
@@ -89,13 +101,20 @@ impl FromStr for ConnectString {
 
 /// `host`, `host:port`, `[v6]:port`, or a bare IPv6 address.
 fn parse_host(part: &str) -> Result<(String, u16), String> {
-    let port = |text: &str| text.parse::<u16>().map_err(|_| format!("'{text}' in '{part}' is not a port"));
+    let port = |text: &str| {
+        text.parse::<u16>()
+            .map_err(|_| format!("'{text}' in '{part}' is not a port"))
+    };
     if let Some(rest) = part.strip_prefix('[') {
-        let (host, after) = rest.split_once(']').ok_or_else(|| format!("'{part}' has no closing bracket"))?;
+        let (host, after) = rest
+            .split_once(']')
+            .ok_or_else(|| format!("'{part}' has no closing bracket"))?;
         return match after.strip_prefix(':') {
             Some(text) => Ok((host.to_string(), port(text)?)),
             None if after.is_empty() => Ok((host.to_string(), DEFAULT_PORT)),
-            None => Err(format!("unexpected '{after}' after the closing bracket in '{part}'")),
+            None => Err(format!(
+                "unexpected '{after}' after the closing bracket in '{part}'"
+            )),
         };
     }
     match part.rsplit_once(':') {
@@ -119,14 +138,20 @@ impl Hosts {
     /// Tries the servers in the given order.
     pub fn in_order(order: Vec<(String, u16)>) -> Hosts {
         assert!(!order.is_empty(), "a client needs at least one server");
-        Hosts { order, next: 0, failed: 0 }
+        Hosts {
+            order,
+            next: 0,
+            failed: 0,
+        }
     }
 
     pub fn shuffled(mut order: Vec<(String, u16)>, seed: u64) -> Hosts {
         let mut state = seed;
         for i in (1..order.len()).rev() {
             // Knuth's linear congruential generator; its high bits are good enough for a shuffle.
-            state = state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
+            state = state
+                .wrapping_mul(6364136223846793005)
+                .wrapping_add(1442695040888963407);
             order.swap(i, (state >> 33) as usize % (i + 1));
         }
         Hosts::in_order(order)
@@ -138,7 +163,11 @@ impl Hosts {
         self.next += 1;
         // No pause within a round; between rounds, exponential backoff from 20 ms to 1 s.
         let rounds = self.failed / self.order.len();
-        let pause = if self.is_between_rounds() { (10i64 << rounds.min(7)).min(1000) } else { 0 };
+        let pause = if self.is_between_rounds() {
+            (10i64 << rounds.min(7)).min(1000)
+        } else {
+            0
+        };
         self.failed += 1;
         (host, pause)
     }
@@ -150,7 +179,11 @@ impl Hosts {
 
     /// Tries `server` next.
     pub fn prefer(&mut self, server: &(String, u16)) {
-        self.next = self.order.iter().position(|other| other == server).unwrap_or(self.next);
+        self.next = self
+            .order
+            .iter()
+            .position(|other| other == server)
+            .unwrap_or(self.next);
         self.failed = 0;
     }
 

@@ -46,7 +46,14 @@ pub(super) fn announced(body: &[u8]) -> Flags {
 
 fn extended<T>(op: i32, needs: Flags, call: Call<T>) -> (Extended, ReplyReader<T>) {
     let reader = call.reader();
-    (Extended { op, needs, request: call.request }, reader)
+    (
+        Extended {
+            op,
+            needs,
+            request: call.request,
+        },
+        reader,
+    )
 }
 
 fn list<T>(
@@ -62,33 +69,80 @@ fn list<T>(
 }
 
 /// `filteredList` (500): names and the parent's stat.
-pub fn filtered_list(path: &str, filter: ChildFilter, watch: bool) -> (Extended, ReplyReader<(Vec<String>, Stat)>) {
+pub fn filtered_list(
+    path: &str,
+    filter: ChildFilter,
+    watch: bool,
+) -> (Extended, ReplyReader<(Vec<String>, Stat)>) {
     let op = Extension::FilteredList;
-    list(op, &Read { watch, filter, ..Read::new(op.number(), path) }, |r| Ok((call::texts(r)?, read_stat(r)?)))
+    list(
+        op,
+        &Read {
+            watch,
+            filter,
+            ..Read::new(op.number(), path)
+        },
+        |r| Ok((call::texts(r)?, read_stat(r)?)),
+    )
 }
 
 /// `listWithData` (506): children and the parent's stat.
-pub fn list_with_data(path: &str, filter: ChildFilter, watch: bool) -> (Extended, ReplyReader<(Vec<Child>, Stat)>) {
+pub fn list_with_data(
+    path: &str,
+    filter: ChildFilter,
+    watch: bool,
+) -> (Extended, ReplyReader<(Vec<Child>, Stat)>) {
     let op = Extension::ListWithData;
-    list(op, &Read { watch, filter, with_stats: true, with_data: true, ..Read::new(op.number(), path) }, children)
+    list(
+        op,
+        &Read {
+            watch,
+            filter,
+            with_stats: true,
+            with_data: true,
+            ..Read::new(op.number(), path)
+        },
+        children,
+    )
 }
 
 fn children(r: &mut Reader) -> Result<(Vec<Child>, Stat), DecodeError> {
     let (names, parent) = (call::texts(r)?, read_stat(r)?);
     let count = |r: &mut Reader| match (r.position(), r.int()?) {
         (_, count) if usize::try_from(count) == Ok(names.len()) => Ok(names.len()),
-        (at, count) => Err(DecodeError::Unknown { at, what: "number of children", value: count.into() }),
+        (at, count) => Err(DecodeError::Unknown {
+            at,
+            what: "number of children",
+            value: count.into(),
+        }),
     };
     let stats = count(r).and_then(|n| r.items(n, read_stat))?;
-    let data = count(r).and_then(|n| r.items(n, |r| Ok(r.buffer()?.unwrap_or_default().to_vec())))?;
-    let children = names.into_iter().zip(data).zip(stats).map(|((name, data), stat)| Child { name, data, stat });
+    let data =
+        count(r).and_then(|n| r.items(n, |r| Ok(r.buffer()?.unwrap_or_default().to_vec())))?;
+    let children = names
+        .into_iter()
+        .zip(data)
+        .zip(stats)
+        .map(|((name, data), stat)| Child { name, data, stat });
     Ok((children.collect(), parent))
 }
 
 /// `createIfNotExists` (502). The mode must be neither sequential nor one with a TTL.
-pub fn create_if_not_exists(path: &str, data: &[u8], acl: &[Acl], mode: CreateMode) -> (Extended, ReplyReader<()>) {
-    let (op, body) = (Extension::CreateIfNotExists, call::create_body(path, Some(data), acl, mode));
-    extended(op.number(), op.flag(), Call::new(OpCode::Create, path, |w| body.write(w), |_| Ok(())))
+pub fn create_if_not_exists(
+    path: &str,
+    data: &[u8],
+    acl: &[Acl],
+    mode: CreateMode,
+) -> (Extended, ReplyReader<()>) {
+    let (op, body) = (
+        Extension::CreateIfNotExists,
+        call::create_body(path, Some(data), acl, mode),
+    );
+    extended(
+        op.number(),
+        op.flag(),
+        Call::new(OpCode::Create, path, |w| body.write(w), |_| Ok(())),
+    )
 }
 
 /// Any write on its own, with an undecoded response. For tools and tests.
@@ -107,9 +161,21 @@ pub fn raw_multi(writes: &[Write]) -> (Extended, ReplyReader<Bytes>) {
     })
 }
 
-fn raw(op: i32, writes: &[Write], encode: impl FnOnce(&mut Writer)) -> (Extended, ReplyReader<Bytes>) {
-    let needs = writes.iter().filter_map(Write::extension).map(Extension::flag).fold(Flags::NONE, Flags::union);
+fn raw(
+    op: i32,
+    writes: &[Write],
+    encode: impl FnOnce(&mut Writer),
+) -> (Extended, ReplyReader<Bytes>) {
+    let needs = writes
+        .iter()
+        .filter_map(Write::extension)
+        .map(Extension::flag)
+        .fold(Flags::NONE, Flags::union);
     let mut body = Vec::new();
     encode(&mut Writer::new(&mut body));
-    extended(op, needs, call::raw(OpCode::Multi, writes.first().map_or("", Write::path), body))
+    extended(
+        op,
+        needs,
+        call::raw(OpCode::Multi, writes.first().map_or("", Write::path), body),
+    )
 }

@@ -27,10 +27,16 @@ pub enum SessionState {
 
 impl SessionState {
     pub fn is_final(self) -> bool {
-        matches!(self, SessionState::Expired | SessionState::AuthFailed | SessionState::Closed)
+        matches!(
+            self,
+            SessionState::Expired | SessionState::AuthFailed | SessionState::Closed
+        )
     }
     pub fn is_connected(self) -> bool {
-        matches!(self, SessionState::Connected | SessionState::ConnectedReadOnly)
+        matches!(
+            self,
+            SessionState::Connected | SessionState::ConnectedReadOnly
+        )
     }
 }
 
@@ -57,7 +63,10 @@ pub enum Event {
 /// A completed request or an event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    Done { ticket: Ticket, result: Result<Reply, ClientError> },
+    Done {
+        ticket: Ticket,
+        result: Result<Reply, ClientError>,
+    },
     Event(Event),
 }
 
@@ -69,5 +78,8 @@ pub enum ServerMisbehaved {
     #[error("received response {got:?}, expected {expected:?}")]
     OutOfOrder { got: Xid, expected: Option<Xid> },
     #[error("undecodable {what}: {error}")]
-    Undecodable { what: &'static str, error: DecodeError },
+    Undecodable {
+        what: &'static str,
+        error: DecodeError,
+    },
 }

@@ -38,7 +38,12 @@ pub struct SessionOptions {
 impl Default for SessionOptions {
     /// Thirty seconds, writable servers only, a new session, and the server's default limit.
     fn default() -> SessionOptions {
-        SessionOptions { timeout_ms: 30_000, read_only: false, resume: None, request_bytes_max: REQUEST_BYTES_MAX }
+        SessionOptions {
+            timeout_ms: 30_000,
+            read_only: false,
+            resume: None,
+            request_bytes_max: REQUEST_BYTES_MAX,
+        }
     }
 }
 
@@ -110,7 +115,9 @@ pub struct Session {
 
 impl Session {
     pub fn new(options: SessionOptions) -> Session {
-        let (id, password) = options.resume.unwrap_or((SessionId::NONE, [0; PASSWORD_BYTES]));
+        let (id, password) = options
+            .resume
+            .unwrap_or((SessionId::NONE, [0; PASSWORD_BYTES]));
         let is_global = options.resume.is_some();
         Session {
             options,
@@ -173,13 +180,19 @@ impl Session {
     pub fn end_reason(&self) -> ClientError {
         match self.state {
             SessionState::Expired => ClientError::SessionExpired { session: self.id },
-            SessionState::AuthFailed => ClientError::AuthFailed { scheme: self.refused.clone() },
+            SessionState::AuthFailed => ClientError::AuthFailed {
+                scheme: self.refused.clone(),
+            },
             _ => ClientError::Closed,
         }
     }
     /// The negotiated session timeout, or the requested one before the first handshake.
     pub fn timeout_ms(&self) -> i32 {
-        if self.timeout_ms > 0 { self.timeout_ms } else { self.options.timeout_ms.max(1) }
+        if self.timeout_ms > 0 {
+            self.timeout_ms
+        } else {
+            self.options.timeout_ms.max(1)
+        }
     }
     pub fn last_zxid(&self) -> Zxid {
         self.last_zxid
@@ -211,7 +224,11 @@ impl Session {
         if self.state.is_final() {
             return;
         }
-        assert_eq!(self.state, SessionState::Disconnected, "a session has one connection at a time");
+        assert_eq!(
+            self.state,
+            SessionState::Disconnected,
+            "a session has one connection at a time"
+        );
         self.host = host.to_string();
         self.input.clear();
         self.output.clear();
@@ -220,8 +237,16 @@ impl Session {
             protocol_version: 0,
             last_zxid_seen: self.last_zxid,
             timeout_ms: self.options.timeout_ms,
-            session: if self.is_global { self.id } else { SessionId::NONE },
-            password: if self.is_global { self.password.to_vec() } else { vec![0; PASSWORD_BYTES] },
+            session: if self.is_global {
+                self.id
+            } else {
+                SessionId::NONE
+            },
+            password: if self.is_global {
+                self.password.to_vec()
+            } else {
+                vec![0; PASSWORD_BYTES]
+            },
             read_only: Some(self.options.read_only),
         };
         frame::append(&mut self.output, |b| request.write(&mut Writer::new(b)));
@@ -235,15 +260,28 @@ impl Session {
         self.keeper_flags = None;
         self.output.clear();
         self.input.clear();
-        let lists = [&mut self.in_flight, &mut self.pings, &mut self.auths, &mut self.set_watches];
+        let lists = [
+            &mut self.in_flight,
+            &mut self.pings,
+            &mut self.auths,
+            &mut self.set_watches,
+        ];
         for entry in lists.into_iter().flat_map(|list| list.drain(..)) {
             let Some(ticket) = entry.ticket else { continue };
             let result = if entry.op == OpCode::CloseSession {
                 // The server closes the connection after its response, so losing that response is harmless.
-                Ok(Reply { zxid: self.last_zxid, error: 0, body: Bytes::new() })
+                Ok(Reply {
+                    zxid: self.last_zxid,
+                    error: 0,
+                    body: Bytes::new(),
+                })
             } else {
                 let host = self.host.clone();
-                Err(ClientError::ConnectionLost { op: entry.op, path: entry.path, host })
+                Err(ClientError::ConnectionLost {
+                    op: entry.op,
+                    path: entry.path,
+                    host,
+                })
             };
             self.outcomes.push(Outcome::Done { ticket, result });
         }
@@ -256,7 +294,8 @@ impl Session {
                 self.watches = Watches::default();
             }
             if was_connected {
-                self.outcomes.push(Outcome::Event(Event::State(SessionState::Disconnected)));
+                self.outcomes
+                    .push(Outcome::Event(Event::State(SessionState::Disconnected)));
             }
         }
     }
@@ -272,7 +311,12 @@ impl Session {
         let bytes = HEADER_BYTES + request.body.len();
         if bytes > self.options.request_bytes_max {
             let max = self.options.request_bytes_max;
-            return Err(ClientError::TooLarge { op: request.op, path: request.path.clone(), bytes, max });
+            return Err(ClientError::TooLarge {
+                op: request.op,
+                path: request.path.clone(),
+                bytes,
+                max,
+            });
         }
         Ok(())
     }
@@ -283,9 +327,16 @@ impl Session {
     }
 
     /// Sends a request if this connection supports it, and returns whether it does. It is never queued for a later one.
-    pub fn submit_extended(&mut self, ticket: Ticket, extended: Extended, now: Millis) -> Result<bool, ClientError> {
+    pub fn submit_extended(
+        &mut self,
+        ticket: Ticket,
+        extended: Extended,
+        now: Millis,
+    ) -> Result<bool, ClientError> {
         self.check_limits(&extended.request)?;
-        let is_supported = self.keeper_flags.is_some_and(|flags| flags.contains(extended.needs));
+        let is_supported = self
+            .keeper_flags
+            .is_some_and(|flags| flags.contains(extended.needs));
         if is_supported {
             self.send_as(extended.op, Some(ticket), extended.request, now);
         }
@@ -293,10 +344,16 @@ impl Session {
     }
 
     /// Queues a request, to be sent as soon as there is a connection.
-    pub fn submit(&mut self, ticket: Ticket, request: Request, now: Millis) -> Result<(), ClientError> {
+    pub fn submit(
+        &mut self,
+        ticket: Ticket,
+        request: Request,
+        now: Millis,
+    ) -> Result<(), ClientError> {
         self.check_limits(&request)?;
         if request.op == OpCode::Auth {
-            self.credentials.push((request.path.clone(), request.body.clone()));
+            self.credentials
+                .push((request.path.clone(), request.body.clone()));
             if !self.state.is_connected() {
                 // The credentials are sent after the handshake, which completes this ticket.
                 self.waiting.push_back((ticket, request));
@@ -371,7 +428,11 @@ impl Session {
     /// this point leaves another third to reach a different server.
     pub fn is_stuck(&self, now: Millis) -> bool {
         let lists = [&self.in_flight, &self.pings, &self.auths, &self.set_watches];
-        let oldest = lists.into_iter().filter_map(|list| list.front()).map(|entry| entry.sent).min();
+        let oldest = lists
+            .into_iter()
+            .filter_map(|list| list.front())
+            .map(|entry| entry.sent)
+            .min();
         oldest.is_some_and(|sent| (now - sent.max(self.last_heard)).0 >= self.silence_ms_max() / 2)
     }
 
@@ -403,8 +464,12 @@ impl Session {
     }
 
     fn on_handshake(&mut self, body: &[u8], now: Millis) -> Result<(), ServerMisbehaved> {
-        let response = ConnectResponse::read(&mut Reader::unbounded(body))
-            .map_err(|error| ServerMisbehaved::Undecodable { what: "connect response", error })?;
+        let response = ConnectResponse::read(&mut Reader::unbounded(body)).map_err(|error| {
+            ServerMisbehaved::Undecodable {
+                what: "connect response",
+                error,
+            }
+        })?;
         if response.timeout_ms <= 0 {
             self.end(SessionState::Expired);
             return Ok(());
@@ -417,7 +482,11 @@ impl Session {
             self.proven = self.proven.max(self.last_sent);
             self.quorum_timeout_ms = Some(response.timeout_ms);
         }
-        let next = if read_only { SessionState::ConnectedReadOnly } else { SessionState::Connected };
+        let next = if read_only {
+            SessionState::ConnectedReadOnly
+        } else {
+            SessionState::Connected
+        };
         self.is_global |= !read_only;
         match self.sasl.as_mut().map(|mechanism| mechanism.0.start()) {
             None => self.enter(next, now),
@@ -433,32 +502,50 @@ impl Session {
     }
 
     /// Continues the SASL exchange, which ends in the state `next`.
-    fn send_token(&mut self, token: Result<Option<Vec<u8>>, String>, next: SessionState, now: Millis) {
+    fn send_token(
+        &mut self,
+        token: Result<Option<Vec<u8>>, String>,
+        next: SessionState,
+        now: Millis,
+    ) {
         self.exchange = None;
         match token {
             Ok(None) => self.enter(next, now),
             Ok(Some(token)) => {
                 let xid = self.take_xid();
                 self.exchange = Some(Exchange { xid, next });
-                self.put(xid, OpCode::Sasl.number(), &call::sasl(&token).request.body, now);
+                self.put(
+                    xid,
+                    OpCode::Sasl.number(),
+                    &call::sasl(&token).request.body,
+                    now,
+                );
             }
             Err(reason) => self.refuse(format!("sasl ({reason})")),
         }
     }
 
     fn on_challenge(&mut self, body: &[u8], now: Millis) -> Result<(), ServerMisbehaved> {
-        let Some(Exchange { xid, next }) = self.exchange.take() else { return Ok(()) };
+        let Some(Exchange { xid, next }) = self.exchange.take() else {
+            return Ok(());
+        };
         let undecodable = |what| move |error| ServerMisbehaved::Undecodable { what, error };
         let mut r = Reader::unbounded(body);
         let header = ReplyHeader::read(&mut r).map_err(undecodable("reply header"))?;
         if header.xid != xid {
-            return Err(ServerMisbehaved::OutOfOrder { got: header.xid, expected: Some(xid) });
+            return Err(ServerMisbehaved::OutOfOrder {
+                got: header.xid,
+                expected: Some(xid),
+            });
         }
         if header.error != 0 {
             self.refuse(format!("sasl (the server returned code {})", header.error));
             return Ok(());
         }
-        let challenge = r.buffer().map_err(undecodable("SASL challenge"))?.unwrap_or_default();
+        let challenge = r
+            .buffer()
+            .map_err(undecodable("SASL challenge"))?
+            .unwrap_or_default();
         let mechanism = self.sasl.as_mut().expect("an exchange has a mechanism");
         let token = mechanism.0.answer(challenge);
         self.send_token(token, next, now);
@@ -474,19 +561,38 @@ impl Session {
     /// `ClientCnxn.SendThread.primeConnection`).
     fn greet(&mut self, now: Millis) {
         let waiting = std::mem::take(&mut self.waiting);
-        let (auths, others): (VecDeque<_>, VecDeque<_>) = waiting.into_iter().partition(|(_, r)| r.op == OpCode::Auth);
+        let (auths, others): (VecDeque<_>, VecDeque<_>) =
+            waiting.into_iter().partition(|(_, r)| r.op == OpCode::Auth);
         let mut tickets: VecDeque<Ticket> = auths.into_iter().map(|(ticket, _)| ticket).collect();
         let credentials = self.credentials.clone();
         let sent_before = credentials.len() - tickets.len();
         for (i, (scheme, body)) in credentials.into_iter().enumerate() {
-            let ticket = if i < sent_before { None } else { tickets.pop_front() };
-            let auth = Request { op: OpCode::Auth, path: scheme, body, xid: Some(XID_AUTH), watch: WatchEffect::None };
+            let ticket = if i < sent_before {
+                None
+            } else {
+                tickets.pop_front()
+            };
+            let auth = Request {
+                op: OpCode::Auth,
+                path: scheme,
+                body,
+                xid: Some(XID_AUTH),
+                watch: WatchEffect::None,
+            };
             self.send(ticket, auth, now);
         }
         self.seen_before = self.last_zxid;
-        for (op, body) in self.watches.packets(self.last_zxid, self.options.request_bytes_max) {
-            let request =
-                Request { op, path: String::new(), body, xid: Some(XID_SET_WATCHES), watch: WatchEffect::None };
+        for (op, body) in self
+            .watches
+            .packets(self.last_zxid, self.options.request_bytes_max)
+        {
+            let request = Request {
+                op,
+                path: String::new(),
+                body,
+                xid: Some(XID_SET_WATCHES),
+                watch: WatchEffect::None,
+            };
             self.send(None, request, now);
         }
         for (ticket, request) in others {
@@ -499,7 +605,13 @@ impl Session {
     }
 
     fn send_as(&mut self, number: i32, ticket: Option<Ticket>, request: Request, now: Millis) {
-        let Request { op, path, body, xid, watch } = request;
+        let Request {
+            op,
+            path,
+            body,
+            xid,
+            watch,
+        } = request;
         let xid = xid.unwrap_or_else(|| self.take_xid());
         self.put(xid, number, &body, now);
         let list = match xid {
@@ -508,13 +620,24 @@ impl Session {
             XID_SET_WATCHES => &mut self.set_watches,
             _ => &mut self.in_flight,
         };
-        list.push_back(InFlight { xid, ticket, op, path, watch, sent: now });
+        list.push_back(InFlight {
+            xid,
+            ticket,
+            op,
+            path,
+            watch,
+            sent: now,
+        });
     }
 
     fn take_xid(&mut self) -> Xid {
         let xid = Xid(self.next_xid);
         // Negative numbers are reserved, so the count starts over.
-        self.next_xid = if self.next_xid == i32::MAX { 1 } else { self.next_xid + 1 };
+        self.next_xid = if self.next_xid == i32::MAX {
+            1
+        } else {
+            self.next_xid + 1
+        };
         xid
     }
 
@@ -533,7 +656,11 @@ impl Session {
         if header.xid == XID_EVENT {
             let event = WatcherEvent::read(&mut r).map_err(undecodable("watch event"))?;
             self.watches.on_event(event.kind, &event.path);
-            let event = WatchEvent { kind: event.kind, path: event.path, zxid: header.zxid };
+            let event = WatchEvent {
+                kind: event.kind,
+                path: event.path,
+                zxid: header.zxid,
+            };
             self.outcomes.push(Outcome::Event(Event::Watch(event)));
             return Ok(());
         }
@@ -545,7 +672,10 @@ impl Session {
         };
         let expected = list.front().map(|entry| entry.xid);
         if expected != Some(header.xid) {
-            return Err(ServerMisbehaved::OutOfOrder { got: header.xid, expected });
+            return Err(ServerMisbehaved::OutOfOrder {
+                got: header.xid,
+                expected,
+            });
         }
         let entry = list.pop_front().expect("the front was just looked at");
         // A read-only server keeps responding while the quorum expires the session.
@@ -557,22 +687,33 @@ impl Session {
         }
         if header.xid == XID_SET_WATCHES && entry.ticket.is_none() && self.set_watches.is_empty() {
             let missed = self.last_zxid != self.seen_before || header.error != 0;
-            self.outcomes.push(Outcome::Event(Event::Rewatched { missed }));
+            self.outcomes
+                .push(Outcome::Event(Event::Rewatched { missed }));
         }
         self.note_watch(&entry, header.error);
         if entry.op == OpCode::GetData && entry.path == keeper::FLAGS_PATH {
             self.keeper_flags = Some(keeper::announced(r.remaining()));
         }
         if entry.op == OpCode::Auth && header.error != 0 {
-            let result = Err(ClientError::AuthFailed { scheme: entry.path.clone() });
-            self.outcomes.extend(entry.ticket.map(|ticket| Outcome::Done { ticket, result }));
+            let result = Err(ClientError::AuthFailed {
+                scheme: entry.path.clone(),
+            });
+            self.outcomes
+                .extend(entry.ticket.map(|ticket| Outcome::Done { ticket, result }));
             self.refuse(entry.path);
             return Ok(());
         }
         if let Some(ticket) = entry.ticket {
             let body = Bytes::copy_from_slice(r.remaining());
-            let reply = Reply { zxid: header.zxid, error: header.error, body };
-            self.outcomes.push(Outcome::Done { ticket, result: Ok(reply) });
+            let reply = Reply {
+                zxid: header.zxid,
+                error: header.error,
+                body,
+            };
+            self.outcomes.push(Outcome::Done {
+                ticket,
+                result: Ok(reply),
+            });
         }
         if entry.op == OpCode::CloseSession {
             self.end(SessionState::Closed);
@@ -587,7 +728,9 @@ impl Session {
             (WatchEffect::AddForExists, e) if e == ErrorCode::NoNode.number() => {
                 self.watches.add(WatchKind::Exist, &entry.path);
             }
-            (WatchEffect::Remove(watcher_type), 0) => self.watches.on_removed(watcher_type, &entry.path),
+            (WatchEffect::Remove(watcher_type), 0) => {
+                self.watches.on_removed(watcher_type, &entry.path)
+            }
             _ => {}
         }
     }
@@ -599,11 +742,24 @@ impl Session {
         }
         self.state = state;
         let reason = self.end_reason();
-        let lists = [&mut self.in_flight, &mut self.pings, &mut self.auths, &mut self.set_watches];
-        let sent = lists.into_iter().flat_map(|list| list.drain(..)).filter_map(|entry| entry.ticket);
-        let tickets: Vec<Ticket> = sent.chain(self.waiting.drain(..).map(|(ticket, _)| ticket)).collect();
+        let lists = [
+            &mut self.in_flight,
+            &mut self.pings,
+            &mut self.auths,
+            &mut self.set_watches,
+        ];
+        let sent = lists
+            .into_iter()
+            .flat_map(|list| list.drain(..))
+            .filter_map(|entry| entry.ticket);
+        let tickets: Vec<Ticket> = sent
+            .chain(self.waiting.drain(..).map(|(ticket, _)| ticket))
+            .collect();
         for ticket in tickets {
-            self.outcomes.push(Outcome::Done { ticket, result: Err(reason.clone()) });
+            self.outcomes.push(Outcome::Done {
+                ticket,
+                result: Err(reason.clone()),
+            });
         }
         self.outcomes.push(Outcome::Event(Event::State(state)));
     }

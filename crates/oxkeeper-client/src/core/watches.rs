@@ -24,8 +24,13 @@ pub enum WatchKind {
 }
 
 impl WatchKind {
-    pub const ALL: [WatchKind; 5] =
-        [WatchKind::Data, WatchKind::Exist, WatchKind::Child, WatchKind::Persistent, WatchKind::Recursive];
+    pub const ALL: [WatchKind; 5] = [
+        WatchKind::Data,
+        WatchKind::Exist,
+        WatchKind::Child,
+        WatchKind::Persistent,
+        WatchKind::Recursive,
+    ];
 
     fn is_used_up(self) -> bool {
         !matches!(self, WatchKind::Persistent | WatchKind::Recursive)
@@ -48,7 +53,9 @@ fn bits(kinds: &[WatchKind]) -> u8 {
 }
 
 fn remove(map: &mut Kinds, kinds: &[WatchKind], path: &str) {
-    let Some(there) = map.get_mut(path) else { return };
+    let Some(there) = map.get_mut(path) else {
+        return;
+    };
     *there &= !bits(kinds);
     if *there == 0 {
         map.remove(path);
@@ -69,20 +76,34 @@ fn kinds_of_type(watcher_type: i32) -> &'static [WatchKind] {
 
 impl Watches {
     fn of(&self, kind: WatchKind) -> &Kinds {
-        if kind.is_used_up() { &self.once } else { &self.lasting }
+        if kind.is_used_up() {
+            &self.once
+        } else {
+            &self.lasting
+        }
     }
     pub fn add(&mut self, kind: WatchKind, path: &str) {
-        let map = if kind.is_used_up() { &mut self.once } else { &mut self.lasting };
+        let map = if kind.is_used_up() {
+            &mut self.once
+        } else {
+            &mut self.lasting
+        };
         match map.get_mut(path) {
             Some(kinds) => *kinds |= bits(&[kind]),
             None => drop(map.insert(path.to_string(), bits(&[kind]))),
         }
     }
     pub fn has(&self, kind: WatchKind, path: &str) -> bool {
-        self.of(kind).get(path).is_some_and(|kinds| kinds & bits(&[kind]) != 0)
+        self.of(kind)
+            .get(path)
+            .is_some_and(|kinds| kinds & bits(&[kind]) != 0)
     }
     pub fn len(&self) -> usize {
-        self.once.values().chain(self.lasting.values()).map(|kinds| kinds.count_ones() as usize).sum()
+        self.once
+            .values()
+            .chain(self.lasting.values())
+            .map(|kinds| kinds.count_ones() as usize)
+            .sum()
     }
     pub fn is_empty(&self) -> bool {
         self.once.is_empty() && self.lasting.is_empty()
@@ -91,7 +112,9 @@ impl Watches {
     /// Removes the one-shot watches that an event triggers.
     pub fn on_event(&mut self, kind: EventType, path: &str) {
         let used: &[WatchKind] = match kind {
-            EventType::NodeCreated | EventType::NodeDataChanged => &[WatchKind::Data, WatchKind::Exist],
+            EventType::NodeCreated | EventType::NodeDataChanged => {
+                &[WatchKind::Data, WatchKind::Exist]
+            }
             EventType::NodeDeleted => &[WatchKind::Data, WatchKind::Exist, WatchKind::Child],
             EventType::NodeChildrenChanged => &[WatchKind::Child],
         };
@@ -107,12 +130,17 @@ impl Watches {
 
     /// Whether a `removeWatches` of this type would remove anything.
     pub fn has_of_type(&self, watcher_type: i32, path: &str) -> bool {
-        kinds_of_type(watcher_type).iter().any(|kind| self.has(*kind, path))
+        kinds_of_type(watcher_type)
+            .iter()
+            .any(|kind| self.has(*kind, path))
     }
 
     /// Sorted, so that requests do not depend on hash order.
     fn sorted(&self, kind: WatchKind) -> Vec<&str> {
-        let of_kind = self.of(kind).iter().filter(|(_, kinds)| **kinds & bits(&[kind]) != 0);
+        let of_kind = self
+            .of(kind)
+            .iter()
+            .filter(|(_, kinds)| **kinds & bits(&[kind]) != 0);
         let mut paths: Vec<&str> = of_kind.map(|(path, _)| path.as_str()).collect();
         paths.sort_unstable();
         paths
@@ -144,14 +172,37 @@ impl Watches {
 }
 
 fn packet(relative_zxid: Zxid, lists: &[Vec<&str>; 5]) -> (OpCode, Vec<u8>) {
-    let list = |kind: WatchKind| lists[kind as usize].iter().map(|p| (*p).into()).collect::<Vec<Cow<str>>>();
-    let (data, exist, child) = (list(WatchKind::Data), list(WatchKind::Exist), list(WatchKind::Child));
+    let list = |kind: WatchKind| {
+        lists[kind as usize]
+            .iter()
+            .map(|p| (*p).into())
+            .collect::<Vec<Cow<str>>>()
+    };
+    let (data, exist, child) = (
+        list(WatchKind::Data),
+        list(WatchKind::Exist),
+        list(WatchKind::Child),
+    );
     let (persistent, recursive) = (list(WatchKind::Persistent), list(WatchKind::Recursive));
     let mut out = Vec::new();
     if persistent.is_empty() && recursive.is_empty() {
-        SetWatchesRequest { relative_zxid, data, exist, child }.write(&mut Writer::new(&mut out));
+        SetWatchesRequest {
+            relative_zxid,
+            data,
+            exist,
+            child,
+        }
+        .write(&mut Writer::new(&mut out));
         return (OpCode::SetWatches, out);
     }
-    SetWatches2Request { relative_zxid, data, exist, child, persistent, recursive }.write(&mut Writer::new(&mut out));
+    SetWatches2Request {
+        relative_zxid,
+        data,
+        exist,
+        child,
+        persistent,
+        recursive,
+    }
+    .write(&mut Writer::new(&mut out));
     (OpCode::SetWatches2, out)
 }

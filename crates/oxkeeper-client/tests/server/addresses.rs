@@ -31,7 +31,12 @@ impl Connector for Resolver {
     fn addresses(&self, _host: &str, _port: u16) -> io::Result<Vec<SocketAddr>> {
         Ok(self.0.clone())
     }
-    fn connect_address(&self, host: &str, address: SocketAddr, timeout: Duration) -> io::Result<Wire> {
+    fn connect_address(
+        &self,
+        host: &str,
+        address: SocketAddr,
+        timeout: Duration,
+    ) -> io::Result<Wire> {
         TcpConnector.connect_address(host, address, timeout)
     }
 }
@@ -42,15 +47,40 @@ async fn both_clients_try_every_address_of_a_host_name() {
     let gates = [(); 3].map(|()| Proxy::to(port(&server)));
     // Like a server without a quorum, a cut proxy accepts a connection and closes it.
     gates[..2].iter().for_each(Proxy::cut);
-    let resolver = Resolver(gates.iter().map(|proxy| proxy.address().parse().unwrap()).collect());
-    let builder = Client::builder().in_order().impatient().transport(resolver.clone());
+    let resolver = Resolver(
+        gates
+            .iter()
+            .map(|proxy| proxy.address().parse().unwrap())
+            .collect(),
+    );
+    let builder = Client::builder()
+        .in_order()
+        .impatient()
+        .transport(resolver.clone());
     let start = || builder.clone().start(&"ensemble".parse().unwrap()).unwrap();
-    assert!(soon("response", start().exists("/")).await.unwrap().is_some());
+    assert!(
+        soon("response", start().exists("/"))
+            .await
+            .unwrap()
+            .is_some()
+    );
     assert_eq!(gates.each_ref().map(Proxy::connections), [1, 1, 1]);
 
-    let options = blocking::Options { connector: Arc::new(resolver), ..Default::default() };
-    assert!(blocking::Client::connect("ensemble", options).unwrap().exists("/", false).unwrap().is_some());
+    let options = blocking::Options {
+        connector: Arc::new(resolver),
+        ..Default::default()
+    };
+    assert!(
+        blocking::Client::connect("ensemble", options)
+            .unwrap()
+            .exists("/", false)
+            .unwrap()
+            .is_some()
+    );
 
     gates[2].cut();
-    assert!(matches!(soon("error", start().exists("/")).await, Err(ClientError::Unreachable { .. })));
+    assert!(matches!(
+        soon("error", start().exists("/")).await,
+        Err(ClientError::Unreachable { .. })
+    ));
 }

@@ -16,7 +16,12 @@ pub fn port(server: &Server) -> u16 {
 }
 
 pub async fn connect(address: &str) -> Client {
-    Client::builder().connect_timeout(TIMEOUT).request_timeout(TIMEOUT).connect(address).await.unwrap()
+    Client::builder()
+        .connect_timeout(TIMEOUT)
+        .request_timeout(TIMEOUT)
+        .connect(address)
+        .await
+        .unwrap()
 }
 
 /// A client that does not go through a proxy.
@@ -26,7 +31,9 @@ pub async fn direct(server: &Server) -> Client {
 
 /// Awaits `future`, and fails after a timeout that even a slow machine never reaches.
 pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TIMEOUT, future).await.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
+    tokio::time::timeout(TIMEOUT, future)
+        .await
+        .unwrap_or_else(|_| panic!("timed out waiting for {what}"))
 }
 
 pub async fn eventually(what: &str, mut check: impl AsyncFnMut() -> bool) {

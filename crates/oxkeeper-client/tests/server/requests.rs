@@ -2,8 +2,9 @@
 
 use crate::common::*;
 use oxkeeper_client::{
-    Acl, Client, ClientError, Connecting, Connection, CreateMode, ErrorCode, Event, EventType, Id, NodeOptions, Perms,
-    ReadAnswer, SessionState, Tcp, Transport, WatchEvent, WatchKind, Watched, call,
+    Acl, Client, ClientError, Connecting, Connection, CreateMode, ErrorCode, Event, EventType, Id,
+    NodeOptions, Perms, ReadAnswer, SessionState, Tcp, Transport, WatchEvent, WatchKind, Watched,
+    call,
 };
 use std::io::Write;
 use std::net::TcpListener;
@@ -20,8 +21,13 @@ async fn event(stream: &mut oxkeeper_client::WatchStream) -> (EventType, String)
 async fn requests_are_queued_when_called() {
     let server = start("");
     let client = direct(&server).await;
-    client.create("/a", "", CreateMode::Persistent).await.unwrap();
-    let sets: Vec<_> = (0..100).map(|i| client.set("/a", i.to_string(), -1)).collect();
+    client
+        .create("/a", "", CreateMode::Persistent)
+        .await
+        .unwrap();
+    let sets: Vec<_> = (0..100)
+        .map(|i| client.set("/a", i.to_string(), -1))
+        .collect();
     let mut versions = Vec::new();
     for set in sets.into_iter().rev() {
         versions.push(set.await.unwrap().version);
@@ -49,10 +55,19 @@ impl Transport for KeepsBack {
 #[tokio::test]
 async fn a_buffering_transport_is_flushed() {
     let server = start("");
-    let builder = Client::builder().connect_timeout(TIMEOUT).transport(KeepsBack);
-    let client = soon("session", builder.connect(&server.connect_string())).await.unwrap();
+    let builder = Client::builder()
+        .connect_timeout(TIMEOUT)
+        .transport(KeepsBack);
+    let client = soon("session", builder.connect(&server.connect_string()))
+        .await
+        .unwrap();
     let data = vec![b'x'; 100_000];
-    soon("creation", client.create("/a", &data, CreateMode::Persistent)).await.unwrap();
+    soon(
+        "creation",
+        client.create("/a", &data, CreateMode::Persistent),
+    )
+    .await
+    .unwrap();
     client.close().await.unwrap();
 }
 
@@ -60,17 +75,39 @@ async fn a_buffering_transport_is_flushed() {
 async fn views_have_their_own_root_on_the_same_session() {
     let server = start("");
     let root = direct(&server).await;
-    root.create("/app", "", CreateMode::Persistent).await.unwrap();
-    root.create("/apple", "", CreateMode::Persistent).await.unwrap();
+    root.create("/app", "", CreateMode::Persistent)
+        .await
+        .unwrap();
+    root.create("/apple", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     let app = root.at("/app").unwrap();
     let mut below = app.watch("/").recursive().await.unwrap();
-    let (path, stat) = app.create("/member-", "x", CreateMode::EphemeralSequential).await.unwrap();
-    assert_eq!((path.as_str(), stat.ephemeral_owner), ("/member-0000000000", root.session().0));
-    assert_eq!(event(&mut below).await, (EventType::NodeCreated, path.clone()));
-    assert_eq!(root.children("/app").await.unwrap().0, ["member-0000000000"]);
+    let (path, stat) = app
+        .create("/member-", "x", CreateMode::EphemeralSequential)
+        .await
+        .unwrap();
+    assert_eq!(
+        (path.as_str(), stat.ephemeral_owner),
+        ("/member-0000000000", root.session().0)
+    );
+    assert_eq!(
+        event(&mut below).await,
+        (EventType::NodeCreated, path.clone())
+    );
+    assert_eq!(
+        root.children("/app").await.unwrap().0,
+        ["member-0000000000"]
+    );
     assert_eq!(app.ephemerals("/").await.unwrap(), [path.as_str()]);
     assert_eq!(app.at("/x").unwrap().chroot(), "/app/x");
-    let done = app.transaction().set("/", "here", -1).delete(&path, -1).commit().await.unwrap();
+    let done = app
+        .transaction()
+        .set("/", "here", -1)
+        .delete(&path, -1)
+        .commit()
+        .await
+        .unwrap();
     assert_eq!(done.len(), 2);
     assert_eq!(root.get("/app").await.unwrap().0, b"here");
     root.close().await.unwrap();
@@ -81,19 +118,48 @@ async fn views_have_their_own_root_on_the_same_session() {
 async fn transactions_and_reads_of_several_nodes() {
     let server = start("");
     let client = direct(&server).await;
-    client.create("/a", "1", CreateMode::Persistent).await.unwrap();
-    let refused = client.transaction().create("/b", "", CreateMode::Persistent).check("/a", 7).set("/a", "2", -1);
+    client
+        .create("/a", "1", CreateMode::Persistent)
+        .await
+        .unwrap();
+    let refused = client
+        .transaction()
+        .create("/b", "", CreateMode::Persistent)
+        .check("/a", 7)
+        .set("/a", "2", -1);
     let error = refused.commit().await.unwrap_err();
-    assert!(matches!(&error, ClientError::Refused { at: 1, path, .. } if path == "/a"), "{error}");
+    assert!(
+        matches!(&error, ClientError::Refused { at: 1, path, .. } if path == "/a"),
+        "{error}"
+    );
     assert!(error.is(ErrorCode::BadVersion) && !error.may_have_happened());
     assert_eq!(client.exists("/b").await.unwrap(), None);
-    let answers = client.multi_read().get("/a").children("/").get("/b").fetch().await.unwrap();
-    assert!(matches!(&answers[0], ReadAnswer::Data(data, _) if data == b"1"), "{answers:?}");
-    assert!(matches!(&answers[1], ReadAnswer::Children(names) if names.contains(&"a".into())), "{answers:?}");
+    let answers = client
+        .multi_read()
+        .get("/a")
+        .children("/")
+        .get("/b")
+        .fetch()
+        .await
+        .unwrap();
+    assert!(
+        matches!(&answers[0], ReadAnswer::Data(data, _) if data == b"1"),
+        "{answers:?}"
+    );
+    assert!(
+        matches!(&answers[1], ReadAnswer::Children(names) if names.contains(&"a".into())),
+        "{answers:?}"
+    );
     assert_eq!(answers[2], ReadAnswer::Error(ErrorCode::NoNode.number()));
     // The node options are passed on.
-    let options = NodeOptions::from(CreateMode::Persistent).acl(vec![Acl::new(Perms::READ, Id::anyone())]);
-    client.transaction().create("/c", "", options.clone()).commit().await.unwrap();
+    let options =
+        NodeOptions::from(CreateMode::Persistent).acl(vec![Acl::new(Perms::READ, Id::anyone())]);
+    client
+        .transaction()
+        .create("/c", "", options.clone())
+        .commit()
+        .await
+        .unwrap();
     assert_eq!(client.get_acl("/c").await.unwrap().0, options.acl);
 }
 
@@ -106,18 +172,32 @@ async fn streams_deliver_their_events_and_the_last_removes_the_watch() {
     let mut all = client.watch("/").recursive().await.unwrap();
     let (found, once) = client.exists_and_watch("/a/b").await.unwrap();
     assert_eq!(found, None);
-    client.create("/a", "", CreateMode::Persistent).await.unwrap();
-    client.create("/a/b", "", CreateMode::Persistent).await.unwrap();
+    client
+        .create("/a", "", CreateMode::Persistent)
+        .await
+        .unwrap();
+    client
+        .create("/a/b", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     client.set("/a", "1", -1).await.unwrap();
     use EventType::{NodeChildrenChanged, NodeCreated, NodeDataChanged};
     let a = || "/a".to_string();
     for due in [(NodeCreated, a()), (NodeDataChanged, a())] {
         assert_eq!(event(&mut node).await, due);
     }
-    for due in [(NodeCreated, a()), (NodeChildrenChanged, a()), (NodeDataChanged, a())] {
+    for due in [
+        (NodeCreated, a()),
+        (NodeChildrenChanged, a()),
+        (NodeDataChanged, a()),
+    ] {
         assert_eq!(event(&mut twin).await, due);
     }
-    for due in [(NodeCreated, a()), (NodeCreated, "/a/b".into()), (NodeDataChanged, a())] {
+    for due in [
+        (NodeCreated, a()),
+        (NodeCreated, "/a/b".into()),
+        (NodeDataChanged, a()),
+    ] {
         assert_eq!(event(&mut all).await, due);
     }
     assert_eq!(soon("event", once).await.unwrap().kind, NodeCreated);
@@ -125,7 +205,11 @@ async fn streams_deliver_their_events_and_the_last_removes_the_watch() {
     drop(node);
     drop(all);
     client.sync("/").await.unwrap();
-    assert!(watches().contains("1 paths"), "the twin's watch stays: {}", watches());
+    assert!(
+        watches().contains("1 paths"),
+        "the twin's watch stays: {}",
+        watches()
+    );
     drop(twin);
     client.sync("/").await.unwrap();
     assert!(watches().contains("Total watches:0"), "{}", watches());
@@ -137,7 +221,10 @@ async fn a_stream_reports_a_gap_only_if_events_may_be_missing() {
     let proxy = Proxy::to(port(&server));
     let client = connect(&proxy.address()).await;
     let other = direct(&server).await;
-    other.create("/a", "", CreateMode::Persistent).await.unwrap();
+    other
+        .create("/a", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     let mut changes = client.watch("/").recursive().await.unwrap();
     client.sync("/").await.unwrap();
     // No change during the outage, so no gap.
@@ -148,7 +235,10 @@ async fn a_stream_reports_a_gap_only_if_events_may_be_missing() {
     // Waits until the watches are restored, because an earlier change would cause a gap.
     soon("connection", client.sync("/")).await.unwrap();
     other.set("/a", "1", -1).await.unwrap();
-    assert_eq!(event(&mut changes).await, (EventType::NodeDataChanged, "/a".into()));
+    assert_eq!(
+        event(&mut changes).await,
+        (EventType::NodeDataChanged, "/a".into())
+    );
     // One change during the outage.
     proxy.cut();
     until(&mut states, SessionState::Disconnected).await;
@@ -156,7 +246,10 @@ async fn a_stream_reports_a_gap_only_if_events_may_be_missing() {
     proxy.restore();
     assert_eq!(soon("gap", changes.next()).await, Some(Watched::Gap));
     other.set("/a", "3", -1).await.unwrap();
-    assert_eq!(event(&mut changes).await, (EventType::NodeDataChanged, "/a".into()));
+    assert_eq!(
+        event(&mut changes).await,
+        (EventType::NodeDataChanged, "/a".into())
+    );
     assert!(client.lives_until().unwrap() > Instant::now());
 }
 
@@ -164,7 +257,9 @@ async fn a_stream_reports_a_gap_only_if_events_may_be_missing() {
 async fn event_or_gap(stream: &mut oxkeeper_client::WatchStream, kind: EventType, path: &str) {
     loop {
         match soon(&format!("{kind:?} {path}"), stream.next()).await {
-            Some(Watched::Event(event)) if (event.kind, event.path.as_str()) == (kind, path) => return,
+            Some(Watched::Event(event)) if (event.kind, event.path.as_str()) == (kind, path) => {
+                return;
+            }
             Some(Watched::Event(_)) => {}
             Some(Watched::Gap) => return,
             None => panic!("the stream ended before {kind:?} {path}"),
@@ -178,24 +273,39 @@ async fn streams_without_persistent_watches_report_every_gap() {
     let proxy = Proxy::to_older(port(&server));
     let client = connect(&proxy.address()).await;
     let other = direct(&server).await;
-    other.create("/r", "", CreateMode::Persistent).await.unwrap();
-    other.create("/r/x", "", CreateMode::Persistent).await.unwrap();
+    other
+        .create("/r", "", CreateMode::Persistent)
+        .await
+        .unwrap();
+    other
+        .create("/r/x", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     let mut node = client.watch("/n").await.unwrap();
     let mut list = client.watch("/r").children().await.unwrap();
     let mut all = client.watch("/r").recursive().await.unwrap();
     use EventType::{NodeChildrenChanged, NodeCreated, NodeDataChanged, NodeDeleted};
     other.set("/r/x", "1", -1).await.unwrap();
     assert_eq!(event(&mut all).await, (NodeDataChanged, "/r/x".into()));
-    other.create("/r/y", "", CreateMode::Persistent).await.unwrap();
+    other
+        .create("/r/y", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     assert_eq!(event(&mut list).await, (NodeChildrenChanged, "/r".into()));
     assert_eq!(event(&mut all).await, (NodeCreated, "/r/y".into()));
-    other.create("/r/y/z", "", CreateMode::Persistent).await.unwrap();
+    other
+        .create("/r/y/z", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     event_or_gap(&mut all, NodeCreated, "/r/y/z").await;
     other.set("/r/y/z", "1", -1).await.unwrap();
     event_or_gap(&mut all, NodeDataChanged, "/r/y/z").await;
     other.delete("/r/y/z", -1).await.unwrap();
     event_or_gap(&mut all, NodeDeleted, "/r/y/z").await;
-    other.create("/n", "", CreateMode::Persistent).await.unwrap();
+    other
+        .create("/n", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     assert_eq!(event(&mut node).await, (NodeCreated, "/n".into()));
     // Two changes during the outage: one event, and a gap for the other.
     proxy.cut();
@@ -208,7 +318,10 @@ async fn streams_without_persistent_watches_report_every_gap() {
     assert_eq!(event(&mut node).await, (NodeDataChanged, "/n".into()));
     assert_eq!(soon("gap", node.next()).await, Some(Watched::Gap));
     // Dropping the last stream and clone closes the session.
-    client.create("/mine", "", CreateMode::Ephemeral).await.unwrap();
+    client
+        .create("/mine", "", CreateMode::Ephemeral)
+        .await
+        .unwrap();
     let (_, gone) = other.exists_and_watch("/mine").await.unwrap();
     drop((node, list, all, states, client));
     assert_eq!(soon("end", gone).await.unwrap().kind, NodeDeleted);
@@ -218,9 +331,14 @@ async fn streams_without_persistent_watches_report_every_gap() {
 async fn the_end_of_a_session_is_a_state_an_error_and_the_end_of_streams() {
     let server = start("tickTime=200");
     let proxy = Proxy::to(port(&server));
-    let builder = Client::builder().session_timeout(Duration::from_secs(4)).request_timeout(TIMEOUT);
+    let builder = Client::builder()
+        .session_timeout(Duration::from_secs(4))
+        .request_timeout(TIMEOUT);
     let client = builder.connect(&proxy.address()).await.unwrap();
-    client.create("/e", "", CreateMode::Ephemeral).await.unwrap();
+    client
+        .create("/e", "", CreateMode::Ephemeral)
+        .await
+        .unwrap();
     let mut changes = client.watch("/e").await.unwrap();
     let (_, once) = client.get_and_watch("/e").await.unwrap();
     let mut states = client.state();
@@ -228,8 +346,14 @@ async fn the_end_of_a_session_is_a_state_an_error_and_the_end_of_streams() {
     let (_, gone) = other.exists_and_watch("/e").await.unwrap();
     proxy.cut();
     let lived_until = client.lives_until().unwrap();
-    assert_eq!(soon("event", gone).await.unwrap().kind, EventType::NodeDeleted);
-    assert!(lived_until <= Instant::now(), "the client must know of the end before others do");
+    assert_eq!(
+        soon("event", gone).await.unwrap().kind,
+        EventType::NodeDeleted
+    );
+    assert!(
+        lived_until <= Instant::now(),
+        "the client must know of the end before others do"
+    );
     proxy.restore();
     let mut seen = Vec::new();
     while let Some(state) = soon("state", states.next()).await {
@@ -237,7 +361,9 @@ async fn the_end_of_a_session_is_a_state_an_error_and_the_end_of_streams() {
     }
     assert_eq!(seen.first(), Some(&SessionState::Connected));
     assert_eq!(seen.last(), Some(&SessionState::Expired));
-    let expired = ClientError::SessionExpired { session: client.session() };
+    let expired = ClientError::SessionExpired {
+        session: client.session(),
+    };
     assert_eq!(soon("end", once).await.unwrap_err(), expired);
     assert_eq!(client.get("/").await.unwrap_err(), expired);
     assert_eq!(client.ended().await, expired);
@@ -251,13 +377,32 @@ async fn invalid_requests_fail_before_they_are_sent() {
     let client = direct(&server).await;
     for wrong in ["", "a", "/a/", "/a//b", "/a/../b"] {
         let error = client.get(wrong).await.unwrap_err();
-        assert!(matches!(error, ClientError::Path { .. }) && !error.may_have_happened(), "{wrong}: {error}");
+        assert!(
+            matches!(error, ClientError::Path { .. }) && !error.may_have_happened(),
+            "{wrong}: {error}"
+        );
     }
-    let error = client.create("/big", vec![0; 1 << 20], CreateMode::Persistent).await.unwrap_err();
-    assert!(matches!(error, ClientError::TooLarge { .. }) && !error.may_have_happened(), "{error}");
-    assert_eq!(client.exists("/big").await.unwrap(), None, "the connection is as it was");
+    let error = client
+        .create("/big", vec![0; 1 << 20], CreateMode::Persistent)
+        .await
+        .unwrap_err();
+    assert!(
+        matches!(error, ClientError::TooLarge { .. }) && !error.may_have_happened(),
+        "{error}"
+    );
+    assert_eq!(
+        client.exists("/big").await.unwrap(),
+        None,
+        "the connection is as it was"
+    );
     for wrong in ["", "/x", "host:port", "host//x"] {
-        assert!(matches!(Client::connect(wrong).await, Err(ClientError::ConnectString { .. })), "{wrong}");
+        assert!(
+            matches!(
+                Client::connect(wrong).await,
+                Err(ClientError::ConnectString { .. })
+            ),
+            "{wrong}"
+        );
     }
 }
 
@@ -265,20 +410,36 @@ async fn invalid_requests_fail_before_they_are_sent() {
 async fn events_arrive_in_order_and_before_later_responses() {
     let server = start("");
     let client = direct(&server).await;
-    client.create("/app", "", CreateMode::Persistent).await.unwrap();
+    client
+        .create("/app", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     let app = client.at("/app").unwrap();
     let mut events = app.events();
-    assert_eq!(events.try_next(), Some(Event::State(SessionState::Connected)));
+    assert_eq!(
+        events.try_next(),
+        Some(Event::State(SessionState::Connected))
+    );
     // Only the stream waits for this watch.
     client.call(call::get_data("/app", true)).await.unwrap();
     assert_eq!(app.watches_at("/").unwrap(), [WatchKind::Data]);
     app.set("/", "x", -1).await.unwrap();
     let told = events.try_next();
-    let is_change = |event: &WatchEvent| event.kind == EventType::NodeDataChanged && event.path == "/";
-    assert!(matches!(&told, Some(Event::Watch(event)) if is_change(event)), "{told:?}");
-    assert_eq!((events.try_next(), app.watches_at("/").unwrap()), (None, vec![]));
+    let is_change =
+        |event: &WatchEvent| event.kind == EventType::NodeDataChanged && event.path == "/";
+    assert!(
+        matches!(&told, Some(Event::Watch(event)) if is_change(event)),
+        "{told:?}"
+    );
+    assert_eq!(
+        (events.try_next(), app.watches_at("/").unwrap()),
+        (None, vec![])
+    );
     client.close().await.unwrap();
-    assert_eq!(soon("end", events.next()).await, Some(Event::State(SessionState::Closed)));
+    assert_eq!(
+        soon("end", events.next()).await,
+        Some(Event::State(SessionState::Closed))
+    );
     assert_eq!(soon("nothing", events.next()).await, None);
 }
 
@@ -288,10 +449,17 @@ async fn a_fail_fast_client_does_not_wait_for_unreachable_servers() {
     let proxy = Proxy::to(port(&server));
     let hosts = format!("127.0.0.1:{}", proxy.port()).parse().unwrap();
     let client = Client::builder().impatient().start(&hosts).unwrap();
-    client.create("/a", "", CreateMode::Ephemeral).await.unwrap();
+    client
+        .create("/a", "", CreateMode::Ephemeral)
+        .await
+        .unwrap();
     proxy.cut();
-    let lost =
-        |error: &ClientError| matches!(error, ClientError::Unreachable { .. } | ClientError::ConnectionLost { .. });
+    let lost = |error: &ClientError| {
+        matches!(
+            error,
+            ClientError::Unreachable { .. } | ClientError::ConnectionLost { .. }
+        )
+    };
     let error = soon("refusal", client.get("/a")).await.unwrap_err();
     assert!(lost(&error), "{error}");
     proxy.restore();
@@ -308,8 +476,12 @@ async fn a_fail_fast_client_does_not_wait_for_unreachable_servers() {
 async fn recursive_delete_removes_leaves_first_and_ignores_missing_nodes() {
     let server = start("");
     let root = direct(&server).await;
-    root.create("/app", "", CreateMode::Persistent).await.unwrap();
-    root.create("/apple", "", CreateMode::Persistent).await.unwrap();
+    root.create("/app", "", CreateMode::Persistent)
+        .await
+        .unwrap();
+    root.create("/apple", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     let app = root.at("/app").unwrap();
     for path in ["/a", "/a/b", "/a/b/c", "/a/d", "/e"] {
         app.create(path, "", CreateMode::Persistent).await.unwrap();
@@ -322,8 +494,14 @@ async fn recursive_delete_removes_leaves_first_and_ignores_missing_nodes() {
     left.sort();
     assert_eq!(left, ["apple", "zookeeper"]);
     let error = root.delete_all("/").await.unwrap_err();
-    assert!(error.is(ErrorCode::BadArguments), "the whole of a server is not deleted: {error}");
-    assert!(matches!(root.delete_all("/a/").await, Err(ClientError::Path { .. })));
+    assert!(
+        error.is(ErrorCode::BadArguments),
+        "the whole of a server is not deleted: {error}"
+    );
+    assert!(matches!(
+        root.delete_all("/a/").await,
+        Err(ClientError::Path { .. })
+    ));
 }
 
 #[tokio::test]
@@ -332,30 +510,57 @@ async fn the_client_leaves_a_silent_or_malformed_server() {
     let babbler = TcpListener::bind("127.0.0.1:0").unwrap();
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let proxy = Proxy::to(port(&server));
-    let servers = format!("{},{},{}", babbler.local_addr().unwrap(), silent.local_addr().unwrap(), proxy.address());
+    let servers = format!(
+        "{},{},{}",
+        babbler.local_addr().unwrap(),
+        silent.local_addr().unwrap(),
+        proxy.address()
+    );
     std::thread::spawn(move || {
         for stream in babbler.incoming() {
             // The client may be gone already.
-            let _ = stream.unwrap().write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
+            let _ = stream
+                .unwrap()
+                .write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
         }
     });
-    let builder = Client::builder().in_order().session_timeout(Duration::from_secs(4)).connect_timeout(TIMEOUT);
+    let builder = Client::builder()
+        .in_order()
+        .session_timeout(Duration::from_secs(4))
+        .connect_timeout(TIMEOUT);
     let client = builder.connect(&servers).await.unwrap();
-    client.create("/a", "", CreateMode::Persistent).await.unwrap();
+    client
+        .create("/a", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     proxy.mute();
-    let error = client.get("/a").timeout(Duration::from_millis(50)).await.unwrap_err();
+    let error = client
+        .get("/a")
+        .timeout(Duration::from_millis(50))
+        .await
+        .unwrap_err();
     proxy.cut();
     proxy.restore();
-    assert!(matches!(error, ClientError::Timeout { sent: true, .. }), "{error}");
-    soon("response", oxkeeper_client::retry(|| client.get("/a"))).await.unwrap();
+    assert!(
+        matches!(error, ClientError::Timeout { sent: true, .. }),
+        "{error}"
+    );
+    soon("response", oxkeeper_client::retry(|| client.get("/a")))
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hundred_thousand_watches_survive_a_restart_of_the_server() {
     let mut server = start("");
     let client = direct(&server).await;
-    let paths: Vec<String> = (0..100_000).map(|i| format!("/watched/by/one/client/{i:06}")).collect();
-    let asked: Vec<_> = paths.iter().map(|path| client.exists_and_watch(path)).collect();
+    let paths: Vec<String> = (0..100_000)
+        .map(|i| format!("/watched/by/one/client/{i:06}"))
+        .collect();
+    let asked: Vec<_> = paths
+        .iter()
+        .map(|path| client.exists_and_watch(path))
+        .collect();
     let mut watches = Vec::new();
     for watch in asked {
         watches.push(watch.await.unwrap().1);
@@ -363,20 +568,43 @@ async fn a_hundred_thousand_watches_survive_a_restart_of_the_server() {
     server.restart().unwrap();
     let other = direct(&server).await;
     watches_are(&server, 100_000).await;
-    for path in ["/watched", "/watched/by", "/watched/by/one", "/watched/by/one/client", &paths[99_999]] {
-        other.create(path, "", CreateMode::Persistent).await.unwrap();
+    for path in [
+        "/watched",
+        "/watched/by",
+        "/watched/by/one",
+        "/watched/by/one/client",
+        &paths[99_999],
+    ] {
+        other
+            .create(path, "", CreateMode::Persistent)
+            .await
+            .unwrap();
     }
     let fired = soon("event", watches.pop().unwrap()).await.unwrap();
-    assert_eq!((fired.kind, &fired.path), (EventType::NodeCreated, &paths[99_999]));
+    assert_eq!(
+        (fired.kind, &fired.path),
+        (EventType::NodeCreated, &paths[99_999])
+    );
 }
 
 #[tokio::test]
 async fn a_multi_read_cannot_multiply_one_large_node() {
     let server = start("");
     let client = direct(&server).await;
-    client.create("/large", vec![0; 1_000_000], CreateMode::Persistent).await.unwrap();
-    let read = |times| (0..times).fold(client.multi_read(), |reads, _| reads.get("/large")).fetch();
-    assert!(read(6).await.is_err_and(|error| error.is(ErrorCode::MarshallingError)));
+    client
+        .create("/large", vec![0; 1_000_000], CreateMode::Persistent)
+        .await
+        .unwrap();
+    let read = |times| {
+        (0..times)
+            .fold(client.multi_read(), |reads, _| reads.get("/large"))
+            .fetch()
+    };
+    assert!(
+        read(6)
+            .await
+            .is_err_and(|error| error.is(ErrorCode::MarshallingError))
+    );
     assert_eq!(read(5).await.unwrap().len(), 5);
 }
 
@@ -384,13 +612,20 @@ async fn a_multi_read_cannot_multiply_one_large_node() {
 async fn a_client_can_drop_its_watches_with_the_connection() {
     let server = start("");
     for proxy in [Proxy::to(port(&server)), Proxy::to_older(port(&server))] {
-        let client = Client::builder().restore_watches(false).connect(&proxy.address()).await.unwrap();
+        let client = Client::builder()
+            .restore_watches(false)
+            .connect(&proxy.address())
+            .await
+            .unwrap();
         let mut stream = client.watch("/").await.unwrap();
         let (_, mut once) = client.exists_and_watch("/").await.unwrap();
         let (session, mut states) = (client.session(), client.state());
         proxy.cut();
         until(&mut states, SessionState::Disconnected).await;
-        assert_eq!(soon("error", &mut once).await, Err(ClientError::WatchLost { path: "/".into() }));
+        assert_eq!(
+            soon("error", &mut once).await,
+            Err(ClientError::WatchLost { path: "/".into() })
+        );
         assert_eq!(soon("end of the stream", stream.next()).await, None);
         proxy.restore();
         client.sync("/").await.unwrap();

@@ -1,7 +1,9 @@
 //! `dns-srv://NAME`: finding servers by a custom lookup or by DNS, also when they move.
 
 use crate::common::*;
-use oxkeeper_client::{Client, ClientError, CreateMode, Dns, LookingUp, SessionState, SrvLookup, SrvRecord};
+use oxkeeper_client::{
+    Client, ClientError, CreateMode, Dns, LookingUp, SessionState, SrvLookup, SrvRecord,
+};
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex};
@@ -16,8 +18,11 @@ struct Registry {
 
 impl Registry {
     fn say(&self, records: &[(u16, u16)]) {
-        let record =
-            |(port, priority): &(u16, u16)| SrvRecord { host: "127.0.0.1".into(), port: *port, priority: *priority };
+        let record = |(port, priority): &(u16, u16)| SrvRecord {
+            host: "127.0.0.1".into(),
+            port: *port,
+            priority: *priority,
+        };
         *self.records.lock().unwrap() = records.iter().map(record).collect();
     }
 }
@@ -26,29 +31,49 @@ impl SrvLookup for Registry {
     fn lookup<'a>(&'a self, name: &'a str) -> LookingUp<'a> {
         self.asked.lock().unwrap().push(name.to_string());
         let records = self.records.lock().unwrap().clone();
-        Box::pin(
-            async move { if records.is_empty() { Err(io::Error::other("the registry is down")) } else { Ok(records) } },
-        )
+        Box::pin(async move {
+            if records.is_empty() {
+                Err(io::Error::other("the registry is down"))
+            } else {
+                Ok(records)
+            }
+        })
     }
 }
 
 async fn find(registry: &Registry, name: &str) -> Client {
-    let builder = Client::builder().connect_timeout(TIMEOUT).request_timeout(TIMEOUT);
-    builder.srv_lookup(registry.clone()).connect(name).await.unwrap()
+    let builder = Client::builder()
+        .connect_timeout(TIMEOUT)
+        .request_timeout(TIMEOUT);
+    builder
+        .srv_lookup(registry.clone())
+        .connect(name)
+        .await
+        .unwrap()
 }
 
 #[tokio::test]
 async fn a_service_is_found_and_followed_to_where_it_moves() {
     let server = start("");
-    let (first, second, dead) =
-        (Proxy::to(port(&server)), Proxy::to(port(&server)), oxkeeper_launcher::free_port().unwrap());
+    let (first, second, dead) = (
+        Proxy::to(port(&server)),
+        Proxy::to(port(&server)),
+        oxkeeper_launcher::free_port().unwrap(),
+    );
     let registry = Registry::default();
     // The lower priority number is tried first.
     registry.say(&[(dead, 2), (first.port(), 1)]);
     let client = find(&registry, "dns-srv://_zk._tcp.example.org/app").await;
     assert_eq!(client.chroot(), "/app");
-    client.root().create("/app", "", CreateMode::Persistent).await.unwrap();
-    client.create("/here", "", CreateMode::Persistent).await.unwrap();
+    client
+        .root()
+        .create("/app", "", CreateMode::Persistent)
+        .await
+        .unwrap();
+    client
+        .create("/here", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     assert_eq!(
         (first.connections(), registry.asked.lock().unwrap().clone()),
         (1, vec!["_zk._tcp.example.org".to_string()])
@@ -59,7 +84,10 @@ async fn a_service_is_found_and_followed_to_where_it_moves() {
     registry.say(&[]);
     first.cut();
     until(&mut states, SessionState::Disconnected).await;
-    eventually("another look", async || registry.asked.lock().unwrap().len() >= 3).await;
+    eventually("another look", async || {
+        registry.asked.lock().unwrap().len() >= 3
+    })
+    .await;
     registry.say(&[(second.port(), 1)]);
     until(&mut states, SessionState::Connected).await;
     assert!(client.exists("/here").await.unwrap().is_some());
@@ -71,18 +99,31 @@ async fn a_service_is_found_and_followed_to_where_it_moves() {
 async fn an_unknown_service_is_a_clear_error() {
     let registry = Registry::default();
     let connect = async |name: &str| {
-        let builder = Client::builder().connect_timeout(Duration::from_millis(300)).srv_lookup(registry.clone());
+        let builder = Client::builder()
+            .connect_timeout(Duration::from_millis(300))
+            .srv_lookup(registry.clone());
         builder.connect(name).await.unwrap_err()
     };
     let error = connect("dns-srv://nowhere.example.org").await;
     let said = error.to_string();
     assert!(matches!(error, ClientError::Unreachable { .. }), "{said}");
-    assert!(said.contains("dns-srv://nowhere.example.org: the registry is down"), "{said}");
+    assert!(
+        said.contains("dns-srv://nowhere.example.org: the registry is down"),
+        "{said}"
+    );
     registry.say(&[(0, 1)]);
     let said = connect("dns-srv://nowhere.example.org").await.to_string();
     assert!(said.contains("no server in the SRV records"), "{said}");
-    for wrong in ["dns-srv://", "dns-srv:///app", "dns-srv://a,b", "dns-srv://a/b/"] {
-        assert!(matches!(connect(wrong).await, ClientError::ConnectString { .. }), "{wrong}");
+    for wrong in [
+        "dns-srv://",
+        "dns-srv:///app",
+        "dns-srv://a,b",
+        "dns-srv://a/b/",
+    ] {
+        assert!(
+            matches!(connect(wrong).await, ClientError::ConnectString { .. }),
+            "{wrong}"
+        );
     }
 }
 
@@ -95,16 +136,34 @@ fn name_server(service: &'static str, port: u16) -> SocketAddr {
         while let Ok((_, client)) = socket.recv_from(&mut query) {
             let name_bytes = 1 + query[12..].iter().position(|byte| *byte == 0).unwrap();
             let question = &query[12..12 + name_bytes + 4];
-            let labels = service.split('.').flat_map(|label| [&[label.len() as u8], label.as_bytes()].concat());
-            let is_known = question[..name_bytes - 1].iter().copied().eq(labels) && question[name_bytes + 1] == 33;
+            let labels = service
+                .split('.')
+                .flat_map(|label| [&[label.len() as u8], label.as_bytes()].concat());
+            let is_known = question[..name_bytes - 1].iter().copied().eq(labels)
+                && question[name_bytes + 1] == 33;
             let count = u8::from(is_known);
-            let head = [query[0], query[1], 0x81, if is_known { 0x80 } else { 0x83 }, 0, 1, 0, count, 0, 0, 0, 0];
+            let head = [
+                query[0],
+                query[1],
+                0x81,
+                if is_known { 0x80 } else { 0x83 },
+                0,
+                1,
+                0,
+                count,
+                0,
+                0,
+                0,
+                0,
+            ];
             // A pointer to the name, SRV, IN, a minute; priority and weight of 0, the port, the target.
             let mut record = vec![0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 60, 0, 17, 0, 0, 0, 0];
             record.extend(port.to_be_bytes());
             record.extend(b"\x09localhost\x00");
             record.truncate(if is_known { record.len() } else { 0 });
-            socket.send_to(&[&head[..], question, &record].concat(), client).unwrap();
+            socket
+                .send_to(&[&head[..], question, &record].concat(), client)
+                .unwrap();
         }
     });
     address
@@ -115,21 +174,37 @@ async fn srv_records_locate_a_service() {
     let server = start("");
     let dns = Dns::at(name_server("_zk._tcp.example.org", port(&server)));
     let builder = Client::builder().connect_timeout(TIMEOUT).srv_lookup(dns);
-    let client = builder.connect("dns-srv://_zk._tcp.example.org").await.unwrap();
+    let client = builder
+        .connect("dns-srv://_zk._tcp.example.org")
+        .await
+        .unwrap();
     assert!(client.exists("/zookeeper").await.unwrap().is_some());
     client.close().await.unwrap();
 
-    let builder = Client::builder().connect_timeout(Duration::from_secs(2)).srv_lookup(dns);
-    let error = builder.connect("dns-srv://other.example.org").await.unwrap_err();
-    assert!(error.to_string().contains("dns-srv://other.example.org: "), "{error}");
+    let builder = Client::builder()
+        .connect_timeout(Duration::from_secs(2))
+        .srv_lookup(dns);
+    let error = builder
+        .connect("dns-srv://other.example.org")
+        .await
+        .unwrap_err();
+    assert!(
+        error.to_string().contains("dns-srv://other.example.org: "),
+        "{error}"
+    );
 }
 
 #[tokio::test]
 async fn a_refreshed_list_applies_at_the_next_reconnect() {
     let server = start("");
-    let ([first, retired, added], registry) = ([(); 3].map(|()| Proxy::to(port(&server))), Registry::default());
+    let ([first, retired, added], registry) = (
+        [(); 3].map(|()| Proxy::to(port(&server))),
+        Registry::default(),
+    );
     registry.say(&[(first.port(), 1), (retired.port(), 2)]);
-    let builder = Client::builder().srv_lookup(registry.clone()).srv_refresh(Duration::from_millis(5));
+    let builder = Client::builder()
+        .srv_lookup(registry.clone())
+        .srv_refresh(Duration::from_millis(5));
     let client = builder.connect("dns-srv://zk.test").await.unwrap();
     let wait_until = async |done: &dyn Fn() -> bool| {
         while !done() {
@@ -138,7 +213,11 @@ async fn a_refreshed_list_applies_at_the_next_reconnect() {
     };
     registry.say(&[(added.port(), 1)]);
     registry.asked.lock().unwrap().clear();
-    soon("refresh", wait_until(&|| registry.asked.lock().unwrap().len() >= 2)).await;
+    soon(
+        "refresh",
+        wait_until(&|| registry.asked.lock().unwrap().len() >= 2),
+    )
+    .await;
     assert_eq!(added.connections(), 0);
     let mut states = client.state();
     first.cut();
@@ -146,5 +225,9 @@ async fn a_refreshed_list_applies_at_the_next_reconnect() {
     until(&mut states, SessionState::Connected).await;
     assert_eq!((retired.connections(), added.connections()), (0, 1));
     client.close().await.unwrap();
-    soon("end of the refresh task", wait_until(&|| Arc::strong_count(&registry.asked) == 1)).await;
+    soon(
+        "end of the refresh task",
+        wait_until(&|| Arc::strong_count(&registry.asked) == 1),
+    )
+    .await;
 }

@@ -63,7 +63,11 @@ struct Options {
 
 fn main() -> ExitCode {
     let options = Options::parse();
-    if options.departures { check_departures(&options) } else { play(&options) }
+    if options.departures {
+        check_departures(&options)
+    } else {
+        play(&options)
+    }
 }
 
 fn check_departures(o: &Options) -> ExitCode {
@@ -78,7 +82,12 @@ fn check_departures(o: &Options) -> ExitCode {
                 }
             };
             failed |= result.is_err();
-            println!("{} {} {}", if result.is_ok() { "ok    " } else { "FAILED" }, kind.name(), departure.name);
+            println!(
+                "{} {} {}",
+                if result.is_ok() { "ok    " } else { "FAILED" },
+                kind.name(),
+                departure.name
+            );
             if let Err(text) = result {
                 println!("{text}");
             }
@@ -126,8 +135,8 @@ fn play(o: &Options) -> ExitCode {
 fn work(o: &Options, progress: &Progress) {
     loop {
         let n = progress.next.fetch_add(1, Ordering::Relaxed);
-        let enough =
-            progress.failed.load(Ordering::Relaxed) >= o.failures || progress.broken.load(Ordering::Relaxed) > 0;
+        let enough = progress.failed.load(Ordering::Relaxed) >= o.failures
+            || progress.broken.load(Ordering::Relaxed) > 0;
         if n >= o.programs || enough {
             return;
         }
@@ -140,7 +149,9 @@ fn work(o: &Options, progress: &Progress) {
         match one(o, &program) {
             Ok(None) => {
                 progress.agreed.fetch_add(1, Ordering::Relaxed);
-                progress.steps.fetch_add(program.steps.len() as u64, Ordering::Relaxed);
+                progress
+                    .steps
+                    .fetch_add(program.steps.len() as u64, Ordering::Relaxed);
             }
             Ok(Some(text)) => {
                 progress.failed.fetch_add(1, Ordering::Relaxed);
@@ -174,13 +185,26 @@ fn one(o: &Options, program: &Program) -> Result<Option<String>, String> {
     };
     let outputs = pair.outputs();
     drop(pair);
-    let bounds = shrink::Bounds { tries_max: o.shrink_tries, time_max: Duration::from_secs(180) };
+    let bounds = shrink::Bounds {
+        tries_max: o.shrink_tries,
+        time_max: Duration::from_secs(180),
+    };
     let steps = program.steps.len();
     let (program, mismatch) = shrink::shrink(program, mismatch, bounds, |candidate| {
-        lockstep::run(candidate, &o.reference, &o.candidate).ok().flatten()
+        lockstep::run(candidate, &o.reference, &o.candidate)
+            .ok()
+            .flatten()
     });
-    let mut text = report::mismatch(&program, &mismatch, &o.reference.name(), &o.candidate.name());
-    text.push_str(&format!("  ({} steps of {steps} left)\n", program.steps.len()));
+    let mut text = report::mismatch(
+        &program,
+        &mismatch,
+        &o.reference.name(),
+        &o.candidate.name(),
+    );
+    text.push_str(&format!(
+        "  ({} steps of {steps} left)\n",
+        program.steps.len()
+    ));
     for output in outputs {
         let lines: Vec<&str> = output.lines().collect();
         // Prefer a panic message to the last lines.
@@ -193,7 +217,10 @@ fn one(o: &Options, program: &Program) -> Result<Option<String>, String> {
     Ok(Some(text))
 }
 
-fn four_letter_report(program: &Program, differences: &[four_letter::Difference]) -> Option<String> {
+fn four_letter_report(
+    program: &Program,
+    differences: &[four_letter::Difference],
+) -> Option<String> {
     if differences.is_empty() {
         return None;
     }

@@ -10,7 +10,8 @@ use oxkeeper_compat::ensemble::mixed::Mix;
 use oxkeeper_compat::ensemble::network::Network;
 use oxkeeper_compat::ensemble::pipelined::Pipelined;
 use oxkeeper_compat::ensemble::{
-    Ensemble, Layout, client_suite, members, reconfigure, rolling, rollover, rot, secured, unreadable,
+    Ensemble, Layout, client_suite, members, reconfigure, rolling, rollover, rot, secured,
+    unreadable,
 };
 use oxkeeper_compat::servers::{DEFAULT_CANDIDATE, SUPER, ServerKind};
 use std::process::{Command, ExitCode};
@@ -158,7 +159,11 @@ impl Args {
     }
 
     fn kind(&self, text: &str) -> ServerKind {
-        if text == "ours" { self.ours() } else { ServerKind::parse(text) }
+        if text == "ours" {
+            self.ours()
+        } else {
+            ServerKind::parse(text)
+        }
     }
 }
 
@@ -168,7 +173,12 @@ struct Report {
 }
 
 impl Report {
-    fn line<E: std::fmt::Display>(&mut self, name: &str, started: Instant, result: Result<String, E>) {
+    fn line<E: std::fmt::Display>(
+        &mut self,
+        name: &str,
+        started: Instant,
+        result: Result<String, E>,
+    ) {
         let seconds = started.elapsed().as_secs_f32();
         match result {
             Ok(text) => println!("ok {name}: {text} ({seconds:.1} s)"),
@@ -176,7 +186,13 @@ impl Report {
                 self.failed += 1;
                 // Repeat the cause in the FAIL line, since summaries keep only those lines.
                 let text = e.to_string();
-                let cause: String = text.lines().next().unwrap_or_default().chars().take(400).collect();
+                let cause: String = text
+                    .lines()
+                    .next()
+                    .unwrap_or_default()
+                    .chars()
+                    .take(400)
+                    .collect();
                 println!("{text}\nFAIL {name}: {cause} ({seconds:.1} s)");
             }
         }
@@ -197,7 +213,13 @@ fn run_mixed(args: &Args, versions: &[String], only: &str) -> ExitCode {
         let (ours, java) = (args.ours(), java(version));
         let mix = |solo: &ServerKind, pair: &ServerKind, from_log| {
             let (observer, solo) = (solo.clone(), solo.clone());
-            Mix { solo, pair: pair.clone(), observer, from_log, seed }
+            Mix {
+                solo,
+                pair: pair.clone(),
+                observer,
+                from_log,
+                seed,
+            }
         };
         for mix in [mix(&ours, &java, false), mix(&java, &ours, true)] {
             let name = format!("mixed {version}, {}", mix.name());
@@ -222,10 +244,23 @@ fn run_pipelined(args: &Args, versions: &[String], solo: &str, seconds: u64) -> 
     let solo_is_ours = solo == "ours";
     for version in versions {
         let (ours, java) = (args.ours(), java(version));
-        let (solo, pair) = if solo_is_ours { (ours, java) } else { (java, ours) };
-        let pipelined = Pipelined { solo, pair, time, seed: args.seed };
+        let (solo, pair) = if solo_is_ours {
+            (ours, java)
+        } else {
+            (java, ours)
+        };
+        let pipelined = Pipelined {
+            solo,
+            pair,
+            time,
+            seed: args.seed,
+        };
         let started = Instant::now();
-        report.line(&format!("pipelined {version}, {}", pipelined.name()), started, pipelined.run());
+        report.line(
+            &format!("pipelined {version}, {}", pipelined.name()),
+            started,
+            pipelined.run(),
+        );
     }
     report.code()
 }
@@ -235,8 +270,9 @@ fn run_unreadable(args: &Args, versions: &[String]) -> ExitCode {
     for version in versions {
         let started = Instant::now();
         let name = format!("unreadable {version}");
-        let result =
-            unreadable::run(&java(version), &args.ours(), args.seed, &mut |step| println!("ok {name}: {step}"));
+        let result = unreadable::run(&java(version), &args.ours(), args.seed, &mut |step| {
+            println!("ok {name}: {step}")
+        });
         report.line(&name, started, result);
     }
     report.code()
@@ -249,7 +285,9 @@ fn run_rollover(args: &Args, versions: &[String]) -> ExitCode {
         for (leader, followers) in [(&ours, &java), (&java, &ours)] {
             let started = Instant::now();
             let name = format!("rollover {version}, {} leads", leader.short());
-            let result = rollover::run(leader, followers, args.seed, &mut |step| println!("ok {name}: {step}"));
+            let result = rollover::run(leader, followers, args.seed, &mut |step| {
+                println!("ok {name}: {step}")
+            });
             report.line(&name, started, result);
         }
     }
@@ -261,7 +299,9 @@ fn run_rolling(args: &Args, versions: &[String]) -> ExitCode {
     for version in versions {
         let started = Instant::now();
         let name = format!("rolling {version}");
-        let result = rolling::run(&java(version), &args.ours(), args.seed, &mut |step| println!("ok {name}: {step}"));
+        let result = rolling::run(&java(version), &args.ours(), args.seed, &mut |step| {
+            println!("ok {name}: {step}")
+        });
         report.line(&name, started, result);
     }
     report.code()
@@ -277,7 +317,9 @@ fn run_secured(args: &Args, versions: &[String], only: &str) -> ExitCode {
             if !name.contains(only) {
                 continue;
             }
-            let result = secured::run(pair, solo, args.seed, &mut |step| println!("ok {name}: {step}"));
+            let result = secured::run(pair, solo, args.seed, &mut |step| {
+                println!("ok {name}: {step}")
+            });
             report.line(&name, started, result);
         }
     }
@@ -290,7 +332,9 @@ fn run_members(args: &Args, kinds: &[String]) -> ExitCode {
         let other = args.kind(text);
         let started = Instant::now();
         let name = format!("members with {}", other.short());
-        let result = members::run(&args.ours(), &other, args.seed, &mut |step| println!("ok {name}: {step}"));
+        let result = members::run(&args.ours(), &other, args.seed, &mut |step| {
+            println!("ok {name}: {step}")
+        });
         report.line(&name, started, result);
     }
     report.code()
@@ -320,15 +364,23 @@ fn run_client(args: &Args, kinds: &[String]) -> ExitCode {
             report.line(&format!("{name}: {stage}"), started, verdict);
             started = Instant::now();
         });
-        report.line(&name, all, result.map(|()| "every stage was run".to_string()));
+        report.line(
+            &name,
+            all,
+            result.map(|()| "every stage was run".to_string()),
+        );
     }
     report.code()
 }
 
 fn run_beside(args: &Args, kinds: &[String], seconds: u64) -> ExitCode {
     let mut report = Report { failed: 0 };
-    let beside =
-        Beside { server: args.ours(), companions: kinds.to_vec(), time: Duration::from_secs(seconds), seed: args.seed };
+    let beside = Beside {
+        server: args.ours(),
+        companions: kinds.to_vec(),
+        time: Duration::from_secs(seconds),
+        seed: args.seed,
+    };
     let all = Instant::now();
     let mut started = all;
     let result = beside.run(&mut |part, verdict| {
@@ -338,15 +390,28 @@ fn run_beside(args: &Args, kinds: &[String], seconds: u64) -> ExitCode {
         }
         started = Instant::now();
     });
-    report.line("beside", all, result.map(|()| "every part was run".to_string()));
+    report.line(
+        "beside",
+        all,
+        result.map(|()| "every part was run".to_string()),
+    );
     report.code()
 }
 
 fn run_faults(args: &Args, seconds: u64, network: &str, kind: &str) -> ExitCode {
     let mut report = Report { failed: 0 };
     let network = network == "yes";
-    let faults = Faults { kind: args.kind(kind), time: Duration::from_secs(seconds), seed: args.seed, network };
-    let name = if network { "faults on links" } else { "faults on processes" };
+    let faults = Faults {
+        kind: args.kind(kind),
+        time: Duration::from_secs(seconds),
+        seed: args.seed,
+        network,
+    };
+    let name = if network {
+        "faults on links"
+    } else {
+        "faults on processes"
+    };
     if let Some(why) = network.then(Network::missing).flatten() {
         println!("skip {name}: no network of our own here: {why}");
         return ExitCode::SUCCESS;
@@ -360,7 +425,12 @@ fn run_rot(args: &Args, seconds: u64, third: &str) -> ExitCode {
     let mut report = Report { failed: 0 };
     let other = (third != "ours").then(|| args.kind(third));
     let started = Instant::now();
-    let result = rot::run(&args.ours(), other.as_ref(), Duration::from_secs(seconds), args.seed);
+    let result = rot::run(
+        &args.ours(),
+        other.as_ref(),
+        Duration::from_secs(seconds),
+        args.seed,
+    );
     report.line(&format!("rot beside {third}"), started, result);
     report.code()
 }
@@ -392,10 +462,24 @@ fn run_with(
     layout.reaper_interval_ms = reaper;
     let ensemble = Ensemble::start(&layout).map_err(|e| e.to_string())?;
     let hosts = ensemble.hosts();
-    let pids: Vec<String> = ensemble.members.iter().filter_map(|m| m.pid()).map(|pid| pid.to_string()).collect();
-    let words: Vec<String> =
-        command.iter().map(|word| word.replace("{hosts}", &hosts).replace("{pids}", &pids.join(","))).collect();
-    let status = Command::new(&words[0]).args(&words[1..]).env("ZK_HOSTS", &hosts).env("ZK_SUPER", SUPER).status();
+    let pids: Vec<String> = ensemble
+        .members
+        .iter()
+        .filter_map(|m| m.pid())
+        .map(|pid| pid.to_string())
+        .collect();
+    let words: Vec<String> = command
+        .iter()
+        .map(|word| {
+            word.replace("{hosts}", &hosts)
+                .replace("{pids}", &pids.join(","))
+        })
+        .collect();
+    let status = Command::new(&words[0])
+        .args(&words[1..])
+        .env("ZK_HOSTS", &hosts)
+        .env("ZK_SUPER", SUPER)
+        .status();
     let status = status.map_err(|e| format!("{}: {e}", words[0]))?;
     if !status.success() {
         eprintln!("{}", ensemble.state());
@@ -409,7 +493,11 @@ fn main() -> ExitCode {
     let args = &Args::parse();
     match &args.scenario {
         Scenario::Mixed { versions, only } => run_mixed(args, versions, only),
-        Scenario::Pipelined { versions, solo, seconds } => run_pipelined(args, versions, solo, *seconds),
+        Scenario::Pipelined {
+            versions,
+            solo,
+            seconds,
+        } => run_pipelined(args, versions, solo, *seconds),
         Scenario::Unreadable { versions } => run_unreadable(args, versions),
         Scenario::Rollover { versions } => run_rollover(args, versions),
         Scenario::Rolling { versions } => run_rolling(args, versions),
@@ -418,13 +506,21 @@ fn main() -> ExitCode {
         Scenario::Reconfigure { kinds } => run_reconfigure(args, kinds),
         Scenario::Client { kinds } => run_client(args, kinds),
         Scenario::Beside { kinds, seconds } => run_beside(args, kinds, *seconds),
-        Scenario::Faults { seconds, network, kind } => run_faults(args, *seconds, network, kind),
+        Scenario::Faults {
+            seconds,
+            network,
+            kind,
+        } => run_faults(args, *seconds, network, kind),
         Scenario::Rot { seconds, third } => run_rot(args, *seconds, third),
-        Scenario::With { members, ports, reaper, command } => run_with(args, members, ports, *reaper, command)
-            .unwrap_or_else(|message| {
-                eprintln!("oxkeeper-ensembles: {message}");
-                ExitCode::from(2)
-            }),
+        Scenario::With {
+            members,
+            ports,
+            reaper,
+            command,
+        } => run_with(args, members, ports, *reaper, command).unwrap_or_else(|message| {
+            eprintln!("oxkeeper-ensembles: {message}");
+            ExitCode::from(2)
+        }),
         Scenario::Companion { hosts } => {
             beside::ours::run(hosts);
             ExitCode::SUCCESS

@@ -47,9 +47,13 @@ struct Options {
 
 /// Prints a line for each scenario and writer. An unavailable release is reported as skipped.
 fn run_scenarios(o: &Options) -> ExitCode {
-    let selected = stories::ALL.iter().filter(|story| o.story.as_ref().is_none_or(|name| name == story.name));
+    let selected = stories::ALL
+        .iter()
+        .filter(|story| o.story.as_ref().is_none_or(|name| name == story.name));
     let mut failed = false;
-    for (story, writer) in selected.flat_map(|story| story.writers.iter().map(move |writer| (story, *writer))) {
+    for (story, writer) in
+        selected.flat_map(|story| story.writers.iter().map(move |writer| (story, *writer)))
+    {
         let name = match writer {
             By::Release(version) => format!("{} of {version}", story.name),
             By::Candidate => format!("{} of ours", story.name),
@@ -73,10 +77,17 @@ fn run_scenarios(o: &Options) -> ExitCode {
 
 fn has_release(version: &str) -> Result<(), String> {
     let script = reference_script();
-    let output = Command::new(&script).args([version, "--classpath"]).output().map_err(|e| e.to_string())?;
+    let output = Command::new(&script)
+        .args([version, "--classpath"])
+        .output()
+        .map_err(|e| e.to_string())?;
     match output.status.success() {
         true => Ok(()),
-        false => Err(String::from_utf8_lossy(&output.stderr).lines().last().unwrap_or("no reason given").to_string()),
+        false => Err(String::from_utf8_lossy(&output.stderr)
+            .lines()
+            .last()
+            .unwrap_or("no reason given")
+            .to_string()),
     }
 }
 
@@ -85,7 +96,10 @@ fn main() -> ExitCode {
     if o.stories || o.story.is_some() {
         return run_scenarios(&o);
     }
-    let directions = [("to-reference", &o.candidate, &o.reference), ("to-candidate", &o.reference, &o.candidate)];
+    let directions = [
+        ("to-reference", &o.candidate, &o.reference),
+        ("to-candidate", &o.reference, &o.candidate),
+    ];
     let (mut good, mut failed) = (0, 0);
     let all = Instant::now();
     for n in o.from..o.from + o.rounds {
@@ -99,11 +113,19 @@ fn main() -> ExitCode {
                 Ok(summary) => {
                     good += 1;
                     let seconds = started.elapsed().as_secs_f32();
-                    println!("ok {name} round {n}: {}: {} ({seconds:.1} s)", round.show(), summary.text);
+                    println!(
+                        "ok {name} round {n}: {}: {} ({seconds:.1} s)",
+                        round.show(),
+                        summary.text
+                    );
                 }
                 Err(e @ RoundError::Mismatch { .. }) => {
                     failed += 1;
-                    println!("{e}\nFAIL {name} round {n}: seed {}, {}", o.seed, round.show());
+                    println!(
+                        "{e}\nFAIL {name} round {n}: seed {}, {}",
+                        o.seed,
+                        round.show()
+                    );
                 }
                 Err(e @ RoundError::Broken(_)) => {
                     eprintln!("oxkeeper-files: {name} round {n}: {e}");
@@ -112,6 +134,10 @@ fn main() -> ExitCode {
             }
         }
     }
-    println!("{good} of {} rounds agree ({} s)", good + failed, all.elapsed().as_secs());
+    println!(
+        "{good} of {} rounds agree ({} s)",
+        good + failed,
+        all.elapsed().as_secs()
+    );
     ExitCode::from((failed > 0) as u8)
 }

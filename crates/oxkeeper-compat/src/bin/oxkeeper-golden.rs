@@ -21,13 +21,26 @@ struct Options {
 
 fn main() -> ExitCode {
     for version in Options::parse().versions {
-        let golden = |name: &str| workspace_root().join("crates").join(name).join("tests/golden").join(&version);
-        let target = Target { records: golden("oxkeeper-proto"), storage: golden("oxkeeper-storage") };
+        let golden = |name: &str| {
+            workspace_root()
+                .join("crates")
+                .join(name)
+                .join("tests/golden")
+                .join(&version)
+        };
+        let target = Target {
+            records: golden("oxkeeper-proto"),
+            storage: golden("oxkeeper-storage"),
+        };
         if let Err(message) = capture(&version, &target) {
             eprintln!("oxkeeper-golden: {version}: {message}");
             return ExitCode::FAILURE;
         }
-        println!("{version}: {} and {}", target.records.display(), target.storage.display());
+        println!(
+            "{version}: {} and {}",
+            target.records.display(),
+            target.storage.display()
+        );
     }
     ExitCode::SUCCESS
 }

@@ -14,8 +14,11 @@ struct Registry {
     commands: Vec<Vec<String>>,
 }
 
-static REGISTRY: Mutex<Registry> =
-    Mutex::new(Registry { processes: BTreeSet::new(), directories: BTreeSet::new(), commands: Vec::new() });
+static REGISTRY: Mutex<Registry> = Mutex::new(Registry {
+    processes: BTreeSet::new(),
+    directories: BTreeSet::new(),
+    commands: Vec::new(),
+});
 
 fn registry() -> MutexGuard<'static, Registry> {
     REGISTRY.lock().unwrap_or_else(PoisonError::into_inner)
@@ -37,7 +40,9 @@ pub fn remove_directory(path: &Path) {
 }
 /// `command` undoes something.
 pub fn add_command(command: &[&str]) {
-    registry().commands.push(command.iter().map(|word| word.to_string()).collect());
+    registry()
+        .commands
+        .push(command.iter().map(|word| word.to_string()).collect());
 }
 
 /// Sends a signal to a process that this one has started.
@@ -53,7 +58,11 @@ pub fn undo_commands() {
     let commands = std::mem::take(&mut registry().commands);
     for words in commands.iter().rev() {
         // What is gone already needs no undoing.
-        let _ = Command::new(&words[0]).args(&words[1..]).stdout(Stdio::null()).stderr(Stdio::null()).status();
+        let _ = Command::new(&words[0])
+            .args(&words[1..])
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .status();
     }
 }
 
@@ -76,8 +85,13 @@ pub fn install() {
         before(info);
         end_all();
     }));
-    let signals = [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP];
-    let mut signals = signal_hook::iterator::Signals::new(signals).expect("handlers of these signals can be set");
+    let signals = [
+        signal_hook::consts::SIGINT,
+        signal_hook::consts::SIGTERM,
+        signal_hook::consts::SIGHUP,
+    ];
+    let mut signals =
+        signal_hook::iterator::Signals::new(signals).expect("handlers of these signals can be set");
     std::thread::spawn(move || {
         if let Some(number) = signals.forever().next() {
             end_all();

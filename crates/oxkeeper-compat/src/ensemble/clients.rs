@@ -49,10 +49,18 @@ impl Shared {
         if matches!(operation.answer, Answer::Written { .. }) {
             self.acknowledged.fetch_add(1, Ordering::Relaxed);
         }
-        self.operations.lock().unwrap_or_else(PoisonError::into_inner).push(operation);
+        self.operations
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push(operation);
     }
     pub fn take(&self) -> Vec<Operation> {
-        std::mem::take(&mut self.operations.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(
+            &mut self
+                .operations
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner),
+        )
     }
     pub(super) fn fresh_value(&self) -> Value {
         self.values.fetch_add(1, Ordering::Relaxed) + 1
@@ -65,14 +73,20 @@ impl Shared {
     }
 
     pub fn wait_for_writes(&self, more: usize, patience: Duration) -> Result<(), String> {
-        let (from, deadline) = (self.acknowledged.load(Ordering::Relaxed), Instant::now() + patience);
+        let (from, deadline) = (
+            self.acknowledged.load(Ordering::Relaxed),
+            Instant::now() + patience,
+        );
         loop {
             let got = self.acknowledged.load(Ordering::Relaxed) - from;
             if got >= more {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Err(format!("{got} of {more} writes within {} s", patience.as_secs()));
+                return Err(format!(
+                    "{got} of {more} writes within {} s",
+                    patience.as_secs()
+                ));
             }
             std::thread::sleep(Duration::from_millis(2));
         }
@@ -88,7 +102,8 @@ pub(super) fn data(value: Value) -> Vec<u8> {
 pub(super) fn value(data: Option<&[u8]>) -> Value {
     let text = data.and_then(|bytes| std::str::from_utf8(bytes).ok());
     // No client writes this value, so the checker reports it.
-    text.and_then(|text| text.parse().ok()).unwrap_or(Value::MAX)
+    text.and_then(|text| text.parse().ok())
+        .unwrap_or(Value::MAX)
 }
 
 /// Creates the nodes with the checker's initial value.
@@ -108,7 +123,8 @@ pub fn last_state(hosts: &str) -> Result<Final, ClientError> {
     let mut last = Final::default();
     for key in 0..KEYS {
         let (data, stat) = client.get(&path(key), false)?;
-        last.nodes.push((value(data.as_deref()), stat.version, stat.mzxid.0));
+        last.nodes
+            .push((value(data.as_deref()), stat.version, stat.mzxid.0));
     }
     for name in client.children(ADDITIONS, false)?.0 {
         let (data, _) = client.get(&format!("{ADDITIONS}/{name}"), false)?;
@@ -119,7 +135,10 @@ pub fn last_state(hosts: &str) -> Result<Final, ClientError> {
 }
 
 pub(super) fn number(name: &str) -> u64 {
-    name.rsplit('-').next().and_then(|digits| digits.parse().ok()).unwrap_or(u64::MAX)
+    name.rsplit('-')
+        .next()
+        .and_then(|digits| digits.parse().ok())
+        .unwrap_or(u64::MAX)
 }
 
 /// Runs one client, with one session after another, until the test ends.
@@ -136,9 +155,16 @@ pub fn run(hosts: &str, n: usize, mut rng: Rng, shared: &Shared) {
             ..Options::default()
         };
         // No session can be opened without a quorum. The fault injector restores it eventually.
-        let Ok(client) = Client::connect(&servers, options) else { continue };
+        let Ok(client) = Client::connect(&servers, options) else {
+            continue;
+        };
         let number = shared.new_session();
-        let mut session = Session { client, number, shared, versions: [-1; KEYS] };
+        let mut session = Session {
+            client,
+            number,
+            shared,
+            versions: [-1; KEYS],
+        };
         while !shared.over.load(Ordering::Relaxed) && !session.client.state().is_final() {
             session.step(&mut rng);
             std::thread::sleep(Duration::from_micros(500 + rng.below(5000) as u64));
@@ -169,21 +195,41 @@ impl Session<'_> {
     }
 
     fn note(&self, call: Call, answer: Answer, start: Moment) {
-        self.shared.note(Operation { session: self.number, call, answer, start, end: self.shared.now() });
+        self.shared.note(Operation {
+            session: self.number,
+            call,
+            answer,
+            start,
+            end: self.shared.now(),
+        });
     }
 
     fn write(&mut self, key: Key, expected: i32) {
         let value = self.shared.fresh_value();
-        let (op, start) = (Call::Write { key, value, expected }, self.shared.now());
-        let sent = self.client.send(call::set_data(&path(key), Some(&data(value)), expected));
+        let (op, start) = (
+            Call::Write {
+                key,
+                value,
+                expected,
+            },
+            self.shared.now(),
+        );
+        let sent = self
+            .client
+            .send(call::set_data(&path(key), Some(&data(value)), expected));
         // Not sent: not in the history.
         let Ok(pending) = sent else { return };
         let answer = match pending.wait_with_zxid(CALL_TIMEOUT) {
             Ok((stat, zxid)) => {
                 self.versions[key] = stat.version;
-                Answer::Written { zxid: zxid.0, version: stat.version }
+                Answer::Written {
+                    zxid: zxid.0,
+                    version: stat.version,
+                }
             }
-            Err(ClientError::Server { code, zxid, .. }) if code == ErrorCode::BadVersion.number() => {
+            Err(ClientError::Server { code, zxid, .. })
+                if code == ErrorCode::BadVersion.number() =>
+            {
                 Answer::Refused { zxid: zxid.0 }
             }
             Err(_) => Answer::Unknown,
@@ -195,22 +241,32 @@ impl Session<'_> {
         while self.client.next_event(Duration::ZERO).is_some() {}
         let start = self.shared.now();
         let synced = if sync {
-            let Ok(pending) = self.client.send(call::sync(&path(key))) else { return };
+            let Ok(pending) = self.client.send(call::sync(&path(key))) else {
+                return;
+            };
             Some(pending)
         } else {
             None
         };
-        let Ok(pending) = self.client.send(call::get_data(&path(key), false)) else { return };
+        let Ok(pending) = self.client.send(call::get_data(&path(key), false)) else {
+            return;
+        };
         let synced = synced.map(|pending| pending.wait_for(CALL_TIMEOUT).is_ok());
-        let Ok(((bytes, stat), seen)) = pending.wait_with_zxid(CALL_TIMEOUT) else { return };
+        let Ok(((bytes, stat), seen)) = pending.wait_with_zxid(CALL_TIMEOUT) else {
+            return;
+        };
         // The sync covers the read only if both used the same connection.
         let mut moved = false;
         while let Some(event) = self.client.next_event(Duration::ZERO) {
             moved |= matches!(event, Event::State(_));
         }
         self.versions[key] = stat.version;
-        let answer =
-            Answer::Value { value: value(bytes.as_deref()), version: stat.version, mzxid: stat.mzxid.0, seen: seen.0 };
+        let answer = Answer::Value {
+            value: value(bytes.as_deref()),
+            version: stat.version,
+            mzxid: stat.mzxid.0,
+            seen: seen.0,
+        };
         let synced = self.shared.trust_sync && synced == Some(true) && !moved;
         self.note(Call::Read { key, synced }, answer, start);
     }
@@ -224,9 +280,14 @@ impl Session<'_> {
             &open_acl(),
             CreateMode::PersistentSequential,
         );
-        let Ok(pending) = self.client.send(create) else { return };
+        let Ok(pending) = self.client.send(create) else {
+            return;
+        };
         let answer = match pending.wait_with_zxid(CALL_TIMEOUT) {
-            Ok(((path, _), zxid)) => Answer::Added { zxid: zxid.0, number: number(&path) },
+            Ok(((path, _), zxid)) => Answer::Added {
+                zxid: zxid.0,
+                number: number(&path),
+            },
             Err(_) => Answer::Unknown,
         };
         self.note(Call::Add { value }, answer, start);

@@ -94,7 +94,10 @@ impl Faults {
         let last = clients::last_state(&hosts).map_err(during("reading the last state"))?;
         let operations = shared.take();
         check_history(ensemble, &operations, &last)?;
-        let unknown = operations.iter().filter(|op| op.answer == history::Answer::Unknown).count();
+        let unknown = operations
+            .iter()
+            .filter(|op| op.answer == history::Answer::Unknown)
+            .count();
         Ok(format!(
             "{faults} faults, {} operations, {unknown} without an answer, {} sessions: linearizable; {} nodes alike at all three",
             operations.len(),
@@ -108,7 +111,9 @@ impl Faults {
         let mut rng = Rng::fork(self.seed, 1);
         let end = Instant::now() + self.time;
         let mut count = 0;
-        shared.wait_for_writes(WRITES_BETWEEN, PATIENCE).map_err(EnsembleError::Wrong)?;
+        shared
+            .wait_for_writes(WRITES_BETWEEN, PATIENCE)
+            .map_err(EnsembleError::Wrong)?;
         while Instant::now() < end {
             let fault = *rng.pick(if self.network { ON_LINKS } else { ON_PROCESSES });
             let leader = ensemble.leader().unwrap_or(1);
@@ -116,11 +121,17 @@ impl Faults {
             let time = Duration::from_millis(*rng.pick(&[20, 150, 600, 1500, 3500]));
             let outcome = strike(ensemble, fault, leader, time, &mut rng);
             let healed = heal(ensemble);
-            let with_context =
-                |e: EnsembleError| EnsembleError::Wrong(format!("after {fault:?} of {leader} for {time:?}: {e}"));
-            outcome.and(healed).and_then(|()| ensemble.wait_serving()).map_err(with_context)?;
+            let with_context = |e: EnsembleError| {
+                EnsembleError::Wrong(format!("after {fault:?} of {leader} for {time:?}: {e}"))
+            };
+            outcome
+                .and(healed)
+                .and_then(|()| ensemble.wait_serving())
+                .map_err(with_context)?;
             let writes = shared.wait_for_writes(WRITES_BETWEEN, PATIENCE);
-            writes.map_err(|e| with_context(EnsembleError::Wrong(format!("{e}\n{}", ensemble.state()))))?;
+            writes.map_err(|e| {
+                with_context(EnsembleError::Wrong(format!("{e}\n{}", ensemble.state())))
+            })?;
             count += 1;
         }
         Ok(count)
@@ -140,9 +151,13 @@ pub(super) fn check_history(
     let path = std::path::Path::new(&ensemble.keep_files()).join("history");
     let mut text: String = operations.iter().map(|op| format!("{op:?}\n")).collect();
     text.push_str(&format!("{last:?}\n"));
-    let kept = std::fs::write(&path, text).map_or_else(|e| e.to_string(), |()| path.display().to_string());
+    let kept =
+        std::fs::write(&path, text).map_or_else(|e| e.to_string(), |()| path.display().to_string());
     let lines: Vec<String> = violations.iter().map(ToString::to_string).collect();
-    Err(EnsembleError::Wrong(format!("{}\nhistory: {kept}", lines.join("\n"))))
+    Err(EnsembleError::Wrong(format!(
+        "{}\nhistory: {kept}",
+        lines.join("\n")
+    )))
 }
 
 pub(super) fn strike(
@@ -156,22 +171,39 @@ pub(super) fn strike(
     let others: Vec<u8> = all.iter().copied().filter(|id| *id != leader).collect();
     let follower = *rng.pick(&others);
     let index = |id: u8| usize::from(id) - 1;
-    let cut = |ensemble: &Ensemble, what: &dyn Fn(&super::network::Network) -> Result<(), String>| {
-        let network = ensemble.network.as_ref().expect("faults on links need a network");
+    let cut = |ensemble: &Ensemble,
+               what: &dyn Fn(&super::network::Network) -> Result<(), String>| {
+        let network = ensemble
+            .network
+            .as_ref()
+            .expect("faults on links need a network");
         what(network).map_err(EnsembleError::Wrong)
     };
     match fault {
         Fault::KillLeader => ensemble.member(leader).kill(),
         Fault::KillFollower => ensemble.member(follower).kill(),
-        Fault::KillTwo => [leader, follower].into_iter().for_each(|id| ensemble.member(id).kill()),
+        Fault::KillTwo => [leader, follower]
+            .into_iter()
+            .for_each(|id| ensemble.member(id).kill()),
         Fault::KillAll => all.into_iter().for_each(|id| ensemble.member(id).kill()),
-        Fault::StopLeader => ensemble.member(leader).stop().map_err(EnsembleError::Wrong)?,
+        Fault::StopLeader => ensemble
+            .member(leader)
+            .stop()
+            .map_err(EnsembleError::Wrong)?,
         Fault::PauseLeader => ensemble.member(leader).pause(),
         Fault::PauseFollower => ensemble.member(follower).pause(),
-        Fault::CutLeaderFromPeers => cut(ensemble, &|network| network.cut_from_peers(index(leader)))?,
-        Fault::CutFollowerFromPeers => cut(ensemble, &|network| network.cut_from_peers(index(follower)))?,
-        Fault::CutPair => cut(ensemble, &|network| network.cut_pair(index(leader), index(follower)))?,
-        Fault::CutLeaderFromClients => cut(ensemble, &|network| network.cut_from_clients(index(leader)))?,
+        Fault::CutLeaderFromPeers => {
+            cut(ensemble, &|network| network.cut_from_peers(index(leader)))?
+        }
+        Fault::CutFollowerFromPeers => {
+            cut(ensemble, &|network| network.cut_from_peers(index(follower)))?
+        }
+        Fault::CutPair => cut(ensemble, &|network| {
+            network.cut_pair(index(leader), index(follower))
+        })?,
+        Fault::CutLeaderFromClients => {
+            cut(ensemble, &|network| network.cut_from_clients(index(leader)))?
+        }
     }
     std::thread::sleep(time);
     Ok(())
@@ -194,6 +226,12 @@ pub(super) fn heal(ensemble: &mut Ensemble) -> Result<(), EnsembleError> {
 }
 
 /// A node for the clients to work on.
-pub(super) fn create(client: &Client, path: &str, data: &[u8]) -> Result<(), oxkeeper_client::ClientError> {
-    client.create(path, data, CreateMode::Persistent).map(|_| ())
+pub(super) fn create(
+    client: &Client,
+    path: &str,
+    data: &[u8],
+) -> Result<(), oxkeeper_client::ClientError> {
+    client
+        .create(path, data, CreateMode::Persistent)
+        .map(|_| ())
 }

@@ -25,14 +25,23 @@ impl Load {
     /// `move_after` is the number of requests after which a session moves to the next server.
     pub fn start(ensemble: &Ensemble, seed: u64, move_after: Option<usize>) -> Load {
         let addresses = ensemble.addresses();
-        let multi_creates = !ensemble.members.iter().any(|member| member.kind.short() == "java-3.8.0");
+        let multi_creates = !ensemble
+            .members
+            .iter()
+            .any(|member| member.kind.short() == "java-3.8.0");
         let progress = Arc::new(Progress::default());
         let threads = (0..addresses.len())
             .map(|n| {
                 let mut order: Vec<String> = addresses.iter().map(SocketAddr::to_string).collect();
                 order.rotate_left(n);
                 let rng = Rng::fork(seed, n as u64);
-                let plan = Plan { rng, close_after: None, survives: true, move_after, multi_creates };
+                let plan = Plan {
+                    rng,
+                    close_after: None,
+                    survives: true,
+                    move_after,
+                    multi_creates,
+                };
                 let progress = progress.clone();
                 std::thread::spawn(move || writers::write(&order.join(","), plan, &progress))
             })
@@ -64,7 +73,9 @@ impl Load {
         self.progress.over.store(true, Ordering::Relaxed);
         let mut outcome = Outcome::default();
         for thread in std::mem::take(&mut self.threads) {
-            let written = thread.join().map_err(|_| EnsembleError::Wrong("a writer has panicked".into()))?;
+            let written = thread
+                .join()
+                .map_err(|_| EnsembleError::Wrong("a writer has panicked".into()))?;
             let (ledger, survivor) = written.map_err(during("writing"))?;
             outcome.ledger.merge(ledger);
             outcome.survivors.extend(survivor);
@@ -106,15 +117,24 @@ impl Outcome {
                 .map(|(path, _)| path.clone())
                 .collect();
             let address = addresses[n % addresses.len()];
-            match dump::resume(address, survivor.session, survivor.password).map_err(during("resuming"))? {
+            match dump::resume(address, survivor.session, survivor.password)
+                .map_err(during("resuming"))?
+            {
                 None => lines.push(format!("session {} has expired", survivor.session)),
                 Some(listed) if listed != owned => {
-                    lines.push(format!("session {} lists {listed:?}, the tree has {owned:?}", survivor.session));
+                    lines.push(format!(
+                        "session {} lists {listed:?}, the tree has {owned:?}",
+                        survivor.session
+                    ));
                 }
                 Some(_) => {}
             }
         }
-        if lines.is_empty() { Ok(tree) } else { Err(EnsembleError::Wrong(lines.join("\n"))) }
+        if lines.is_empty() {
+            Ok(tree)
+        } else {
+            Err(EnsembleError::Wrong(lines.join("\n")))
+        }
     }
 
     pub fn summary(&self) -> String {
@@ -133,7 +153,8 @@ pub fn agree(ensemble: &Ensemble) -> Result<Tree, EnsembleError> {
     let mut first: Option<(String, Tree)> = None;
     for member in ensemble.members.iter().filter(|member| member.is_running()) {
         let name = member.name();
-        let tree = dump::tree(member.address).map_err(during(format!("reading the tree of {name}")))?;
+        let tree =
+            dump::tree(member.address).map_err(during(format!("reading the tree of {name}")))?;
         match &first {
             None => first = Some((name, tree)),
             Some((left, expected)) => {

@@ -66,11 +66,19 @@ impl Member {
     /// The line of this member in every zoo.cfg.
     pub(super) fn line(&self) -> String {
         let role = if self.observer { ":observer" } else { "" };
-        format!("server.{}={}:{}:{}{role}", self.id, self.peer_ip, self.peer_ports.0, self.peer_ports.1)
+        format!(
+            "server.{}={}:{}:{}{role}",
+            self.id, self.peer_ip, self.peer_ports.0, self.peer_ports.1
+        )
     }
 
     pub fn name(&self) -> String {
-        format!("{}#{}{}", self.kind.short(), self.id, if self.observer { "o" } else { "" })
+        format!(
+            "{}#{}{}",
+            self.kind.short(),
+            self.id,
+            if self.observer { "o" } else { "" }
+        )
     }
     pub fn data_dir(&self) -> PathBuf {
         self.dir.join("data")
@@ -87,10 +95,12 @@ impl Member {
         assert!(self.child.is_none(), "{} runs already", self.name());
         let conf = self.dir.join("zoo.cfg");
         let mut command = self.command(&conf);
-        let child = Process::spawn(&mut command, &self.dir.join("output")).map_err(|error| ServerError::Io {
-            doing: "start",
-            what: format!("{command:?}"),
-            error,
+        let child = Process::spawn(&mut command, &self.dir.join("output")).map_err(|error| {
+            ServerError::Io {
+                doing: "start",
+                what: format!("{command:?}"),
+                error,
+            }
         })?;
         cleanup::add_process(child.id());
         self.child = Some(child);
@@ -105,16 +115,25 @@ impl Member {
         }
         match &self.kind {
             ServerKind::Java { version, script } => {
-                words.extend([script.display().to_string(), version.clone(), conf.display().to_string()]);
+                words.extend([
+                    script.display().to_string(),
+                    version.clone(),
+                    conf.display().to_string(),
+                ]);
             }
             ServerKind::Command(text) => {
                 let conf = conf.display().to_string();
-                words.extend(text.split_whitespace().map(|word| word.replace("{conf}", &conf)));
+                words.extend(
+                    text.split_whitespace()
+                        .map(|word| word.replace("{conf}", &conf)),
+                );
             }
         }
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).current_dir(&self.dir);
-        command.env("SERVER_JVMFLAGS", &self.jvm_flags).env("ZK_SERVER_HEAP", self.heap_mb.to_string());
+        command
+            .env("SERVER_JVMFLAGS", &self.jvm_flags)
+            .env("ZK_SERVER_HEAP", self.heap_mb.to_string());
         command
     }
 
@@ -126,10 +145,14 @@ impl Member {
 
     /// Sends SIGTERM and waits for the exit.
     pub fn stop(&mut self) -> Result<(), String> {
-        let Some(child) = &mut self.child else { return Ok(()) };
+        let Some(child) = &mut self.child else {
+            return Ok(());
+        };
         let exited = child.terminate();
         self.reap();
-        exited.map(drop).map_err(|error| format!("{} did not exit on SIGTERM: {error}", self.name()))
+        exited
+            .map(drop)
+            .map_err(|error| format!("{} did not exit on SIGTERM: {error}", self.name()))
     }
 
     /// Freezes the process until [`Member::resume`]; its sockets stay open.
@@ -175,19 +198,30 @@ impl Member {
     /// The last transaction that it has applied.
     pub fn zxid(&self) -> Option<Zxid> {
         let text = self.word("srvr")?;
-        let digits = text.lines().find_map(|line| line.strip_prefix("Zxid: 0x"))?;
+        let digits = text
+            .lines()
+            .find_map(|line| line.strip_prefix("Zxid: 0x"))?;
         i64::from_str_radix(digits.trim(), 16).ok().map(Zxid)
     }
 
     /// The response to a four-letter word; `None` after a timeout.
     pub fn word(&self, word: &str) -> Option<String> {
-        ask(self.address, word, WORD_PATIENCE).ok().filter(|text| !text.is_empty())
+        ask(self.address, word, WORD_PATIENCE)
+            .ok()
+            .filter(|text| !text.is_empty())
     }
 
     /// A metric from `mntr`.
     pub fn figure(&self, name: &str) -> Option<f64> {
         let text = self.word("mntr")?;
-        text.lines().find_map(|line| line.split_once('\t').filter(|(key, _)| *key == name)?.1.trim().parse().ok())
+        text.lines().find_map(|line| {
+            line.split_once('\t')
+                .filter(|(key, _)| *key == name)?
+                .1
+                .trim()
+                .parse()
+                .ok()
+        })
     }
 
     /// Why the process has ended by itself, if it has.
@@ -195,7 +229,11 @@ impl Member {
         let status = self.child.as_mut()?.try_wait().ok()??;
         let command = self.name();
         self.reap();
-        Some(ServerError::Ended { command, status: status.to_string(), output: self.output() })
+        Some(ServerError::Ended {
+            command,
+            status: status.to_string(),
+            output: self.output(),
+        })
     }
 
     /// The end of its standard output and error.
@@ -203,24 +241,35 @@ impl Member {
         let text = fs::read(self.dir.join("output")).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         // Leaves out Java stack frames.
-        let lines: Vec<&str> = text.lines().filter(|line| !line.starts_with("\tat ")).collect();
+        let lines: Vec<&str> = text
+            .lines()
+            .filter(|line| !line.starts_with("\tat "))
+            .collect();
         lines[lines.len().saturating_sub(OUTPUT_LINES_MAX)..].join("\n")
     }
 
     /// The number of output lines that contain `words`.
     pub fn times_said(&self, words: &str) -> usize {
         let text = fs::read(self.dir.join("output")).unwrap_or_default();
-        String::from_utf8_lossy(&text).lines().filter(|line| line.contains(words)).count()
+        String::from_utf8_lossy(&text)
+            .lines()
+            .filter(|line| line.contains(words))
+            .count()
     }
 
     /// Whether a transaction log contains these bytes.
     pub fn log_contains(&self, wanted: &[u8]) -> bool {
         let dir = self.data_dir().join("version-2");
-        let files = fs::read_dir(dir).map(|entries| entries.flatten().collect::<Vec<_>>()).unwrap_or_default();
-        files.iter().filter(|entry| entry.file_name().to_string_lossy().starts_with("log.")).any(|entry| {
-            let bytes = fs::read(entry.path()).unwrap_or_default();
-            bytes.windows(wanted.len()).any(|window| window == wanted)
-        })
+        let files = fs::read_dir(dir)
+            .map(|entries| entries.flatten().collect::<Vec<_>>())
+            .unwrap_or_default();
+        files
+            .iter()
+            .filter(|entry| entry.file_name().to_string_lossy().starts_with("log."))
+            .any(|entry| {
+                let bytes = fs::read(entry.path()).unwrap_or_default();
+                bytes.windows(wanted.len()).any(|window| window == wanted)
+            })
     }
 }
 

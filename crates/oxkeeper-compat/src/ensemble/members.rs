@@ -11,9 +11,18 @@ use std::fs;
 
 /// Acknowledged writes after each restart and each kill.
 const WRITES_BETWEEN: usize = 40;
-const VOTER: Seat = Seat { host: "127.0.0.1", observer: false };
-const NAMED: Seat = Seat { host: "localhost", observer: false };
-const OBSERVER: Seat = Seat { host: "localhost", observer: true };
+const VOTER: Seat = Seat {
+    host: "127.0.0.1",
+    observer: false,
+};
+const NAMED: Seat = Seat {
+    host: "localhost",
+    observer: false,
+};
+const OBSERVER: Seat = Seat {
+    host: "localhost",
+    observer: true,
+};
 
 /// A member's server line, apart from its ports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,7 +47,13 @@ pub fn run(
 ) -> Result<String, EnsembleError> {
     let kinds = [kind, kind, kind, other, kind].map(|kind| (kind.clone(), false));
     let ensemble = Ensemble::prepare(&Layout::of(kinds.into()))?;
-    let mut run = Run { ensemble, files: BTreeMap::new(), voters: Vec::new(), outcome: Outcome::default(), seed };
+    let mut run = Run {
+        ensemble,
+        files: BTreeMap::new(),
+        voters: Vec::new(),
+        outcome: Outcome::default(),
+        seed,
+    };
     let result = run.changes(step);
     run.ensemble.explained(result)
 }
@@ -94,27 +109,49 @@ impl Run {
 
         self.change_to(&list(&[1, 2, 4, 5], VOTER), &[])?;
         let tree = self.outcome.check(&self.ensemble)?;
-        Ok(format!("{} nodes alike at all four; {}", tree.len(), self.outcome.summary()))
+        Ok(format!(
+            "{} nodes alike at all four; {}",
+            tree.len(),
+            self.outcome.summary()
+        ))
     }
 
     /// Stops the removed members, then restarts the others with the new membership: `first` first, the leader last.
     fn change_to(&mut self, next: &List, first: &[u8]) -> Result<(), EnsembleError> {
         let load = self.load();
-        for gone in self.ensemble.running().into_iter().filter(|id| !next.contains_key(id)) {
-            self.ensemble.member(gone).stop().map_err(EnsembleError::Wrong)?;
+        for gone in self
+            .ensemble
+            .running()
+            .into_iter()
+            .filter(|id| !next.contains_key(id))
+        {
+            self.ensemble
+                .member(gone)
+                .stop()
+                .map_err(EnsembleError::Wrong)?;
         }
         self.voters.retain(|id| next.contains_key(id));
         self.serves()?;
         let mut order = first.to_vec();
         order.extend(self.voters.iter().filter(|id| !first.contains(id)));
-        order.extend(next.keys().filter(|id| !first.contains(id) && !self.voters.contains(id)));
-        let leader = self.ensemble.leader().filter(|leader| !first.contains(leader));
+        order.extend(
+            next.keys()
+                .filter(|id| !first.contains(id) && !self.voters.contains(id)),
+        );
+        let leader = self
+            .ensemble
+            .leader()
+            .filter(|leader| !first.contains(leader));
         order.sort_by_key(|id| Some(*id) == leader);
         for id in order {
             self.restart(id, next)?;
             self.serves()?;
         }
-        self.voters = next.iter().filter(|(_, seat)| !seat.observer).map(|(id, _)| *id).collect();
+        self.voters = next
+            .iter()
+            .filter(|(_, seat)| !seat.observer)
+            .map(|(id, _)| *id)
+            .collect();
         self.settled(load)
     }
 
@@ -160,7 +197,11 @@ impl Run {
     fn lines(&self, files: &List) -> Vec<String> {
         let line = |(id, seat): (&u8, &Seat)| {
             let (quorum, election) = self.ensemble.members[usize::from(*id) - 1].peer_ports;
-            let role = if seat.observer { "observer" } else { "participant" };
+            let role = if seat.observer {
+                "observer"
+            } else {
+                "participant"
+            };
             format!("server.{id}={}:{quorum}:{election}:{role}", seat.host)
         };
         files.iter().map(line).collect()
@@ -172,36 +213,62 @@ impl Run {
     fn serves(&mut self) -> Result<(), EnsembleError> {
         let (files, running) = (self.files.clone(), self.ensemble.running());
         let is_quorum = |files: &List, up: &[u8]| {
-            let voters = files.iter().filter(|(_, seat)| !seat.observer).map(|(id, _)| id);
+            let voters = files
+                .iter()
+                .filter(|(_, seat)| !seat.observer)
+                .map(|(id, _)| id);
             let (up, down): (Vec<u8>, Vec<u8>) = voters.partition(|id| up.contains(id));
             files.is_empty() || up.len() > down.len()
         };
         if !running.iter().any(|id| is_quorum(&files[id], &running)) {
             return Ok(());
         }
-        self.ensemble.until("whoever may follow serves, and one leads", |ensemble| {
-            let roles: Vec<(u8, Option<Role>)> =
-                ensemble.members.iter().filter(|m| m.is_running()).map(|m| (m.id, m.role())).collect();
-            let leads = |role: &Option<Role>| matches!(role, Some(Role::Leader | Role::Standalone));
-            let leaders: Vec<u8> = roles.iter().filter(|(_, role)| leads(role)).map(|(id, _)| *id).collect();
-            let &[leader] = &leaders[..] else { return false };
-            let serving: Vec<u8> = roles.iter().filter(|(_, role)| role.is_some()).map(|(id, _)| *id).collect();
-            let may_look = |id| {
-                let (own, its) = (&files[&id], &files[&leader]);
-                !own.contains_key(&leader) || own != its && !is_quorum(own, &serving)
-            };
-            roles.iter().all(|(id, role)| role.is_some() || may_look(*id))
-        })
+        self.ensemble
+            .until("whoever may follow serves, and one leads", |ensemble| {
+                let roles: Vec<(u8, Option<Role>)> = ensemble
+                    .members
+                    .iter()
+                    .filter(|m| m.is_running())
+                    .map(|m| (m.id, m.role()))
+                    .collect();
+                let leads =
+                    |role: &Option<Role>| matches!(role, Some(Role::Leader | Role::Standalone));
+                let leaders: Vec<u8> = roles
+                    .iter()
+                    .filter(|(_, role)| leads(role))
+                    .map(|(id, _)| *id)
+                    .collect();
+                let &[leader] = &leaders[..] else {
+                    return false;
+                };
+                let serving: Vec<u8> = roles
+                    .iter()
+                    .filter(|(_, role)| role.is_some())
+                    .map(|(id, _)| *id)
+                    .collect();
+                let may_look = |id| {
+                    let (own, its) = (&files[&id], &files[&leader]);
+                    !own.contains_key(&leader) || own != its && !is_quorum(own, &serving)
+                };
+                roles
+                    .iter()
+                    .all(|(id, role)| role.is_some() || may_look(*id))
+            })
     }
 
     /// `/zookeeper/config` must show the server's configured membership with version 0, wherever its tree came from.
     fn check_list(&mut self, id: u8) -> Result<(), EnsembleError> {
-        let Some(files) = self.files.get(&id).filter(|files| !files.is_empty()) else { return Ok(()) };
+        let Some(files) = self.files.get(&id).filter(|files| !files.is_empty()) else {
+            return Ok(());
+        };
         let expected = format!("{}\nversion=0", self.lines(files).join("\n"));
         let member = self.ensemble.member(id);
         let reading = format!("reading the list of {}", member.name());
-        let client = patient_client(&member.address.to_string()).map_err(during(reading.clone()))?;
-        let (data, stat) = client.get("/zookeeper/config", false).map_err(during(reading.clone()))?;
+        let client =
+            patient_client(&member.address.to_string()).map_err(during(reading.clone()))?;
+        let (data, stat) = client
+            .get("/zookeeper/config", false)
+            .map_err(during(reading.clone()))?;
         client.close().map_err(during(reading))?;
         let got = String::from_utf8_lossy(data.as_deref().unwrap_or_default()).into_owned();
         if got == expected && stat.version == -1 {
@@ -217,6 +284,8 @@ impl Run {
     /// Simulates a new machine with an old ID.
     fn forget_history(&mut self, id: u8) -> Result<(), EnsembleError> {
         let dir = Member::data_dir(self.ensemble.member(id)).join("version-2");
-        fs::remove_dir_all(&dir).map_err(io("remove", &dir)).map_err(ServerError::into)
+        fs::remove_dir_all(&dir)
+            .map_err(io("remove", &dir))
+            .map_err(ServerError::into)
     }
 }

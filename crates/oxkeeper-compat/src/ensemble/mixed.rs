@@ -60,16 +60,27 @@ impl Mix {
 
     fn layout(&self) -> Layout {
         let voter = |kind: &ServerKind| (kind.clone(), false);
-        let members = vec![voter(&self.pair), voter(&self.pair), voter(&self.solo), (self.observer.clone(), true)];
+        let members = vec![
+            voter(&self.pair),
+            voter(&self.pair),
+            voter(&self.solo),
+            (self.observer.clone(), true),
+        ];
         // Larger factors are refused.
         let factor = if self.from_log { 1 } else { -1 };
-        Layout { extra: vec![format!("snapshotSizeFactor={factor}")], ..Layout::of(members) }
+        Layout {
+            extra: vec![format!("snapshotSizeFactor={factor}")],
+            ..Layout::of(members)
+        }
     }
 
     /// Calls `leg` after each successful stage.
     pub fn run(&self, leg: &mut dyn FnMut(&str)) -> Result<(), EnsembleError> {
-        let mut run =
-            Run { ensemble: Ensemble::prepare(&self.layout())?, outcome: Outcome::default(), seed: self.seed };
+        let mut run = Run {
+            ensemble: Ensemble::prepare(&self.layout())?,
+            outcome: Outcome::default(),
+            seed: self.seed,
+        };
         let result = run.legs(leg);
         run.ensemble.explained(result)
     }
@@ -89,15 +100,26 @@ impl Run {
         self.ensemble.start_all()?;
         let pairs = tour(&self.ensemble)?;
         self.load(600)?;
-        report(&format!("{} leads: every write seen everywhere, {pairs} pairs of members", self.name(SOLO)));
+        report(&format!(
+            "{} leads: every write seen everywhere, {pairs} pairs of members",
+            self.name(SOLO)
+        ));
 
         self.come_back(PAIR[0], 30)?;
         self.come_back(PAIR[0], BEYOND_MEMORY)?;
         self.come_back(4, BEYOND_MEMORY)?;
-        report(&format!("{} brings others up to date{}", self.name(SOLO), self.synchronisations(SOLO)));
+        report(&format!(
+            "{} brings others up to date{}",
+            self.name(SOLO),
+            self.synchronisations(SOLO)
+        ));
 
         let leader = self.lose_a_tail(SOLO, Rejoin::Truncated)?;
-        report(&format!("{} logged what nobody had; {} had it cut that off", self.name(SOLO), self.name(leader)));
+        report(&format!(
+            "{} logged what nobody had; {} had it cut that off",
+            self.name(SOLO),
+            self.name(leader)
+        ));
 
         self.come_back(SOLO, 30)?;
         self.come_back(SOLO, BEYOND_MEMORY)?;
@@ -111,13 +133,25 @@ impl Run {
 
         tour(&self.ensemble)?;
         let is_ours = matches!(self.ensemble.member(leader).kind, ServerKind::Command(_));
-        let (back, how) = if is_ours { (Rejoin::Kept, ", by snapshot") } else { (Rejoin::Replaced, "") };
+        let (back, how) = if is_ours {
+            (Rejoin::Kept, ", by snapshot")
+        } else {
+            (Rejoin::Replaced, "")
+        };
         let next = self.lose_a_tail(leader, back)?;
-        report(&format!("{} leads, too; what only it had is gone under {}{how}", self.name(leader), self.name(next)));
+        report(&format!(
+            "{} leads, too; what only it had is gone under {}{how}",
+            self.name(leader),
+            self.name(next)
+        ));
 
         self.load(300)?;
         let tree = self.outcome.check(&self.ensemble)?;
-        report(&format!("{} nodes alike at all four; {}", tree.len(), self.outcome.summary()));
+        report(&format!(
+            "{} nodes alike at all four; {}",
+            tree.len(),
+            self.outcome.summary()
+        ));
         for member in &mut self.ensemble.members {
             member.stop().map_err(EnsembleError::Wrong)?;
         }
@@ -130,8 +164,13 @@ impl Run {
 
     fn synchronisations(&mut self, leader: u8) -> String {
         let member = self.ensemble.member(leader);
-        match (member.figure("zk_diff_count"), member.figure("zk_snap_count")) {
-            (Some(diffs), Some(snaps)) => format!(" ({diffs} times by transactions, {snaps} by snapshot)"),
+        match (
+            member.figure("zk_diff_count"),
+            member.figure("zk_snap_count"),
+        ) {
+            (Some(diffs), Some(snaps)) => {
+                format!(" ({diffs} times by transactions, {snaps} by snapshot)")
+            }
             _ => String::new(),
         }
     }
@@ -167,21 +206,32 @@ impl Run {
         self.ensemble.expect_leader(leader)?;
         let tail = format!("{TAIL}-{}-{}", leader, self.seed);
         let server = self.ensemble.member(leader).address.to_string();
-        let options = Options { session_timeout: Duration::from_secs(600), ..Options::default() };
-        let client = Client::connect(&server, options).map_err(during("connecting to the leader"))?;
+        let options = Options {
+            session_timeout: Duration::from_secs(600),
+            ..Options::default()
+        };
+        let client =
+            Client::connect(&server, options).map_err(during("connecting to the leader"))?;
         let others: Vec<u8> = (1..=4).filter(|id| *id != leader).collect();
         for id in &others {
             self.ensemble.member(*id).pause();
         }
         for n in 0..TAIL_WRITES {
             let acl = oxkeeper_types::acl::open_acl();
-            let create = call::create2(&format!("/{tail}-{n}"), Some(tail.as_bytes()), &acl, CreateMode::Persistent);
+            let create = call::create2(
+                &format!("/{tail}-{n}"),
+                Some(tail.as_bytes()),
+                &acl,
+                CreateMode::Persistent,
+            );
             drop(client.send(create).map_err(during("sending a write"))?);
         }
         let last = format!("/{tail}-{}", TAIL_WRITES - 1);
-        let logged = self.ensemble.until("the leader has logged what it was sent", |ensemble| {
-            ensemble.members[usize::from(leader) - 1].log_contains(last.as_bytes())
-        });
+        let logged = self
+            .ensemble
+            .until("the leader has logged what it was sent", |ensemble| {
+                ensemble.members[usize::from(leader) - 1].log_contains(last.as_bytes())
+            });
         self.ensemble.member(leader).kill();
         // Not resumed: they would log the proposals that are waiting in their sockets.
         for id in &others {
@@ -198,8 +248,9 @@ impl Run {
         if back == Rejoin::Kept {
             begin_with_snapshot(member).map_err(|error| EnsembleError::Wrong(error.to_string()))?;
         }
-        let log_counts =
-            |member: &Member| [TRUNCATED_MESSAGE, CANNOT_TRUNCATE_MESSAGE].map(|words| member.times_said(words));
+        let log_counts = |member: &Member| {
+            [TRUNCATED_MESSAGE, CANNOT_TRUNCATE_MESSAGE].map(|words| member.times_said(words))
+        };
         let before = log_counts(member);
         member.start()?;
         self.ensemble.wait_serving()?;
@@ -215,7 +266,9 @@ impl Run {
         self.load(30)?;
         let tree = agree(&self.ensemble)?;
         match tree.keys().find(|path| path.contains(TAIL)) {
-            Some(path) => Err(EnsembleError::Wrong(format!("{path} was never committed and is there"))),
+            Some(path) => Err(EnsembleError::Wrong(format!(
+                "{path} was never committed and is there"
+            ))),
             None => Ok(next),
         }
     }
@@ -225,9 +278,18 @@ impl Run {
 fn begin_with_snapshot(member: &Member) -> StorageResult<()> {
     let (disk, dirs) = (Arc::new(RealDisk), Dirs::new(&member.data_dir(), None));
     let mut recovered = recover(disk.clone(), &dirs, &RecoverOptions::default())?;
-    let written = write_frozen(disk.clone(), &dirs, &mut recovered.tree, &SnapshotOptions::default())?;
-    let logs = list_logs(&*disk, &dirs.logs)?.into_iter().map(|log| log.path);
-    let snapshots = list_snapshots(&*disk, &dirs.snapshots)?.into_iter().map(|snapshot| snapshot.path);
+    let written = write_frozen(
+        disk.clone(),
+        &dirs,
+        &mut recovered.tree,
+        &SnapshotOptions::default(),
+    )?;
+    let logs = list_logs(&*disk, &dirs.logs)?
+        .into_iter()
+        .map(|log| log.path);
+    let snapshots = list_snapshots(&*disk, &dirs.snapshots)?
+        .into_iter()
+        .map(|snapshot| snapshot.path);
     for path in logs.chain(snapshots).filter(|path| *path != written.path) {
         remove_durably(&*disk, &dirs.snapshots, &path)?;
     }

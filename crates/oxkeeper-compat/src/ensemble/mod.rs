@@ -46,11 +46,16 @@ pub enum EnsembleError {
     #[error("{0}")]
     Wrong(String),
     #[error("{what}: {error}")]
-    Client { what: String, error: oxkeeper_client::ClientError },
+    Client {
+        what: String,
+        error: oxkeeper_client::ClientError,
+    },
 }
 
 /// Names the step in which a client's call failed.
-pub fn during(what: impl Into<String>) -> impl FnOnce(oxkeeper_client::ClientError) -> EnsembleError {
+pub fn during(
+    what: impl Into<String>,
+) -> impl FnOnce(oxkeeper_client::ClientError) -> EnsembleError {
     let what = what.into();
     move |error| EnsembleError::Client { what, error }
 }
@@ -59,14 +64,24 @@ pub fn during(what: impl Into<String>) -> impl FnOnce(oxkeeper_client::ClientErr
 fn timed(step: &mut dyn FnMut(&str)) -> impl FnMut(&str) {
     let mut started = Instant::now();
     move |text: &str| {
-        step(&format!("{text} ({:.1} s)", started.elapsed().as_secs_f32()));
+        step(&format!(
+            "{text} ({:.1} s)",
+            started.elapsed().as_secs_f32()
+        ));
         started = Instant::now();
     }
 }
 
 /// A client with long timeouts, for set-up and verification.
 pub(super) fn patient_client(hosts: &str) -> Result<Client, oxkeeper_client::ClientError> {
-    Client::connect(hosts, Options { connect_timeout: PATIENCE, call_timeout: PATIENCE, ..Options::default() })
+    Client::connect(
+        hosts,
+        Options {
+            connect_timeout: PATIENCE,
+            call_timeout: PATIENCE,
+            ..Options::default()
+        },
+    )
 }
 
 /// What to set up. Ids are 1, 2, 3 .. in the order of `members`.
@@ -135,17 +150,35 @@ impl Ensemble {
         let mut members = Vec::new();
         for (n, (kind, observer)) in layout.members.iter().enumerate() {
             let id = n as u8 + 1;
-            let mut member = Member::new(id, kind.clone(), *observer, dir.join(format!("member-{id}")));
-            let client_port = layout.client_ports.get(n).copied().map_or_else(free_port, Ok)?;
+            let mut member = Member::new(
+                id,
+                kind.clone(),
+                *observer,
+                dir.join(format!("member-{id}")),
+            );
+            let client_port = layout
+                .client_ports
+                .get(n)
+                .copied()
+                .map_or_else(free_port, Ok)?;
             member.address = SocketAddr::from(([127, 0, 0, 1], client_port));
             member.peer_ports = (free_port()?, free_port()?);
             member.heap_mb = layout.heap_mb;
             // ZooKeeper reads this only as a system property, not from zoo.cfg.
             let quick = if layout.long_lived { "" } else { QUICK_JVM };
-            member.jvm_flags = format!("{quick} -Dznode.container.checkIntervalMs={}", layout.reaper_interval_ms);
+            member.jvm_flags = format!(
+                "{quick} -Dznode.container.checkIntervalMs={}",
+                layout.reaper_interval_ms
+            );
             members.push(member);
         }
-        let mut ensemble = Ensemble { members, network: None, layout: layout.clone(), dir, keep: false };
+        let mut ensemble = Ensemble {
+            members,
+            network: None,
+            layout: layout.clone(),
+            dir,
+            keep: false,
+        };
         if layout.namespaces {
             ensemble.enter_namespaces().map_err(EnsembleError::Wrong)?;
         }
@@ -199,7 +232,11 @@ impl Ensemble {
     }
 
     pub fn start_all(&mut self) -> Result<(), EnsembleError> {
-        for member in self.members.iter_mut().filter(|member| !member.is_running()) {
+        for member in self
+            .members
+            .iter_mut()
+            .filter(|member| !member.is_running())
+        {
             member.start()?;
         }
         self.wait_serving()
@@ -220,16 +257,29 @@ impl Ensemble {
     /// Waits until every running member serves and exactly one leads.
     pub fn wait_serving(&mut self) -> Result<(), EnsembleError> {
         self.until("every running member serves and one leads", |ensemble| {
-            let roles: Vec<Option<Role>> =
-                ensemble.members.iter().filter(|m| m.is_running() && !m.is_paused()).map(Member::role).collect();
-            roles.iter().all(Option::is_some) && roles.iter().filter(|role| **role == Some(Role::Leader)).count() == 1
+            let roles: Vec<Option<Role>> = ensemble
+                .members
+                .iter()
+                .filter(|m| m.is_running() && !m.is_paused())
+                .map(Member::role)
+                .collect();
+            roles.iter().all(Option::is_some)
+                && roles
+                    .iter()
+                    .filter(|role| **role == Some(Role::Leader))
+                    .count()
+                    == 1
         })
     }
 
     /// Waits until all running members have applied the same zxid.
     pub fn wait_level(&mut self) -> Result<(), EnsembleError> {
         self.until("all show one zxid", |ensemble| {
-            let mut zxids = ensemble.members.iter().filter(|member| member.is_running()).map(Member::zxid);
+            let mut zxids = ensemble
+                .members
+                .iter()
+                .filter(|member| member.is_running())
+                .map(Member::zxid);
             let first = zxids.next().flatten();
             first.is_some() && zxids.all(|zxid| zxid == first)
         })
@@ -238,11 +288,17 @@ impl Ensemble {
     /// Stops all members at the same zxid, so that the highest ID wins the next election.
     pub fn stop_level(&mut self) -> Result<(), EnsembleError> {
         self.wait_level()?;
-        self.members.iter_mut().try_for_each(|member| member.stop().map_err(EnsembleError::Wrong))
+        self.members
+            .iter_mut()
+            .try_for_each(|member| member.stop().map_err(EnsembleError::Wrong))
     }
 
     /// Polls until `done`, and fails when a member has ended or time is up.
-    pub fn until(&mut self, what: &str, done: impl Fn(&Ensemble) -> bool) -> Result<(), EnsembleError> {
+    pub fn until(
+        &mut self,
+        what: &str,
+        done: impl Fn(&Ensemble) -> bool,
+    ) -> Result<(), EnsembleError> {
         let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline {
             if done(self) {
@@ -253,7 +309,10 @@ impl Ensemble {
             }
             std::thread::sleep(Duration::from_millis(20));
         }
-        Err(EnsembleError::Late { what: what.to_string(), state: self.state() })
+        Err(EnsembleError::Late {
+            what: what.to_string(),
+            state: self.state(),
+        })
     }
 
     /// Each member's role and recent output, for error messages.
@@ -265,7 +324,8 @@ impl Ensemble {
                 (true, true) => "paused".to_string(),
                 (true, false) => format!("{:?}", member.role()),
             };
-            writeln!(text, "--- {} at {}: {role}", member.name(), member.address).expect("a string takes all");
+            writeln!(text, "--- {} at {}: {role}", member.name(), member.address)
+                .expect("a string takes all");
             if member.is_running() {
                 writeln!(text, "{}", member.output()).expect("a string takes all");
             }
@@ -284,32 +344,55 @@ impl Ensemble {
 
     /// Like [`Ensemble::leader`], but having no leader is an error.
     pub fn some_leader(&self) -> Result<u8, EnsembleError> {
-        self.leader().ok_or_else(|| EnsembleError::Wrong(format!("nobody leads\n{}", self.state())))
+        self.leader()
+            .ok_or_else(|| EnsembleError::Wrong(format!("nobody leads\n{}", self.state())))
     }
 
     pub fn expect_leader(&self, id: u8) -> Result<(), EnsembleError> {
         match self.leader() {
             Some(leader) if leader == id => Ok(()),
-            other => Err(EnsembleError::Wrong(format!("{other:?} leads, expected {id}\n{}", self.state()))),
+            other => Err(EnsembleError::Wrong(format!(
+                "{other:?} leads, expected {id}\n{}",
+                self.state()
+            ))),
         }
     }
 
     /// IDs of the running members.
     pub fn running(&self) -> Vec<u8> {
-        self.members.iter().filter(|member| member.is_running()).map(|member| member.id).collect()
+        self.members
+            .iter()
+            .filter(|member| member.is_running())
+            .map(|member| member.id)
+            .collect()
     }
     /// Client addresses of the running members.
     pub fn addresses(&self) -> Vec<SocketAddr> {
-        self.members.iter().filter(|member| member.is_running()).map(|member| member.address).collect()
+        self.members
+            .iter()
+            .filter(|member| member.is_running())
+            .map(|member| member.address)
+            .collect()
     }
     pub fn hosts(&self) -> String {
-        self.addresses().iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(",")
+        self.addresses()
+            .iter()
+            .map(SocketAddr::to_string)
+            .collect::<Vec<_>>()
+            .join(",")
     }
     pub fn names(&self) -> String {
-        self.members.iter().map(Member::name).collect::<Vec<_>>().join(", ")
+        self.members
+            .iter()
+            .map(Member::name)
+            .collect::<Vec<_>>()
+            .join(", ")
     }
     pub fn kinds(&self) -> BTreeSet<String> {
-        self.members.iter().map(|member| member.kind.name()).collect()
+        self.members
+            .iter()
+            .map(|member| member.kind.name())
+            .collect()
     }
 
     /// If the run failed, keeps the files and prints their location and each member's state.
@@ -344,7 +427,8 @@ impl Drop for Ensemble {
 
 fn conf(member: &Member, layout: &Layout) -> String {
     let mut conf = oxkeeper_launcher::base_config(&member.data_dir(), member.address);
-    let mut line = |text: String| writeln!(conf, "{text}").expect("writing to a string can not fail");
+    let mut line =
+        |text: String| writeln!(conf, "{text}").expect("writing to a string can not fail");
     line(format!("tickTime={TICK_MS}"));
     line("initLimit=60".into());
     line(format!("syncLimit={}", layout.sync_limit));
@@ -355,8 +439,13 @@ fn conf(member: &Member, layout: &Layout) -> String {
     line("4lw.commands.whitelist=*".into());
     line(format!("snapCount={}", layout.snap_count));
     line("extendedTypesEnabled=true".into());
-    line(format!("DigestAuthenticationProvider.superDigest={SUPER_DIGEST}"));
-    line(format!("znode.container.checkIntervalMs={}", layout.reaper_interval_ms));
+    line(format!(
+        "DigestAuthenticationProvider.superDigest={SUPER_DIGEST}"
+    ));
+    line(format!(
+        "znode.container.checkIntervalMs={}",
+        layout.reaper_interval_ms
+    ));
     if member.observer {
         line("peerType=observer".into());
     }

@@ -18,12 +18,17 @@ fn ip(words: &str) -> Result<(), String> {
 }
 
 fn run(program: &str, words: &str) -> Result<(), String> {
-    let output =
-        Command::new(program).args(words.split_whitespace()).output().map_err(|e| format!("{program}: {e}"))?;
+    let output = Command::new(program)
+        .args(words.split_whitespace())
+        .output()
+        .map_err(|e| format!("{program}: {e}"))?;
     if output.status.success() {
         return Ok(());
     }
-    Err(format!("{program} {words}: {}", String::from_utf8_lossy(&output.stderr).trim()))
+    Err(format!(
+        "{program} {words}: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    ))
 }
 
 impl Network {
@@ -36,7 +41,10 @@ impl Network {
         // Concurrent test processes should get different subnets.
         let subnet = (std::process::id() % 120) as u8 * 2;
         let network = Network { members, subnet };
-        for (bridge, third) in [(network.bridge('p'), subnet), (network.bridge('c'), subnet + 1)] {
+        for (bridge, third) in [
+            (network.bridge('p'), subnet),
+            (network.bridge('c'), subnet + 1),
+        ] {
             ip(&format!("link add {bridge} type bridge"))?;
             cleanup::add_command(&["ip", "link", "del", &bridge]);
             ip(&format!("link set {bridge} up"))?;
@@ -55,11 +63,15 @@ impl Network {
         ip(&format!("-n {namespace} link set lo up"))?;
         for (side, address) in [('p', self.peer_ip(n)), ('c', self.client_ip(n))] {
             let (outside, inside) = (self.link(side, n), format!("oxk{side}"));
-            ip(&format!("link add {outside} type veth peer name {inside} netns {namespace}"))?;
+            ip(&format!(
+                "link add {outside} type veth peer name {inside} netns {namespace}"
+            ))?;
             cleanup::add_command(&["ip", "link", "del", &outside]);
             ip(&format!("link set {outside} master {}", self.bridge(side)))?;
             ip(&format!("link set {outside} up"))?;
-            ip(&format!("-n {namespace} addr add {address}/24 dev {inside}"))?;
+            ip(&format!(
+                "-n {namespace} addr add {address}/24 dev {inside}"
+            ))?;
             ip(&format!("-n {namespace} link set {inside} up"))?;
         }
         Ok(())
@@ -91,14 +103,20 @@ impl Network {
     /// Partitions two members from each other only.
     pub fn cut_pair(&self, a: usize, b: usize) -> Result<(), String> {
         for n in [a, b] {
-            run("bridge", &format!("link set dev {} isolated on", self.link('p', n)))?;
+            run(
+                "bridge",
+                &format!("link set dev {} isolated on", self.link('p', n)),
+            )?;
         }
         Ok(())
     }
     /// Undoes every cut.
     pub fn heal(&self) -> Result<(), String> {
         for n in 0..self.members {
-            run("bridge", &format!("link set dev {} isolated off", self.link('p', n)))?;
+            run(
+                "bridge",
+                &format!("link set dev {} isolated off", self.link('p', n)),
+            )?;
             ip(&format!("link set {} up", self.link('p', n)))?;
             ip(&format!("link set {} up", self.link('c', n)))?;
         }

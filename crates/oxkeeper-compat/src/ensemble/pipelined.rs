@@ -65,15 +65,31 @@ fn locked<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 
 impl Pipelined {
     pub fn name(&self) -> String {
-        format!("1 {} + 2 {}, both observe", self.solo.short(), self.pair.short())
+        format!(
+            "1 {} + 2 {}, both observe",
+            self.solo.short(),
+            self.pair.short()
+        )
     }
 
     pub fn run(&self) -> Result<String, EnsembleError> {
         let namespaces = Network::missing().is_none();
-        let kinds =
-            [(&self.pair, false), (&self.pair, false), (&self.solo, false), (&self.pair, true), (&self.solo, true)];
-        let members = kinds.map(|(kind, observer)| (kind.clone(), observer)).to_vec();
-        let layout = Layout { namespaces, sync_limit: SYNC_LIMIT, snap_count: 2000, ..Layout::of(members) };
+        let kinds = [
+            (&self.pair, false),
+            (&self.pair, false),
+            (&self.solo, false),
+            (&self.pair, true),
+            (&self.solo, true),
+        ];
+        let members = kinds
+            .map(|(kind, observer)| (kind.clone(), observer))
+            .to_vec();
+        let layout = Layout {
+            namespaces,
+            sync_limit: SYNC_LIMIT,
+            snap_count: 2000,
+            ..Layout::of(members)
+        };
         let mut ensemble = Ensemble::prepare(&layout)?;
         let result = self.run_faults(&mut ensemble, namespaces);
         ensemble.explained(result)
@@ -125,17 +141,30 @@ impl Pipelined {
         let deadline = Instant::now() + PATIENCE;
         let tree = loop {
             match agree(ensemble) {
-                Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(500)),
+                Err(_) if Instant::now() < deadline => {
+                    std::thread::sleep(Duration::from_millis(500))
+                }
                 result => break result?,
             }
         };
         let closed = locked(&known.closed);
-        let last = clients::last_state(&ensemble.hosts()).map_err(during("reading the last state"))?;
+        let last =
+            clients::last_state(&ensemble.hosts()).map_err(during("reading the last state"))?;
         let operations = known.shared.take();
         check_history(ensemble, &operations, &last)?;
-        let unknown = operations.iter().filter(|op| op.answer == history::Answer::Unknown).count();
-        let answered: Vec<String> = locked(&known.answered).iter().map(|(what, n)| format!("{n} {what}")).collect();
-        let led: Vec<String> = injected.led.iter().map(|(kind, n)| format!("{kind} {n} times")).collect();
+        let unknown = operations
+            .iter()
+            .filter(|op| op.answer == history::Answer::Unknown)
+            .count();
+        let answered: Vec<String> = locked(&known.answered)
+            .iter()
+            .map(|(what, n)| format!("{n} {what}"))
+            .collect();
+        let led: Vec<String> = injected
+            .led
+            .iter()
+            .map(|(kind, n)| format!("{kind} {n} times"))
+            .collect();
         Ok(format!(
             "{} faults{}, led by {}; {} answered, {unknown} writes without an answer, {} sessions, {} closed: linearizable; \
              {} nodes alike at all five",
@@ -150,14 +179,29 @@ impl Pipelined {
     }
 
     /// Injects faults until the time is up and a server of each kind has led.
-    fn inject(&self, ensemble: &mut Ensemble, links: bool, known: &Knowledge) -> Result<FaultSummary, EnsembleError> {
+    fn inject(
+        &self,
+        ensemble: &mut Ensemble,
+        links: bool,
+        known: &Knowledge,
+    ) -> Result<FaultSummary, EnsembleError> {
         let mut rng = Rng::fork(self.seed, 1);
         let start = Instant::now();
-        let mut injected = FaultSummary { faults: 0, links, led: BTreeMap::new() };
-        known.shared.wait_for_writes(WRITES_BETWEEN, PATIENCE).map_err(EnsembleError::Wrong)?;
+        let mut injected = FaultSummary {
+            faults: 0,
+            links,
+            led: BTreeMap::new(),
+        };
+        known
+            .shared
+            .wait_for_writes(WRITES_BETWEEN, PATIENCE)
+            .map_err(EnsembleError::Wrong)?;
         loop {
             let leader = ensemble.leader().unwrap_or(SOLO);
-            *injected.led.entry(ensemble.member(leader).kind.short()).or_default() += 1;
+            *injected
+                .led
+                .entry(ensemble.member(leader).kind.short())
+                .or_default() += 1;
             let one_sided = injected.led.len() < 2;
             if !locked(&known.stuck).is_empty() || (start.elapsed() > self.time && !one_sided) {
                 return Ok(injected);
@@ -175,11 +219,20 @@ impl Pipelined {
             let time = Duration::from_millis(*rng.pick(&[20, 150, 600, 1500, 3500]));
             let outcome = strike(ensemble, fault, leader, time, &mut rng);
             let healed = heal(ensemble);
-            let with_context =
-                |e: EnsembleError| EnsembleError::Wrong(format!("after {fault:?} of {leader} for {time:?}: {e}"));
-            outcome.and(healed).and_then(|()| ensemble.wait_serving()).map_err(with_context)?;
-            let writes = known.shared.wait_for_writes(WRITES_BETWEEN, PATIENCE).map_err(EnsembleError::Wrong);
-            writes.and_then(|()| probe(ensemble)).map_err(with_context)?;
+            let with_context = |e: EnsembleError| {
+                EnsembleError::Wrong(format!("after {fault:?} of {leader} for {time:?}: {e}"))
+            };
+            outcome
+                .and(healed)
+                .and_then(|()| ensemble.wait_serving())
+                .map_err(with_context)?;
+            let writes = known
+                .shared
+                .wait_for_writes(WRITES_BETWEEN, PATIENCE)
+                .map_err(EnsembleError::Wrong);
+            writes
+                .and_then(|()| probe(ensemble))
+                .map_err(with_context)?;
             injected.faults += 1;
         }
     }
@@ -202,7 +255,11 @@ fn probe(ensemble: &Ensemble) -> Result<(), EnsembleError> {
             client.get(TOP, false)?;
             client.close()
         };
-        verify().map_err(during(format!("a new session at {}\n{}", member.name(), ensemble.state())))?;
+        verify().map_err(during(format!(
+            "a new session at {}\n{}",
+            member.name(),
+            ensemble.state()
+        )))?;
     }
     Ok(())
 }
@@ -229,12 +286,20 @@ fn live(addresses: &[SocketAddr], n: usize, mut rng: Rng, known: &Knowledge) {
     let mut order: Vec<String> = addresses.iter().map(SocketAddr::to_string).collect();
     order.rotate_left(n % addresses.len());
     let moves = n / addresses.len() >= SETTLED;
-    let servers = if moves { order.join(",") } else { order[0].clone() };
+    let servers = if moves {
+        order.join(",")
+    } else {
+        order[0].clone()
+    };
     while !known.shared.over.load(Ordering::Relaxed) {
         let short = rng.below(4) == 0;
         let session_timeout = if short { SHORT } else { LONG };
-        let options =
-            Options { session_timeout, call_timeout: PATIENCE, connect_timeout: PATIENCE, ..Options::default() };
+        let options = Options {
+            session_timeout,
+            call_timeout: PATIENCE,
+            connect_timeout: PATIENCE,
+            ..Options::default()
+        };
         let client = match Client::connect(&servers, options) {
             Ok(client) => client,
             Err(error) => {
@@ -244,8 +309,14 @@ fn live(addresses: &[SocketAddr], n: usize, mut rng: Rng, known: &Knowledge) {
         };
         let number = known.shared.new_session();
         let id = client.session().0;
-        let mut session =
-            Session { client, number, known, servers: &servers, versions: [-1; KEYS], in_flight: VecDeque::new() };
+        let mut session = Session {
+            client,
+            number,
+            known,
+            servers: &servers,
+            versions: [-1; KEYS],
+            in_flight: VecDeque::new(),
+        };
         session.work(100 + rng.below(500), moves, &mut rng);
         if short && rng.below(2) == 0 {
             // Abandon the session so that it expires. Its writes still count in the history.
@@ -257,7 +328,9 @@ fn live(addresses: &[SocketAddr], n: usize, mut rng: Rng, known: &Knowledge) {
         session.settle(0);
         match closed {
             Ok(()) => drop(locked(&known.closed).insert(id)),
-            Err(error @ ClientError::Timeout { .. }) => known.stop(format!("{servers}: closing {id:#x}: {error}")),
+            Err(error @ ClientError::Timeout { .. }) => {
+                known.stop(format!("{servers}: closing {id:#x}: {error}"))
+            }
             Err(_) => {}
         }
     }
@@ -306,16 +379,44 @@ impl Session<'_> {
         let additions = &self.known.additions;
         let (what, waits) = match rng.weighted(&[22, 10, 12, 24, 20, 2, 8, 4]) {
             n @ (0 | 1) => {
-                let (value, expected) = (self.known.shared.fresh_value(), if n == 0 { -1 } else { self.versions[key] });
-                let write = Call::Write { key, value, expected };
+                let (value, expected) = (
+                    self.known.shared.fresh_value(),
+                    if n == 0 { -1 } else { self.versions[key] },
+                );
+                let write = Call::Write {
+                    key,
+                    value,
+                    expected,
+                };
                 let data = clients::data(value);
-                ("sets", Waits::Set(write, self.client.send(call::set_data(&path, Some(&data), expected))?))
+                (
+                    "sets",
+                    Waits::Set(
+                        write,
+                        self.client
+                            .send(call::set_data(&path, Some(&data), expected))?,
+                    ),
+                )
             }
             2 => {
                 let (value, expected) = (self.known.shared.fresh_value(), self.versions[key]);
-                let (write, data) = (Call::Write { key, value, expected }, clients::data(value));
-                let check = CheckVersionRequest { path: path.as_str().into(), version: expected };
-                let set = SetDataRequest { path: path.as_str().into(), data: Some(&data), version: -1 };
+                let (write, data) = (
+                    Call::Write {
+                        key,
+                        value,
+                        expected,
+                    },
+                    clients::data(value),
+                );
+                let check = CheckVersionRequest {
+                    path: path.as_str().into(),
+                    version: expected,
+                };
+                let set = SetDataRequest {
+                    path: path.as_str().into(),
+                    data: Some(&data),
+                    version: -1,
+                };
                 let multi = call::multi(&[MultiOp::Check(check), MultiOp::SetData(set)]);
                 ("multis", Waits::MultiSet(write, self.client.send(multi)?))
             }
@@ -323,20 +424,39 @@ impl Session<'_> {
             5 if additions.fetch_add(1, Ordering::Relaxed) < ADDITIONS_MAX => {
                 let value = self.known.shared.fresh_value();
                 let (parent, data) = (format!("{}/n-", clients::ADDITIONS), clients::data(value));
-                let create = call::create2(&parent, Some(&data), &open_acl(), CreateMode::PersistentSequential);
-                ("additions", Waits::Add(Call::Add { value }, self.client.send(create)?))
+                let create = call::create2(
+                    &parent,
+                    Some(&data),
+                    &open_acl(),
+                    CreateMode::PersistentSequential,
+                );
+                (
+                    "additions",
+                    Waits::Add(Call::Add { value }, self.client.send(create)?),
+                )
             }
             6 => {
-                let path = format!("{TOP}/ephemeral-{:x}-{}", self.client.session().0, rng.below(4));
+                let path = format!(
+                    "{TOP}/ephemeral-{:x}-{}",
+                    self.client.session().0,
+                    rng.below(4)
+                );
                 let create = call::create2(&path, None, &open_acl(), CreateMode::Ephemeral);
                 ("ephemerals", Waits::Create(self.client.send(create)?))
             }
             7 => {
-                let set = SetDataRequest { path: "/nobody/there".into(), data: None, version: -1 };
+                let set = SetDataRequest {
+                    path: "/nobody/there".into(),
+                    data: None,
+                    version: -1,
+                };
                 let multi = call::multi(&[MultiOp::SetData(set)]);
                 ("multis", Waits::RefusedMulti(self.client.send(multi)?))
             }
-            _ => ("reads", Waits::Read(key, self.client.send(call::get_data(&path, false))?)),
+            _ => (
+                "reads",
+                Waits::Read(key, self.client.send(call::get_data(&path, false))?),
+            ),
         };
         Ok(InFlight { what, start, waits })
     }
@@ -348,11 +468,16 @@ impl Session<'_> {
             if let Err(error) = self.take(in_flight.waits, in_flight.start) {
                 if let ClientError::Timeout { .. } = error {
                     let session = self.client.session();
-                    self.known.stop(format!("{}, session {session}: {error}; its connection stands", self.servers));
+                    self.known.stop(format!(
+                        "{}, session {session}: {error}; its connection stands",
+                        self.servers
+                    ));
                 }
                 continue;
             }
-            *locked(&self.known.answered).entry(in_flight.what).or_default() += 1;
+            *locked(&self.known.answered)
+                .entry(in_flight.what)
+                .or_default() += 1;
         }
     }
 
@@ -360,20 +485,36 @@ impl Session<'_> {
     fn take(&mut self, waits: Waits, start: Moment) -> Result<(), ClientError> {
         match waits {
             Waits::Set(call, pending) => {
-                let answer = pending.wait_with_zxid(PATIENCE).map(|(stat, zxid)| (Some(stat), zxid.0));
+                let answer = pending
+                    .wait_with_zxid(PATIENCE)
+                    .map(|(stat, zxid)| (Some(stat), zxid.0));
                 self.note_write(call, answer, start)
             }
             Waits::MultiSet(call, pending) => {
-                let answer = pending.wait_with_zxid(PATIENCE).map(|(results, zxid)| match results[..] {
-                    [_, MultiResult::SetData { stat }] => (Some(stat), zxid.0),
-                    _ if call::multi_failure(&results) == Some((0, ErrorCode::BadVersion)) => (None, zxid.0),
-                    _ => (None, -1),
-                });
+                let answer =
+                    pending
+                        .wait_with_zxid(PATIENCE)
+                        .map(|(results, zxid)| match results[..] {
+                            [_, MultiResult::SetData { stat }] => (Some(stat), zxid.0),
+                            _ if call::multi_failure(&results)
+                                == Some((0, ErrorCode::BadVersion)) =>
+                            {
+                                (None, zxid.0)
+                            }
+                            _ => (None, -1),
+                        });
                 self.note_write(call, answer, start)
             }
             Waits::Add(call, pending) => match pending.wait_with_zxid(PATIENCE) {
                 Ok(((path, _), zxid)) => {
-                    self.note(call, Answer::Added { zxid: zxid.0, number: clients::number(&path) }, start);
+                    self.note(
+                        call,
+                        Answer::Added {
+                            zxid: zxid.0,
+                            number: clients::number(&path),
+                        },
+                        start,
+                    );
                     Ok(())
                 }
                 Err(error) => {
@@ -385,13 +526,20 @@ impl Session<'_> {
                 let ((bytes, stat), seen) = pending.wait_with_zxid(PATIENCE)?;
                 self.versions[key] = stat.version;
                 let value = clients::value(bytes.as_deref());
-                let answer = Answer::Value { value, version: stat.version, mzxid: stat.mzxid.0, seen: seen.0 };
+                let answer = Answer::Value {
+                    value,
+                    version: stat.version,
+                    mzxid: stat.mzxid.0,
+                    seen: seen.0,
+                };
                 self.note(Call::Read { key, synced: false }, answer, start);
                 Ok(())
             }
             Waits::Sync(pending) => pending.wait_for(PATIENCE).map(drop).or_else(without_code),
             Waits::Create(pending) => pending.wait_for(PATIENCE).map(drop).or_else(without_code),
-            Waits::RefusedMulti(pending) => pending.wait_for(PATIENCE).map(drop).or_else(without_code),
+            Waits::RefusedMulti(pending) => {
+                pending.wait_for(PATIENCE).map(drop).or_else(without_code)
+            }
         }
     }
 
@@ -407,11 +555,19 @@ impl Session<'_> {
                 if let Call::Write { key, .. } = call {
                     self.versions[key] = stat.version;
                 }
-                (Answer::Written { zxid, version: stat.version }, Ok(()))
+                (
+                    Answer::Written {
+                        zxid,
+                        version: stat.version,
+                    },
+                    Ok(()),
+                )
             }
             Ok((None, zxid)) if zxid > 0 => (Answer::Refused { zxid }, Ok(())),
             Ok((None, _)) => (Answer::Unknown, Ok(())),
-            Err(ClientError::Server { code, zxid, .. }) if code == ErrorCode::BadVersion.number() => {
+            Err(ClientError::Server { code, zxid, .. })
+                if code == ErrorCode::BadVersion.number() =>
+            {
                 (Answer::Refused { zxid: zxid.0 }, Ok(()))
             }
             Err(error) => (Answer::Unknown, without_code(error)),
@@ -422,7 +578,13 @@ impl Session<'_> {
 
     fn note(&self, call: Call, answer: Answer, start: Moment) {
         let end = self.known.shared.now();
-        self.known.shared.note(Operation { session: self.number, call, answer, start, end });
+        self.known.shared.note(Operation {
+            session: self.number,
+            call,
+            answer,
+            start,
+            end,
+        });
     }
 }
 

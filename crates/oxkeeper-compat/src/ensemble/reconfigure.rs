@@ -15,11 +15,21 @@ use std::time::{Duration, Instant};
 const WRITES_BETWEEN: usize = 40;
 
 /// Five servers, of which the first three start. Calls `step` after each successful change.
-pub fn run(kinds: &[ServerKind; 5], seed: u64, step: &mut dyn FnMut(&str)) -> Result<String, EnsembleError> {
+pub fn run(
+    kinds: &[ServerKind; 5],
+    seed: u64,
+    step: &mut dyn FnMut(&str),
+) -> Result<String, EnsembleError> {
     let mut layout = Layout::of(kinds.iter().map(|kind| (kind.clone(), false)).collect());
     layout.extra.push("reconfigEnabled=true".into());
     let ensemble = Ensemble::prepare(&layout)?;
-    let mut run = Run { ensemble, voters: BTreeSet::from([1, 2, 3]), outcome: Outcome::default(), seed, unanswered: 0 };
+    let mut run = Run {
+        ensemble,
+        voters: BTreeSet::from([1, 2, 3]),
+        outcome: Outcome::default(),
+        seed,
+        unanswered: 0,
+    };
     let result = run.changes(step);
     run.ensemble.explained(result)
 }
@@ -54,10 +64,15 @@ impl Run {
         let leader = self.ensemble.some_leader()?;
         self.change(&[], &[leader])?;
         self.voters.remove(&leader);
-        self.ensemble.until("another leader", |ensemble| ensemble.leader().is_some_and(|next| next != leader))?;
+        self.ensemble.until("another leader", |ensemble| {
+            ensemble.leader().is_some_and(|next| next != leader)
+        })?;
         self.ensemble.wait_serving()?;
         self.settled(load)?;
-        self.ensemble.member(leader).stop().map_err(EnsembleError::Wrong)?;
+        self.ensemble
+            .member(leader)
+            .stop()
+            .map_err(EnsembleError::Wrong)?;
         self.loses_a_minority()?;
         report("the leader left, and another went on");
 
@@ -81,20 +96,29 @@ impl Run {
         self.ensemble.wait_level()?;
         let list = self.list_everywhere(None)?;
         for id in self.ensemble.running() {
-            self.ensemble.member(id).stop().map_err(EnsembleError::Wrong)?;
+            self.ensemble
+                .member(id)
+                .stop()
+                .map_err(EnsembleError::Wrong)?;
         }
-        self.ensemble.start_some(&self.voters.iter().copied().collect::<Vec<_>>())?;
+        self.ensemble
+            .start_some(&self.voters.iter().copied().collect::<Vec<_>>())?;
         self.list_everywhere(Some(&list))?;
         let tree = self.outcome.check(&self.ensemble)?;
         report("all came back with the last list");
         let summary = self.outcome.summary();
-        Ok(format!("{} nodes alike at all; {summary}; {} changes without an answer", tree.len(), self.unanswered))
+        Ok(format!(
+            "{} nodes alike at all; {summary}; {} changes without an answer",
+            tree.len(),
+            self.unanswered
+        ))
     }
 
     /// The server starts as an unlisted observer, and becomes a voter once it has synchronised.
     fn joins(&mut self, id: u8, first: &[String]) -> Result<(), EnsembleError> {
         let own = self.ensemble.member(id).line();
-        self.ensemble.write_list(id, &[first, &[format!("{own}:observer")]].concat())?;
+        self.ensemble
+            .write_list(id, &[first, &[format!("{own}:observer")]].concat())?;
         self.ensemble.start_some(&[id])?;
         self.change(&[self.line(id, "participant")], &[])?;
         self.voters.insert(id);
@@ -103,14 +127,26 @@ impl Run {
 
     fn becomes(&mut self, id: u8, role: Role) -> Result<(), EnsembleError> {
         let is_observer = role == Role::Observer;
-        self.change(&[self.line(id, if is_observer { "observer" } else { "participant" })], &[])?;
+        self.change(
+            &[self.line(
+                id,
+                if is_observer {
+                    "observer"
+                } else {
+                    "participant"
+                },
+            )],
+            &[],
+        )?;
         if is_observer {
             self.voters.remove(&id)
         } else {
             self.voters.insert(id)
         };
         let what = format!("server {id} is {role:?}");
-        self.ensemble.until(&what, |ensemble| ensemble.members[usize::from(id) - 1].role() == Some(role))?;
+        self.ensemble.until(&what, |ensemble| {
+            ensemble.members[usize::from(id) - 1].role() == Some(role)
+        })?;
         self.ensemble.wait_serving()
     }
 
@@ -118,7 +154,10 @@ impl Run {
     fn moves(&mut self, id: u8) -> Result<(), EnsembleError> {
         let (client, quorum, election) = (free_port()?, free_port()?, free_port()?);
         let member = self.ensemble.member(id);
-        let before = std::mem::replace(&mut member.address, SocketAddr::from(([127, 0, 0, 1], client)));
+        let before = std::mem::replace(
+            &mut member.address,
+            SocketAddr::from(([127, 0, 0, 1], client)),
+        );
         member.peer_ports = (quorum, election);
         let line = self.line(id, "participant");
         self.ensemble.member(id).address = before;
@@ -138,7 +177,9 @@ impl Run {
     /// Reconfigures, and waits until every server has the new membership.
     fn change(&mut self, joining: &[String], leaving: &[u8]) -> Result<(), EnsembleError> {
         let before = self.list_everywhere(None)?;
-        self.reconfigure(joining, leaving, |run| Ok(run.list_everywhere(None)? != before))
+        self.reconfigure(joining, leaving, |run| {
+            Ok(run.list_everywhere(None)? != before)
+        })
     }
 
     /// Sends a `reconfig`. `is_done` is also checked if the response is lost, because a server may change its role
@@ -165,7 +206,9 @@ impl Run {
                     )));
                 }
                 // A server that has just joined may not count as synchronised yet.
-                Err(error) if error.is(ErrorCode::NewConfigNoQuorum) && Instant::now() < deadline => {
+                Err(error)
+                    if error.is(ErrorCode::NewConfigNoQuorum) && Instant::now() < deadline =>
+                {
                     std::thread::sleep(Duration::from_millis(100));
                 }
                 Err(error) if error.is(ErrorCode::ConnectionLoss) => {
@@ -181,7 +224,12 @@ impl Run {
 
     fn operator(&self, hosts: &str) -> Result<Client, EnsembleError> {
         let auth = vec![("digest".into(), SUPER.into())];
-        let options = Options { connect_timeout: PATIENCE, call_timeout: PATIENCE, auth, ..Options::default() };
+        let options = Options {
+            connect_timeout: PATIENCE,
+            call_timeout: PATIENCE,
+            auth,
+            ..Options::default()
+        };
         Client::connect(hosts, options).map_err(during("connecting as an operator"))
     }
 
@@ -191,9 +239,12 @@ impl Run {
         loop {
             let addresses: Vec<SocketAddr> = self.ensemble.addresses();
             // A server whose role changes closes the connection, so retry.
-            let list = |at: &SocketAddr| self.list_at(*at).unwrap_or_else(|error| error.to_string());
+            let list =
+                |at: &SocketAddr| self.list_at(*at).unwrap_or_else(|error| error.to_string());
             let lists: BTreeSet<String> = addresses.iter().map(list).collect();
-            let is_wanted = |list: &&String| expected.map_or(list.contains("version="), |wanted| wanted == *list);
+            let is_wanted = |list: &&String| {
+                expected.map_or(list.contains("version="), |wanted| wanted == *list)
+            };
             let only = lists.first().filter(|_| lists.len() == 1).filter(is_wanted);
             if let Some(list) = only {
                 return Ok(list.clone());
@@ -201,7 +252,10 @@ impl Run {
             if Instant::now() > deadline {
                 let got: Vec<String> = lists.into_iter().collect();
                 let wanted = expected.unwrap_or("one list everywhere");
-                return Err(EnsembleError::Wrong(format!("expected\n{wanted}\ngot\n{}", got.join("\n--\n"))));
+                return Err(EnsembleError::Wrong(format!(
+                    "expected\n{wanted}\ngot\n{}",
+                    got.join("\n--\n")
+                )));
             }
             std::thread::sleep(Duration::from_millis(50));
         }
@@ -209,7 +263,9 @@ impl Run {
 
     fn list_at(&self, address: SocketAddr) -> Result<String, EnsembleError> {
         let client = self.operator(&address.to_string())?;
-        let (data, _) = client.get("/zookeeper/config", false).map_err(during("reading the list"))?;
+        let (data, _) = client
+            .get("/zookeeper/config", false)
+            .map_err(during("reading the list"))?;
         client.close().map_err(during("reading the list"))?;
         Ok(String::from_utf8_lossy(&data.unwrap_or_default()).into_owned())
     }
@@ -242,6 +298,10 @@ impl Run {
 
     fn follower(&self) -> Result<u8, EnsembleError> {
         let leader = self.ensemble.some_leader()?;
-        Ok(*self.voters.iter().find(|id| **id != leader).expect("there are others"))
+        Ok(*self
+            .voters
+            .iter()
+            .find(|id| **id != leader)
+            .expect("there are others"))
     }
 }

@@ -10,7 +10,12 @@ use std::time::Instant;
 const WRITES_BETWEEN: usize = 300;
 
 /// Three servers of kind `from`, each replaced by one of kind `to`, and then back.
-pub fn run(from: &ServerKind, to: &ServerKind, seed: u64, step: &mut dyn FnMut(&str)) -> Result<String, EnsembleError> {
+pub fn run(
+    from: &ServerKind,
+    to: &ServerKind,
+    seed: u64,
+    step: &mut dyn FnMut(&str),
+) -> Result<String, EnsembleError> {
     let mut ensemble = Ensemble::start(&Layout::of(vec![(from.clone(), false); 3]))?;
     let result = replace_all(&mut ensemble, from, to, seed, step);
     ensemble.explained(result)
@@ -38,9 +43,16 @@ fn replace_all(
         }
         let writes = load.acknowledged() - acknowledged;
         let seconds = started.elapsed().as_secs_f32();
-        step(&format!("all three are {} now, {writes} writes meanwhile ({seconds:.1} s)", kind.short()));
+        step(&format!(
+            "all three are {} now, {writes} writes meanwhile ({seconds:.1} s)",
+            kind.short()
+        ));
     }
     let outcome = load.finish()?;
     let tree = outcome.check(ensemble)?;
-    Ok(format!("{} nodes alike at all three; {}", tree.len(), outcome.summary()))
+    Ok(format!(
+        "{} nodes alike at all three; {}",
+        tree.len(),
+        outcome.summary()
+    ))
 }

@@ -28,13 +28,20 @@ pub fn run(
 ) -> Result<String, EnsembleError> {
     let voter = |kind: &ServerKind| (kind.clone(), false);
     let members = vec![voter(followers), voter(followers), voter(leader)];
-    let layout = Layout { snap_count: SNAP_COUNT, ..Layout::of(members) };
+    let layout = Layout {
+        snap_count: SNAP_COUNT,
+        ..Layout::of(members)
+    };
     let mut ensemble = Ensemble::prepare(&layout)?;
     let result = legs(&mut ensemble, seed, step);
     ensemble.explained(result)
 }
 
-fn legs(ensemble: &mut Ensemble, seed: u64, step: &mut dyn FnMut(&str)) -> Result<String, EnsembleError> {
+fn legs(
+    ensemble: &mut Ensemble,
+    seed: u64,
+    step: &mut dyn FnMut(&str),
+) -> Result<String, EnsembleError> {
     let mut outcome = Outcome::default();
     // Followers that already have data sync by DIFF. A snapshot would be at the start of the epoch, and the proposals
     // after the hook would not follow it.
@@ -48,13 +55,19 @@ fn legs(ensemble: &mut Ensemble, seed: u64, step: &mut dyn FnMut(&str)) -> Resul
     load.wait(50)?;
     let first = last_zxid(ensemble)?;
     if first.counter() < COUNTER_MAX - EPOCH_TXNS {
-        let text = format!("the epoch begins at {first}: the hook does nothing in one of {}", ensemble.names());
+        let text = format!(
+            "the epoch begins at {first}: the hook does nothing in one of {}",
+            ensemble.names()
+        );
         return Err(EnsembleError::Wrong(text));
     }
     let started = Instant::now();
     while last_zxid(ensemble)?.epoch() == first.epoch() {
         if started.elapsed() > PATIENCE {
-            return Err(EnsembleError::Late { what: format!("the epoch of {first} ends"), state: ensemble.state() });
+            return Err(EnsembleError::Late {
+                what: format!("the epoch of {first} ends"),
+                state: ensemble.state(),
+            });
         }
         std::thread::sleep(Duration::from_millis(20));
     }
@@ -65,7 +78,9 @@ fn legs(ensemble: &mut Ensemble, seed: u64, step: &mut dyn FnMut(&str)) -> Resul
     let next = last_zxid(ensemble)?;
     let leader = ensemble.leader().unwrap_or_default();
     let name = ensemble.member(leader).name();
-    step(&format!("the epoch of {first} came to its end; {name} leads at {next}, {nodes} nodes alike"));
+    step(&format!(
+        "the epoch of {first} came to its end; {name} leads at {next}, {nodes} nodes alike"
+    ));
 
     ensemble.stop_level()?;
     set_hook(ensemble, false)?;
@@ -74,7 +89,9 @@ fn legs(ensemble: &mut Ensemble, seed: u64, step: &mut dyn FnMut(&str)) -> Resul
     write(ensemble, seed + 2, 100, &mut outcome)?;
     let nodes = outcome.check(ensemble)?.len();
     ensemble.stop_level()?;
-    step(&format!("all were started again on their files and serve, {nodes} nodes alike"));
+    step(&format!(
+        "all were started again on their files and serve, {nodes} nodes alike"
+    ));
     Ok(outcome.summary())
 }
 
@@ -84,7 +101,12 @@ fn start_in_order(ensemble: &mut Ensemble) -> Result<(), EnsembleError> {
     ensemble.start_all()
 }
 
-fn write(ensemble: &Ensemble, seed: u64, writes: usize, outcome: &mut Outcome) -> Result<(), EnsembleError> {
+fn write(
+    ensemble: &Ensemble,
+    seed: u64,
+    writes: usize,
+    outcome: &mut Outcome,
+) -> Result<(), EnsembleError> {
     let load = Load::start(ensemble, seed, None);
     load.wait(writes)?;
     outcome.merge(load.finish()?);
@@ -95,7 +117,10 @@ fn write(ensemble: &Ensemble, seed: u64, writes: usize, outcome: &mut Outcome) -
 fn set_hook(ensemble: &mut Ensemble, on: bool) -> Result<(), ServerError> {
     let mut lines: Vec<String> = ensemble.members.iter().map(Member::line).collect();
     if on {
-        lines.push(format!("testingonly.initialZxid={}", COUNTER_MAX - EPOCH_TXNS));
+        lines.push(format!(
+            "testingonly.initialZxid={}",
+            COUNTER_MAX - EPOCH_TXNS
+        ));
     }
     ensemble.write_list(LEADER, &lines)
 }
@@ -108,5 +133,8 @@ fn last_zxid(ensemble: &Ensemble) -> Result<Zxid, EnsembleError> {
             return Ok(last);
         }
     }
-    Err(EnsembleError::Late { what: "somebody shows a zxid".into(), state: ensemble.state() })
+    Err(EnsembleError::Late {
+        what: "somebody shows a zxid".into(),
+        state: ensemble.state(),
+    })
 }

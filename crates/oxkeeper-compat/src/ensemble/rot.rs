@@ -31,16 +31,34 @@ enum When {
 }
 
 /// Runs for `time` on three servers of kind `ours`, or two and one of `other`. Only the files of `ours` are damaged.
-pub fn run(ours: &ServerKind, other: Option<&ServerKind>, time: Duration, seed: u64) -> Result<String, EnsembleError> {
+pub fn run(
+    ours: &ServerKind,
+    other: Option<&ServerKind>,
+    time: Duration,
+    seed: u64,
+) -> Result<String, EnsembleError> {
     let third = other.unwrap_or(ours).clone();
     let members = [ours.clone(), ours.clone(), third].map(|kind| (kind, false));
-    let layout = Layout { snap_count: 200, ..Layout::of(members.into()) };
+    let layout = Layout {
+        snap_count: 200,
+        ..Layout::of(members.into())
+    };
     let mut ensemble = Ensemble::start(&layout)?;
-    let result = lose_all(&mut ensemble, if other.is_some() { 2 } else { 3 }, time, seed);
+    let result = lose_all(
+        &mut ensemble,
+        if other.is_some() { 2 } else { 3 },
+        time,
+        seed,
+    );
     ensemble.explained(result)
 }
 
-fn lose_all(ensemble: &mut Ensemble, victims: u8, time: Duration, seed: u64) -> Result<String, EnsembleError> {
+fn lose_all(
+    ensemble: &mut Ensemble,
+    victims: u8,
+    time: Duration,
+    seed: u64,
+) -> Result<String, EnsembleError> {
     let load = Load::start(ensemble, seed, Some(400));
     // Produces several logs and snapshots on each server.
     load.wait(600)?;
@@ -50,15 +68,27 @@ fn lose_all(ensemble: &mut Ensemble, victims: u8, time: Duration, seed: u64) -> 
     while started.elapsed() < time {
         let id = rounds % victims + 1;
         rounds += 1;
-        let when = if rng.below(2) == 0 { When::Down } else { When::Running };
+        let when = if rng.below(2) == 0 {
+            When::Down
+        } else {
+            When::Running
+        };
         if when == When::Down {
             ensemble.member(id).stop().map_err(EnsembleError::Wrong)?;
         }
         let files = files_of(&ensemble.member(id).data_dir().join("version-2"))?;
-        let loss = if rng.below(2) == 0 { Loss::Removed } else { Loss::Turned };
+        let loss = if rng.below(2) == 0 {
+            Loss::Removed
+        } else {
+            Loss::Turned
+        };
         // Pick the kind of file with the fewest such faults so far.
-        let least = files.iter().min_by_key(|(kind, _)| done.get(&(kind.clone(), loss, when)).copied().unwrap_or(0));
-        let Some((kind, path)) = least else { return Err(EnsembleError::Wrong("a server has no files".into())) };
+        let least = files
+            .iter()
+            .min_by_key(|(kind, _)| done.get(&(kind.clone(), loss, when)).copied().unwrap_or(0));
+        let Some((kind, path)) = least else {
+            return Err(EnsembleError::Wrong("a server has no files".into()));
+        };
         lose(path, loss, &mut rng)?;
         *done.entry((kind.clone(), loss, when)).or_default() += 1;
         if when == When::Running {
@@ -67,8 +97,13 @@ fn lose_all(ensemble: &mut Ensemble, victims: u8, time: Duration, seed: u64) -> 
         }
         let began = Instant::now();
         ensemble.member(id).start()?;
-        let what = format!("server {id} serves again; {} was {loss:?} ({when:?})", path.display());
-        ensemble.until(&what, |ensemble| ensemble.members[usize::from(id) - 1].role().is_some())?;
+        let what = format!(
+            "server {id} serves again; {} was {loss:?} ({when:?})",
+            path.display()
+        );
+        ensemble.until(&what, |ensemble| {
+            ensemble.members[usize::from(id) - 1].role().is_some()
+        })?;
         longest = longest.max(began.elapsed());
         ensemble.wait_serving()?;
         load.wait(WRITES_BETWEEN)?;
@@ -76,9 +111,20 @@ fn lose_all(ensemble: &mut Ensemble, victims: u8, time: Duration, seed: u64) -> 
     let outcome = load.finish()?;
     ensemble.wait_level()?;
     let tree = outcome.check(ensemble)?;
-    let healed: usize = ensemble.members.iter().map(|member| member.times_said("is no longer degraded")).sum();
-    if let Some(member) = ensemble.members.iter().find(|m| m.data_dir().join("version-2/wounded").exists()) {
-        return Err(EnsembleError::Wrong(format!("{} serves, and is still marked as wounded", member.name())));
+    let healed: usize = ensemble
+        .members
+        .iter()
+        .map(|member| member.times_said("is no longer degraded"))
+        .sum();
+    if let Some(member) = ensemble
+        .members
+        .iter()
+        .find(|m| m.data_dir().join("version-2/wounded").exists())
+    {
+        return Err(EnsembleError::Wrong(format!(
+            "{} serves, and is still marked as wounded",
+            member.name()
+        )));
     }
     Ok(format!(
         "{rounds} losses, {} kinds of them, {healed} healed by the others, the longest start took {:.1} s; {} nodes alike at all; {}",
@@ -92,17 +138,32 @@ fn lose_all(ensemble: &mut Ensemble, victims: u8, time: Duration, seed: u64) -> 
 /// Every file that recovery may need, with its kind. The newest log and snapshot count as kinds of their own.
 fn files_of(dir: &Path) -> Result<Vec<(String, PathBuf)>, EnsembleError> {
     let entries = fs::read_dir(dir).map_err(io("list", dir))?;
-    let mut names: Vec<String> =
-        entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
-    let hex = |name: &str| name.split_once('.').and_then(|(_, hex)| i64::from_str_radix(hex, 16).ok());
-    names.retain(|name| !name.ends_with(".tmp") && !name.starts_with('.') && dir.join(name).is_file());
+    let mut names: Vec<String> = entries
+        .flatten()
+        .map(|entry| entry.file_name().to_string_lossy().into_owned())
+        .collect();
+    let hex = |name: &str| {
+        name.split_once('.')
+            .and_then(|(_, hex)| i64::from_str_radix(hex, 16).ok())
+    };
+    names.retain(|name| {
+        !name.ends_with(".tmp") && !name.starts_with('.') && dir.join(name).is_file()
+    });
     names.sort_by_key(|name| (name.split('.').next().map(str::to_owned), hex(name)));
     let kind_of = |at: usize| {
         let kind = names[at].split('.').next().unwrap_or_default().to_owned();
-        let is_last = names.get(at + 1).is_none_or(|next| !next.starts_with(&format!("{kind}.")));
-        if hex(&names[at]).is_some() && is_last { format!("newest {kind}") } else { kind }
+        let is_last = names
+            .get(at + 1)
+            .is_none_or(|next| !next.starts_with(&format!("{kind}.")));
+        if hex(&names[at]).is_some() && is_last {
+            format!("newest {kind}")
+        } else {
+            kind
+        }
     };
-    Ok((0..names.len()).map(|at| (kind_of(at), dir.join(&names[at]))).collect())
+    Ok((0..names.len())
+        .map(|at| (kind_of(at), dir.join(&names[at])))
+        .collect())
 }
 
 fn lose(path: &Path, loss: Loss, rng: &mut Rng) -> Result<(), EnsembleError> {
@@ -110,15 +171,24 @@ fn lose(path: &Path, loss: Loss, rng: &mut Rng) -> Result<(), EnsembleError> {
         return Ok(fs::remove_file(path).map_err(io("remove", path))?);
     }
     let mut bytes = fs::read(path).map_err(io("read", path))?;
-    let written = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    let written = bytes
+        .iter()
+        .rposition(|byte| *byte != 0)
+        .map_or(0, |last| last + 1);
     if written == 0 {
         return Ok(());
     }
     let at = rng.below(written);
     let end = (at + 1 + rng.below(40)).min(written);
-    bytes[at..end].iter_mut().for_each(|byte| *byte ^= 1 << rng.below(8));
+    bytes[at..end]
+        .iter_mut()
+        .for_each(|byte| *byte ^= 1 << rng.below(8));
     // Write in place, so that a server with the file open sees the damage.
-    let file = fs::File::options().write(true).open(path).map_err(io("open", path))?;
-    std::os::unix::fs::FileExt::write_all_at(&file, &bytes[at..end], at as u64).map_err(io("write", path))?;
+    let file = fs::File::options()
+        .write(true)
+        .open(path)
+        .map_err(io("open", path))?;
+    std::os::unix::fs::FileExt::write_all_at(&file, &bytes[at..end], at as u64)
+        .map_err(io("write", path))?;
     Ok(())
 }

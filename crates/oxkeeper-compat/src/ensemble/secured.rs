@@ -21,23 +21,40 @@ pub fn run(
     seed: u64,
     step: &mut dyn FnMut(&str),
 ) -> Result<String, EnsembleError> {
-    let members = [pair, pair, solo].map(|kind| (kind.clone(), false)).to_vec();
+    let members = [pair, pair, solo]
+        .map(|kind| (kind.clone(), false))
+        .to_vec();
     let mut ensemble = Ensemble::start(&Layout::of(members))?;
     let result = secure(&mut ensemble, seed, step);
     ensemble.explained(result)
 }
 
-fn secure(ensemble: &mut Ensemble, seed: u64, step: &mut dyn FnMut(&str)) -> Result<String, EnsembleError> {
+fn secure(
+    ensemble: &mut Ensemble,
+    seed: u64,
+    step: &mut dyn FnMut(&str),
+) -> Result<String, EnsembleError> {
     let load = Load::start(ensemble, seed, Some(400));
     load.wait(WRITES_BETWEEN)?;
     for (lines, what) in [
         (&["portUnification=true"][..], "understands TLS"),
         (&["portUnification=true", "sslQuorum=true"], "speaks TLS"),
         // This round also leaves ZooKeeper's FIPS mode, and syncs each restarted member by snapshot.
-        (&["sslQuorum=true", "fips-mode=false", "forceSnapshotSync=true"], "takes nothing else"),
+        (
+            &[
+                "sslQuorum=true",
+                "fips-mode=false",
+                "forceSnapshotSync=true",
+            ],
+            "takes nothing else",
+        ),
     ] {
         let started = Instant::now();
-        ensemble.layout.extra = [stores("ssl.quorum."), lines.iter().map(ToString::to_string).collect()].concat();
+        ensemble.layout.extra = [
+            stores("ssl.quorum."),
+            lines.iter().map(ToString::to_string).collect(),
+        ]
+        .concat();
         for id in [1, 2, 3] {
             ensemble.member(id).stop().map_err(EnsembleError::Wrong)?;
             ensemble.write_conf(&ensemble.members[usize::from(id) - 1])?;
@@ -45,7 +62,10 @@ fn secure(ensemble: &mut Ensemble, seed: u64, step: &mut dyn FnMut(&str)) -> Res
             ensemble.wait_serving()?;
             load.wait(WRITES_BETWEEN)?;
         }
-        step(&format!("every member {what} ({:.1} s)", started.elapsed().as_secs_f32()));
+        step(&format!(
+            "every member {what} ({:.1} s)",
+            started.elapsed().as_secs_f32()
+        ));
     }
     let outcome = load.finish()?;
     let tree = outcome.check(ensemble)?;
@@ -53,7 +73,11 @@ fn secure(ensemble: &mut Ensemble, seed: u64, step: &mut dyn FnMut(&str)) -> Res
         check_tls_identity(ensemble, id)?;
     }
     step("ZooKeeper's shell is known by its certificate at every member");
-    Ok(format!("{} nodes alike at all three; {}", tree.len(), outcome.summary()))
+    Ok(format!(
+        "{} nodes alike at all three; {}",
+        tree.len(),
+        outcome.summary()
+    ))
 }
 
 /// All members share one key and one CA.
@@ -61,7 +85,10 @@ fn stores(prefix: &str) -> Vec<String> {
     let dir = workspace_root().join(STORES);
     let of = |store: &str, file: &str| {
         let path = dir.join(file);
-        [format!("{prefix}{store}.location={}", path.display()), format!("{prefix}{store}.password=secret")]
+        [
+            format!("{prefix}{store}.location={}", path.display()),
+            format!("{prefix}{store}.password=secret"),
+        ]
     };
     [of("keyStore", "member.p12"), of("trustStore", "trust.p12")].concat()
 }
@@ -79,13 +106,17 @@ fn check_tls_identity(ensemble: &mut Ensemble, id: u8) -> Result<(), EnsembleErr
             "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory".into(),
         ],
     ];
-    let wrong = |error: std::io::Error| EnsembleError::Wrong(format!("{}: {error}", conf.display()));
+    let wrong =
+        |error: std::io::Error| EnsembleError::Wrong(format!("{}: {error}", conf.display()));
     let text = fs::read_to_string(&conf).map_err(wrong)?;
     fs::write(&conf, format!("{text}{}\n", lines.concat().join("\n"))).map_err(wrong)?;
     ensemble.member(id).stop().map_err(EnsembleError::Wrong)?;
     ensemble.member(id).start()?;
     ensemble.wait_serving()?;
-    let flags: Vec<String> = stores("zookeeper.ssl.").iter().map(|line| format!("-D{line}")).collect();
+    let flags: Vec<String> = stores("zookeeper.ssl.")
+        .iter()
+        .map(|line| format!("-D{line}"))
+        .collect();
     let output = Command::new(workspace_root().join("tests/reference/zookeeper"))
         .args(["3.9.6", "--cli", "-server", &format!("localhost:{port}"), "whoami"])
         .env(
@@ -102,7 +133,9 @@ fn check_tls_identity(ensemble: &mut Ensemble, id: u8) -> Result<(), EnsembleErr
     if !stdout.contains(SUBJECT) {
         let name = ensemble.member(id).name();
         let errors = String::from_utf8_lossy(&output.stderr);
-        return Err(EnsembleError::Wrong(format!("{name} does not know the shell as {SUBJECT}:\n{stdout}\n{errors}")));
+        return Err(EnsembleError::Wrong(format!(
+            "{name} does not know the shell as {SUBJECT}:\n{stdout}\n{errors}"
+        )));
     }
     Ok(())
 }

@@ -5,8 +5,12 @@ use super::{Ensemble, EnsembleError, PATIENCE, during};
 use crate::ensemble::Member;
 use crate::servers::ServerKind;
 use oxkeeper_client::blocking::{Client, Options};
-use oxkeeper_client::{Acl, ClientError, CreateMode, ErrorCode, Event, EventType, Id, MultiOp, OpCode, Perms, call};
-use oxkeeper_proto::client::{CheckVersionRequest, CreateRequest, DeleteRequest, SetDataRequest, SetWatches2Request};
+use oxkeeper_client::{
+    Acl, ClientError, CreateMode, ErrorCode, Event, EventType, Id, MultiOp, OpCode, Perms, call,
+};
+use oxkeeper_proto::client::{
+    CheckVersionRequest, CreateRequest, DeleteRequest, SetDataRequest, SetWatches2Request,
+};
 use oxkeeper_types::acl::open_acl;
 use std::time::Instant;
 
@@ -24,15 +28,25 @@ const MODES: [CreateMode; 7] = [
 
 /// Checks all ordered pairs of running members, and returns their number.
 pub fn tour(ensemble: &Ensemble) -> Result<usize, EnsembleError> {
-    let running: Vec<&Member> = ensemble.members.iter().filter(|member| member.is_running()).collect();
+    let running: Vec<&Member> = ensemble
+        .members
+        .iter()
+        .filter(|member| member.is_running())
+        .collect();
     let first = connect(running[0])?;
-    first.create(TOP, b"", CreateMode::Persistent).map_err(during("creating /tour"))?;
+    first
+        .create(TOP, b"", CreateMode::Persistent)
+        .map_err(during("creating /tour"))?;
     let mut pairs = 0;
     for writer in &running {
         for reader in &running {
             let pair = Pair::open(writer, reader)?;
             pair.go().map_err(|why| {
-                EnsembleError::Wrong(format!("written at {}, seen at {}: {why}", writer.name(), reader.name()))
+                EnsembleError::Wrong(format!(
+                    "written at {}, seen at {}: {why}",
+                    writer.name(),
+                    reader.name()
+                ))
             })?;
             pairs += 1;
         }
@@ -79,16 +93,28 @@ fn catch_up(client: &Client, member: &Member) -> Checked {
     done("sync", client.sync("/"))?;
     if matches!(member.kind, ServerKind::Java { .. }) {
         let nothing = format!("{TOP}/nothing");
-        refused("a delete of nothing", client.delete(&nothing, -1), ErrorCode::NoNode)?;
+        refused(
+            "a delete of nothing",
+            client.delete(&nothing, -1),
+            ErrorCode::NoNode,
+        )?;
     }
     Ok(())
 }
 
 fn same<T: PartialEq + std::fmt::Debug>(what: &str, got: T, expected: T) -> Checked {
-    if got == expected { Ok(()) } else { Err(format!("{what}: got {got:?}, expected {expected:?}")) }
+    if got == expected {
+        Ok(())
+    } else {
+        Err(format!("{what}: got {got:?}, expected {expected:?}"))
+    }
 }
 
-fn refused<T: std::fmt::Debug>(what: &str, result: Result<T, ClientError>, code: ErrorCode) -> Checked {
+fn refused<T: std::fmt::Debug>(
+    what: &str,
+    result: Result<T, ClientError>,
+    code: ErrorCode,
+) -> Checked {
     match result {
         Err(e) if e.is(code) => Ok(()),
         other => Err(format!("{what}: got {other:?}, expected {code:?}")),
@@ -99,20 +125,37 @@ fn event(client: &Client, kind: EventType, path: &str) -> Checked {
     let deadline = Instant::now() + PATIENCE;
     while let Some(event) = client.next_event(deadline.saturating_duration_since(Instant::now())) {
         if let Event::Watch(watch) = event {
-            return same("the next event", (watch.kind, watch.path), (kind, path.to_string()));
+            return same(
+                "the next event",
+                (watch.kind, watch.path),
+                (kind, path.to_string()),
+            );
         }
     }
-    Err(format!("no event {kind:?} {path} within {} s", PATIENCE.as_secs()))
+    Err(format!(
+        "no event {kind:?} {path} within {} s",
+        PATIENCE.as_secs()
+    ))
 }
 
 impl<'a> Pair<'a> {
     fn open(writer_at: &'a Member, reader_at: &'a Member) -> Result<Pair<'a>, EnsembleError> {
         let base = format!("{TOP}/{}-{}", writer_at.id, reader_at.id);
-        Ok(Pair { writer: connect(writer_at)?, reader: connect(reader_at)?, reader_at, writer_at, base })
+        Ok(Pair {
+            writer: connect(writer_at)?,
+            reader: connect(reader_at)?,
+            reader_at,
+            writer_at,
+            base,
+        })
     }
 
     fn go(self) -> Checked {
-        done("create the base", self.writer.create(&self.base, b"base", CreateMode::Persistent))?;
+        done(
+            "create the base",
+            self.writer
+                .create(&self.base, b"base", CreateMode::Persistent),
+        )?;
         self.creates()?;
         self.changes()?;
         self.multi()?;
@@ -136,15 +179,23 @@ impl<'a> Pair<'a> {
 
     fn creates(&self) -> Checked {
         for (n, mode) in MODES.into_iter().enumerate() {
-            let (path, data) = (self.path(&format!("{mode:?}")), format!("{mode:?}").into_bytes());
+            let (path, data) = (
+                self.path(&format!("{mode:?}")),
+                format!("{mode:?}").into_bytes(),
+            );
             let acl = open_acl();
             let made = if mode.is_ttl() {
-                self.writer.create_ttl(&path, Some(&data), &acl, mode, TTL_MS)
+                self.writer
+                    .create_ttl(&path, Some(&data), &acl, mode, TTL_MS)
             } else {
                 self.writer.create_with(&path, Some(&data), &acl, mode)
             };
             let (made, stat) = done(&format!("create {mode:?}"), made)?;
-            let number = if mode.is_sequential() { format!("{n:010}") } else { String::new() };
+            let number = if mode.is_sequential() {
+                format!("{n:010}")
+            } else {
+                String::new()
+            };
             same("the path", &made, &format!("{path}{number}"))?;
             self.seen(&made, &data, stat)?;
         }
@@ -154,17 +205,27 @@ impl<'a> Pair<'a> {
 
     fn changes(&self) -> Checked {
         let path = self.path("changed");
-        done("create", self.writer.create(&path, b"one", CreateMode::Persistent))?;
+        done(
+            "create",
+            self.writer.create(&path, b"one", CreateMode::Persistent),
+        )?;
         let stat = done("set", self.writer.set(&path, b"two", 0))?;
         self.seen(&path, b"two", stat)?;
-        let acl = vec![Acl::new(Perms::ALL, Id::anyone()), Acl::new(Perms::READ, Id::new("ip", "127.0.0.1"))];
+        let acl = vec![
+            Acl::new(Perms::ALL, Id::anyone()),
+            Acl::new(Perms::READ, Id::new("ip", "127.0.0.1")),
+        ];
         let stat = done("set the ACL", self.writer.set_acl(&path, &acl, 0))?;
         self.seen(&path, b"two", stat)?;
         let (got, _) = done("read the ACL", self.reader.get_acl(&path))?;
         same("the ACL", got, acl)?;
         done("delete", self.writer.delete(&path, 1))?;
         catch_up(&self.reader, self.reader_at)?;
-        same("the deleted node", done("exists", self.reader.exists(&path, false))?, None)
+        same(
+            "the deleted node",
+            done("exists", self.reader.exists(&path, false))?,
+            None,
+        )
     }
 
     fn multi(&self) -> Checked {
@@ -172,44 +233,110 @@ impl<'a> Pair<'a> {
         let create = |path: &str| MultiOp::Create {
             // ZooKeeper 3.8.0 cannot apply create2 in a multi.
             op: OpCode::Create,
-            request: CreateRequest { path: path.to_string().into(), data: Some(b"m"), acl: Some(open_acl()), flags: 0 },
+            request: CreateRequest {
+                path: path.to_string().into(),
+                data: Some(b"m"),
+                acl: Some(open_acl()),
+                flags: 0,
+            },
         };
-        let check =
-            |path: &str, version: i32| MultiOp::Check(CheckVersionRequest { path: path.to_string().into(), version });
-        let set = SetDataRequest { path: a.as_str().into(), data: Some(b"n"), version: 0 };
-        let delete = DeleteRequest { path: b.as_str().into(), version: 0 };
-        let ops = [create(&a), create(&b), check(&a, 0), MultiOp::SetData(set), MultiOp::Delete(delete)];
+        let check = |path: &str, version: i32| {
+            MultiOp::Check(CheckVersionRequest {
+                path: path.to_string().into(),
+                version,
+            })
+        };
+        let set = SetDataRequest {
+            path: a.as_str().into(),
+            data: Some(b"n"),
+            version: 0,
+        };
+        let delete = DeleteRequest {
+            path: b.as_str().into(),
+            version: 0,
+        };
+        let ops = [
+            create(&a),
+            create(&b),
+            check(&a, 0),
+            MultiOp::SetData(set),
+            MultiOp::Delete(delete),
+        ];
         let results = done("multi", self.writer.multi(&ops))?;
         same("the multi", call::multi_failure(&results), None)?;
         catch_up(&self.reader, self.reader_at)?;
         let (data, stat) = done("read", self.reader.get(&a, false))?;
-        same("data and version", (data.as_deref(), stat.version), (Some(&b"n"[..]), 1))?;
-        same("what the multi deleted", done("exists", self.reader.exists(&b, false))?, None)?;
+        same(
+            "data and version",
+            (data.as_deref(), stat.version),
+            (Some(&b"n"[..]), 1),
+        )?;
+        same(
+            "what the multi deleted",
+            done("exists", self.reader.exists(&b, false))?,
+            None,
+        )?;
 
         let results = done("multi", self.writer.multi(&[create(&b), check(&a, 7)]))?;
-        same("the refused multi", call::multi_failure(&results), Some((1, ErrorCode::BadVersion)))?;
+        same(
+            "the refused multi",
+            call::multi_failure(&results),
+            Some((1, ErrorCode::BadVersion)),
+        )?;
         catch_up(&self.reader, self.reader_at)?;
-        same("what the refused multi created", done("exists", self.reader.exists(&b, false))?, None)
+        same(
+            "what the refused multi created",
+            done("exists", self.reader.exists(&b, false))?,
+            None,
+        )
     }
 
     fn refusals(&self) -> Checked {
         let (path, missing) = (self.path("multi-a"), self.path("missing"));
         let node = |path: &str| self.writer.create(path, b"", CreateMode::Persistent);
         refused("a second create", node(&path), ErrorCode::NodeExists)?;
-        refused("a create without a parent", node(&format!("{missing}/x")), ErrorCode::NoNode)?;
+        refused(
+            "a create without a parent",
+            node(&format!("{missing}/x")),
+            ErrorCode::NoNode,
+        )?;
         let below_ephemeral = self.path("Ephemeral/x");
-        refused("a child of an ephemeral node", node(&below_ephemeral), ErrorCode::NoChildrenForEphemerals)?;
-        refused("a set of another version", self.writer.set(&path, b"", 9), ErrorCode::BadVersion)?;
-        refused("a delete of another version", self.writer.delete(&path, 9), ErrorCode::BadVersion)?;
-        refused("a delete of nothing", self.writer.delete(&missing, -1), ErrorCode::NoNode)?;
-        refused("a delete of a parent", self.writer.delete(&self.base, -1), ErrorCode::NotEmpty)
+        refused(
+            "a child of an ephemeral node",
+            node(&below_ephemeral),
+            ErrorCode::NoChildrenForEphemerals,
+        )?;
+        refused(
+            "a set of another version",
+            self.writer.set(&path, b"", 9),
+            ErrorCode::BadVersion,
+        )?;
+        refused(
+            "a delete of another version",
+            self.writer.delete(&path, 9),
+            ErrorCode::BadVersion,
+        )?;
+        refused(
+            "a delete of nothing",
+            self.writer.delete(&missing, -1),
+            ErrorCode::NoNode,
+        )?;
+        refused(
+            "a delete of a parent",
+            self.writer.delete(&self.base, -1),
+            ErrorCode::NotEmpty,
+        )
     }
 
     fn watches(&self) -> Checked {
         let path = self.path("watched");
         let (reader, writer) = (&self.reader, &self.writer);
         catch_up(reader, self.reader_at)?;
-        same("before its creation", done("exists", reader.exists(&path, true))?, None)?;
+        same(
+            "before its creation",
+            done("exists", reader.exists(&path, true))?,
+            None,
+        )?;
         done("watch children", reader.children(&self.base, true))?;
         done("create", writer.create(&path, b"0", CreateMode::Persistent))?;
         event(reader, EventType::NodeCreated, &path)?;
@@ -231,7 +358,10 @@ impl<'a> Pair<'a> {
     fn moved_session(&self) -> Checked {
         let (own, watched) = (self.path("own"), self.path("multi-a"));
         let server = |member: &Member| member.address.to_string();
-        let before = done("connect", Client::connect(&server(self.writer_at), options()))?;
+        let before = done(
+            "connect",
+            Client::connect(&server(self.writer_at), options()),
+        )?;
         done("create", before.create(&own, b"", CreateMode::Ephemeral))?;
         done("watch", before.get(&watched, true))?;
         let resume = Some((before.session(), before.password()));
@@ -239,7 +369,13 @@ impl<'a> Pair<'a> {
         drop(before);
         done("set", self.writer.set(&watched, b"meanwhile", -1))?;
         catch_up(&self.reader, self.reader_at)?;
-        let after = Client::connect(&server(self.reader_at), Options { resume, ..options() });
+        let after = Client::connect(
+            &server(self.reader_at),
+            Options {
+                resume,
+                ..options()
+            },
+        );
         let after = done("take the session along", after)?;
         same("the session", after.session(), session)?;
         let request = SetWatches2Request {
@@ -252,10 +388,18 @@ impl<'a> Pair<'a> {
         };
         done("set watches", after.set_watches(&request))?;
         event(&after, EventType::NodeDataChanged, &watched)?;
-        same("its nodes", done("list", after.ephemerals("/"))?, vec![own.clone()])?;
+        same(
+            "its nodes",
+            done("list", after.ephemerals("/"))?,
+            vec![own.clone()],
+        )?;
         done("close", after.close())?;
         catch_up(&self.writer, self.writer_at)?;
-        same("its node after the close", done("exists", self.writer.exists(&own, false))?, None)
+        same(
+            "its node after the close",
+            done("exists", self.writer.exists(&own, false))?,
+            None,
+        )
     }
 
     fn clean(self) -> Checked {

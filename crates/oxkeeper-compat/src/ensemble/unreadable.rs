@@ -40,8 +40,17 @@ pub fn run(
 ) -> Result<String, EnsembleError> {
     let voter = |kind: &ServerKind| (kind.clone(), false);
     let members = vec![voter(ours), voter(ours), voter(java), (ours.clone(), true)];
-    let ensemble = Ensemble::prepare(&Layout { sync_limit: SYNC_LIMIT, ..Layout::of(members) })?;
-    let mut run = Run { ensemble, rng: Rng::new(seed), sent: 0, acknowledged: BTreeSet::new(), refused: 0 };
+    let ensemble = Ensemble::prepare(&Layout {
+        sync_limit: SYNC_LIMIT,
+        ..Layout::of(members)
+    })?;
+    let mut run = Run {
+        ensemble,
+        rng: Rng::new(seed),
+        sent: 0,
+        acknowledged: BTreeSet::new(),
+        refused: 0,
+    };
     let result = run.legs(step);
     run.ensemble.explained(result)
 }
@@ -63,12 +72,17 @@ impl Run {
         self.ensemble.expect_leader(JAVA)?;
         self.ensemble.start_all()?;
         let client = self.client(JAVA)?;
-        client.create(TOP, b"", CreateMode::Persistent).map_err(during("creating a node"))?;
+        client
+            .create(TOP, b"", CreateMode::Persistent)
+            .map_err(during("creating a node"))?;
 
         self.alone(&client)?;
         drop(client);
         let leader = self.restart_java()?;
-        step(&format!("{} was sent one alone and restarted; everybody serves, {leader} leads", self.name(JAVA)));
+        step(&format!(
+            "{} was sent one alone and restarted; everybody serves, {leader} leads",
+            self.name(JAVA)
+        ));
 
         self.java_leads()?;
         let unanswered = self.pipelined(RESPONSE_TIMEOUT)?;
@@ -90,7 +104,10 @@ impl Run {
 
         let leader = self.ensemble.some_leader()?;
         if leader == JAVA {
-            return Err(EnsembleError::Wrong(format!("nobody of ours leads\n{}", self.ensemble.state())));
+            return Err(EnsembleError::Wrong(format!(
+                "nobody of ours leads\n{}",
+                self.ensemble.state()
+            )));
         }
         let skipped = self.skip_counts();
         let unanswered = self.pipelined(PATIENCE)?;
@@ -102,8 +119,16 @@ impl Run {
             )));
         }
         self.agree()?;
-        step(&format!("{} leads on through such pipelines, and all is answered", self.name(leader)));
-        Ok(format!("{} of {} good writes acknowledged, {} refused", self.acknowledged.len(), self.sent, self.refused))
+        step(&format!(
+            "{} leads on through such pipelines, and all is answered",
+            self.name(leader)
+        ));
+        Ok(format!(
+            "{} of {} good writes acknowledged, {} refused",
+            self.acknowledged.len(),
+            self.sent,
+            self.refused
+        ))
     }
 
     fn name(&mut self, id: u8) -> String {
@@ -111,8 +136,13 @@ impl Run {
     }
     /// How many such writes each Oxkeeper member has skipped.
     fn skip_counts(&self) -> Vec<usize> {
-        let ours = self.ensemble.members.iter().filter(|member| !member.kind.is_java());
-        ours.map(|member| member.times_said(SKIPPED_MESSAGE)).collect()
+        let ours = self
+            .ensemble
+            .members
+            .iter()
+            .filter(|member| !member.kind.is_java());
+        ours.map(|member| member.times_said(SKIPPED_MESSAGE))
+            .collect()
     }
 
     fn client(&self, id: u8) -> Result<Client, EnsembleError> {
@@ -155,7 +185,13 @@ impl Run {
         let unanswered = self.await_responses(vec![good], Vec::new(), PATIENCE);
         let bad = self.send_unreadable(client)?;
         let started = Instant::now();
-        while unanswered > 0 || self.skip_counts().iter().take(OURS.len()).any(|skipped| *skipped == 0) {
+        while unanswered > 0
+            || self
+                .skip_counts()
+                .iter()
+                .take(OURS.len())
+                .any(|skipped| *skipped == 0)
+        {
             if unanswered > 0 || started.elapsed() > PATIENCE {
                 let skipped = self.skip_counts();
                 return Err(EnsembleError::Wrong(format!(
@@ -170,9 +206,16 @@ impl Run {
 
     /// Pipelines valid and malformed writes through each server. Returns how many lacked the expected response.
     fn pipelined(&mut self, patience: Duration) -> Result<usize, EnsembleError> {
-        let running = self.ensemble.members.iter().filter(|member| member.is_running());
+        let running = self
+            .ensemble
+            .members
+            .iter()
+            .filter(|member| member.is_running());
         let ids: Vec<u8> = running.map(|member| member.id).collect();
-        let clients = ids.iter().map(|id| self.client(*id)).collect::<Result<Vec<Client>, _>>()?;
+        let clients = ids
+            .iter()
+            .map(|id| self.client(*id))
+            .collect::<Result<Vec<Client>, _>>()?;
         let (mut good, mut bad) = (Vec::new(), Vec::new());
         for _ in 0..WRITES {
             for client in &clients {
@@ -189,7 +232,12 @@ impl Run {
         self.sent += 1;
         let path = format!("{TOP}/n-{}", self.sent);
         let create = call::create(&path, Some(b"good"), &open_acl(), CreateMode::Persistent);
-        Ok((path, client.send(create).map_err(during("sending a good write"))?))
+        Ok((
+            path,
+            client
+                .send(create)
+                .map_err(during("sending a good write"))?,
+        ))
     }
 
     /// Sends a setData, createTTL, create or delete that lacks its last one to four bytes.
@@ -203,7 +251,9 @@ impl Run {
         };
         let cut = call.request.body.len() - 1 - self.rng.below(4);
         call.request.body.truncate(cut);
-        client.send(call).map_err(during("sending what cannot be read"))
+        client
+            .send(call)
+            .map_err(during("sending what cannot be read"))
     }
 
     /// Waits for the responses. Returns how many were missing or unexpected.
@@ -234,12 +284,19 @@ impl Run {
     /// Waits until every running member accepts sessions and writes.
     fn everybody_serves(&mut self) -> Result<(), EnsembleError> {
         let deadline = Instant::now() + PATIENCE;
-        let running = self.ensemble.members.iter().filter(|member| member.is_running());
+        let running = self
+            .ensemble
+            .members
+            .iter()
+            .filter(|member| member.is_running());
         for id in running.map(|member| member.id).collect::<Vec<u8>>() {
             while !self.takes_a_write(id) {
                 if Instant::now() > deadline {
                     let what = format!("{} takes a write", self.name(id));
-                    return Err(EnsembleError::Late { what, state: self.ensemble.state() });
+                    return Err(EnsembleError::Late {
+                        what,
+                        state: self.ensemble.state(),
+                    });
                 }
             }
         }
@@ -249,11 +306,19 @@ impl Run {
     fn takes_a_write(&mut self, id: u8) -> bool {
         let member = &self.ensemble.members[usize::from(id) - 1];
         let patience = Duration::from_secs(2);
-        let options = Options { connect_timeout: patience, call_timeout: patience, ..Options::default() };
+        let options = Options {
+            connect_timeout: patience,
+            call_timeout: patience,
+            ..Options::default()
+        };
         self.sent += 1;
         let path = format!("{TOP}/n-{}", self.sent);
-        let Ok(client) = Client::connect(&member.address.to_string(), options) else { return false };
-        let taken = client.create(&path, b"good", CreateMode::Persistent).is_ok();
+        let Ok(client) = Client::connect(&member.address.to_string(), options) else {
+            return false;
+        };
+        let taken = client
+            .create(&path, b"good", CreateMode::Persistent)
+            .is_ok();
         self.acknowledged.extend(taken.then_some(path));
         taken
     }
@@ -261,8 +326,14 @@ impl Run {
     /// Checks that all trees are equal and hold every acknowledged write.
     fn agree(&self) -> Result<(), EnsembleError> {
         let tree: dump::Tree = agree(&self.ensemble)?;
-        match self.acknowledged.iter().find(|path| !tree.contains_key(*path)) {
-            Some(path) => Err(EnsembleError::Wrong(format!("{path} was acknowledged and is not there"))),
+        match self
+            .acknowledged
+            .iter()
+            .find(|path| !tree.contains_key(*path))
+        {
+            Some(path) => Err(EnsembleError::Wrong(format!(
+                "{path} was acknowledged and is not there"
+            ))),
             None => Ok(()),
         }
     }

@@ -34,8 +34,13 @@ struct Placed {
 pub fn check(history: &[Operation], last: &Final) -> Vec<Violation> {
     let mut found = Found::default();
     let keys = last.nodes.len();
-    let written: HashMap<Value, &Operation> = history.iter().filter_map(|op| Some((value_of(&op.call)?, op))).collect();
-    let per_key: Vec<Vec<Placed>> = (0..keys).map(|key| place(history, key, last, &written, &mut found)).collect();
+    let written: HashMap<Value, &Operation> = history
+        .iter()
+        .filter_map(|op| Some((value_of(&op.call)?, op)))
+        .collect();
+    let per_key: Vec<Vec<Placed>> = (0..keys)
+        .map(|key| place(history, key, last, &written, &mut found))
+        .collect();
     for (key, writes) in per_key.iter().enumerate() {
         versions_follow_the_order(key, writes, history, &mut found);
         refusals_are_justified(key, writes, history, &mut found);
@@ -81,53 +86,105 @@ fn place(
 ) -> Vec<Placed> {
     let mut by_zxid: BTreeMap<i64, Placed> = BTreeMap::new();
     for op in history {
-        let (Call::Write { key: k, value, .. }, Answer::Written { zxid, version }) = (op.call, op.answer) else {
+        let (Call::Write { key: k, value, .. }, Answer::Written { zxid, version }) =
+            (op.call, op.answer)
+        else {
             continue;
         };
         if k != key {
             continue;
         }
-        let placed = Placed { zxid, version, value, start: op.start, end: Some(op.end) };
+        let placed = Placed {
+            zxid,
+            version,
+            value,
+            start: op.start,
+            end: Some(op.end),
+        };
         if let Some(other) = by_zxid.insert(zxid, placed) {
-            found.add("one write has one zxid", format!("{op:?} and value {} have the same", other.value));
+            found.add(
+                "one write has one zxid",
+                format!("{op:?} and value {} have the same", other.value),
+            );
         }
     }
     let seen = history.iter().filter_map(|op| match (op.call, op.answer) {
-        (Call::Read { key: k, .. }, Answer::Value { value, version, mzxid, .. }) if k == key => {
-            Some((value, version, mzxid, op.end))
-        }
+        (
+            Call::Read { key: k, .. },
+            Answer::Value {
+                value,
+                version,
+                mzxid,
+                ..
+            },
+        ) if k == key => Some((value, version, mzxid, op.end)),
         _ => None,
     });
-    for (value, version, mzxid, end) in seen.chain([last.nodes[key]].map(|(v, n, z)| (v, n, z, Moment::MAX))) {
+    for (value, version, mzxid, end) in
+        seen.chain([last.nodes[key]].map(|(v, n, z)| (v, n, z, Moment::MAX)))
+    {
         let what = format!("key {key}, value {value}, version {version}, mzxid {mzxid:#x}");
         if let Some(placed) = by_zxid.get(&mzxid) {
             if (placed.value, placed.version) != (value, version) {
-                found.add("reads see what was written", format!("{what}; that write was {placed:?}"));
+                found.add(
+                    "reads see what was written",
+                    format!("{what}; that write was {placed:?}"),
+                );
             }
             continue;
         }
         if value == FIRST_VALUE {
-            let first = Placed { zxid: mzxid, version, value, start: 0, end: Some(0) };
+            let first = Placed {
+                zxid: mzxid,
+                version,
+                value,
+                start: 0,
+                end: Some(0),
+            };
             by_zxid.insert(mzxid, first);
             continue;
         }
         match written.get(&value) {
             Some(op) if op.answer == Answer::Unknown && op.start < end => {
-                by_zxid.insert(mzxid, Placed { zxid: mzxid, version, value, start: op.start, end: None });
+                by_zxid.insert(
+                    mzxid,
+                    Placed {
+                        zxid: mzxid,
+                        version,
+                        value,
+                        start: op.start,
+                        end: None,
+                    },
+                );
             }
-            Some(op) => found.add("reads see what was written", format!("{what}; that write was {op:?}")),
-            None => found.add("reads see what was written", format!("{what}: nobody wrote that")),
+            Some(op) => found.add(
+                "reads see what was written",
+                format!("{what}; that write was {op:?}"),
+            ),
+            None => found.add(
+                "reads see what was written",
+                format!("{what}: nobody wrote that"),
+            ),
         }
     }
     by_zxid.into_values().collect()
 }
 
 /// Each set increments the version, so versions can be skipped only as often as there are unobserved writes.
-fn versions_follow_the_order(key: Key, writes: &[Placed], history: &[Operation], found: &mut Found) {
+fn versions_follow_the_order(
+    key: Key,
+    writes: &[Placed],
+    history: &[Operation],
+    found: &mut Found,
+) {
     let conditional: HashMap<Value, i32> = history
         .iter()
         .filter_map(|op| match op.call {
-            Call::Write { key: k, value, expected } if k == key && expected >= 0 => Some((value, expected)),
+            Call::Write {
+                key: k,
+                value,
+                expected,
+            } if k == key && expected >= 0 => Some((value, expected)),
             _ => None,
         })
         .collect();
@@ -141,17 +198,28 @@ fn versions_follow_the_order(key: Key, writes: &[Placed], history: &[Operation],
     for pair in writes.windows(2) {
         let step = pair[1].version - pair[0].version;
         if step < 1 {
-            found.add("versions follow the zxids", format!("key {key}: {:?}, then {:?}", pair[0], pair[1]));
+            found.add(
+                "versions follow the zxids",
+                format!("key {key}: {:?}, then {:?}", pair[0], pair[1]),
+            );
         }
         hidden += (step - 1).max(0);
     }
     if hidden > unseen {
-        let text = format!("key {key}: {hidden} versions that nobody asked for, {unseen} writes are without an answer");
+        let text = format!(
+            "key {key}: {hidden} versions that nobody asked for, {unseen} writes are without an answer"
+        );
         found.add("every version has its write", text);
     }
     for write in writes {
-        if conditional.get(&write.value).is_some_and(|expected| expected + 1 != write.version) {
-            found.add("a conditional write meets its version", format!("key {key}: {write:?}"));
+        if conditional
+            .get(&write.value)
+            .is_some_and(|expected| expected + 1 != write.version)
+        {
+            found.add(
+                "a conditional write meets its version",
+                format!("key {key}: {write:?}"),
+            );
         }
     }
 }
@@ -159,15 +227,30 @@ fn versions_follow_the_order(key: Key, writes: &[Placed], history: &[Operation],
 /// A write that failed its version check must have met a different version.
 fn refusals_are_justified(key: Key, writes: &[Placed], history: &[Operation], found: &mut Found) {
     for op in history {
-        let (Call::Write { key: k, expected, .. }, Answer::Refused { zxid }) = (op.call, op.answer) else { continue };
+        let (
+            Call::Write {
+                key: k, expected, ..
+            },
+            Answer::Refused { zxid },
+        ) = (op.call, op.answer)
+        else {
+            continue;
+        };
         if k != key {
             continue;
         }
         let after = writes.partition_point(|write| write.zxid < zxid);
-        let (Some(before), Some(next)) = (after.checked_sub(1).map(|n| writes[n]), writes.get(after)) else { continue };
+        let (Some(before), Some(next)) =
+            (after.checked_sub(1).map(|n| writes[n]), writes.get(after))
+        else {
+            continue;
+        };
         // If no unobserved write lies between the two, the version at that point is known.
         if next.version == before.version + 1 && before.version == expected {
-            found.add("a refused write met another version", format!("{op:?} after {before:?}"));
+            found.add(
+                "a refused write met another version",
+                format!("{op:?} after {before:?}"),
+            );
         }
     }
 }
@@ -175,11 +258,16 @@ fn refusals_are_justified(key: Key, writes: &[Placed], history: &[Operation], fo
 /// A read after a sync sees nothing older than what was acknowledged or read before the sync began.
 fn reads_see_the_latest(key: Key, writes: &[Placed], history: &[Operation], found: &mut Found) {
     // (end, zxid): from `end` on, `zxid` or later must be seen.
-    let mut floors: Vec<(Moment, i64)> = writes.iter().filter_map(|write| Some((write.end?, write.zxid))).collect();
+    let mut floors: Vec<(Moment, i64)> = writes
+        .iter()
+        .filter_map(|write| Some((write.end?, write.zxid)))
+        .collect();
     let reads: Vec<(&Operation, i64, bool)> = history
         .iter()
         .filter_map(|op| match (op.call, op.answer) {
-            (Call::Read { key: k, synced }, Answer::Value { mzxid, .. }) if k == key => Some((op, mzxid, synced)),
+            (Call::Read { key: k, synced }, Answer::Value { mzxid, .. }) if k == key => {
+                Some((op, mzxid, synced))
+            }
             _ => None,
         })
         .collect();
@@ -196,11 +284,17 @@ fn reads_see_the_latest(key: Key, writes: &[Placed], history: &[Operation], foun
     };
     for (op, mzxid, synced) in &reads {
         if *synced && *mzxid < floor_at(op.start) {
-            let text = format!("{op:?}, but {:#x} was known before it began", floor_at(op.start));
+            let text = format!(
+                "{op:?}, but {:#x} was known before it began",
+                floor_at(op.start)
+            );
             found.add("a read behind a sync is up to date", text);
         }
         let at = writes.partition_point(|write| write.zxid < *mzxid);
-        if writes.get(at).is_some_and(|write| write.zxid == *mzxid && write.start > op.end) {
+        if writes
+            .get(at)
+            .is_some_and(|write| write.zxid == *mzxid && write.start > op.end)
+        {
             found.add("no read sees the future", format!("{op:?}"));
         }
     }
@@ -212,17 +306,24 @@ fn nothing_is_lost(key: Key, writes: &[Placed], last: (Value, i32, i64), found: 
     if let Some(write) = writes.last()
         && write.zxid > mzxid
     {
-        let text = format!("key {key} ends with value {value}, version {version}, {mzxid:#x}; written was {write:?}");
+        let text = format!(
+            "key {key} ends with value {value}, version {version}, {mzxid:#x}; written was {write:?}"
+        );
         found.add("no acknowledged write is lost", text);
     }
 }
 
 /// An operation that ended before another began has the lower zxid, across all keys and additions.
 fn order_agrees_with_time(history: &[Operation], per_key: &[Vec<Placed>], found: &mut Found) {
-    let mut all: Vec<(i64, Moment, Option<Moment>)> =
-        per_key.iter().flatten().map(|w| (w.zxid, w.start, w.end)).collect();
+    let mut all: Vec<(i64, Moment, Option<Moment>)> = per_key
+        .iter()
+        .flatten()
+        .map(|w| (w.zxid, w.start, w.end))
+        .collect();
     all.extend(history.iter().filter_map(|op| match op.answer {
-        Answer::Added { zxid, .. } | Answer::Refused { zxid } => Some((zxid, op.start, Some(op.end))),
+        Answer::Added { zxid, .. } | Answer::Refused { zxid } => {
+            Some((zxid, op.start, Some(op.end)))
+        }
         _ => None,
     }));
     all.sort_unstable();
@@ -259,12 +360,23 @@ fn sessions_keep_their_order(history: &[Operation], found: &mut Found) {
         for op in ops {
             let mut rule = |ok: bool, what: &str| {
                 if !ok {
-                    found.add("a session sees its own order", format!("session {session}, {what}: {op:?}"));
+                    found.add(
+                        "a session sees its own order",
+                        format!("session {session}, {what}: {op:?}"),
+                    );
                 }
             };
             match (op.call, op.answer) {
-                (_, Answer::Written { zxid, .. } | Answer::Added { zxid, .. } | Answer::Refused { zxid }) => {
-                    rule(zxid > written && zxid > seen, "a write behind what it has seen");
+                (
+                    _,
+                    Answer::Written { zxid, .. }
+                    | Answer::Added { zxid, .. }
+                    | Answer::Refused { zxid },
+                ) => {
+                    rule(
+                        zxid > written && zxid > seen,
+                        "a write behind what it has seen",
+                    );
                     written = zxid;
                     seen = zxid;
                     if let Call::Write { key, .. } = op.call
@@ -273,10 +385,23 @@ fn sessions_keep_their_order(history: &[Operation], found: &mut Found) {
                         of_key.insert(key, zxid);
                     }
                 }
-                (Call::Read { key, .. }, Answer::Value { mzxid, seen: header, .. }) => {
+                (
+                    Call::Read { key, .. },
+                    Answer::Value {
+                        mzxid,
+                        seen: header,
+                        ..
+                    },
+                ) => {
                     rule(header >= seen, "a server behind what it has seen");
-                    rule(mzxid <= header, "data from behind the server's last transaction");
-                    rule(of_key.get(&key).is_none_or(|known| mzxid >= *known), "older data than before");
+                    rule(
+                        mzxid <= header,
+                        "data from behind the server's last transaction",
+                    );
+                    rule(
+                        of_key.get(&key).is_none_or(|known| mzxid >= *known),
+                        "older data than before",
+                    );
                     seen = seen.max(header);
                     of_key.insert(key, mzxid);
                 }
@@ -290,14 +415,21 @@ fn sessions_keep_their_order(history: &[Operation], found: &mut Found) {
 fn additions_stay(history: &[Operation], last: &Final, found: &mut Found) {
     let there: HashMap<Value, u64> = last.added.iter().copied().collect();
     if there.len() != last.added.len() {
-        found.add("an addition happens once", format!("{} nodes, {} values", last.added.len(), there.len()));
+        found.add(
+            "an addition happens once",
+            format!("{} nodes, {} values", last.added.len(), there.len()),
+        );
     }
     let mut requested: BTreeSet<Value> = BTreeSet::new();
     let mut numbers: BTreeMap<i64, u64> = BTreeMap::new();
     for op in history {
-        let Call::Add { value } = op.call else { continue };
+        let Call::Add { value } = op.call else {
+            continue;
+        };
         requested.insert(value);
-        let Answer::Added { zxid, number } = op.answer else { continue };
+        let Answer::Added { zxid, number } = op.answer else {
+            continue;
+        };
         numbers.insert(zxid, number);
         if there.get(&value) != Some(&number) {
             let text = format!("{op:?}, there is {:?}", there.get(&value));
@@ -306,13 +438,19 @@ fn additions_stay(history: &[Operation], last: &Final, found: &mut Found) {
     }
     for (value, number) in &last.added {
         if !requested.contains(value) {
-            found.add("reads see what was written", format!("node {number} has value {value}, which nobody added"));
+            found.add(
+                "reads see what was written",
+                format!("node {number} has value {value}, which nobody added"),
+            );
         }
     }
     let ordered: Vec<u64> = numbers.into_values().collect();
     for pair in ordered.windows(2) {
         if pair[0] >= pair[1] {
-            found.add("numbers follow the zxids", format!("{} stands before {}", pair[0], pair[1]));
+            found.add(
+                "numbers follow the zxids",
+                format!("{} stands before {}", pair[0], pair[1]),
+            );
         }
     }
 }

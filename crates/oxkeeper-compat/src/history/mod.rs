@@ -22,7 +22,11 @@ pub type Value = u64;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Call {
     /// setData; `expected` is the required version, or -1 for any.
-    Write { key: Key, value: Value, expected: i32 },
+    Write {
+        key: Key,
+        value: Value,
+        expected: i32,
+    },
     /// getData. `synced`: a sync preceded it on the same connection.
     Read { key: Key, synced: bool },
     /// A sequential create below a common parent, with this data.

@@ -106,20 +106,32 @@ const REST: [OptionDef; 47] = [
         "Class name of an additional authentication provider. \
          Difference: Digest, IP, SASL, X509 and Ensemble providers only; others get a warning.",
     ),
-    g("DigestAuthenticationProvider.enabled", flag(true), "Enable the `digest` authentication scheme."),
+    g(
+        "DigestAuthenticationProvider.enabled",
+        flag(true),
+        "Enable the `digest` authentication scheme.",
+    ),
     g(
         "DigestAuthenticationProvider.digestAlg",
         text("SHA1"),
         "Hash algorithm of digest IDs. \
          Difference: SHA1, SHA-256, SHA-512, SHA3-256 or MD5; the server refuses to start with any other.",
     ),
-    g("DigestAuthenticationProvider.superDigest", Kind::Secret, "user:digest of the super user."),
+    g(
+        "DigestAuthenticationProvider.superDigest",
+        Kind::Secret,
+        "user:digest of the super user.",
+    ),
     g(
         "IPAuthenticationProvider.usexforwardedfor",
         flag(false),
         "HTTP commands: trust the last address in X-Forwarded-For.",
     ),
-    g("X509AuthenticationProvider.superUser", TEXT, "Subject of the super user's certificate."),
+    g(
+        "X509AuthenticationProvider.superUser",
+        TEXT,
+        "Subject of the super user's certificate.",
+    ),
     g("superUser", TEXT, "SASL name of a super user."),
     g("superUser.*", TEXT, "SASL names of further super users."),
     g(
@@ -127,52 +139,168 @@ const REST: [OptionDef; 47] = [
         Kind::Secret,
         "Replaces the password of `user_super` in the JAAS file.",
     ),
-    g("letAnySaslUserDoX", TEXT, "A SASL id that every SASL user counts as."),
-    g("sessionRequireClientSASLAuth", flag(false), "Require SASL authentication."),
-    g("enforce.auth.enabled", flag(false), "Require clients to authenticate with one of enforce.auth.schemes."),
+    g(
+        "letAnySaslUserDoX",
+        TEXT,
+        "A SASL id that every SASL user counts as.",
+    ),
+    g(
+        "sessionRequireClientSASLAuth",
+        flag(false),
+        "Require SASL authentication.",
+    ),
+    g(
+        "enforce.auth.enabled",
+        flag(false),
+        "Require clients to authenticate with one of enforce.auth.schemes.",
+    ),
     g(
         "enforce.auth.schemes",
         Kind::List { default: "" },
         "Schemes that satisfy enforce.auth.enabled, separated by commas.",
     ),
-    g("sessionSecretFile", path(), "File with the ensemble's secret for session passwords. Difference: Oxkeeper only."),
+    g(
+        "sessionSecretFile",
+        path(),
+        "File with the ensemble's secret for session passwords. Difference: Oxkeeper only.",
+    ),
     g(
         "sessionSecretMode",
-        Kind::Choice { allowed: &["accept", "issue", "require"], default: "require" },
+        Kind::Choice {
+            allowed: &["accept", "issue", "require"],
+            default: "require",
+        },
         "Step of the rollout of sessionSecretFile. Difference: Oxkeeper only.",
     ),
-    g("sasl.serverconfig", text("Server"), "Section of the JAAS file for clients."),
+    g(
+        "sasl.serverconfig",
+        text("Server"),
+        "Section of the JAAS file for clients.",
+    ),
     g("sasl.client", flag(true), "Clients use SASL.").client(),
-    g("sasl.clientconfig", text("Client"), "Section of the JAAS file of a client.").client(),
-    g("sasl.client.username", text("zookeeper"), "First part of the server's principal.").client(),
-    g("sasl.client.canonicalize.hostname", flag(true), "Use the server's canonical name.").client(),
-    g("sasl.client.allowReverseDnsLookup", flag(true), "Use reverse DNS for the server's name.").client(),
+    g(
+        "sasl.clientconfig",
+        text("Client"),
+        "Section of the JAAS file of a client.",
+    )
+    .client(),
+    g(
+        "sasl.client.username",
+        text("zookeeper"),
+        "First part of the server's principal.",
+    )
+    .client(),
+    g(
+        "sasl.client.canonicalize.hostname",
+        flag(true),
+        "Use the server's canonical name.",
+    )
+    .client(),
+    g(
+        "sasl.client.allowReverseDnsLookup",
+        flag(true),
+        "Use reverse DNS for the server's name.",
+    )
+    .client(),
     g("server.principal", TEXT, "The server's principal.").client(),
     g("server.realm", TEXT, "Realm of the server's principal.").client(),
-    d("java.security.auth.login.config", path(), "The JAAS file, which enables SASL."),
-    d("java.security.krb5.conf", path(), "The Kerberos configuration file; overrides KRB5_CONFIG."),
-    g("kerberos.removeHostFromPrincipal", flag(false), "Leave the host out of a principal."),
-    g("kerberos.removeRealmFromPrincipal", flag(false), "Leave the realm out of a principal."),
-    g("kerberos.canonicalizeHostNames", flag(false), "Use the members' canonical host names in quorum principals."),
-    g("kerberos.minReLoginTimeMs", int(Unit::Ms, MIN_INT, 60_000), "Time between Kerberos logins.").jvm(),
+    d(
+        "java.security.auth.login.config",
+        path(),
+        "The JAAS file, which enables SASL.",
+    ),
+    d(
+        "java.security.krb5.conf",
+        path(),
+        "The Kerberos configuration file; overrides KRB5_CONFIG.",
+    ),
+    g(
+        "kerberos.removeHostFromPrincipal",
+        flag(false),
+        "Leave the host out of a principal.",
+    ),
+    g(
+        "kerberos.removeRealmFromPrincipal",
+        flag(false),
+        "Leave the realm out of a principal.",
+    ),
+    g(
+        "kerberos.canonicalizeHostNames",
+        flag(false),
+        "Use the members' canonical host names in quorum principals.",
+    ),
+    g(
+        "kerberos.minReLoginTimeMs",
+        int(Unit::Ms, MIN_INT, 60_000),
+        "Time between Kerberos logins.",
+    )
+    .jvm(),
     g("kinit", TEXT, "Path of kinit.").jvm(),
-    g("security.auth_to_local", text("DEFAULT"), "Rules that map Kerberos principals to user names."),
-    g("requireKerberosConfig", flag(false), "With SASL, refuse to start without a default realm."),
-    z("quorum.auth.enableSasl", flag(false), "Accept SASL on the quorum and election ports."),
-    z("quorum.auth.learnerRequireSasl", flag(false), "Require SASL on outgoing quorum connections."),
-    z("quorum.auth.serverRequireSasl", flag(false), "Require SASL on incoming quorum connections."),
-    z("quorum.auth.learner.saslLoginContext", text("QuorumLearner"), "JAAS section for outgoing connections."),
-    z("quorum.auth.server.saslLoginContext", text("QuorumServer"), "JAAS section for incoming connections."),
+    g(
+        "security.auth_to_local",
+        text("DEFAULT"),
+        "Rules that map Kerberos principals to user names.",
+    ),
+    g(
+        "requireKerberosConfig",
+        flag(false),
+        "With SASL, refuse to start without a default realm.",
+    ),
+    z(
+        "quorum.auth.enableSasl",
+        flag(false),
+        "Accept SASL on the quorum and election ports.",
+    ),
+    z(
+        "quorum.auth.learnerRequireSasl",
+        flag(false),
+        "Require SASL on outgoing quorum connections.",
+    ),
+    z(
+        "quorum.auth.serverRequireSasl",
+        flag(false),
+        "Require SASL on incoming quorum connections.",
+    ),
+    z(
+        "quorum.auth.learner.saslLoginContext",
+        text("QuorumLearner"),
+        "JAAS section for outgoing connections.",
+    ),
+    z(
+        "quorum.auth.server.saslLoginContext",
+        text("QuorumServer"),
+        "JAAS section for incoming connections.",
+    ),
     z(
         "quorum.auth.kerberos.servicePrincipal",
         text("zkquorum/localhost"),
         "Kerberos principal of the other servers; `_HOST` stands for the host of each.",
     ),
-    z("sslQuorum", flag(false), "Use TLS on quorum and election connections."),
-    z("portUnification", flag(false), "Accept both TLS and plaintext on the quorum and election ports."),
-    z("sslQuorumReloadCertFiles", flag(false), "Reload the quorum key and trust stores when they change."),
-    g("client.portUnification", flag(false), "Accept both TLS and plaintext on clientPort."),
-    g("client.certReload", flag(false), "Reload the client port's key and trust stores when they change."),
+    z(
+        "sslQuorum",
+        flag(false),
+        "Use TLS on quorum and election connections.",
+    ),
+    z(
+        "portUnification",
+        flag(false),
+        "Accept both TLS and plaintext on the quorum and election ports.",
+    ),
+    z(
+        "sslQuorumReloadCertFiles",
+        flag(false),
+        "Reload the quorum key and trust stores when they change.",
+    ),
+    g(
+        "client.portUnification",
+        flag(false),
+        "Accept both TLS and plaintext on clientPort.",
+    ),
+    g(
+        "client.certReload",
+        flag(false),
+        "Reload the client port's key and trust stores when they change.",
+    ),
     g(
         "fips-mode",
         flag(true),
@@ -185,7 +313,12 @@ const REST: [OptionDef; 47] = [
         "Authentication scheme of TLS clients. Difference: Custom providers cannot be loaded.",
     ),
     g("ssl.sslProvider", TEXT, "Java TLS provider for clients.").jvm(),
-    g("ssl.quorum.sslProvider", TEXT, "Java TLS provider for the quorum.").jvm(),
+    g(
+        "ssl.quorum.sslProvider",
+        TEXT,
+        "Java TLS provider for the quorum.",
+    )
+    .jvm(),
 ];
 
 const fn join() -> [OptionDef; 87] {

@@ -10,8 +10,10 @@ use crate::reader::{Reader, wrong};
 use crate::report::ConfigError;
 
 /// ZooKeeper's audit loggers (through 3.9) whose output matches ours.
-const AUDIT_CLASSES: &[&str] =
-    &["org.apache.zookeeper.audit.Slf4jAuditLogger", "org.apache.zookeeper.audit.Log4jAuditLogger"];
+const AUDIT_CLASSES: &[&str] = &[
+    "org.apache.zookeeper.audit.Slf4jAuditLogger",
+    "org.apache.zookeeper.audit.Log4jAuditLogger",
+];
 
 /// Commands over HTTP.
 #[derive(Clone, Debug)]
@@ -110,7 +112,11 @@ impl AdminServer {
         Ok(AdminServer {
             enabled: r.flag("admin.enableServer")?,
             address: r.listen("admin.serverAddress", port)?,
-            command_url: if url.starts_with('/') { url } else { format!("/{url}") },
+            command_url: if url.starts_with('/') {
+                url
+            } else {
+                format!("/{url}")
+            },
             idle_timeout_ms: positive(r.int("admin.idleTimeout")?),
             port_unification: r.flag("admin.portUnification")?,
             force_https: r.security_flag("admin.forceHttps")?,
@@ -134,7 +140,10 @@ impl Metrics {
             MetricsProvider::Default
         } else {
             let row = r.row("metricsProvider.className");
-            let found = r.sources.find(row).unwrap_or_else(|| panic!("the default {class} is unknown"));
+            let found = r
+                .sources
+                .find(row)
+                .unwrap_or_else(|| panic!("the default {class} is unknown"));
             let allowed = format!("one of {METRICS_DEFAULT}, {METRICS_NULL}, {METRICS_PROMETHEUS}");
             return Err(wrong(row, &found, allowed));
         };
@@ -153,7 +162,9 @@ impl Metrics {
         Ok(Metrics {
             provider,
             prometheus_address: Some(address).filter(|_| port >= 0),
-            summary_rotation_s: checked(r.int("metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds")?),
+            summary_rotation_s: checked(
+                r.int("metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds")?,
+            ),
         })
     }
 }
@@ -162,14 +173,21 @@ impl Audit {
     pub(crate) fn read(r: &mut Reader) -> Result<Audit, ConfigError> {
         let enabled = r.flag("audit.enable")?;
         let class = r.text_opt("audit.impl.class");
-        if let Some(class) = class.filter(|class| enabled && !AUDIT_CLASSES.contains(&class.as_str())) {
+        if let Some(class) =
+            class.filter(|class| enabled && !AUDIT_CLASSES.contains(&class.as_str()))
+        {
             r.warn_all(format!(
                 "audit.impl.class={class} is a Java class and cannot be loaded: zookeeper_audit.log is written instead"
             ));
         }
         // The name is that in ZooKeeper's `conf/logback.xml`; scripts and images set the directory.
-        let file = r.path("log.dir").unwrap_or_default().join("zookeeper_audit.log");
-        Ok(Audit { file: enabled.then_some(file) })
+        let file = r
+            .path("log.dir")
+            .unwrap_or_default()
+            .join("zookeeper_audit.log");
+        Ok(Audit {
+            file: enabled.then_some(file),
+        })
     }
 }
 
@@ -187,34 +205,67 @@ impl StallDetector {
 impl ServerLog {
     pub(crate) fn read(r: &mut Reader) -> Result<ServerLog, ConfigError> {
         let dir = r.path("log.dir").unwrap_or_default();
-        let (threshold, bytes_max) = (LogLevel::of(r.choice("log.threshold")?), r.size("log.maxfilesize")?);
+        let (threshold, bytes_max) = (
+            LogLevel::of(r.choice("log.threshold")?),
+            r.size("log.maxfilesize")?,
+        );
         let files_kept = checked(r.int("log.maxbackupindex")?);
-        let file = r.path("log.file").map(|file| LogFile { path: dir.join(file), threshold, bytes_max, files_kept });
+        let file = r.path("log.file").map(|file| LogFile {
+            path: dir.join(file),
+            threshold,
+            bytes_max,
+            files_kept,
+        });
         let level = LogLevel::of(r.choice("log.level")?);
-        let level = if r.is_set("log.level") { Some(level) } else { LogLevel::of_root_logger(r) };
+        let level = if r.is_set("log.level") {
+            Some(level)
+        } else {
+            LogLevel::of_root_logger(r)
+        };
         let mut console_threshold = LogLevel::of(r.choice("console.threshold")?);
         if file.is_some() && !r.is_set("console.threshold") && omits_console(r) {
             // `zkServer.sh start` reads the reason for a failed start from the console.
             console_threshold = LogLevel::Error;
         }
-        Ok(ServerLog { level, console_threshold, file, json: r.choice("log.format")? == "json" })
+        Ok(ServerLog {
+            level,
+            console_threshold,
+            file,
+            json: r.choice("log.format")? == "json",
+        })
     }
 }
 
 /// Whether `root.logger` names appenders, but not `CONSOLE`.
 fn omits_console(r: &mut Reader) -> bool {
     let text = r.text_opt("root.logger").unwrap_or_default();
-    let appenders: Vec<_> = text.split(',').skip(1).map(str::trim).filter(|name| !name.is_empty()).collect();
-    !appenders.is_empty() && !appenders.iter().any(|name| name.eq_ignore_ascii_case("CONSOLE"))
+    let appenders: Vec<_> = text
+        .split(',')
+        .skip(1)
+        .map(str::trim)
+        .filter(|name| !name.is_empty())
+        .collect();
+    !appenders.is_empty()
+        && !appenders
+            .iter()
+            .any(|name| name.eq_ignore_ascii_case("CONSOLE"))
 }
 
 impl LogLevel {
     /// The level in `INFO, ROLLINGFILE`.
     fn of_root_logger(r: &mut Reader) -> Option<LogLevel> {
         let text = r.text_opt("root.logger")?;
-        let word = text.split(',').next().unwrap_or_default().trim().to_ascii_lowercase();
+        let word = text
+            .split(',')
+            .next()
+            .unwrap_or_default()
+            .trim()
+            .to_ascii_lowercase();
         if !LEVELS.contains(&word.as_str()) {
-            r.warn_all(format!("root.logger={text}: expected one of {} first; info is used", LEVELS.join(", ")));
+            r.warn_all(format!(
+                "root.logger={text}: expected one of {} first; info is used",
+                LEVELS.join(", ")
+            ));
             return None;
         }
         Some(LogLevel::of(&word))

@@ -122,8 +122,10 @@ impl ClientEdge {
         let request_bytes_max: u32 = checked(r.int("jute.maxbuffer")?);
         warn_if_only_in_file(r, "jute.maxbuffer");
         // The minimum of ZooKeeper's `BinaryInputArchive`, whatever is configured.
-        let request_extra_bytes =
-            r.int_opt("jute.maxbuffer.extrasize")?.map_or(request_bytes_max, checked).max(JUTE_EXTRA_BYTES_MIN as u32);
+        let request_extra_bytes = r
+            .int_opt("jute.maxbuffer.extrasize")?
+            .map_or(request_bytes_max, checked)
+            .max(JUTE_EXTRA_BYTES_MIN as u32);
         let read_only_mode = r.flag("readonlymode.enabled")?;
         Ok(ClientEdge {
             client_address: listener(r, "clientPort", "clientPortAddress")?,
@@ -137,7 +139,9 @@ impl ClientEdge {
             request_bytes_max,
             request_extra_bytes,
             // ZooKeeper's `BinaryInputArchive.totalBufferSize`.
-            record_bytes_max: request_bytes_max.saturating_add(request_extra_bytes).min(i32::MAX as u32),
+            record_bytes_max: request_bytes_max
+                .saturating_add(request_extra_bytes)
+                .min(i32::MAX as u32),
             port_unification: r.flag("client.portUnification")?,
             reload_certificates: r.flag("client.certReload")?,
             handshakes_max: positive(r.int("netty.server.outstandingHandshake.limit")?),
@@ -189,7 +193,9 @@ impl ConnectionThrottle {
             tokens: positive(r.int("connection_throttle_tokens")?),
             fill_time_ms: checked(r.int("connection_throttle_fill_time")?),
             fill_count: checked(r.int("connection_throttle_fill_count")?),
-            freeze_time_ms: Some(r.int("connection_throttle_freeze_time")?).filter(|ms| *ms >= 0).map(checked),
+            freeze_time_ms: Some(r.int("connection_throttle_freeze_time")?)
+                .filter(|ms| *ms >= 0)
+                .map(checked),
             drop_increase: r.float("connection_throttle_drop_increase")?,
             drop_decrease: r.float("connection_throttle_drop_decrease")?,
             decrease_ratio: r.float("connection_throttle_decrease_ratio")?,
@@ -205,8 +211,9 @@ impl FourLetterWords {
     /// `srvr` is always allowed, and `isro` with read-only mode (ZooKeeper's `FourLetterCommands.isEnabled`).
     fn read(r: &mut Reader, read_only_mode: bool) -> FourLetterWords {
         let mut words: BTreeSet<String> = r.list("4lw.commands.whitelist").into_iter().collect();
-        let is_valid =
-            |word: &str| word == "*" || word.len() == 4 && word.bytes().all(|byte| byte.is_ascii_lowercase());
+        let is_valid = |word: &str| {
+            word == "*" || word.len() == 4 && word.bytes().all(|byte| byte.is_ascii_lowercase())
+        };
         for word in words.iter().filter(|word| !is_valid(word)) {
             r.warn_all(format!(
                 "4lw.commands.whitelist: {word:?} is not a four-letter word; use lower case and commas"
@@ -216,7 +223,10 @@ impl FourLetterWords {
         if read_only_mode {
             words.insert("isro".to_string());
         }
-        FourLetterWords { all: words.remove("*"), words }
+        FourLetterWords {
+            all: words.remove("*"),
+            words,
+        }
     }
 }
 
@@ -225,15 +235,23 @@ impl Sessions {
         let tick_time_ms = r.int("tickTime")?;
         let mut timeout = |name: &str, ticks: i64| {
             let set = r.int_opt(name)?.filter(|ms| *ms != -1);
-            Ok::<u32, ConfigError>(checked(set.unwrap_or(tick_time_ms * ticks).min(i64::from(i32::MAX))))
+            Ok::<u32, ConfigError>(checked(
+                set.unwrap_or(tick_time_ms * ticks).min(i64::from(i32::MAX)),
+            ))
         };
-        let (timeout_min_ms, timeout_max_ms) = (timeout("minSessionTimeout", 2)?, timeout("maxSessionTimeout", 20)?);
+        let (timeout_min_ms, timeout_max_ms) = (
+            timeout("minSessionTimeout", 2)?,
+            timeout("maxSessionTimeout", 20)?,
+        );
         if timeout_min_ms > timeout_max_ms {
             let text = format!(
                 "minSessionTimeout is {timeout_min_ms}, more than maxSessionTimeout, which is {timeout_max_ms}; unset, they are \
                  2 and 20 times tickTime"
             );
-            return Err(ConfigError::Conflict { at: place(r, &["minSessionTimeout", "maxSessionTimeout"]), text });
+            return Err(ConfigError::Conflict {
+                at: place(r, &["minSessionTimeout", "maxSessionTimeout"]),
+                text,
+            });
         }
         Ok(Sessions {
             tick_time_ms: checked(tick_time_ms),
@@ -249,7 +267,13 @@ impl Sessions {
 pub(crate) fn place(r: &Reader, keys: &[&str]) -> At {
     keys.iter()
         .find_map(|key| r.sources.find(crate::options::find(key)?))
-        .map_or_else(|| At { source: r.sources.main_name.clone(), line: None }, |found| found.at)
+        .map_or_else(
+            || At {
+                source: r.sources.main_name.clone(),
+                line: None,
+            },
+            |found| found.at,
+        )
 }
 
 impl Limits {

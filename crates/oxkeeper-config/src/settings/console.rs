@@ -29,18 +29,38 @@ impl Console {
                 is_digest_id,
                 "digest IDs as in an ACL (user:hash, not user:password)",
             )?,
-            hosts: list(r, "admin.console.hosts", is_host_name, "host names without scheme or port")?,
+            hosts: list(
+                r,
+                "admin.console.hosts",
+                is_host_name,
+                "host names without scheme or port",
+            )?,
         };
         Ok(enabled.then_some(console))
     }
 }
 
-fn list(r: &mut Reader, key: &str, is_valid: fn(&str) -> bool, expected: &str) -> Result<Vec<String>, ConfigError> {
+fn list(
+    r: &mut Reader,
+    key: &str,
+    is_valid: fn(&str) -> bool,
+    expected: &str,
+) -> Result<Vec<String>, ConfigError> {
     let row = r.row(key);
-    let Some(found) = r.sources.find(row) else { return Ok(Vec::new()) };
-    let items = found.value.split(',').map(str::trim).filter(|item| !item.is_empty());
+    let Some(found) = r.sources.find(row) else {
+        return Ok(Vec::new());
+    };
+    let items = found
+        .value
+        .split(',')
+        .map(str::trim)
+        .filter(|item| !item.is_empty());
     if !items.clone().all(is_valid) {
-        return Err(wrong(row, &found, format!("{expected}, separated by commas")));
+        return Err(wrong(
+            row,
+            &found,
+            format!("{expected}, separated by commas"),
+        ));
     }
     Ok(items.map(str::to_owned).collect())
 }
@@ -48,10 +68,14 @@ fn list(r: &mut Reader, key: &str, is_valid: fn(&str) -> bool, expected: &str) -
 fn is_digest_id(id: &str) -> bool {
     // MD5 gives the shortest hash: 24 characters of Base64.
     id.split_once(':').is_some_and(|(_, hash)| {
-        hash.len() >= 24 && hash.chars().all(|c| c.is_ascii_alphanumeric() || "+/=".contains(c))
+        hash.len() >= 24
+            && hash
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "+/=".contains(c))
     })
 }
 
 fn is_host_name(name: &str) -> bool {
-    name.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c))
+    name.chars()
+        .all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c))
 }

@@ -36,5 +36,6 @@ impl PathStats {
 }
 
 pub(crate) fn tracked_messages(r: &mut Reader) -> Result<Option<usize>, ConfigError> {
-    Ok(r.flag("messageTracker.Enabled")?.then_some(checked(r.int("messageTracker.BufferSize")?)))
+    Ok(r.flag("messageTracker.Enabled")?
+        .then_some(checked(r.int("messageTracker.BufferSize")?)))
 }

@@ -107,7 +107,9 @@ impl Membership {
         client: &mut ClientEdge,
         read_file: &mut ReadFile,
     ) -> Result<Membership> {
-        let rules = MemberRules { multi_address: r.flag("multiAddress.enabled")? };
+        let rules = MemberRules {
+            multi_address: r.flag("multiAddress.enabled")?,
+        };
         let standalone_enabled = r.flag("standaloneEnabled")?;
         let dynamic_config_file = r.path("dynamicConfigFile");
         for family in ["server.*", "group.*", "weight.*", "version"] {
@@ -115,7 +117,10 @@ impl Membership {
         }
         let (entries, source) = match &dynamic_config_file {
             None => (r.sources.entries.clone(), r.sources.main_name.clone()),
-            Some(path) => (dynamic_entries(r, path, read_file)?, path.display().to_string()),
+            Some(path) => (
+                dynamic_entries(r, path, read_file)?,
+                path.display().to_string(),
+            ),
         };
         let mut members = parse_members(&entries, &source, rules)?;
         if let Some(version) = dynamic_config_file.as_deref().and_then(version_of_name) {
@@ -127,7 +132,14 @@ impl Membership {
         if let Some(me) = my_id.and_then(|id| members.member_mut(id)) {
             let id = me.id;
             let secure = &mut client.secure_client_address;
-            share_address(r, &at, id, "client", &mut client.client_address, &mut me.client)?;
+            share_address(
+                r,
+                &at,
+                id,
+                "client",
+                &mut client.client_address,
+                &mut me.client,
+            )?;
             me.client_from_static = me.client.is_none();
             share_address(r, &at, id, "secure client", secure, &mut me.secure_client)?;
             if me.client_from_static {
@@ -150,28 +162,41 @@ impl Membership {
 
 /// As in ZooKeeper's `QuorumPeerConfig.parse`, the file has only members. The version is in its name.
 fn dynamic_entries(r: &mut Reader, path: &Path, read_file: &mut ReadFile) -> Result<Vec<Entry>> {
-    let is_member = |key: &str| key.starts_with("server.") || key.starts_with("group") || key.starts_with("weight");
+    let is_member = |key: &str| {
+        key.starts_with("server.") || key.starts_with("group") || key.starts_with("weight")
+    };
     if let Some(entry) = r.sources.entries.iter().find(|entry| is_member(&entry.key)) {
         let text = format!(
             "{} cannot be combined with dynamicConfigFile; members, groups and weights belong in {}",
             entry.key,
             path.display()
         );
-        return Err(ConfigError::Conflict { at: r.sources.at(entry), text });
+        return Err(ConfigError::Conflict {
+            at: r.sources.at(entry),
+            text,
+        });
     }
     let advice = "create the file, or remove dynamicConfigFile and list the members in the configuration file";
-    let text = read(path, read_file, advice)?.ok_or_else(|| no_file(path, "there is no such file", advice))?;
+    let text = read(path, read_file, advice)?
+        .ok_or_else(|| no_file(path, "there is no such file", advice))?;
     let entries = parse_entries(path, &text)?;
-    r.warnings.extend(crate::lint::file(&path.display().to_string(), &text));
+    r.warnings
+        .extend(crate::lint::file(&path.display().to_string(), &text));
     for entry in &entries {
-        let at = At { source: path.display().to_string(), line: Some(entry.line) };
+        let at = At {
+            source: path.display().to_string(),
+            line: Some(entry.line),
+        };
         if entry.key == "version" {
             let text =
                 "version does not belong here: it is the hexadecimal number at the end of the file's name".to_string();
             return Err(ConfigError::Conflict { at, text });
         }
         if !is_member(&entry.key) {
-            let text = format!("unknown key {}; only server.N, group.N and weight.N belong here", entry.key);
+            let text = format!(
+                "unknown key {}; only server.N, group.N and weight.N belong here",
+                entry.key
+            );
             return Err(ConfigError::Conflict { at, text });
         }
     }
@@ -179,8 +204,12 @@ fn dynamic_entries(r: &mut Reader, path: &Path, read_file: &mut ReadFile) -> Res
 }
 
 fn parse_entries(path: &Path, text: &str) -> Result<Vec<Entry>> {
-    properties::parse(text)
-        .map_err(|e| ConfigError::Escape { at: At { source: path.display().to_string(), line: Some(e.line) } })
+    properties::parse(text).map_err(|e| ConfigError::Escape {
+        at: At {
+            source: path.display().to_string(),
+            line: Some(e.line),
+        },
+    })
 }
 
 /// The version at the end of a dynamic file's name (ZooKeeper's `getVersionFromFilename`).
@@ -191,7 +220,9 @@ fn version_of_name(path: &Path) -> Option<oxkeeper_types::Zxid> {
 }
 
 fn parse_members(entries: &[Entry], source: &str, rules: MemberRules) -> Result<Ensemble> {
-    let pairs = entries.iter().map(|entry| (entry.key.as_str(), entry.value.as_str()));
+    let pairs = entries
+        .iter()
+        .map(|entry| (entry.key.as_str(), entry.value.as_str()));
     Ensemble::from_entries(pairs, rules).map_err(|error| {
         let key = match &error {
             EnsembleError::Number { key }
@@ -201,19 +232,42 @@ fn parse_members(entries: &[Entry], source: &str, rules: MemberRules) -> Result<
             | EnsembleError::UnknownKey { key } => key.clone(),
             EnsembleError::Version { .. } => "version".to_string(),
             EnsembleError::NotInGroup { server } => format!("server.{}", server.0),
-            EnsembleError::InManyGroups { .. } | EnsembleError::GroupOfStrangers { .. } => String::new(),
+            EnsembleError::InManyGroups { .. } | EnsembleError::GroupOfStrangers { .. } => {
+                String::new()
+            }
         };
-        let line = entries.iter().find(|entry| entry.key == key).map(|entry| entry.line).filter(|line| *line > 0);
-        ConfigError::Ensemble { at: At { source: source.to_string(), line }, error }
+        let line = entries
+            .iter()
+            .find(|entry| entry.key == key)
+            .map(|entry| entry.line)
+            .filter(|line| *line > 0);
+        ConfigError::Ensemble {
+            at: At {
+                source: source.to_string(),
+                line,
+            },
+            error,
+        }
     })
 }
 
 /// Validates and returns the number of voters (ZooKeeper's `parseDynamicConfig`).
-fn check_voters(r: &mut Reader, members: &Ensemble, standalone_enabled: bool, source: &str) -> Result<usize> {
+fn check_voters(
+    r: &mut Reader,
+    members: &Ensemble,
+    standalone_enabled: bool,
+    source: &str,
+) -> Result<usize> {
     let (voters, observers) = (members.voters().count(), members.observers().count());
     let conflict = |text: &str| {
-        let at = At { source: source.to_string(), line: None };
-        Err(ConfigError::Conflict { at, text: text.to_string() })
+        let at = At {
+            source: source.to_string(),
+            line: None,
+        };
+        Err(ConfigError::Conflict {
+            at,
+            text: text.to_string(),
+        })
     };
     match voters {
         0 if !standalone_enabled => {
@@ -239,19 +293,34 @@ fn check_voters(r: &mut Reader, members: &Ensemble, standalone_enabled: bool, so
 
 /// Reads the first line of `myid` in the data directory. As in ZooKeeper, a standalone server may have any number; a
 /// member's must be in the membership.
-fn read_my_id(r: &mut Reader, data_dir: &Path, read_file: &mut ReadFile) -> Result<Option<ServerId>> {
+fn read_my_id(
+    r: &mut Reader,
+    data_dir: &Path,
+    read_file: &mut ReadFile,
+) -> Result<Option<ServerId>> {
     let path = data_dir.join("myid");
-    let Some(text) = read(&path, read_file, "it must be a readable text file with this server's ID")? else {
+    let Some(text) = read(
+        &path,
+        read_file,
+        "it must be a readable text file with this server's ID",
+    )?
+    else {
         return Ok(None);
     };
     let line = text.lines().next().unwrap_or_default().trim();
     if text.lines().skip(1).any(|other| !other.trim().is_empty()) {
-        r.warn_all(format!("{}: only the first line is used ({line}); remove the others", path.display()));
+        r.warn_all(format!(
+            "{}: only the first line is used ({line}); remove the others",
+            path.display()
+        ));
     }
     match line.parse::<i64>() {
         Ok(id) => Ok(Some(ServerId(id))),
         Err(_) => Err(ConfigError::Value {
-            at: At { source: path.display().to_string(), line: Some(1) },
+            at: At {
+                source: path.display().to_string(),
+                line: Some(1),
+            },
             key: "myid".to_string(),
             value: line.to_string(),
             allowed: "the number of this server's server.N line".to_string(),
@@ -269,7 +338,9 @@ fn share_address(
     of_static: &mut Option<HostPort>,
     of_list: &mut Option<HostPort>,
 ) -> Result<()> {
-    let Some(listed) = of_list.clone() else { return Ok(()) };
+    let Some(listed) = of_list.clone() else {
+        return Ok(());
+    };
     if let Some(own) = of_static.as_ref() {
         let same_host = own.is_any() || own.host() == listed.host();
         let comparable = own.is_literal() && listed.is_literal();
@@ -278,11 +349,20 @@ fn share_address(
                 "server.{} has the {what} address {listed}, but {} says {own}; set it in one place only",
                 id.0, r.sources.main_name
             );
-            return Err(ConfigError::Conflict { at: at.clone(), text });
+            return Err(ConfigError::Conflict {
+                at: at.clone(),
+                text,
+            });
         }
         if !same_host {
-            let text = format!("server.{} has the {what} address {listed}; it is used instead of {own}", id.0);
-            r.warnings.push(Warning { at: Some(at.clone()), text });
+            let text = format!(
+                "server.{} has the {what} address {listed}; it is used instead of {own}",
+                id.0
+            );
+            r.warnings.push(Warning {
+                at: Some(at.clone()),
+                text,
+            });
         }
     }
     *of_static = Some(listed);
@@ -291,8 +371,14 @@ fn share_address(
 
 /// The membership takes precedence over `peerType` (ZooKeeper's `setupPeerType`).
 fn role(r: &mut Reader, members: &Ensemble, my_id: Option<ServerId>) -> Result<Role> {
-    let by_list = my_id.and_then(|id| members.member(id)).map_or(Role::Participant, |me: &Member| me.role);
-    let by_key = if r.choice("peerType")? == "observer" { Role::Observer } else { Role::Participant };
+    let by_list = my_id
+        .and_then(|id| members.member(id))
+        .map_or(Role::Participant, |me: &Member| me.role);
+    let by_key = if r.choice("peerType")? == "observer" {
+        Role::Observer
+    } else {
+        Role::Participant
+    };
     if let Some(found) = r.sources.entry("peerType").filter(|_| by_key != by_list) {
         r.warn(
             &found,
@@ -304,12 +390,25 @@ fn role(r: &mut Reader, members: &Ensemble, my_id: Option<ServerId>) -> Result<R
 
 /// `<zoo.cfg>.dynamic.next`, read only if there is a dynamic file. Without reconfiguration it is stale, and would count
 /// in every quorum (ZOOKEEPER-3829).
-fn last_seen(main: &MainSource, rules: MemberRules, read_file: &mut ReadFile) -> Result<Option<Ensemble>> {
-    let MainSource::File { path, .. } = main else { return Ok(None) };
+fn last_seen(
+    main: &MainSource,
+    rules: MemberRules,
+    read_file: &mut ReadFile,
+) -> Result<Option<Ensemble>> {
+    let MainSource::File { path, .. } = main else {
+        return Ok(None);
+    };
     let path = PathBuf::from(crate::rewrite::proposed_file_name(path));
     let advice = "it holds a pending membership change and must be readable";
-    let Some(text) = read(&path, read_file, advice)? else { return Ok(None) };
-    parse_members(&parse_entries(&path, &text)?, &path.display().to_string(), rules).map(Some)
+    let Some(text) = read(&path, read_file, advice)? else {
+        return Ok(None);
+    };
+    parse_members(
+        &parse_entries(&path, &text)?,
+        &path.display().to_string(),
+        rules,
+    )
+    .map(Some)
 }
 
 fn read(path: &Path, read_file: &mut ReadFile, advice: &str) -> Result<Option<String>> {
@@ -317,7 +416,11 @@ fn read(path: &Path, read_file: &mut ReadFile, advice: &str) -> Result<Option<St
 }
 
 fn no_file(path: &Path, reason: &str, advice: &str) -> ConfigError {
-    ConfigError::File { path: path.display().to_string(), reason: reason.to_string(), advice: advice.to_string() }
+    ConfigError::File {
+        path: path.display().to_string(),
+        reason: reason.to_string(),
+        advice: advice.to_string(),
+    }
 }
 
 impl EnsembleConfig {
@@ -335,16 +438,27 @@ impl EnsembleConfig {
         let my_id = check_my_id(r, &membership, data_dir, extended_types)?;
         let ticks = |set: Option<i64>, key, advice| match set {
             Some(ticks) if ticks > 0 => Ok(checked::<u32>(ticks)),
-            _ => Err(ConfigError::Missing { file: r.sources.main_name.clone(), key, advice }),
+            _ => Err(ConfigError::Missing {
+                file: r.sources.main_name.clone(),
+                key,
+                advice,
+            }),
         };
         let init_limit = ticks(
             settings.init_limit,
             "initLimit",
             "set it to the ticks a follower may take to connect and catch up, such as 10",
         )?;
-        let sync_limit =
-            ticks(settings.sync_limit, "syncLimit", "set it to the heartbeat timeout in ticks, such as 5")?;
-        check_observer_port(r, membership.members.member(my_id), settings.rest.observer_master_port)?;
+        let sync_limit = ticks(
+            settings.sync_limit,
+            "syncLimit",
+            "set it to the heartbeat timeout in ticks, such as 5",
+        )?;
+        check_observer_port(
+            r,
+            membership.members.member(my_id),
+            settings.rest.observer_master_port,
+        )?;
         Ok(Some(EnsembleConfig {
             my_id,
             role: membership.role,
@@ -353,7 +467,10 @@ impl EnsembleConfig {
             dynamic_config_file: membership.dynamic_config_file,
             init_limit_ticks: init_limit,
             sync_limit_ticks: sync_limit,
-            connect_to_learner_master_limit_ticks: settings.connect_limit.and_then(positive).unwrap_or(init_limit),
+            connect_to_learner_master_limit_ticks: settings
+                .connect_limit
+                .and_then(positive)
+                .unwrap_or(init_limit),
             ..settings.rest
         }))
     }
@@ -362,28 +479,49 @@ impl EnsembleConfig {
 /// The port is bound only once this server follows, which is too late to fail the start.
 fn check_observer_port(r: &mut Reader, me: Option<&Member>, port: Option<u16>) -> Result<()> {
     let row = r.row("observerMasterPort");
-    let (Some(me), Some(port), Some(found)) = (me, port, r.sources.find(row)) else { return Ok(()) };
-    let own = me.addresses.iter().flat_map(|address| [address.quorum_port, address.election_port]);
-    if own.chain(me.client.as_ref().map(HostPort::port)).any(|own| own == port) {
-        let text = format!("observerMasterPort={port} is already a port of server.{}; choose an unused one", me.id.0);
+    let (Some(me), Some(port), Some(found)) = (me, port, r.sources.find(row)) else {
+        return Ok(());
+    };
+    let own = me
+        .addresses
+        .iter()
+        .flat_map(|address| [address.quorum_port, address.election_port]);
+    if own
+        .chain(me.client.as_ref().map(HostPort::port))
+        .any(|own| own == port)
+    {
+        let text = format!(
+            "observerMasterPort={port} is already a port of server.{}; choose an unused one",
+            me.id.0
+        );
         return Err(ConfigError::Conflict { at: found.at, text });
     }
     Ok(())
 }
 
-pub(crate) fn oracle_path(r: &mut Reader, ensemble: Option<&EnsembleConfig>) -> Result<Option<PathBuf>> {
+pub(crate) fn oracle_path(
+    r: &mut Reader,
+    ensemble: Option<&EnsembleConfig>,
+) -> Result<Option<PathBuf>> {
     let row = r.row("oraclePath");
-    let (Some(path), Some(found), Some(ensemble)) = (r.path(row.name), r.sources.find(row), ensemble) else {
+    let (Some(path), Some(found), Some(ensemble)) =
+        (r.path(row.name), r.sources.find(row), ensemble)
+    else {
         return Ok(None);
     };
     if ensemble.members.hierarchy().is_some() {
         // Counting differently from ZooKeeper peers could form two quorums.
-        let text =
-            "oraclePath cannot be combined with groups and weights, which ZooKeeper then ignores; remove one of them";
-        return Err(ConfigError::Conflict { at: found.at, text: text.into() });
+        let text = "oraclePath cannot be combined with groups and weights, which ZooKeeper then ignores; remove one of them";
+        return Err(ConfigError::Conflict {
+            at: found.at,
+            text: text.into(),
+        });
     }
     if ensemble.members.voters().count() != 2 {
-        r.warn(&found, "oraclePath has no effect until the ensemble has exactly two voters".into());
+        r.warn(
+            &found,
+            "oraclePath has no effect until the ensemble has exactly two voters".into(),
+        );
     }
     super::storage::warn_if_relative(r, row.name, &path);
     Ok(Some(path))
@@ -458,18 +596,34 @@ fn counter_initial(r: &mut Reader) -> Result<u32> {
 /// Here the property takes precedence over the file (ZooKeeper's `QuorumPeer.getSyncEnabled`).
 fn sync_enabled(r: &mut Reader) -> Result<bool> {
     let row = r.row("syncEnabled");
-    let found = r.sources.property(row.also[0]).or_else(|| r.sources.find(row));
+    let found = r
+        .sources
+        .property(row.also[0])
+        .or_else(|| r.sources.find(row));
     r.flag_of(row, found)
 }
 
 /// A higher id would collide with the marker of TTL nodes (ZooKeeper's `EphemeralType`).
 const EXTENDED_SERVER_ID_MAX: i64 = 254;
 
-fn check_my_id(r: &mut Reader, membership: &Membership, data_dir: &Path, extended_types: bool) -> Result<ServerId> {
+fn check_my_id(
+    r: &mut Reader,
+    membership: &Membership,
+    data_dir: &Path,
+    extended_types: bool,
+) -> Result<ServerId> {
     let path = data_dir.join("myid");
-    let at = At { source: path.display().to_string(), line: None };
+    let at = At {
+        source: path.display().to_string(),
+        line: None,
+    };
     let ids = || {
-        let ids: Vec<String> = membership.members.members().keys().map(|id| id.0.to_string()).collect();
+        let ids: Vec<String> = membership
+            .members
+            .members()
+            .keys()
+            .map(|id| id.0.to_string())
+            .collect();
         ids.join(", ")
     };
     let Some(id) = membership.my_id else {
@@ -485,13 +639,19 @@ fn check_my_id(r: &mut Reader, membership: &Membership, data_dir: &Path, extende
         return Err(ConfigError::Conflict { at, text });
     }
     if extended_types && id.0 > EXTENDED_SERVER_ID_MAX {
-        let text = format!("this server is {}, but extendedTypesEnabled allows {EXTENDED_SERVER_ID_MAX} at most", id.0);
+        let text = format!(
+            "this server is {}, but extendedTypesEnabled allows {EXTENDED_SERVER_ID_MAX} at most",
+            id.0
+        );
         return Err(ConfigError::Conflict { at, text });
     }
     if !(1..=255).contains(&id.0) {
         r.warnings.push(Warning {
             at: Some(at),
-            text: format!("this server is {}; use an ID from 1 to 255 to keep session IDs unique", id.0),
+            text: format!(
+                "this server is {}; use an ID from 1 to 255 to keep session IDs unique",
+                id.0
+            ),
         });
     }
     Ok(id)
@@ -523,8 +683,16 @@ impl QuorumSasl {
             service_principal: r.text("quorum.auth.kerberos.servicePrincipal"),
         };
         let rules = [
-            (sasl.server_requires && !sasl.enabled, "quorum.auth.serverRequireSasl", "quorum.auth.enableSasl"),
-            (sasl.learner_requires && !sasl.enabled, "quorum.auth.learnerRequireSasl", "quorum.auth.enableSasl"),
+            (
+                sasl.server_requires && !sasl.enabled,
+                "quorum.auth.serverRequireSasl",
+                "quorum.auth.enableSasl",
+            ),
+            (
+                sasl.learner_requires && !sasl.enabled,
+                "quorum.auth.learnerRequireSasl",
+                "quorum.auth.enableSasl",
+            ),
             (
                 sasl.server_requires && !sasl.learner_requires,
                 "quorum.auth.serverRequireSasl",
@@ -533,9 +701,10 @@ impl QuorumSasl {
         ];
         match rules.into_iter().find(|(broken, ..)| *broken) {
             None => Ok(sasl),
-            Some((_, key, needs)) => {
-                Err(ConfigError::Conflict { at: place(r, &[key]), text: format!("{key}=true needs {needs}=true") })
-            }
+            Some((_, key, needs)) => Err(ConfigError::Conflict {
+                at: place(r, &[key]),
+                text: format!("{key}=true needs {needs}=true"),
+            }),
         }
     }
 }

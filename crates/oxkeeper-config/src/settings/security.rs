@@ -106,7 +106,11 @@ impl Security {
     /// Whether this authentication scheme is enabled (ZooKeeper's `ProviderRegistry`), by its own switch or by a class
     /// in `authProvider.*`. Third-party classes cannot be loaded, so their schemes do not exist.
     pub fn knows_scheme(&self, scheme: &str) -> bool {
-        let has = |class: &str| self.auth_providers.values().any(|name| name.contains(class));
+        let has = |class: &str| {
+            self.auth_providers
+                .values()
+                .any(|name| name.contains(class))
+        };
         match scheme {
             "ip" => true,
             "digest" => self.digest_enabled,
@@ -119,16 +123,29 @@ impl Security {
 
     /// A scheme without a provider cannot be enforced (ZooKeeper's `AuthenticationHelper`).
     fn check_enforced_schemes(&self, r: &Reader) -> Result<(), ConfigError> {
-        let asked = self.enforced_schemes.iter().flatten().map(|scheme| ("enforce.auth.schemes", scheme.as_str()));
-        let sasl = self.session_requires_sasl.then_some(("sessionRequireClientSASLAuth", "sasl"));
-        let Some((key, scheme)) = sasl.into_iter().chain(asked).find(|(_, scheme)| !self.knows_scheme(scheme)) else {
+        let asked = self
+            .enforced_schemes
+            .iter()
+            .flatten()
+            .map(|scheme| ("enforce.auth.schemes", scheme.as_str()));
+        let sasl = self
+            .session_requires_sasl
+            .then_some(("sessionRequireClientSASLAuth", "sasl"));
+        let Some((key, scheme)) = sasl
+            .into_iter()
+            .chain(asked)
+            .find(|(_, scheme)| !self.knows_scheme(scheme))
+        else {
             return Ok(());
         };
         let text = format!(
             "{key} requires the authentication scheme {scheme}, which is not available here; authProvider.{scheme} names its \
              class, or remove the scheme from {key}"
         );
-        Err(ConfigError::Conflict { at: super::client::place(r, &[key]), text })
+        Err(ConfigError::Conflict {
+            at: super::client::place(r, &[key]),
+            text,
+        })
     }
 
     pub(crate) fn read(r: &mut Reader, serves_tls: bool) -> Result<Security, ConfigError> {
@@ -145,7 +162,10 @@ impl Security {
             let text =
                 "enforce.auth.enabled is true but enforce.auth.schemes is empty; name the schemes, as in digest,sasl"
                     .to_string();
-            return Err(ConfigError::Conflict { at: super::client::place(r, &["enforce.auth.enabled"]), text });
+            return Err(ConfigError::Conflict {
+                at: super::client::place(r, &["enforce.auth.enabled"]),
+                text,
+            });
         }
         let security = Security {
             auth_providers,
@@ -178,7 +198,11 @@ impl Security {
 
 /// Stores the Kerberos settings under their property names, which is how `oxkeeper-sasl` takes them.
 pub(crate) fn read_kerberos(r: &mut Reader, properties: &mut BTreeMap<String, String>) {
-    for key in ["kerberos.removeHostFromPrincipal", "kerberos.removeRealmFromPrincipal", "requireKerberosConfig"] {
+    for key in [
+        "kerberos.removeHostFromPrincipal",
+        "kerberos.removeRealmFromPrincipal",
+        "requireKerberosConfig",
+    ] {
         // ZooKeeper compares these case-sensitively, and reading `True` as true would change the IDs in ACLs.
         let row = r.row(key);
         match r.sources.find(row) {
@@ -188,7 +212,10 @@ pub(crate) fn read_kerberos(r: &mut Reader, properties: &mut BTreeMap<String, St
             Some(found) if !found.value.eq_ignore_ascii_case("false") => {
                 r.warn(
                     &found,
-                    format!("{}={} counts as false, as in ZooKeeper; write true or false", found.key, found.value),
+                    format!(
+                        "{}={} counts as false, as in ZooKeeper; write true or false",
+                        found.key, found.value
+                    ),
                 );
             }
             _ => {}
@@ -204,9 +231,15 @@ pub(crate) fn read_kerberos(r: &mut Reader, properties: &mut BTreeMap<String, St
 
 /// As in ZooKeeper's `QuorumPeerConfig.configureSSLAuth`, x509 is registered automatically, and any other scheme needs
 /// its class.
-fn check_tls_scheme(r: &Reader, scheme: &str, providers: &mut BTreeMap<String, String>) -> Result<(), ConfigError> {
+fn check_tls_scheme(
+    r: &Reader,
+    scheme: &str,
+    providers: &mut BTreeMap<String, String>,
+) -> Result<(), ConfigError> {
     if scheme == "x509" {
-        providers.entry("x509".to_string()).or_insert_with(|| X509_PROVIDER.to_string());
+        providers
+            .entry("x509".to_string())
+            .or_insert_with(|| X509_PROVIDER.to_string());
     }
     if providers.contains_key(scheme) {
         return Ok(());
@@ -214,22 +247,35 @@ fn check_tls_scheme(r: &Reader, scheme: &str, providers: &mut BTreeMap<String, S
     let text = format!(
         "ssl.authProvider is {scheme}, but authProvider.{scheme} is not set; set it, or leave both unset for x509"
     );
-    Err(ConfigError::Conflict { at: super::client::place(r, &["ssl.authProvider", "secureClientPort"]), text })
+    Err(ConfigError::Conflict {
+        at: super::client::place(r, &["ssl.authProvider", "secureClientPort"]),
+        text,
+    })
 }
 
 /// Falling back to another algorithm would lock clients out of their nodes, and weaken new ACLs.
 fn check_digest_algorithm(r: &mut Reader) -> Result<(), ConfigError> {
     let row = r.row("DigestAuthenticationProvider.digestAlg");
-    let Some(found) = r.sources.find(row) else { return Ok(()) };
+    let Some(found) = r.sources.find(row) else {
+        return Ok(());
+    };
     match found.value.to_ascii_uppercase().replace('-', "").as_str() {
         "SHA" | "SHA1" | "SHA256" | "SHA512" | "SHA3256" | "MD5" => Ok(()),
-        _ => Err(wrong(row, &found, "one of SHA1, SHA-256, SHA-512, SHA3-256, MD5".to_owned())),
+        _ => Err(wrong(
+            row,
+            &found,
+            "one of SHA1, SHA-256, SHA-512, SHA3-256, MD5".to_owned(),
+        )),
     }
 }
 
 fn family(r: &mut Reader, name: &str) -> BTreeMap<String, String> {
     let row = r.row(name);
-    r.sources.family(row).into_iter().map(|(end, found)| (end, found.value)).collect()
+    r.sources
+        .family(row)
+        .into_iter()
+        .map(|(end, found)| (end, found.value))
+        .collect()
 }
 
 fn secret(r: &mut Reader, name: &str) -> Option<Secret> {

@@ -37,7 +37,9 @@ impl SessionSecret {
         match (file, r.sources.find(row)) {
             (None, Some(found)) => Err(wrong(row, &found, format!("{FILE} to be set too"))),
             // Falling back to the default would skip a step of the rollout, and end sessions.
-            (_, Some(found)) if !found.value.eq_ignore_ascii_case(name) => Err(wrong(row, &found, row.allowed())),
+            (_, Some(found)) if !found.value.eq_ignore_ascii_case(name) => {
+                Err(wrong(row, &found, row.allowed()))
+            }
             (file, _) => Ok(file.map(|file| SessionSecret { file, mode })),
         }
     }

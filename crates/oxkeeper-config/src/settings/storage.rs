@@ -81,13 +81,22 @@ pub struct Tree {
 
 fn directory(r: &mut Reader, key: &str) -> Result<Option<PathBuf>, ConfigError> {
     let path = r.path(key);
-    let (Some(written), Some(found)) = (path.as_deref().and_then(Path::to_str), r.sources.entry(key)) else {
+    let (Some(written), Some(found)) =
+        (path.as_deref().and_then(Path::to_str), r.sources.entry(key))
+    else {
         return Ok(path);
     };
-    let dir = crate::resolve_data_dir(written)
-        .map_err(|why| ConfigError::Conflict { at: found.at.clone(), text: format!("{key}: {why}") })?;
+    let dir = crate::resolve_data_dir(written).map_err(|why| ConfigError::Conflict {
+        at: found.at.clone(),
+        text: format!("{key}: {why}"),
+    })?;
     if dir != written {
-        r.warn(&found, format!("{key}={written}: using {dir}, as ZooKeeper did: it reads this file as Latin-1"));
+        r.warn(
+            &found,
+            format!(
+                "{key}={written}: using {dir}, as ZooKeeper did: it reads this file as Latin-1"
+            ),
+        );
     }
     Ok(Some(dir.into()))
 }
@@ -115,19 +124,29 @@ impl Storage {
             data_log_dir,
             log_allocation_bytes: kib(r.int("preAllocSize")?),
             snap_count: checked(r.int("snapCount")?),
-            snap_size_limit_bytes: Some(r.int("snapSizeLimitInKb")?).filter(|size| *size > 0).map(kib),
-            log_size_limit_bytes: Some(r.int("txnLogSizeLimitInKb")?).filter(|size| *size > 0).map(kib),
+            snap_size_limit_bytes: Some(r.int("snapSizeLimitInKb")?)
+                .filter(|size| *size > 0)
+                .map(kib),
+            log_size_limit_bytes: Some(r.int("txnLogSizeLimitInKb")?)
+                .filter(|size| *size > 0)
+                .map(kib),
             commit_log_count: checked(r.int("commitLogCount")?),
-            snapshot_size_factor: Some(r.float("snapshotSizeFactor")?).filter(|factor| *factor >= 0.0),
+            snapshot_size_factor: Some(r.float("snapshotSizeFactor")?)
+                .filter(|factor| *factor >= 0.0),
             force_snapshot_sync: r.flag("forceSnapshotSync")?,
             fsync_warning_threshold_ms: checked(r.int("fsync.warningthresholdms")?),
             force_sync,
             flush_delay_ms: checked(flush_delay_ms),
-            write_queue_poll_ms_max: checked(r.int_opt("maxWriteQueuePollTime")?.unwrap_or(flush_delay_ms / 3)),
+            write_queue_poll_ms_max: checked(
+                r.int_opt("maxWriteQueuePollTime")?
+                    .unwrap_or(flush_delay_ms / 3),
+            ),
             batch_transactions_max: positive(r.int("maxBatchSize")?),
             snap_retain_count: checked(r.int("autopurge.snapRetainCount")?),
             purge_interval_ms: positive(r.hours_ms("autopurge.purgeInterval")?),
-            scrub_bytes_per_second: r.scaled_size("scrubRateInKb", 1 << 10)?.filter(|rate| *rate > 0),
+            scrub_bytes_per_second: r
+                .scaled_size("scrubRateInKb", 1 << 10)?
+                .filter(|rate| *rate > 0),
             compression: match r.choice("snapshot.compression.method")? {
                 "gz" => Compression::Gzip,
                 "snappy" => Compression::Snappy,
@@ -143,7 +162,9 @@ impl Storage {
 
 /// As in ZooKeeper's `VerifyingFileFactory.warnForRelativePath`, `./` shows that a relative path is intended.
 pub(crate) fn warn_if_relative(r: &mut Reader, key: &str, path: &Path) {
-    let Some(found) = r.sources.entry(key) else { return };
+    let Some(found) = r.sources.entry(key) else {
+        return;
+    };
     if path.is_relative() && !path.to_string_lossy().starts_with("./") {
         let text = format!(
             "{key}={} is relative to the working directory; write ./{} if this is intended",

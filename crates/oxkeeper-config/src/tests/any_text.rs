@@ -4,7 +4,9 @@ use super::*;
 
 /// Near-valid lines, so that the rules between keys are reached.
 fn line() -> impl Strategy<Value = String> {
-    let names: Vec<String> = options::all().map(|row| row.name.replace('*', "1")).collect();
+    let names: Vec<String> = options::all()
+        .map(|row| row.name.replace('*', "1"))
+        .collect();
     let values = prop::sample::select(vec![
         "true",
         "false",

@@ -29,12 +29,15 @@ fn unknown_keys_are_warned_of_with_the_nearest_name() {
 
 #[test]
 fn keys_without_effect_yet_are_named_in_one_warning_and_java_ones_in_none() {
-    let mut inputs =
-        inputs(&base("authProvider.1=com.x.One\nnio.numWorkerThreads=4\nsasl.client=false\njmx.log4j.disable=true"));
+    let mut inputs = inputs(&base(
+        "authProvider.1=com.x.One\nnio.numWorkerThreads=4\nsasl.client=false\njmx.log4j.disable=true",
+    ));
     inputs.jvmflags = "-Dzookeeper.authProvider.2=com.x.Two".to_string();
     assert_eq!(
         warnings(&ServerConfig::load(&inputs, &|_| None, &mut reading(&[])).unwrap()),
-        ["ignored, because Java classes cannot be loaded: -Dzookeeper.authProvider.2, authProvider.1"]
+        [
+            "ignored, because Java classes cannot be loaded: -Dzookeeper.authProvider.2, authProvider.1"
+        ]
     );
 }
 
@@ -57,7 +60,11 @@ fn no_key_is_left_unimplemented() {
     assert!(options::all().all(|row| row.status != Status::NotYet));
     for row in options::all() {
         let key = row.name.replace('*', "x1");
-        let port = if key == "secureClientPortAddress" { "secureClientPort=2281\n" } else { "" };
+        let port = if key == "secureClientPortAddress" {
+            "secureClientPort=2281\n"
+        } else {
+            ""
+        };
         let config = match load_with(&base(&format!("{port}{key}={}", some_value(row))), &[]) {
             Ok(config) => config,
             // Ensemble keys depend on others, and some JVM keys are not allowed in the file.
@@ -65,7 +72,10 @@ fn no_key_is_left_unimplemented() {
         };
         let keys = warnings(&config)
             .iter()
-            .find_map(|w| w.strip_prefix("ignored, because Java classes cannot be loaded: ").map(str::to_owned))
+            .find_map(|w| {
+                w.strip_prefix("ignored, because Java classes cannot be loaded: ")
+                    .map(str::to_owned)
+            })
             .unwrap_or_default();
         let named = keys.split(", ").any(|named| named == key);
         let by_value = row.name == "authProvider.*";
@@ -90,50 +100,95 @@ const SILENTLY_ACCEPTED: &str = "\
 #[test]
 fn jvm_keys_are_accepted_silently_from_any_source() {
     for key in SILENTLY_ACCEPTED.split_whitespace() {
-        let row = options::all().find(|row| row.name == key).unwrap_or_else(|| panic!("{key} is not known"));
+        let row = options::all()
+            .find(|row| row.name == key)
+            .unwrap_or_else(|| panic!("{key} is not known"));
         let value = some_value(row);
-        assert_eq!(warnings(&load(&format!("{key}={value}"))), [""; 0], "{key}={value} in the file");
+        assert_eq!(
+            warnings(&load(&format!("{key}={value}"))),
+            [""; 0],
+            "{key}={value} in the file"
+        );
         for property in row.properties() {
-            assert_eq!(warnings(&with_property("", &property, &value)), [""; 0], "-D{property}={value}");
+            assert_eq!(
+                warnings(&with_property("", &property, &value)),
+                [""; 0],
+                "-D{property}={value}"
+            );
         }
     }
-    for property in ["learner.asyncSending", "learner.closeSocketAsync", "leader.closeSocketAsync"] {
-        let row = options::all().find(|row| row.name == property).expect("known");
-        assert!(row.properties().iter().any(|name| name == property), "{property} is a property without a prefix, too");
+    for property in [
+        "learner.asyncSending",
+        "learner.closeSocketAsync",
+        "leader.closeSocketAsync",
+    ] {
+        let row = options::all()
+            .find(|row| row.name == property)
+            .expect("known");
+        assert!(
+            row.properties().iter().any(|name| name == property),
+            "{property} is a property without a prefix, too"
+        );
     }
 }
 
 #[test]
 fn only_some_values_of_a_key_have_no_effect() {
     let named = |line: &str| {
-        warnings(&load(line)).iter().any(|w| w.starts_with("ignored, because Java classes cannot be loaded"))
+        warnings(&load(line))
+            .iter()
+            .any(|w| w.starts_with("ignored, because Java classes cannot be loaded"))
     };
     let class = |name: &str| format!("org.apache.zookeeper.server.auth.{name}");
-    assert!(!named(&format!("authProvider.1={}", class("DigestAuthenticationProvider"))));
-    assert!(!named(&format!("authProvider.1={}", class("SASLAuthenticationProvider"))));
-    assert!(named(&format!("authProvider.1={}", class("KeyAuthenticationProvider"))));
-    assert!(!named(&format!("authProvider.x509={}", class("X509AuthenticationProvider"))));
+    assert!(!named(&format!(
+        "authProvider.1={}",
+        class("DigestAuthenticationProvider")
+    )));
+    assert!(!named(&format!(
+        "authProvider.1={}",
+        class("SASLAuthenticationProvider")
+    )));
+    assert!(named(&format!(
+        "authProvider.1={}",
+        class("KeyAuthenticationProvider")
+    )));
+    assert!(!named(&format!(
+        "authProvider.x509={}",
+        class("X509AuthenticationProvider")
+    )));
     assert!(!named("metricsProvider.className=NullMetricsProvider"));
-    assert!(!named("metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"));
-    assert!(!named("metricsProvider.className=org.apache.zookeeper.metrics.impl.DefaultMetricsProvider"));
+    assert!(!named(
+        "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
+    ));
+    assert!(!named(
+        "metricsProvider.className=org.apache.zookeeper.metrics.impl.DefaultMetricsProvider"
+    ));
     assert!(!named("admin.enableServer=true") && !named("admin.enableServer=false"));
 }
 
 #[test]
 fn a_custom_audit_logger_gets_a_warning() {
-    let told = |class: &str| warnings(&load(&format!("audit.enable=true\naudit.impl.class={class}")));
+    let told = |class: &str| {
+        warnings(&load(&format!(
+            "audit.enable=true\naudit.impl.class={class}"
+        )))
+    };
     assert_eq!(told("org.apache.zookeeper.audit.Slf4jAuditLogger"), [""; 0]);
-    let expected =
-        "audit.impl.class=com.x.Auditor is a Java class and cannot be loaded: zookeeper_audit.log is written instead";
+    let expected = "audit.impl.class=com.x.Auditor is a Java class and cannot be loaded: zookeeper_audit.log is written instead";
     assert_eq!(told("com.x.Auditor"), [expected]);
     assert_eq!(warnings(&load("audit.impl.class=com.x.Auditor")), [""; 0]);
 }
 
 #[test]
 fn every_key_marked_as_used_is_read() {
-    let (_, reader) = ServerConfig::load_with_reader(&inputs(&base("")), &|_| None, &mut reading(&[])).unwrap();
+    let (_, reader) =
+        ServerConfig::load_with_reader(&inputs(&base("")), &|_| None, &mut reading(&[])).unwrap();
     for row in options::all().filter(|row| row.status == Status::Used) {
-        assert!(reader.keys_read.contains(row.name), "{} is Used but nothing reads it", row.name);
+        assert!(
+            reader.keys_read.contains(row.name),
+            "{} is Used but nothing reads it",
+            row.name
+        );
     }
     for name in &reader.keys_read {
         let status = options::all().find(|row| row.name == *name).unwrap().status;
@@ -147,8 +202,7 @@ fn every_key_marked_as_used_is_read() {
 
 #[test]
 fn an_observer_that_may_become_a_voter_is_warned_that_it_still_writes() {
-    let members =
-        "initLimit=10\nsyncLimit=5\nserver.1=a:1:2:observer\nserver.2=b:1:2\nserver.3=c:1:2\nsyncEnabled=false";
+    let members = "initLimit=10\nsyncLimit=5\nserver.1=a:1:2:observer\nserver.2=b:1:2\nserver.3=c:1:2\nsyncEnabled=false";
     let told = |more: &str| {
         let config = ServerConfig::load(
             &inputs(&base(&format!("{members}\n{more}"))),
@@ -156,7 +210,9 @@ fn an_observer_that_may_become_a_voter_is_warned_that_it_still_writes() {
             &mut reading(&[("/data/myid", "1")]),
         )
         .unwrap();
-        warnings(&config).iter().any(|w| w.contains("syncEnabled=false is ignored"))
+        warnings(&config)
+            .iter()
+            .any(|w| w.contains("syncEnabled=false is ignored"))
     };
     assert!(told("reconfigEnabled=true") && !told(""));
 }

@@ -8,35 +8,58 @@ use super::*;
 fn server_lines_make_an_ensemble() {
     let c = ensemble("clientPort=2185");
     let e = c.ensemble.as_ref().unwrap();
-    assert_eq!((e.my_id, e.role, e.init_limit_ticks, e.sync_limit_ticks), (ServerId(1), Role::Participant, 10, 5));
     assert_eq!(
-        (e.connect_to_learner_master_limit_ticks, e.members.voters().count(), e.members.observers().count()),
+        (e.my_id, e.role, e.init_limit_ticks, e.sync_limit_ticks),
+        (ServerId(1), Role::Participant, 10, 5)
+    );
+    assert_eq!(
+        (
+            e.connect_to_learner_master_limit_ticks,
+            e.members.voters().count(),
+            e.members.observers().count()
+        ),
         (10, 3, 1)
     );
     // The address from the static file is known, but is no part of the text.
     let me = e.members.member(ServerId(1)).unwrap();
-    assert_eq!((me.client.as_ref().unwrap().port(), me.client_from_static), (2185, true));
+    assert_eq!(
+        (me.client.as_ref().unwrap().port(), me.client_from_static),
+        (2185, true)
+    );
     assert_eq!(
         e.members.to_string(),
         "server.1=a:1:2:participant\nserver.2=b:1:2:participant\nserver.3=c:1:2:observer\nserver.4=d:1:2:participant\nversion=0"
     );
-    assert_eq!((e.election.connect_timeout_ms, e.election.notification_ms_max, e.leader_serves), (5000, 60_000, true));
+    assert_eq!(
+        (
+            e.election.connect_timeout_ms,
+            e.election.notification_ms_max,
+            e.leader_serves
+        ),
+        (5000, 60_000, true)
+    );
     assert!(c.warnings.is_empty());
 }
 
 #[test]
 fn the_rollover_test_hook_applies_with_a_warning() {
-    let members =
-        "dataDir=/data\nclientPort=1\ninitLimit=1\nsyncLimit=1\nserver.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n";
+    let members = "dataDir=/data\nclientPort=1\ninitLimit=1\nsyncLimit=1\nserver.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n";
     let with = |line: &str| {
         let c = load_with(&format!("{members}{line}"), &[("/data/myid", "1")]).unwrap();
         (c.ensemble.as_ref().unwrap().counter_initial, warnings(&c))
     };
     let (counter, said) = with("testingonly.initialZxid=4294967000");
     assert_eq!((counter, said.len()), (4_294_967_000, 1), "{said:?}");
-    assert!(said[0].starts_with("zoo.cfg:8: testingonly.initialZxid=4294967000 is for tests only:"), "{said:?}");
+    assert!(
+        said[0].starts_with("zoo.cfg:8: testingonly.initialZxid=4294967000 is for tests only:"),
+        "{said:?}"
+    );
     let wrong = with("testingonly.initialZxid=4294967295");
-    assert_eq!((wrong.0, wrong.1.len()), (0, 1), "no transaction would be left");
+    assert_eq!(
+        (wrong.0, wrong.1.len()),
+        (0, 1),
+        "no transaction would be left"
+    );
     for line in ["", "testingonly.initialZxid=0"] {
         assert_eq!(with(line), (0, Vec::new()));
     }
@@ -52,10 +75,16 @@ fn one_voter_is_standalone_unless_that_is_disabled() {
         "only one server.N line: running in standalone mode; standaloneEnabled=false makes it an ensemble of one"
     );
     let c = load_with(one, MYID).unwrap();
-    assert_eq!((c.client.client_address.unwrap().port(), c.my_id), (2199, Some(ServerId(1))));
+    assert_eq!(
+        (c.client.client_address.unwrap().port(), c.my_id),
+        (2199, Some(ServerId(1)))
+    );
     let c = load_with(&format!("{one}standaloneEnabled=false"), MYID).unwrap();
     assert_eq!(c.ensemble.as_ref().unwrap().members.voters().count(), 1);
-    assert_eq!(warnings(&c), ["an ensemble with fewer than three voters cannot tolerate a server failure"]);
+    assert_eq!(
+        warnings(&c),
+        ["an ensemble with fewer than three voters cannot tolerate a server failure"]
+    );
 }
 
 #[test]
@@ -67,12 +96,25 @@ fn voters_are_counted() {
     );
     let lonely = "zoo.cfg: observers need an ensemble to observe: add the server.N lines of the participants";
     assert_eq!(ensemble_refused("server.1=a:1:2:observer", files), lonely);
-    assert_eq!(ensemble_refused("server.1=a:1:2\nserver.2=b:1:2:observer", files), lonely);
+    assert_eq!(
+        ensemble_refused("server.1=a:1:2\nserver.2=b:1:2:observer", files),
+        lonely
+    );
     let limits = "initLimit=1\nsyncLimit=1\nserver.1=a:1:2\nserver.2=b:1:2\n";
     let c = load_with(&base(limits), files).unwrap();
-    assert_eq!(warnings(&c), ["an ensemble with fewer than three voters cannot tolerate a server failure"]);
-    let c = load_with(&base(&format!("{limits}server.3=c:1:2\nserver.4=d:1:2")), files).unwrap();
-    assert_eq!(warnings(&c), ["4 voters tolerate no more failures than 3; an odd number of voters is better"]);
+    assert_eq!(
+        warnings(&c),
+        ["an ensemble with fewer than three voters cannot tolerate a server failure"]
+    );
+    let c = load_with(
+        &base(&format!("{limits}server.3=c:1:2\nserver.4=d:1:2")),
+        files,
+    )
+    .unwrap();
+    assert_eq!(
+        warnings(&c),
+        ["4 voters tolerate no more failures than 3; an odd number of voters is better"]
+    );
 }
 
 #[test]
@@ -99,12 +141,22 @@ fn limits_and_myid_are_required_in_an_ensemble() {
         ensemble_refused(&fine, &[("/data/myid", "one\n")]),
         "/data/myid:1: myid=one: expected the number of this server's server.N line"
     );
-    assert_eq!(load_with(&base(&fine), &[("/data/myid", " 2 \nrest")]).unwrap().my_id, Some(ServerId(2)));
+    assert_eq!(
+        load_with(&base(&fine), &[("/data/myid", " 2 \nrest")])
+            .unwrap()
+            .my_id,
+        Some(ServerId(2))
+    );
 }
 
 #[test]
 fn a_standalone_server_accepts_any_id() {
-    assert!(load_with(&base(""), &[("/data/myid", "-1")]).unwrap().ensemble.is_none());
+    assert!(
+        load_with(&base(""), &[("/data/myid", "-1")])
+            .unwrap()
+            .ensemble
+            .is_none()
+    );
     let members = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\ninitLimit=1\nsyncLimit=1";
     assert_eq!(
         ensemble_refused(members, &[("/data/myid", "-1")]),
@@ -143,43 +195,77 @@ fn errors_of_server_lines_name_the_line() {
         "zoo.cfg:2: server.2 is in no group: with group.N or weight.N lines, every voter stands in exactly one group.N line"
     );
     load("multiAddress.enabled=true\nserver.1=a:1:2|b:1:2");
-    with_property("server.1=a:1:2|b:1:2", "zookeeper.multiAddress.enabled", "true");
+    with_property(
+        "server.1=a:1:2|b:1:2",
+        "zookeeper.multiAddress.enabled",
+        "true",
+    );
 }
 
 #[test]
 fn the_memberships_client_address_wins_and_must_agree() {
-    let lines =
-        "initLimit=1\nsyncLimit=1\nserver.1=a:1:2;127.0.0.1:2199\nserver.2=b:1:2\nserver.3=c:1:2\ndataDir=/data\n";
+    let lines = "initLimit=1\nsyncLimit=1\nserver.1=a:1:2;127.0.0.1:2199\nserver.2=b:1:2\nserver.3=c:1:2\ndataDir=/data\n";
     let c = load_with(lines, MYID).unwrap();
-    assert_eq!(c.client.client_address.unwrap().to_string(), "127.0.0.1:2199");
-    let me = c.ensemble.unwrap().members.member(ServerId(1)).unwrap().to_string();
+    assert_eq!(
+        c.client.client_address.unwrap().to_string(),
+        "127.0.0.1:2199"
+    );
+    let me = c
+        .ensemble
+        .unwrap()
+        .members
+        .member(ServerId(1))
+        .unwrap()
+        .to_string();
     assert_eq!(me, "a:1:2:participant;127.0.0.1:2199");
     let c = load_with(&format!("{lines}clientPort=2199"), MYID).unwrap();
-    assert_eq!((c.client.client_address.unwrap().host(), c.warnings.len()), ("127.0.0.1", 0));
+    assert_eq!(
+        (c.client.client_address.unwrap().host(), c.warnings.len()),
+        ("127.0.0.1", 0)
+    );
     assert_eq!(
         ensemble_refused(&format!("{lines}clientPort=2198"), MYID),
         "zoo.cfg: server.1 has the client address 127.0.0.1:2199, but zoo.cfg says 0.0.0.0:2198; set it in one place only"
     );
     assert_eq!(
-        ensemble_refused(&format!("{lines}clientPort=2199\nclientPortAddress=10.0.0.1"), MYID),
+        ensemble_refused(
+            &format!("{lines}clientPort=2199\nclientPortAddress=10.0.0.1"),
+            MYID
+        ),
         "zoo.cfg: server.1 has the client address 127.0.0.1:2199, but zoo.cfg says 10.0.0.1:2199; set it in one place only"
     );
-    let c = load_with(&format!("{lines}clientPort=2199\nclientPortAddress=localhost"), MYID).unwrap();
+    let c = load_with(
+        &format!("{lines}clientPort=2199\nclientPortAddress=localhost"),
+        MYID,
+    )
+    .unwrap();
     assert_eq!(
         warnings(&c),
-        ["zoo.cfg: server.1 has the client address 127.0.0.1:2199; it is used instead of localhost:2199"]
+        [
+            "zoo.cfg: server.1 has the client address 127.0.0.1:2199; it is used instead of localhost:2199"
+        ]
     );
 }
 
 #[test]
 fn the_memberships_role_overrides_peer_type() {
-    let c = load_with(&base(&format!("{THREE}peerType=participant")), &[("/data/myid", "3")]).unwrap();
+    let c = load_with(
+        &base(&format!("{THREE}peerType=participant")),
+        &[("/data/myid", "3")],
+    )
+    .unwrap();
     assert_eq!(c.ensemble.as_ref().unwrap().role, Role::Observer);
     assert_eq!(
         warnings(&c),
-        ["zoo.cfg:7: peerType=participant, but this server's server.N line says observer; using the server.N line"]
+        [
+            "zoo.cfg:7: peerType=participant, but this server's server.N line says observer; using the server.N line"
+        ]
     );
-    let c = load_with(&base(&format!("{THREE}peerType=Observer")), &[("/data/myid", "3")]).unwrap();
+    let c = load_with(
+        &base(&format!("{THREE}peerType=Observer")),
+        &[("/data/myid", "3")],
+    )
+    .unwrap();
     assert!(c.warnings.is_empty());
 }
 
@@ -194,41 +280,83 @@ fn sync_enabled_follows_the_property_first() {
 
 #[test]
 fn ensemble_settings_are_validated_on_a_standalone_server() {
-    assert_eq!(refused("quorumListenOnAllIPs=1"), "zoo.cfg:1: quorumListenOnAllIPs=1: expected true or false");
+    assert_eq!(
+        refused("quorumListenOnAllIPs=1"),
+        "zoo.cfg:1: quorumListenOnAllIPs=1: expected true or false"
+    );
 }
 
 // The dynamic file
 
 const DYNAMIC: &str = "server.1=a:1:2;2181\nserver.2=b:1:2;2181\nserver.3=c:1:2;2181\n";
-const POINTER: &str = "dataDir=/data\ninitLimit=1\nsyncLimit=1\ndynamicConfigFile=/c/zoo.cfg.dynamic.10000000a\n";
+const POINTER: &str =
+    "dataDir=/data\ninitLimit=1\nsyncLimit=1\ndynamicConfigFile=/c/zoo.cfg.dynamic.10000000a\n";
 
 #[test]
 fn members_come_from_the_dynamic_file_and_the_version_from_its_name() {
-    let files = [("/c/zoo.cfg.dynamic.10000000a", DYNAMIC), ("/data/myid", "2")];
+    let files = [
+        ("/c/zoo.cfg.dynamic.10000000a", DYNAMIC),
+        ("/data/myid", "2"),
+    ];
     let c = load_with(POINTER, &files).unwrap();
     let e = c.ensemble.unwrap();
-    assert_eq!((e.members.version(), e.my_id, e.last_seen), (Zxid(0x1_0000_000a), ServerId(2), None));
-    assert_eq!(e.dynamic_config_file, Some(PathBuf::from("/c/zoo.cfg.dynamic.10000000a")));
+    assert_eq!(
+        (e.members.version(), e.my_id, e.last_seen),
+        (Zxid(0x1_0000_000a), ServerId(2), None)
+    );
+    assert_eq!(
+        e.dynamic_config_file,
+        Some(PathBuf::from("/c/zoo.cfg.dynamic.10000000a"))
+    );
     assert_eq!(c.client.client_address.unwrap().to_string(), "0.0.0.0:2181");
     let plain = POINTER.replace(".10000000a", "");
-    let e = load_with(&plain, &[("/c/zoo.cfg.dynamic", DYNAMIC), ("/data/myid", "2")]).unwrap().ensemble.unwrap();
+    let e = load_with(
+        &plain,
+        &[("/c/zoo.cfg.dynamic", DYNAMIC), ("/data/myid", "2")],
+    )
+    .unwrap()
+    .ensemble
+    .unwrap();
     assert_eq!(e.members.version(), Zxid(0));
 }
 
 #[test]
 fn a_proposed_membership_is_read_if_reconfig_is_enabled() {
     let next = "server.1=a:1:2\nserver.2=b:1:2\nversion=10000000b";
-    let files = [("/c/zoo.cfg.dynamic.10000000a", DYNAMIC), ("/data/myid", "2"), ("zoo.cfg.dynamic.next", next)];
+    let files = [
+        ("/c/zoo.cfg.dynamic.10000000a", DYNAMIC),
+        ("/data/myid", "2"),
+        ("zoo.cfg.dynamic.next", next),
+    ];
     let enabled = format!("{POINTER}reconfigEnabled=true\n");
-    let seen = load_with(&enabled, &files).unwrap().ensemble.unwrap().last_seen.unwrap();
-    assert_eq!((seen.version(), seen.members().len()), (Zxid(0x1_0000_000b), 2));
-    assert_eq!(load_with(POINTER, &files).unwrap().ensemble.unwrap().last_seen, None, "ZOOKEEPER-3829");
+    let seen = load_with(&enabled, &files)
+        .unwrap()
+        .ensemble
+        .unwrap()
+        .last_seen
+        .unwrap();
+    assert_eq!(
+        (seen.version(), seen.members().len()),
+        (Zxid(0x1_0000_000b), 2)
+    );
+    assert_eq!(
+        load_with(POINTER, &files)
+            .unwrap()
+            .ensemble
+            .unwrap()
+            .last_seen,
+        None,
+        "ZOOKEEPER-3829"
+    );
 }
 
 #[test]
 fn what_does_not_belong_in_the_dynamic_file_is_refused() {
     let check = |dynamic: &str, expected: &str| {
-        let files = [("/c/zoo.cfg.dynamic.10000000a", dynamic), ("/data/myid", "2")];
+        let files = [
+            ("/c/zoo.cfg.dynamic.10000000a", dynamic),
+            ("/data/myid", "2"),
+        ];
         assert_eq!(
             load_with(POINTER, &files).unwrap_err().to_string(),
             format!("/c/zoo.cfg.dynamic.10000000a:{expected}")
@@ -238,19 +366,27 @@ fn what_does_not_belong_in_the_dynamic_file_is_refused() {
         "server.1=a:1:2\nversion=1",
         "2: version does not belong here: it is the hexadecimal number at the end of the file's name",
     );
-    check("tickTime=1", "1: unknown key tickTime; only server.N, group.N and weight.N belong here");
+    check(
+        "tickTime=1",
+        "1: unknown key tickTime; only server.N, group.N and weight.N belong here",
+    );
     check(
         "server.1=a:1",
         "1: server.1=a:1: expected host:quorumPort:electionPort[:participant|:observer][;[clientAddress:]clientPort], an IPv6 address in brackets",
     );
-    check("a=\\uxyzt", "1: \\u is not followed by four hexadecimal digits; write a backslash as \\\\");
+    check(
+        "a=\\uxyzt",
+        "1: \\u is not followed by four hexadecimal digits; write a backslash as \\\\",
+    );
     assert_eq!(
         load_with(POINTER, &[]).unwrap_err().to_string(),
         "/c/zoo.cfg.dynamic.10000000a: cannot be read (there is no such file); create the file, or \
          remove dynamicConfigFile and list the members in the configuration file"
     );
     assert_eq!(
-        load_with(&format!("{POINTER}server.1=a:1:2"), &[]).unwrap_err().to_string(),
+        load_with(&format!("{POINTER}server.1=a:1:2"), &[])
+            .unwrap_err()
+            .to_string(),
         "zoo.cfg:5: server.1 cannot be combined with dynamicConfigFile; members, groups and weights belong in \
          /c/zoo.cfg.dynamic.10000000a"
     );
@@ -260,12 +396,17 @@ fn what_does_not_belong_in_the_dynamic_file_is_refused() {
 fn a_file_that_cannot_be_read_is_named() {
     let mut broken = |_: &Path| Err(io::Error::from(io::ErrorKind::PermissionDenied));
     assert_eq!(
-        ServerConfig::load(&inputs(&base("")), &|_| None, &mut broken).unwrap_err().to_string(),
+        ServerConfig::load(&inputs(&base("")), &|_| None, &mut broken)
+            .unwrap_err()
+            .to_string(),
         "/data/myid: cannot be read (permission denied); it must be a readable text file with this server's ID"
     );
 }
 
 #[test]
 fn usage_names_both_forms() {
-    assert_eq!(usage("oxkeeper server"), "Usage: oxkeeper server configfile | port datadir [ticktime] [maxcnxns]");
+    assert_eq!(
+        usage("oxkeeper server"),
+        "Usage: oxkeeper server configfile | port datadir [ticktime] [maxcnxns]"
+    );
 }

@@ -24,11 +24,22 @@ mod values;
 type Files<'a> = &'a [(&'a str, &'a str)];
 
 fn inputs(text: &str) -> Inputs {
-    Inputs { main: MainSource::File { path: "zoo.cfg".to_string(), text: text.to_string() }, ..Inputs::default() }
+    Inputs {
+        main: MainSource::File {
+            path: "zoo.cfg".to_string(),
+            text: text.to_string(),
+        },
+        ..Inputs::default()
+    }
 }
 
 fn reading<'a>(files: Files<'a>) -> impl FnMut(&Path) -> io::Result<Option<String>> + 'a {
-    move |path| Ok(files.iter().find(|(name, _)| Path::new(name) == path).map(|(_, text)| text.to_string()))
+    move |path| {
+        Ok(files
+            .iter()
+            .find(|(name, _)| Path::new(name) == path)
+            .map(|(_, text)| text.to_string()))
+    }
 }
 
 fn load_with(text: &str, files: Files) -> Result<Config, ConfigError> {
@@ -46,7 +57,10 @@ fn load(text: &str) -> Config {
 
 fn base(text: &str) -> String {
     let mut all = text.to_string();
-    for (key, line) in [("dataDir", "dataDir=/data"), ("clientPort", "clientPort=2181")] {
+    for (key, line) in [
+        ("dataDir", "dataDir=/data"),
+        ("clientPort", "clientPort=2181"),
+    ] {
         if !text.lines().any(|l| l.trim_start().starts_with(key)) {
             all.push('\n');
             all.push_str(line);
@@ -66,11 +80,12 @@ fn warnings(config: &Config) -> Vec<String> {
 fn with_property(text: &str, key: &str, value: &str) -> Config {
     let mut inputs = inputs(&base(text));
     inputs.properties.push((key.to_string(), value.to_string()));
-    ServerConfig::load(&inputs, &|_| None, &mut reading(&[])).unwrap().base
+    ServerConfig::load(&inputs, &|_| None, &mut reading(&[]))
+        .unwrap()
+        .base
 }
 
-const THREE: &str =
-    "initLimit=10\nsyncLimit=5\nserver.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2:observer\nserver.4=d:1:2\n";
+const THREE: &str = "initLimit=10\nsyncLimit=5\nserver.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2:observer\nserver.4=d:1:2\n";
 const MYID: Files = &[("/data/myid", "1\n")];
 
 fn ensemble(text: &str) -> Config {

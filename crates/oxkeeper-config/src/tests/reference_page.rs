@@ -3,13 +3,22 @@
 use crate::options::{self, Kind, OptionDef, Place, SECTIONS, Status, Unit};
 use std::path::Path;
 
-const MARKER: &str = "<!-- Generated from here on: UPDATE_DOCS=1 cargo test -p oxkeeper-config reference_page -->\n";
+const MARKER: &str =
+    "<!-- Generated from here on: UPDATE_DOCS=1 cargo test -p oxkeeper-config reference_page -->\n";
 
 const DIFFERENCE: &str = " Difference: ";
 
 const WITHOUT_EFFECT: [(Status, &str, &str); 2] = [
-    (Status::JvmOnly, "Java internals", "These keys tune ZooKeeper's Java implementation. They are silently ignored."),
-    (Status::ClientOnly, "Client settings", "These keys configure clients. The server silently ignores them."),
+    (
+        Status::JvmOnly,
+        "Java internals",
+        "These keys tune ZooKeeper's Java implementation. They are silently ignored.",
+    ),
+    (
+        Status::ClientOnly,
+        "Client settings",
+        "These keys configure clients. The server silently ignores them.",
+    ),
 ];
 
 fn default(row: &OptionDef) -> String {
@@ -26,14 +35,23 @@ fn property(row: &OptionDef) -> String {
         Some(key) if key == row.name => "yes".to_owned(),
         _ => format!("`-D{name}`"),
     };
-    row.properties().iter().map(show).collect::<Vec<_>>().join(", ")
+    row.properties()
+        .iter()
+        .map(show)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn values(row: &OptionDef) -> String {
     match row.kind {
-        Kind::Int { unit: Unit::Count | Unit::Port, .. } => String::new(),
+        Kind::Int {
+            unit: Unit::Count | Unit::Port,
+            ..
+        } => String::new(),
         Kind::Int { unit, .. } => format!(" In{}.", unit.of().trim_start_matches(" of")),
-        Kind::Choice { allowed, .. } => format!(" Values: {}.", allowed.join(", ").trim_start_matches(", ")),
+        Kind::Choice { allowed, .. } => {
+            format!(" Values: {}.", allowed.join(", ").trim_start_matches(", "))
+        }
         _ => String::new(),
     }
 }
@@ -41,19 +59,37 @@ fn values(row: &OptionDef) -> String {
 fn tables() -> String {
     let mut text = String::new();
     for (title, rows) in SECTIONS {
-        text += &format!("\n## {title}\n\n| Key | Default | Property | Meaning | Difference from ZooKeeper |\n");
+        text += &format!(
+            "\n## {title}\n\n| Key | Default | Property | Meaning | Difference from ZooKeeper |\n"
+        );
         text += "|---|---|---|---|---|\n";
         for row in rows.iter().filter(|row| row.status == Status::Used) {
-            let implied = if row.place == Place::Property { "ZooKeeper ignores it in zoo.cfg." } else { "" };
-            let (meaning, difference) = row.doc.split_once(DIFFERENCE).unwrap_or((row.doc, implied));
-            let (name, default, property, values) = (row.name, default(row), property(row), values(row));
-            text += &format!("| `{name}` | {default} | {property} | {meaning}{values} | {difference} |\n");
+            let implied = if row.place == Place::Property {
+                "ZooKeeper ignores it in zoo.cfg."
+            } else {
+                ""
+            };
+            let (meaning, difference) =
+                row.doc.split_once(DIFFERENCE).unwrap_or((row.doc, implied));
+            let (name, default, property, values) =
+                (row.name, default(row), property(row), values(row));
+            text += &format!(
+                "| `{name}` | {default} | {property} | {meaning}{values} | {difference} |\n"
+            );
         }
     }
     for (status, title, introduction) in WITHOUT_EFFECT {
-        text += &format!("\n## {title}\n\n{introduction}\n\n| Key | Default | Meaning in ZooKeeper |\n|---|---|---|\n");
+        text += &format!(
+            "\n## {title}\n\n{introduction}\n\n| Key | Default | Meaning in ZooKeeper |\n|---|---|---|\n"
+        );
         for row in options::all().filter(|row| row.status == status) {
-            text += &format!("| `{}` | {} | {}{} |\n", row.name, default(row), row.doc, values(row));
+            text += &format!(
+                "| `{}` | {} | {}{} |\n",
+                row.name,
+                default(row),
+                row.doc,
+                values(row)
+            );
         }
     }
     text
@@ -67,6 +103,9 @@ fn the_configuration_reference_is_up_to_date() {
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(&path, format!("{introduction}{MARKER}{}", tables())).unwrap();
     } else {
-        assert!(generated == tables(), "docs/reference/configuration.md is stale. {MARKER}");
+        assert!(
+            generated == tables(),
+            "docs/reference/configuration.md is stale. {MARKER}"
+        );
     }
 }

@@ -24,30 +24,69 @@ struct Deletes {
 }
 
 /// Adds notes to the export of `top` before the transaction `before`.
-pub(super) fn check(files: &Files, top: &str, before: Zxid, export: &mut Export) -> Result<(), String> {
-    let oldest = files.snapshots.iter().find(|snapshot| files.first_after(snapshot).is_some());
+pub(super) fn check(
+    files: &Files,
+    top: &str,
+    before: Zxid,
+    export: &mut Export,
+) -> Result<(), String> {
+    let oldest = files
+        .snapshots
+        .iter()
+        .find(|snapshot| files.first_after(snapshot).is_some());
     let Some(oldest) = oldest else { return Ok(()) };
     let (mut earlier, mut undone, mut writes, mut is_deleted) = (None::<Deletes>, None, 0, false);
-    scan(files, top, (oldest.zxid, None), |stretch, _, header, operation, path, txn| match operation {
-        Operation::Create if path == top && header.zxid < before => earlier = None,
-        Operation::Delete if header.zxid <= before => {
-            let is_cut =
-                !is_start_of_history(stretch.base) && header.time.saturating_sub(stretch.start_ms) <= DELETION_PAUSE_MS;
-            let new = Deletes { first: (header.zxid, header.time), last_ms: header.time, count: 0, is_cut };
-            let deletes =
-                earlier.filter(|old| header.time.saturating_sub(old.last_ms) <= ATTEMPT_PAUSE_MS).unwrap_or(new);
-            let count = deletes.count + u64::from(header.zxid < before);
-            earlier = Some(Deletes { last_ms: header.time, count, ..deletes });
-            if header.zxid == before {
-                (undone, is_deleted) = (earlier, is_deleted || path == top);
+    scan(
+        files,
+        top,
+        (oldest.zxid, None),
+        |stretch, _, header, operation, path, txn| match operation {
+            Operation::Create if path == top && header.zxid < before => earlier = None,
+            Operation::Delete if header.zxid <= before => {
+                let is_cut = !is_start_of_history(stretch.base)
+                    && header.time.saturating_sub(stretch.start_ms) <= DELETION_PAUSE_MS;
+                let new = Deletes {
+                    first: (header.zxid, header.time),
+                    last_ms: header.time,
+                    count: 0,
+                    is_cut,
+                };
+                let deletes = earlier
+                    .filter(|old| header.time.saturating_sub(old.last_ms) <= ATTEMPT_PAUSE_MS)
+                    .unwrap_or(new);
+                let count = deletes.count + u64::from(header.zxid < before);
+                earlier = Some(Deletes {
+                    last_ms: header.time,
+                    count,
+                    ..deletes
+                });
+                if header.zxid == before {
+                    (undone, is_deleted) = (earlier, is_deleted || path == top);
+                }
             }
-        }
-        _ if header.zxid < before || is_deleted => {}
-        Operation::Delete | Operation::Reap => is_deleted = path == top,
-        Operation::Expire => {}
-        _ => writes += u64::from(!matches!(txn, Txn::Create { ephemeral: true, .. })),
-    })?;
-    let Some(Deletes { first: (zxid, time), count, is_cut, .. }) = undone else { return Ok(()) };
+            _ if header.zxid < before || is_deleted => {}
+            Operation::Delete | Operation::Reap => is_deleted = path == top,
+            Operation::Expire => {}
+            _ => {
+                writes += u64::from(!matches!(
+                    txn,
+                    Txn::Create {
+                        ephemeral: true,
+                        ..
+                    }
+                ))
+            }
+        },
+    )?;
+    let Some(Deletes {
+        first: (zxid, time),
+        count,
+        is_cut,
+        ..
+    }) = undone
+    else {
+        return Ok(());
+    };
     if count > 0 {
         let (time, command) = (time_text(time), recover_command("-R ", top, zxid));
         export.notes.push(format!(

@@ -60,7 +60,8 @@ impl Files {
         progress: Arc<Progress>,
         goes_on: Arc<dyn Fn() -> bool + Send + Sync>,
     ) -> Result<Files, String> {
-        let mut snapshots = list_snapshots(&*disk, &dirs.snapshots).map_err(|error| error.fact())?;
+        let mut snapshots =
+            list_snapshots(&*disk, &dirs.snapshots).map_err(|error| error.fact())?;
         snapshots.retain(|snapshot| committed.is_none_or(|committed| snapshot.zxid <= committed));
         snapshots.reverse();
         if snapshots.is_empty() {
@@ -70,23 +71,51 @@ impl Files {
             ));
         }
         let logs = list_logs(&*disk, &dirs.logs).map_err(|error| error.fact())?;
-        progress.total_bytes.store(logs.iter().map(|log| log.length).sum(), Relaxed);
+        progress
+            .total_bytes
+            .store(logs.iter().map(|log| log.length).sum(), Relaxed);
         let check = goes_on.clone();
         let disk = scrub::read_only_view(
             disk,
-            Arc::new(move |_| if check() { Ok(()) } else { Err(io::Error::other("cancelled")) }),
+            Arc::new(move |_| {
+                if check() {
+                    Ok(())
+                } else {
+                    Err(io::Error::other("cancelled"))
+                }
+            }),
         );
-        Ok(Files { disk, dirs, snapshots, logs, committed, progress, goes_on })
+        Ok(Files {
+            disk,
+            dirs,
+            snapshots,
+            logs,
+            committed,
+            progress,
+            goes_on,
+        })
     }
 
     pub(super) fn check_cancelled(&self) -> Result<(), String> {
-        if (self.goes_on)() { Ok(()) } else { Err("the scan was cancelled".into()) }
+        if (self.goes_on)() {
+            Ok(())
+        } else {
+            Err("the scan was cancelled".into())
+        }
     }
 
     /// Visits the consecutive transactions after `last`, which it advances, until `visit` returns false.
-    pub(super) fn read_after(&self, last: &mut Zxid, mut visit: impl FnMut(&RawRecord) -> bool) -> Result<(), Break> {
+    pub(super) fn read_after(
+        &self,
+        last: &mut Zxid,
+        mut visit: impl FnMut(&RawRecord) -> bool,
+    ) -> Result<(), Break> {
         let start = *last;
-        let reader = LogReader::open(self.disk.clone(), &self.dirs.logs, Zxid(start.0.saturating_add(1)))?;
+        let reader = LogReader::open(
+            self.disk.clone(),
+            &self.dirs.logs,
+            Zxid(start.0.saturating_add(1)),
+        )?;
         let mut reader = reader.with_snapshots(&self.snapshots);
         while self.committed.is_none_or(|committed| *last < committed)
             && let Some(record) = reader.read_next()?
@@ -94,7 +123,10 @@ impl Files {
             if *last == start && !self.directly_follows(start, record.zxid) {
                 return Err(Break::Gap);
             }
-            if self.committed.is_some_and(|committed| record.zxid > committed) {
+            if self
+                .committed
+                .is_some_and(|committed| record.zxid > committed)
+            {
                 break;
             }
             *last = record.zxid;
@@ -125,8 +157,15 @@ impl Files {
     #[inline]
     pub(super) fn report(&self, count: u64, record: &RawRecord) {
         if count.is_multiple_of(PROGRESS_STEP) || record.body.len() > 16 << 10 {
-            let earlier = self.logs.partition_point(|log| log.first <= record.zxid).saturating_sub(1);
-            let bytes = self.logs[..earlier].iter().map(|log| log.length).sum::<u64>() + record.offset;
+            let earlier = self
+                .logs
+                .partition_point(|log| log.first <= record.zxid)
+                .saturating_sub(1);
+            let bytes = self.logs[..earlier]
+                .iter()
+                .map(|log| log.length)
+                .sum::<u64>()
+                + record.offset;
             self.progress.bytes.store(bytes, Relaxed);
             self.progress.transactions.store(count, Relaxed);
         }

@@ -33,8 +33,7 @@ pub const LIMIT_MAX: usize = 10_000;
 pub const CONSOLE_XIDS: std::ops::Range<i32> = 0x4f58_0000..0x4f59_0000;
 /// A row shows this much of a value.
 const VALUE_BYTES_MAX: usize = 1024;
-const FUZZY: &str =
-    "ZooKeeper was still writing the oldest usable snapshot then; try another member or a backup archive";
+const FUZZY: &str = "ZooKeeper was still writing the oldest usable snapshot then; try another member or a backup archive";
 
 #[derive(Clone, Debug)]
 pub struct Request {
@@ -84,7 +83,11 @@ pub struct Changes {
 
 impl Changes {
     pub fn sessions(&self) -> BTreeSet<i64> {
-        self.rows.iter().map(|(header, _)| header.session.0).filter(|session| *session != 0).collect()
+        self.rows
+            .iter()
+            .map(|(header, _)| header.session.0)
+            .filter(|session| *session != 0)
+            .collect()
     }
 
     pub fn lacks(&mut self, note: String) {
@@ -114,18 +117,32 @@ pub fn changes(files: &Files, request: &Request, access: &dyn Access) -> Result<
     let mut changes = Changes::default();
     let base = first_snapshot(files, request.since, &mut changes);
     let (mut selection, scanned) = select::select(files, request, base)?;
-    scanned.problems.into_iter().for_each(|problem| changes.lacks(problem));
-    if let Some(Since::Zxid(since)) =
-        request.since.filter(|since| matches!(since, Since::Zxid(zxid) if *zxid > scanned.last))
+    scanned
+        .problems
+        .into_iter()
+        .for_each(|problem| changes.lacks(problem));
+    if let Some(Since::Zxid(since)) = request
+        .since
+        .filter(|since| matches!(since, Since::Zxid(zxid) if *zxid > scanned.last))
     {
-        changes.notes.push(format!("{since} is later than the last transaction, {}", scanned.last));
+        changes.notes.push(format!(
+            "{since} is later than the last transaction, {}",
+            scanned.last
+        ));
     }
     changes.is_empty = selection.total == 0;
     if selection.total > request.limit as u64 {
-        changes.notes.push(format!("showing the newest {} of {} changes", request.limit, selection.total));
+        changes.notes.push(format!(
+            "showing the newest {} of {} changes",
+            request.limit, selection.total
+        ));
     }
     let mut hidden = 0;
-    for run in selection.changes.make_contiguous().chunk_by(|a, b| a.base == b.base) {
+    for run in selection
+        .changes
+        .make_contiguous()
+        .chunk_by(|a, b| a.base == b.base)
+    {
         match describe(files, request, run, access, &mut changes) {
             Ok(count) => hidden += count,
             Err(why) => changes.lacks(format!(
@@ -137,7 +154,9 @@ pub fn changes(files: &Files, request: &Request, access: &dyn Access) -> Result<
     }
     files.check_cancelled()?;
     if hidden > 0 {
-        changes.lacks(format!("{hidden} change(s) are hidden, because the ACLs of that time do not grant you READ"));
+        changes.lacks(format!(
+            "{hidden} change(s) are hidden, because the ACLs of that time do not grant you READ"
+        ));
     }
     Ok(changes)
 }
@@ -149,7 +168,11 @@ fn is_start_of_history(snapshot: Zxid) -> bool {
 
 /// The zxid of the snapshot to start from. Also notes how far back the files reach.
 fn first_snapshot(files: &Files, since: Option<Since>, changes: &mut Changes) -> Zxid {
-    let mut usable = files.snapshots.iter().enumerate().filter_map(|(at, file)| Some((at, files.first_after(file)?)));
+    let mut usable = files
+        .snapshots
+        .iter()
+        .enumerate()
+        .filter_map(|(at, file)| Some((at, files.first_after(file)?)));
     let oldest = usable.next();
     let snapshots = &files.snapshots[oldest.map_or(files.snapshots.len() - 1, |(at, _)| at)..];
     changes.from = oldest.map(|(_, first)| first);
@@ -161,16 +184,24 @@ fn first_snapshot(files: &Files, since: Option<Since>, changes: &mut Changes) ->
     changes.is_whole = is_start_of_history(snapshots[0].zxid);
     let reach = match changes.from {
         Some((zxid, time)) => format!("the logs reach back to {} ({zxid})", time_text(time)),
-        None => format!("the logs hold nothing after the snapshot at {}", snapshots[0].zxid),
+        None => format!(
+            "the logs hold nothing after the snapshot at {}",
+            snapshots[0].zxid
+        ),
     };
     match since {
-        _ if changes.is_whole => changes.notes.push(format!("{reach}, the start of the history")),
+        _ if changes.is_whole => changes
+            .notes
+            .push(format!("{reach}, the start of the history")),
         Some(_) if !changes.from.is_some_and(is_before) => {
-            changes.lacks(format!("{reach}, which is later than requested; a backup archive may reach further"));
+            changes.lacks(format!(
+                "{reach}, which is later than requested; a backup archive may reach further"
+            ));
         }
         _ => changes.notes.push(reach),
     }
-    let earlier = snapshots.partition_point(|file| since.is_some() && files.first_after(file).is_some_and(is_before));
+    let earlier = snapshots
+        .partition_point(|file| since.is_some() && files.first_after(file).is_some_and(is_before));
     // One more, so that a recursive delete that was in progress is seen from its start.
     snapshots[earlier.saturating_sub(2)..][0].zxid
 }
@@ -184,38 +215,67 @@ fn describe(
     changes: &mut Changes,
 ) -> Result<usize, String> {
     let top = request.path.as_str();
-    let tracked: HashSet<&str> =
-        run.iter().flat_map(|change| ancestors(&change.path, top).chain([&*change.path])).collect();
-    let selected: BTreeMap<_, _> = run.iter().map(|change| ((change.zxid, change.path.as_str()), change)).collect();
+    let tracked: HashSet<&str> = run
+        .iter()
+        .flat_map(|change| ancestors(&change.path, top).chain([&*change.path]))
+        .collect();
+    let selected: BTreeMap<_, _> = run
+        .iter()
+        .map(|change| ((change.zxid, change.path.as_str()), change))
+        .collect();
     let mut nodes = Nodes::new(|path| tracked.contains(path), VALUE_BYTES_MAX, usize::MAX);
     let (mut hidden, last) = (0, run[run.len() - 1].zxid);
     let (start, fuzzy_end) = load_before(files, &mut nodes, run[0].base, run[0].zxid)?;
     if fuzzy_end >= run[0].zxid {
-        changes.lacks(format!("the changes up to {fuzzy_end} are missing: {FUZZY}"));
+        changes.lacks(format!(
+            "the changes up to {fuzzy_end} are missing: {FUZZY}"
+        ));
     }
     replay(files, start, last, top, |entry| {
         let mut changed = HashSet::new();
         for_each_change(&entry.txn, &mut |operation, path, txn| {
-            let Some(old) = nodes.apply(entry.header.session, path, txn) else { return };
-            let Some(change) = selected.get(&(entry.header.zxid, path)).filter(|change| change.zxid > fuzzy_end) else {
+            let Some(old) = nodes.apply(entry.header.session, path, txn) else {
                 return;
             };
-            let (old, new) = (old.filter(|_| operation != Operation::Create), nodes.nodes.get(path));
-            let is_readable = |node: Option<&Node>| node.is_some_and(|node| access.allows(&node.acl, Perms::READ));
+            let Some(change) = selected
+                .get(&(entry.header.zxid, path))
+                .filter(|change| change.zxid > fuzzy_end)
+            else {
+                return;
+            };
+            let (old, new) = (
+                old.filter(|_| operation != Operation::Create),
+                nodes.nodes.get(path),
+            );
+            let is_readable = |node: Option<&Node>| {
+                node.is_some_and(|node| access.allows(&node.acl, Perms::READ))
+            };
             // Without a known ACL, only a reader who passes every ACL sees the change.
-            let passes_all = || access.allows(&[Acl::new(Perms(0), oxkeeper_types::Id::anyone())], Perms::READ);
+            let passes_all = || {
+                access.allows(
+                    &[Acl::new(Perms(0), oxkeeper_types::Id::anyone())],
+                    Perms::READ,
+                )
+            };
             let is_listed = ancestors(path, top).all(|above| is_readable(nodes.nodes.get(above)));
             if !(is_listed && is_readable(old.as_ref().or(new)) || passes_all()) {
                 return hidden += 1;
             }
-            let mut row = row(&entry.header, operation, change, (old.as_ref(), new), access);
+            let mut row = row(
+                &entry.header,
+                operation,
+                change,
+                (old.as_ref(), new),
+                access,
+            );
             // An undo restores the state before the whole multi.
             if !changed.insert(change.path.as_str()) {
                 row["undo"] = Value::Null;
             }
             if !row["undo"].is_null() {
                 let siblings = change.siblings_since.filter(|_| path != top);
-                changes.undo_siblings = siblings.map(|since| recover_command("-R ", parent(path), since));
+                changes.undo_siblings =
+                    siblings.map(|since| recover_command("-R ", parent(path), since));
             }
             // A multi may change a selected node more often than the limit allows.
             if changes.rows.len() == request.limit {
@@ -234,12 +294,14 @@ fn row(
     (old, new): (Option<&Node>, Option<&Node>),
     access: &dyn Access,
 ) -> Value {
-    let value = |node: Option<&Node>| match operation {
+    let value = |node: Option<&Node>| {
+        match operation {
         // The new ACL may have shut the reader out.
         Operation::SetAcl => node
             .filter(|node| access.allows(&node.acl, Perms::READ) || access.allows(&node.acl, Perms::ADMIN))
             .map(|node| json!({ "acl": Vec::from_iter(access.listed_acl(&node.acl).iter().map(acl_text)) })),
         _ => node?.data.as_ref().map(data_json),
+    }
     };
     let is_persistent = old.is_some_and(|old| match old.owner {
         Owner::Session(_) => false,
@@ -252,8 +314,13 @@ fn row(
         _ if change.subtree_since.is_some() => "-R ",
         _ => "",
     };
-    let undo = (is_persistent && !is_within(&change.path, path::SYSTEM))
-        .then(|| recover_command(option, &change.path, change.subtree_since.unwrap_or(header.zxid)));
+    let undo = (is_persistent && !is_within(&change.path, path::SYSTEM)).then(|| {
+        recover_command(
+            option,
+            &change.path,
+            change.subtree_since.unwrap_or(header.zxid),
+        )
+    });
     json!({
         "time_ms": header.time,
         "zxid": header.zxid.to_string(),
@@ -270,12 +337,16 @@ fn data_json(Data { start, length }: &Data) -> Value {
     let is_truncated = start.len() < *length;
     let text = match std::str::from_utf8(start) {
         // The cut may have split a character.
-        Err(error) if is_truncated && error.error_len().is_none() => std::str::from_utf8(&start[..error.valid_up_to()]),
+        Err(error) if is_truncated && error.error_len().is_none() => {
+            std::str::from_utf8(&start[..error.valid_up_to()])
+        }
         text => text,
     };
     match text {
         Ok(text) => json!({ "text": text, "bytes": length, "truncated": is_truncated }),
-        Err(_) => json!({ "base64": BASE64_STANDARD.encode(start), "bytes": length, "truncated": is_truncated }),
+        Err(_) => {
+            json!({ "base64": BASE64_STANDARD.encode(start), "bytes": length, "truncated": is_truncated })
+        }
     }
 }
 
@@ -287,9 +358,19 @@ fn load_before(
     base: Zxid,
     zxid: Zxid,
 ) -> Result<(Zxid, Zxid), String> {
-    let mut loaded = Err(format!("no snapshot precedes {zxid}; a backup archive may reach further back"));
-    for snapshot in files.snapshots.iter().rev().filter(|snapshot| (base..zxid).contains(&snapshot.zxid)) {
-        loaded = nodes.load(files, snapshot).map(|end| (snapshot.zxid, end)).map_err(problem_text);
+    let mut loaded = Err(format!(
+        "no snapshot precedes {zxid}; a backup archive may reach further back"
+    ));
+    for snapshot in files
+        .snapshots
+        .iter()
+        .rev()
+        .filter(|snapshot| (base..zxid).contains(&snapshot.zxid))
+    {
+        loaded = nodes
+            .load(files, snapshot)
+            .map(|end| (snapshot.zxid, end))
+            .map_err(problem_text);
         files.check_cancelled()?;
         if loaded.as_ref().is_ok_and(|(_, end)| *end < zxid) {
             break;
@@ -311,14 +392,18 @@ fn replay(
         if record.zxid <= last && finder.find(&record.body).is_some() {
             match TxnEntry::read(&record.body) {
                 Ok(entry) => visit(&entry),
-                Err(error) => corrupt = Some(format!("transaction {} is corrupt: {error}", record.zxid)),
+                Err(error) => {
+                    corrupt = Some(format!("transaction {} is corrupt: {error}", record.zxid))
+                }
             }
         }
         record.zxid < last && corrupt.is_none()
     });
     files.check_cancelled()?;
     read.map_err(problem_text)?;
-    corrupt.or_else(|| (start != last).then(|| format!("the logs have no transaction {last}"))).map_or(Ok(()), Err)
+    corrupt
+        .or_else(|| (start != last).then(|| format!("the logs have no transaction {last}")))
+        .map_or(Ok(()), Err)
 }
 
 fn problem_text(problem: Break) -> String {
@@ -355,7 +440,9 @@ pub fn export(
 ) -> Result<Export, String> {
     let top = request.path.as_str();
     let is_system = |path: &str| top == "/" && is_within(path, path::SYSTEM);
-    let tracks = |path: &str| path == top || (request.is_recursive && is_within(path, top) && !is_system(path));
+    let tracks = |path: &str| {
+        path == top || (request.is_recursive && is_within(path, top) && !is_system(path))
+    };
     let mut nodes = Nodes::new(tracks, usize::MAX, bytes_max);
     let (start, fuzzy_end) = load_before(files, &mut nodes, Zxid::ZERO, before)?;
     if fuzzy_end >= before {
@@ -363,7 +450,9 @@ pub fn export(
     }
     replay(files, start, before, top, |entry| {
         if entry.header.zxid < before {
-            for_each_change(&entry.txn, &mut |_, path, txn| drop(nodes.apply(entry.header.session, path, txn)));
+            for_each_change(&entry.txn, &mut |_, path, txn| {
+                drop(nodes.apply(entry.header.session, path, txn))
+            });
         }
     })?;
     if nodes.is_too_large() {
@@ -373,9 +462,15 @@ pub fn export(
         ));
     }
     match nodes.nodes.get(top).map(|node| node.owner) {
-        None => return Err(format!("{top} did not exist before {before}; `changes` shows the zxid to use")),
+        None => {
+            return Err(format!(
+                "{top} did not exist before {before}; `changes` shows the zxid to use"
+            ));
+        }
         Some(Owner::Session(_)) => {
-            return Err(format!("{top} was an ephemeral node, which only its client can create"));
+            return Err(format!(
+                "{top} was an ephemeral node, which only its client can create"
+            ));
         }
         Some(_) => {}
     }
@@ -391,24 +486,52 @@ pub fn export(
             Owner::Container => Kind::Container,
             Owner::Ttl { ttl_ms } => Kind::Ttl { ttl_ms },
         };
-        let is_readable = |path| nodes.nodes.get(path).is_some_and(|node| access.allows(&node.acl, Perms::READ));
+        let is_readable = |path| {
+            nodes
+                .nodes
+                .get(path)
+                .is_some_and(|node| access.allows(&node.acl, Perms::READ))
+        };
         if !is_readable(path.as_str()) || !ancestors(path, top).all(is_readable) {
             hidden += 1;
             continue;
         }
-        let data =
-            node.data.as_ref().ok_or_else(|| format!("the snapshot before {before} holds a later value of {path}"))?;
-        let (path, data, acl) = (below(top, path).to_owned(), data.start.to_vec(), access.visible_acl(&node.acl));
+        let data = node
+            .data
+            .as_ref()
+            .ok_or_else(|| format!("the snapshot before {before} holds a later value of {path}"))?;
+        let (path, data, acl) = (
+            below(top, path).to_owned(),
+            data.start.to_vec(),
+            access.visible_acl(&node.acl),
+        );
         // Clients derive the counter from this form.
-        let stat = Stat { cversion: node.counter.wrapping_mul(2), ..Stat::default() };
+        let stat = Stat {
+            cversion: node.counter.wrapping_mul(2),
+            ..Stat::default()
+        };
         writer
-            .write_with_stat(&Entry { path, data, acl, kind, has_children: false }, &stat)
+            .write_with_stat(
+                &Entry {
+                    path,
+                    data,
+                    acl,
+                    kind,
+                    has_children: false,
+                },
+                &stat,
+            )
             .map_err(|error| error.to_string())?;
     }
     writer.finish().map_err(|error| error.to_string())?;
-    let mut export = Export { document, ..Export::default() };
+    let mut export = Export {
+        document,
+        ..Export::default()
+    };
     if hidden > 0 {
-        export.lacks(format!("{hidden} node(s) are left out, because the ACLs of that time do not grant you READ"));
+        export.lacks(format!(
+            "{hidden} node(s) are left out, because the ACLs of that time do not grant you READ"
+        ));
     }
     if request.is_recursive {
         coverage::check(files, top, before, &mut export)?;

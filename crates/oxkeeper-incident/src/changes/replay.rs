@@ -57,14 +57,28 @@ impl Operation {
 /// Visits each change of a node that a transaction makes, with the part of the transaction that makes it.
 pub(super) fn for_each_change(txn: &Txn, visit: &mut impl FnMut(Operation, &str, &Txn)) {
     match txn {
-        Txn::Create { path, .. } | Txn::CreateContainer { path, .. } | Txn::CreateTtl { path, .. } => {
-            visit(Operation::Create, path, txn)
-        }
-        Txn::SetData { path, .. } => visit(Operation::Set, if path.is_empty() { "/" } else { path }, txn),
-        Txn::SetAcl { path, .. } => visit(Operation::SetAcl, if path.is_empty() { "/" } else { path }, txn),
-        Txn::Delete { op: OpCode::DeleteContainer, path } => visit(Operation::Reap, path, txn),
+        Txn::Create { path, .. }
+        | Txn::CreateContainer { path, .. }
+        | Txn::CreateTtl { path, .. } => visit(Operation::Create, path, txn),
+        Txn::SetData { path, .. } => visit(
+            Operation::Set,
+            if path.is_empty() { "/" } else { path },
+            txn,
+        ),
+        Txn::SetAcl { path, .. } => visit(
+            Operation::SetAcl,
+            if path.is_empty() { "/" } else { path },
+            txn,
+        ),
+        Txn::Delete {
+            op: OpCode::DeleteContainer,
+            path,
+        } => visit(Operation::Reap, path, txn),
         Txn::Delete { path, .. } => visit(Operation::Delete, path, txn),
-        Txn::CloseSession { paths } => paths.iter().flatten().for_each(|path| visit(Operation::Expire, path, txn)),
+        Txn::CloseSession { paths } => paths
+            .iter()
+            .flatten()
+            .for_each(|path| visit(Operation::Expire, path, txn)),
         // A failed multi has no effect.
         Txn::Multi(parts) if parts.iter().any(|part| matches!(part, Txn::Error { .. })) => {}
         Txn::Multi(parts) => parts.iter().for_each(|part| for_each_change(part, visit)),
@@ -85,7 +99,13 @@ pub(super) struct Nodes<F> {
 
 impl<F: Fn(&str) -> bool> Nodes<F> {
     pub fn new(tracks: F, kept_bytes: usize, bytes_max: usize) -> Nodes<F> {
-        Nodes { nodes: BTreeMap::new(), tracks, kept_bytes, bytes: 0, bytes_max }
+        Nodes {
+            nodes: BTreeMap::new(),
+            tracks,
+            kept_bytes,
+            bytes: 0,
+            bytes_max,
+        }
     }
 
     pub fn is_too_large(&self) -> bool {
@@ -100,25 +120,49 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
         let mut acls = BTreeMap::from([(-1, Arc::<[Acl]>::from(acl::open_acl()))]);
         let trailers = read_items(&*files.disk, snapshot, &mut |item| match item {
             Item::AclList { id, acl } => drop(acls.insert(id, acl.into())),
-            Item::Node { path, data, acl, stat } => {
+            Item::Node {
+                path,
+                data,
+                acl,
+                stat,
+            } => {
                 end = end.max(stat.mzxid).max(stat.pzxid);
                 let path = if path.is_empty() { "/" } else { &path };
                 if let Some(acl) = acls.get(&acl).filter(|_| (self.tracks)(path)) {
-                    let rules = OwnerRules { extended_types: true, emulate_353_ttl: false };
+                    let rules = OwnerRules {
+                        extended_types: true,
+                        emulate_353_ttl: false,
+                    };
                     let owner = Owner::from_raw(stat.ephemeral_owner, rules);
                     let owner = owner.unwrap_or(Owner::Session(SessionId(stat.ephemeral_owner)));
                     let data = (stat.mzxid <= snapshot.zxid).then(|| self.data(data));
-                    self.put(path, Some(Node { data, acl: acl.clone(), owner, counter: stat.cversion }));
+                    self.put(
+                        path,
+                        Some(Node {
+                            data,
+                            acl: acl.clone(),
+                            owner,
+                            counter: stat.cversion,
+                        }),
+                    );
                 }
             }
             Item::Session { .. } => {}
         })?;
-        Ok(trailers.digest.map(|digest| digest.zxid).into_iter().chain(trailers.last_processed).fold(end, Zxid::max))
+        Ok(trailers
+            .digest
+            .map(|digest| digest.zxid)
+            .into_iter()
+            .chain(trailers.last_processed)
+            .fold(end, Zxid::max))
     }
 
     fn data(&self, data: Option<&[u8]>) -> Data {
         let data = data.unwrap_or_default();
-        Data { start: data[..data.len().min(self.kept_bytes)].into(), length: data.len() }
+        Data {
+            start: data[..data.len().min(self.kept_bytes)].into(),
+            length: data.len(),
+        }
     }
 
     /// Returns the node's previous state.
@@ -127,8 +171,14 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
             return None;
         }
         let size = |node: &Node| {
-            let acl = node.acl.iter().map(|entry| ACL_ENTRY_BYTES + entry.id.scheme.len() + escaped_len(&entry.id.id));
-            NODE_BYTES + escaped_len(path) + acl.sum::<usize>() + node.data.as_ref().map_or(0, |data| data.start.len())
+            let acl = node
+                .acl
+                .iter()
+                .map(|entry| ACL_ENTRY_BYTES + entry.id.scheme.len() + escaped_len(&entry.id.id));
+            NODE_BYTES
+                + escaped_len(path)
+                + acl.sum::<usize>()
+                + node.data.as_ref().map_or(0, |data| data.start.len())
         };
         self.bytes += node.as_ref().map_or(0, size);
         let old = match (node, self.nodes.get_mut(path)) {
@@ -142,9 +192,15 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
 
     /// Applies one change. Returns `None` if the node is not tracked, and otherwise its previous state.
     pub fn apply(&mut self, session: SessionId, path: &str, txn: &Txn) -> Option<Option<Node>> {
-        if let Txn::Create { parent_cversion, .. }
-        | Txn::CreateContainer { parent_cversion, .. }
-        | Txn::CreateTtl { parent_cversion, .. } = txn
+        if let Txn::Create {
+            parent_cversion, ..
+        }
+        | Txn::CreateContainer {
+            parent_cversion, ..
+        }
+        | Txn::CreateTtl {
+            parent_cversion, ..
+        } = txn
             && let Some(parent) = self.nodes.get_mut(parent(path))
         {
             parent.counter = parent.counter.max(*parent_cversion);
@@ -153,16 +209,34 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
             return None;
         }
         let new = |data: Option<&[u8]>, acl: &[Acl], owner| {
-            Some(Node { data: Some(self.data(data)), acl: acl.into(), owner, counter: 0 })
+            Some(Node {
+                data: Some(self.data(data)),
+                acl: acl.into(),
+                owner,
+                counter: 0,
+            })
         };
         let old = self.nodes.get(path).cloned();
         let node = match txn {
-            Txn::Create { data, acl, ephemeral: true, .. } => new(data.as_deref(), acl, Owner::Session(session)),
+            Txn::Create {
+                data,
+                acl,
+                ephemeral: true,
+                ..
+            } => new(data.as_deref(), acl, Owner::Session(session)),
             Txn::Create { data, acl, .. } => new(data.as_deref(), acl, Owner::None),
             Txn::CreateContainer { data, acl, .. } => new(data.as_deref(), acl, Owner::Container),
-            Txn::CreateTtl { data, acl, ttl_ms, .. } => new(data.as_deref(), acl, Owner::Ttl { ttl_ms: *ttl_ms }),
-            Txn::SetData { data, .. } => old.map(|old| Node { data: Some(self.data(data.as_deref())), ..old }),
-            Txn::SetAcl { acl, .. } => old.map(|old| Node { acl: acl.as_slice().into(), ..old }),
+            Txn::CreateTtl {
+                data, acl, ttl_ms, ..
+            } => new(data.as_deref(), acl, Owner::Ttl { ttl_ms: *ttl_ms }),
+            Txn::SetData { data, .. } => old.map(|old| Node {
+                data: Some(self.data(data.as_deref())),
+                ..old
+            }),
+            Txn::SetAcl { acl, .. } => old.map(|old| Node {
+                acl: acl.as_slice().into(),
+                ..old
+            }),
             _ => None,
         };
         Some(self.put(path, node))
@@ -171,20 +245,32 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
 
 /// At most its length in a response, which holds the export's JSON as a JSON string.
 fn escaped_len(text: &str) -> usize {
-    text.len() + 6 * text.bytes().filter(|byte| matches!(byte, ..b' ' | b'"' | b'\\')).count()
+    text.len()
+        + 6 * text
+            .bytes()
+            .filter(|byte| matches!(byte, ..b' ' | b'"' | b'\\'))
+            .count()
 }
 
 /// The root is its own parent.
 pub(super) fn parent(path: &str) -> &str {
-    path::parent(path).filter(|parent| !parent.is_empty()).unwrap_or("/")
+    path::parent(path)
+        .filter(|parent| !parent.is_empty())
+        .unwrap_or("/")
 }
 
 /// The ancestors of `path` up to and including `top`, nearest first.
 pub(super) fn ancestors<'a>(path: &'a str, top: &str) -> impl Iterator<Item = &'a str> {
-    std::iter::successors(Some(path), move |path| (*path != top && *path != "/").then(|| parent(path))).skip(1)
+    std::iter::successors(Some(path), move |path| {
+        (*path != top && *path != "/").then(|| parent(path))
+    })
+    .skip(1)
 }
 
 /// Whether `path` is `top` or one of its descendants.
 pub fn is_within(path: &str, top: &str) -> bool {
-    top == "/" || path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    top == "/"
+        || path
+            .strip_prefix(top)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

@@ -61,13 +61,26 @@ pub(super) struct Scanned {
     pub problems: Vec<String>,
 }
 
-pub(super) fn select(files: &Files, request: &Request, base: Zxid) -> Result<(Selection, Scanned), String> {
+pub(super) fn select(
+    files: &Files,
+    request: &Request,
+    base: Zxid,
+) -> Result<(Selection, Scanned), String> {
     let (selection, deletions, runs) = Default::default();
-    let mut selector = Selector { request, selection, deletions, runs };
-    let scanned =
-        scan(files, &request.path, (base, request.since), |stretch, has_begun, header, operation, path, _| {
+    let mut selector = Selector {
+        request,
+        selection,
+        deletions,
+        runs,
+    };
+    let scanned = scan(
+        files,
+        &request.path,
+        (base, request.since),
+        |stretch, has_begun, header, operation, path, _| {
             selector.add(header, operation, path, has_begun.then_some(stretch.base));
-        })?;
+        },
+    )?;
     Ok((selector.selection, scanned))
 }
 
@@ -85,34 +98,49 @@ pub(super) fn scan(
         let read = files.read_after(&mut last, |record| {
             count += 1;
             files.report(count, record);
-            let stretch = Stretch { base, start_ms: *start_ms.get_or_insert_with(|| time_of(record)) };
+            let stretch = Stretch {
+                base,
+                start_ms: *start_ms.get_or_insert_with(|| time_of(record)),
+            };
             has_begun |= match since {
                 None => true,
                 Some(Since::Time(time)) => time_of(record) >= time,
                 Some(Since::Zxid(zxid)) => record.zxid >= zxid,
             };
-            match finder.find(&record.body).map(|_| TxnEntry::read(&record.body)) {
+            match finder
+                .find(&record.body)
+                .map(|_| TxnEntry::read(&record.body))
+            {
                 Some(Ok(entry)) => for_each_change(&entry.txn, &mut |operation, path, txn| {
                     if is_within(path, top) {
                         visit(stretch, has_begun, &entry.header, operation, path, txn);
                     }
                 }),
-                Some(Err(error)) => undecodable = Some(format!("transaction {} is corrupt: {error}", record.zxid)),
+                Some(Err(error)) => {
+                    undecodable = Some(format!("transaction {} is corrupt: {error}", record.zxid))
+                }
                 None => {}
             }
             undecodable.is_none()
         });
         files.check_cancelled()?;
         files.progress.transactions.store(count, Relaxed);
-        let next = files.snapshots.iter().map(|snapshot| snapshot.zxid).find(|zxid| *zxid > last);
-        let is_short = files.committed.is_some_and(|committed| last < committed && committed.counter() > 0);
+        let next = files
+            .snapshots
+            .iter()
+            .map(|snapshot| snapshot.zxid)
+            .find(|zxid| *zxid > last);
+        let is_short = files
+            .committed
+            .is_some_and(|committed| last < committed && committed.counter() > 0);
         let cause = match undecodable.map_or(read, |why| Err(Break::Unreadable(why))) {
             Err(Break::Unreadable(why)) => Some(why),
             Ok(()) if next.is_none() && !is_short => None,
             Ok(()) | Err(Break::Gap) => Some("the logs have a gap there".to_owned()),
         };
         let until = next.map_or(String::new(), |next| format!(" and up to {next}"));
-        problems.extend(cause.map(|why| format!("changes after {last}{until} may be missing: {why}")));
+        problems
+            .extend(cause.map(|why| format!("changes after {last}{until} may be missing: {why}")));
         match next {
             Some(next) => base = next,
             None => return Ok(Scanned { last, problems }),
@@ -123,13 +151,27 @@ pub(super) fn scan(
 impl Selector<'_> {
     /// `base` is `None` before the requested period.
     fn add(&mut self, header: &TxnHeader, operation: Operation, path: &str, base: Option<Zxid>) {
-        let Request { path: top, is_recursive, limit, .. } = self.request;
-        let session = if CONSOLE_XIDS.contains(&header.cxid) { SessionId::NONE } else { header.session };
+        let Request {
+            path: top,
+            is_recursive,
+            limit,
+            ..
+        } = self.request;
+        let session = if CONSOLE_XIDS.contains(&header.cxid) {
+            SessionId::NONE
+        } else {
+            header.session
+        };
         let header = &TxnHeader { session, ..*header };
         let (subtree_since, siblings_since) = match operation {
             Operation::Delete => self.on_delete(header, path),
             // A session that creates nodes there is not emptying their parent.
-            Operation::Create if self.deletions.get(parent(path)).is_some_and(|by| by.session == header.session) => {
+            Operation::Create
+                if self
+                    .deletions
+                    .get(parent(path))
+                    .is_some_and(|by| by.session == header.session) =>
+            {
                 self.deletions.remove(parent(path));
                 (None, None)
             }
@@ -139,10 +181,20 @@ impl Selector<'_> {
             let Selection { changes, total, .. } = &mut self.selection;
             *total += 1;
             // The dropped entry's buffer is reused.
-            let mut text =
-                if changes.len() >= *limit { changes.pop_front() } else { None }.map_or(String::new(), |old| old.path);
+            let mut text = if changes.len() >= *limit {
+                changes.pop_front()
+            } else {
+                None
+            }
+            .map_or(String::new(), |old| old.path);
             text.replace_range(.., path);
-            changes.push_back(Selected { zxid: header.zxid, path: text, subtree_since, siblings_since, base });
+            changes.push_back(Selected {
+                zxid: header.zxid,
+                path: text,
+                subtree_since,
+                siblings_since,
+                base,
+            });
         }
     }
 
@@ -150,13 +202,29 @@ impl Selector<'_> {
         if self.runs.len() >= DELETIONS_MAX {
             self.runs.retain(|session, _| *session == header.session);
         }
-        let run = self.runs.entry(header.session).or_insert((header.zxid, header.time));
-        let run_start = if header.time.saturating_sub(run.1) > DELETION_PAUSE_MS { header.zxid } else { run.0 };
+        let run = self
+            .runs
+            .entry(header.session)
+            .or_insert((header.zxid, header.time));
+        let run_start = if header.time.saturating_sub(run.1) > DELETION_PAUSE_MS {
+            header.zxid
+        } else {
+            run.0
+        };
         *run = (run_start, header.time);
-        let continues = |deletion: &Deletion| deletion.session == header.session && deletion.first >= run_start;
-        let subtree_since = self.deletions.remove(path).filter(continues).map(|deletion| deletion.first);
+        let continues =
+            |deletion: &Deletion| deletion.session == header.session && deletion.first >= run_start;
+        let subtree_since = self
+            .deletions
+            .remove(path)
+            .filter(continues)
+            .map(|deletion| deletion.first);
         let first = subtree_since.unwrap_or(header.zxid);
-        if let Some(deletion) = self.deletions.get_mut(parent(path)).filter(|deletion| continues(deletion)) {
+        if let Some(deletion) = self
+            .deletions
+            .get_mut(parent(path))
+            .filter(|deletion| continues(deletion))
+        {
             deletion.first = deletion.first.min(first);
             return (subtree_since, Some(deletion.first));
         }
@@ -169,7 +237,13 @@ impl Selector<'_> {
                 .min_by_key(|(_, deletion)| deletion.first);
             self.deletions.extend(oldest);
         }
-        self.deletions.insert(parent(path).to_owned(), Deletion { session: header.session, first });
+        self.deletions.insert(
+            parent(path).to_owned(),
+            Deletion {
+                session: header.session,
+                first,
+            },
+        );
         (subtree_since, None)
     }
 }

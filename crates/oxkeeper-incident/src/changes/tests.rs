@@ -45,15 +45,35 @@ impl Fixture {
         let image = self.tree.freeze();
         let mut cursor = self.tree.image_cursor(image);
         let mut next = |out: &mut Vec<u8>, bytes| self.tree.image_next(&mut cursor, out, bytes);
-        write_snapshot(Arc::new(RealDisk), &self.dirs, zxid, &SnapshotOptions::default(), 0, &mut next).unwrap();
+        write_snapshot(
+            Arc::new(RealDisk),
+            &self.dirs,
+            zxid,
+            &SnapshotOptions::default(),
+            0,
+            &mut next,
+        )
+        .unwrap();
         self.tree.thaw(image);
         self.log = (Zxid(self.tree.last_processed().0 + 1), header().to_vec());
     }
 
     fn add(&mut self, txn: Txn) {
         let zxid = Zxid(self.tree.last_processed().0 + 1);
-        let header = TxnHeader { session: self.session, cxid: self.cxid, zxid, time: zxid.0 * 1000 };
-        let (entry, mut body) = (TxnEntry { header, txn, digest: None }, Vec::new());
+        let header = TxnHeader {
+            session: self.session,
+            cxid: self.cxid,
+            zxid,
+            time: zxid.0 * 1000,
+        };
+        let (entry, mut body) = (
+            TxnEntry {
+                header,
+                txn,
+                digest: None,
+            },
+            Vec::new(),
+        );
         self.tree.replay(&entry);
         entry.write(&mut body);
         write_record(&mut self.log.1, &body);
@@ -62,7 +82,14 @@ impl Fixture {
 
     fn create(&mut self, path: &str, data: &str) {
         let (path, data, acl) = (path.into(), Some(data.to_owned().into()), acl::open_acl());
-        self.add(Txn::Create { op: OpCode::Create, path, data, acl, ephemeral: false, parent_cversion: -1 });
+        self.add(Txn::Create {
+            op: OpCode::Create,
+            path,
+            data,
+            acl,
+            ephemeral: false,
+            parent_cversion: -1,
+        });
     }
 
     fn set(&mut self, path: &str, data: &str) {
@@ -75,34 +102,65 @@ impl Fixture {
     }
 
     fn files(&self, goes_on: impl Fn() -> bool + Send + Sync + 'static) -> Files {
-        Files::open(Arc::new(RealDisk), self.dirs.clone(), None, Arc::default(), Arc::new(goes_on)).unwrap()
+        Files::open(
+            Arc::new(RealDisk),
+            self.dirs.clone(),
+            None,
+            Arc::default(),
+            Arc::new(goes_on),
+        )
+        .unwrap()
     }
 
     fn scan(&self, request: &Request, access: &dyn Access) -> Value {
-        changes(&self.files(|| true), request, access).unwrap().into_json(&Clients::default())
+        changes(&self.files(|| true), request, access)
+            .unwrap()
+            .into_json(&Clients::default())
     }
 }
 
 fn delete(path: &str) -> Txn {
-    Txn::Delete { op: OpCode::Delete, path: path.into() }
+    Txn::Delete {
+        op: OpCode::Delete,
+        path: path.into(),
+    }
 }
 
 fn request(path: &str, is_recursive: bool) -> Request {
-    Request { path: path.into(), is_recursive, since: None, limit: 100 }
+    Request {
+        path: path.into(),
+        is_recursive,
+        since: None,
+        limit: 100,
+    }
 }
 
 fn summary(result: &Value) -> Vec<String> {
     let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
-    let line =
-        |row: &Value| [&row["operation"], &row["path"], &row["old"]["text"], &row["new"]["text"]].map(text).join(" ");
-    result["rows"].as_array().unwrap().iter().map(line).collect()
+    let line = |row: &Value| {
+        [
+            &row["operation"],
+            &row["path"],
+            &row["old"]["text"],
+            &row["new"]["text"],
+        ]
+        .map(text)
+        .join(" ")
+    };
+    result["rows"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(line)
+        .collect()
 }
 
 struct Anonymous;
 
 impl Access for Anonymous {
     fn allows(&self, acl: &[Acl], perms: Perms) -> bool {
-        acl.iter().any(|entry| entry.id == Id::anyone() && entry.perms.grants_any(perms))
+        acl.iter()
+            .any(|entry| entry.id == Id::anyone() && entry.perms.grants_any(perms))
     }
     fn visible_acl(&self, acl: &[Acl]) -> Vec<Acl> {
         acl.to_vec()
@@ -119,29 +177,66 @@ fn old_values_come_from_the_snapshot_or_the_log_and_failed_writes_do_not_count()
     history.add(Txn::Multi(vec![delete("/a"), Txn::Error { code: -101 }]));
     history.add(delete("/a"));
     let all = history.scan(&request("/a", true), &FullAccess);
-    assert_eq!(summary(&all), ["create /a - 1", "set /a 1 2", "delete /a 2 -"]);
-    assert_eq!((&all["partial"], &all["rows"][2]["undo"]), (&json!(false), &json!("recover /a 0x5")));
+    assert_eq!(
+        summary(&all),
+        ["create /a - 1", "set /a 1 2", "delete /a 2 -"]
+    );
+    assert_eq!(
+        (&all["partial"], &all["rows"][2]["undo"]),
+        (&json!(false), &json!("recover /a 0x5"))
+    );
     for request in [
-        Request { limit: 2, ..request("/a", false) },
-        Request { since: Some(Since::Time(2500)), ..request("/a", false) },
+        Request {
+            limit: 2,
+            ..request("/a", false)
+        },
+        Request {
+            since: Some(Since::Time(2500)),
+            ..request("/a", false)
+        },
     ] {
-        assert_eq!(summary(&history.scan(&request, &FullAccess)), ["set /a 1 2", "delete /a 2 -"]);
+        assert_eq!(
+            summary(&history.scan(&request, &FullAccess)),
+            ["set /a 1 2", "delete /a 2 -"]
+        );
     }
 }
 
 #[test]
 fn a_recursive_delete_is_undone_from_its_start() {
     let mut history = Fixture::new();
-    ["/it's", "/it's/a", "/it's/a/x", "/it's/b", "/it's/old"].iter().for_each(|path| history.create(path, path));
+    ["/it's", "/it's/a", "/it's/a/x", "/it's/b", "/it's/old"]
+        .iter()
+        .for_each(|path| history.create(path, path));
     history.add(delete("/it's/old"));
     (0..11).for_each(|_| history.set("/it's/b", "new"));
-    ["/it's/a/x", "/it's/a", "/it's/b", "/it's"].iter().for_each(|path| history.add(delete(path)));
-    let result = history.scan(&Request { limit: 1, ..request("/it's", false) }, &FullAccess);
+    ["/it's/a/x", "/it's/a", "/it's/b", "/it's"]
+        .iter()
+        .for_each(|path| history.add(delete(path)));
+    let result = history.scan(
+        &Request {
+            limit: 1,
+            ..request("/it's", false)
+        },
+        &FullAccess,
+    );
     assert_eq!(result["rows"][0]["undo"], r#"recover -R "/it's" 0x12"#);
-    let export =
-        |bytes_max| export(&history.files(|| true), &request("/it's", true), Zxid(0x12), &FullAccess, bytes_max);
-    let entries = oxkeeper_export::json::read(&export(1 << 20).unwrap().document).unwrap().entries;
-    assert_eq!(Vec::from_iter(entries.iter().map(|entry| entry.path.as_str())), ["", "/a", "/a/x", "/b"]);
+    let export = |bytes_max| {
+        export(
+            &history.files(|| true),
+            &request("/it's", true),
+            Zxid(0x12),
+            &FullAccess,
+            bytes_max,
+        )
+    };
+    let entries = oxkeeper_export::json::read(&export(1 << 20).unwrap().document)
+        .unwrap()
+        .entries;
+    assert_eq!(
+        Vec::from_iter(entries.iter().map(|entry| entry.path.as_str())),
+        ["", "/a", "/a/x", "/b"]
+    );
     assert_eq!(entries[3].data, b"new");
     assert!(export(200).err().unwrap().contains("held more than"));
 }
@@ -151,9 +246,21 @@ fn the_limit_of_an_export_covers_escapes_and_acls() {
     let mut history = Fixture::new();
     history.create("/a", &"\0".repeat(9000));
     let acl = vec![Acl::new(Perms::ALL, Id::new("sasl", "\"".repeat(1000)))];
-    history.add(Txn::SetAcl { path: "/a".into(), acl, version: 1 });
+    history.add(Txn::SetAcl {
+        path: "/a".into(),
+        acl,
+        version: 1,
+    });
     history.set("/a", "");
-    let export = |before| export(&history.files(|| true), &request("/a", true), Zxid(before), &FullAccess, 10_000);
+    let export = |before| {
+        export(
+            &history.files(|| true),
+            &request("/a", true),
+            Zxid(before),
+            &FullAccess,
+            10_000,
+        )
+    };
     let document = String::from_utf8(export(2).unwrap().document).unwrap();
     assert!(json!(document).to_string().len() < 13_400);
     assert!(export(3).err().unwrap().contains("held more than"));
@@ -162,7 +269,11 @@ fn the_limit_of_an_export_covers_escapes_and_acls() {
 #[test]
 fn the_acls_of_the_time_decide_what_is_shown() {
     let mut history = Fixture::new();
-    let set_acl = |acl| Txn::SetAcl { path: "/a".into(), acl, version: 1 };
+    let set_acl = |acl| Txn::SetAcl {
+        path: "/a".into(),
+        acl,
+        version: 1,
+    };
     history.create("/a", "public");
     history.add(set_acl(vec![Acl::new(Perms::ALL, Id::new("sasl", "ann"))]));
     history.snapshot();
@@ -172,12 +283,34 @@ fn the_acls_of_the_time_decide_what_is_shown() {
     history.add(set_acl(acl::open_acl()));
     history.set("/a", "last");
     let result = history.scan(&request("/a", true), &Anonymous);
-    assert_eq!(summary(&result), ["create /a - public", "setAcl /a - -", "set /a public again last"]);
-    assert!(result["partial"] == true && result["notes"].to_string().contains("4 change(s) are hidden"), "{result}");
-    let export = export(&history.files(|| true), &request("/a", true), Zxid(5), &Anonymous, 1 << 20).unwrap();
+    assert_eq!(
+        summary(&result),
+        [
+            "create /a - public",
+            "setAcl /a - -",
+            "set /a public again last"
+        ]
+    );
+    assert!(
+        result["partial"] == true
+            && result["notes"]
+                .to_string()
+                .contains("4 change(s) are hidden"),
+        "{result}"
+    );
+    let export = export(
+        &history.files(|| true),
+        &request("/a", true),
+        Zxid(5),
+        &Anonymous,
+        1 << 20,
+    )
+    .unwrap();
     assert!(
         export.notes[0].starts_with("2 node(s) are left out")
-            && !String::from_utf8(export.document).unwrap().contains("secret")
+            && !String::from_utf8(export.document)
+                .unwrap()
+                .contains("secret")
     );
 }
 
@@ -193,20 +326,55 @@ fn missing_logs_are_reported_and_never_yield_a_wrong_old_value() {
     let (progress, purged) = (Arc::<Progress>::default(), history.dirs.log_path(Zxid(3)));
     let reads = std::sync::atomic::AtomicUsize::new(0);
     let purge = move || reads.fetch_add(1, Relaxed) != 3 || std::fs::remove_file(&purged).is_ok();
-    let files = Files::open(Arc::new(RealDisk), history.dirs.clone(), None, progress, Arc::new(purge)).unwrap();
-    let result = changes(&files, &request("/a", false), &FullAccess).unwrap().into_json(&Clients::default());
-    assert_eq!(summary(&result), ["create /a - 1", "set /a 1 2", "set /a 3 4"]);
+    let files = Files::open(
+        Arc::new(RealDisk),
+        history.dirs.clone(),
+        None,
+        progress,
+        Arc::new(purge),
+    )
+    .unwrap();
+    let result = changes(&files, &request("/a", false), &FullAccess)
+        .unwrap()
+        .into_json(&Clients::default());
+    assert_eq!(
+        summary(&result),
+        ["create /a - 1", "set /a 1 2", "set /a 3 4"]
+    );
     assert!(
-        result["partial"] == true && result["notes"].to_string().contains("log.3 was purged during the read"),
+        result["partial"] == true
+            && result["notes"]
+                .to_string()
+                .contains("log.3 was purged during the read"),
         "{result}"
     );
 
     let result = history.scan(&request("/a", false), &FullAccess);
-    assert!(result["notes"].to_string().contains("changes after 0x2 and up to 0x3 may be missing"), "{result}");
+    assert!(
+        result["notes"]
+            .to_string()
+            .contains("changes after 0x2 and up to 0x3 may be missing"),
+        "{result}"
+    );
     std::fs::remove_file(history.dirs.log_path(Zxid(1))).unwrap();
-    let result = history.scan(&Request { since: Some(Since::Time(0)), ..request("/a", false) }, &FullAccess);
-    assert_eq!((&result["from_zxid"], &result["from_ms"]), (&json!("0x2"), &json!(2000)));
-    assert!(result["notes"][0].as_str().unwrap().contains("later than requested"), "{result}");
+    let result = history.scan(
+        &Request {
+            since: Some(Since::Time(0)),
+            ..request("/a", false)
+        },
+        &FullAccess,
+    );
+    assert_eq!(
+        (&result["from_zxid"], &result["from_ms"]),
+        (&json!("0x2"), &json!(2000))
+    );
+    assert!(
+        result["notes"][0]
+            .as_str()
+            .unwrap()
+            .contains("later than requested"),
+        "{result}"
+    );
 }
 
 #[test]
@@ -215,23 +383,49 @@ fn a_scan_can_be_cancelled_and_stops_at_the_committed_transaction() {
     history.create("/a", &"\u{e9}".repeat(VALUE_BYTES_MAX));
     history.set("/a", "uncommitted");
     assert!(changes(&history.files(|| false), &request("/a", false), &FullAccess).is_err());
-    let files = Files::open(Arc::new(RealDisk), history.dirs.clone(), Some(Zxid(1)), Arc::default(), Arc::new(|| true));
-    let result = changes(&files.unwrap(), &request("/a", false), &FullAccess).unwrap().into_json(&Clients::default());
-    let value =
-        json!({ "text": "\u{e9}".repeat(VALUE_BYTES_MAX / 2), "bytes": 2 * VALUE_BYTES_MAX, "truncated": true });
-    assert_eq!((result["rows"].as_array().unwrap().len(), &result["rows"][0]["new"]), (1, &value));
+    let files = Files::open(
+        Arc::new(RealDisk),
+        history.dirs.clone(),
+        Some(Zxid(1)),
+        Arc::default(),
+        Arc::new(|| true),
+    );
+    let result = changes(&files.unwrap(), &request("/a", false), &FullAccess)
+        .unwrap()
+        .into_json(&Clients::default());
+    let value = json!({ "text": "\u{e9}".repeat(VALUE_BYTES_MAX / 2), "bytes": 2 * VALUE_BYTES_MAX, "truncated": true });
+    assert_eq!(
+        (
+            result["rows"].as_array().unwrap().len(),
+            &result["rows"][0]["new"]
+        ),
+        (1, &value)
+    );
 }
 
 fn exported(history: &Fixture, before: i64) -> Result<(Vec<String>, Export), String> {
-    let export = export(&history.files(|| true), &request("/a", true), Zxid(before), &FullAccess, 1 << 20)?;
-    let entries = oxkeeper_export::json::read(&export.document).unwrap().entries;
-    Ok((entries.into_iter().map(|entry| entry.path).collect(), export))
+    let export = export(
+        &history.files(|| true),
+        &request("/a", true),
+        Zxid(before),
+        &FullAccess,
+        1 << 20,
+    )?;
+    let entries = oxkeeper_export::json::read(&export.document)
+        .unwrap()
+        .entries;
+    Ok((
+        entries.into_iter().map(|entry| entry.path).collect(),
+        export,
+    ))
 }
 
 #[test]
 fn an_undo_says_what_it_leaves_out() {
     let mut history = Fixture::new();
-    ["/a", "/a/1", "/a/2", "/a/3"].iter().for_each(|path| history.create(path, ""));
+    ["/a", "/a/1", "/a/2", "/a/3"]
+        .iter()
+        .for_each(|path| history.create(path, ""));
     history.add(delete("/a/1"));
     history.snapshot();
     history.session = SessionId(8);
@@ -239,54 +433,112 @@ fn an_undo_says_what_it_leaves_out() {
     history.session = SessionId(9);
     history.create("/a/4", "");
     history.session = SessionId(8);
-    ["/a/3", "/a/4", "/a"].iter().for_each(|path| history.add(delete(path)));
+    ["/a/3", "/a/4", "/a"]
+        .iter()
+        .for_each(|path| history.add(delete(path)));
     history.create("/a", "again");
-    assert_eq!(history.scan(&request("/a", false), &FullAccess)["rows"][1]["undo"], "recover -R /a 0x6");
+    assert_eq!(
+        history.scan(&request("/a", false), &FullAccess)["rows"][1]["undo"],
+        "recover -R /a 0x6"
+    );
     let (paths, export) = exported(&history, 6).unwrap();
     assert_eq!(paths, ["", "/2", "/3"]);
-    let [earlier, writes] = &export.notes[..] else { panic!("{:?}", export.notes) };
-    assert!(earlier.starts_with("1 node(s)") && earlier.ends_with("recover -R /a 0x5"), "{earlier}");
-    assert!(export.is_partial && writes.starts_with("1 write(s)"), "{writes}");
+    let [earlier, writes] = &export.notes[..] else {
+        panic!("{:?}", export.notes)
+    };
+    assert!(
+        earlier.starts_with("1 node(s)") && earlier.ends_with("recover -R /a 0x5"),
+        "{earlier}"
+    );
+    assert!(
+        export.is_partial && writes.starts_with("1 write(s)"),
+        "{writes}"
+    );
 
     std::fs::remove_file(history.dirs.log_path(Zxid(1))).unwrap();
-    assert!(exported(&history, 6).unwrap().1.notes[0].contains("may have begun before the oldest log"));
+    assert!(
+        exported(&history, 6).unwrap().1.notes[0].contains("may have begun before the oldest log")
+    );
 }
 
 #[test]
 fn a_fuzzy_snapshot_is_no_base_for_the_time_in_which_it_was_written() {
     let mut history = Fixture::new();
-    ["/a", "/a/1", "/a/2"].iter().for_each(|path| history.create(path, "old"));
+    ["/a", "/a/1", "/a/2"]
+        .iter()
+        .for_each(|path| history.create(path, "old"));
     history.log = (Zxid(4), header().to_vec());
     history.add(delete("/a/1"));
     history.snapshot_named(Zxid(3));
     history.add(delete("/a/2"));
-    let deletes = || history.scan(&Request { since: Some(Since::Zxid(Zxid(4))), ..request("/a", true) }, &FullAccess);
+    let deletes = || {
+        history.scan(
+            &Request {
+                since: Some(Since::Zxid(Zxid(4))),
+                ..request("/a", true)
+            },
+            &FullAccess,
+        )
+    };
     assert_eq!(exported(&history, 4).unwrap().0, ["", "/1", "/2"]);
-    assert_eq!(summary(&deletes()), ["delete /a/1 old -", "delete /a/2 old -"]);
+    assert_eq!(
+        summary(&deletes()),
+        ["delete /a/1 old -", "delete /a/2 old -"]
+    );
 
     std::fs::remove_file(history.dirs.snapshots.join("snapshot.0")).unwrap();
-    assert!(exported(&history, 4).err().unwrap().contains("still writing"));
-    assert_eq!((summary(&deletes()), &deletes()["partial"]), (vec!["delete /a/2 old -".to_owned()], &json!(true)));
+    assert!(
+        exported(&history, 4)
+            .err()
+            .unwrap()
+            .contains("still writing")
+    );
+    assert_eq!(
+        (summary(&deletes()), &deletes()["partial"]),
+        (vec!["delete /a/2 old -".to_owned()], &json!(true))
+    );
 }
 
 #[test]
 fn only_the_first_change_of_a_node_in_a_multi_has_an_undo() {
     let mut history = Fixture::new();
     history.create("/a", "1");
-    let set = Txn::SetData { op: OpCode::SetData, path: "/a".into(), data: None, version: 1 };
+    let set = Txn::SetData {
+        op: OpCode::SetData,
+        path: "/a".into(),
+        data: None,
+        version: 1,
+    };
     history.add(Txn::Multi(vec![set, delete("/a")]));
     let rows = history.scan(&request("/a", false), &FullAccess)["rows"].take();
-    assert_eq!((&rows[1]["undo"], &rows[2]["undo"]), (&json!("recover /a 0x2"), &Value::Null));
-    assert_eq!(summary(&history.scan(&Request { limit: 1, ..request("/a", false) }, &FullAccess)), ["delete /a  -"]);
+    assert_eq!(
+        (&rows[1]["undo"], &rows[2]["undo"]),
+        (&json!("recover /a 0x2"), &Value::Null)
+    );
+    assert_eq!(
+        summary(&history.scan(
+            &Request {
+                limit: 1,
+                ..request("/a", false)
+            },
+            &FullAccess
+        )),
+        ["delete /a  -"]
+    );
 }
 
 #[test]
 fn the_sessions_of_a_deletion_in_the_console_count_as_one() {
     let mut history = Fixture::new();
-    ["/a", "/a/1", "/a/2"].iter().for_each(|path| history.create(path, ""));
+    ["/a", "/a/1", "/a/2"]
+        .iter()
+        .for_each(|path| history.create(path, ""));
     for (path, session) in ["/a/1", "/a/2", "/a"].into_iter().zip(10..) {
         (history.session, history.cxid) = (SessionId(session), CONSOLE_XIDS.start + 1);
         history.add(delete(path));
     }
-    assert_eq!(history.scan(&request("/a", false), &FullAccess)["rows"][1]["undo"], "recover -R /a 0x4");
+    assert_eq!(
+        history.scan(&request("/a", false), &FullAccess)["rows"][1]["undo"],
+        "recover -R /a 0x4"
+    );
 }

@@ -77,7 +77,9 @@ impl TcpStream {
     pub fn connect_timeout(address: &SocketAddr, duration: Duration) -> io::Result<TcpStream> {
         Ok(TcpStream(match simulation() {
             None => Stream::Real(std::net::TcpStream::connect_timeout(address, duration)?),
-            Some(machine) => Stream::Simulated(Simulated::connect(machine.connect(*address)?, duration)?),
+            Some(machine) => {
+                Stream::Simulated(Simulated::connect(machine.connect(*address)?, duration)?)
+            }
         }))
     }
 
@@ -150,29 +152,44 @@ impl TcpStream {
         /// The kernel's limit for the keep-alive timers.
         const SECONDS_MAX: u64 = 32_767;
         const PROBES: u32 = 4;
-        let Some(socket) = self.kernel_socket().map(SockRef::from) else { return Ok(()) };
+        let Some(socket) = self.kernel_socket().map(SockRef::from) else {
+            return Ok(());
+        };
         let whole = |time: Duration| Duration::from_secs(time.as_secs().clamp(1, SECONDS_MAX));
         #[cfg(target_os = "linux")]
         socket.set_tcp_user_timeout(Some(limit.min(Duration::from_secs(SECONDS_MAX))))?;
         let (idle, interval) = (whole(limit / 2), whole(limit / 2 / PROBES));
-        socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(PROBES))
+        socket.set_tcp_keepalive(
+            &TcpKeepalive::new()
+                .with_time(idle)
+                .with_interval(interval)
+                .with_retries(PROBES),
+        )
     }
     /// Makes the close a reset if the kernel holds output that it cannot deliver yet, which a normal close would have to follow.
     /// It has an effect only on Linux.
     #[doc(hidden)]
     pub fn discard_unsent_on_close(&self) -> io::Result<()> {
-        let Some(socket) = self.kernel_socket() else { return Ok(()) };
+        let Some(socket) = self.kernel_socket() else {
+            return Ok(());
+        };
         let is_stuck = send_queue::has_unsent(socket)? || self.is_retransmitting();
-        if is_stuck { SockRef::from(socket).set_linger(Some(Duration::ZERO)) } else { Ok(()) }
+        if is_stuck {
+            SockRef::from(socket).set_linger(Some(Duration::ZERO))
+        } else {
+            Ok(())
+        }
     }
     /// Whether the peer's acknowledgements are overdue. It is known only on Linux.
     #[doc(hidden)]
     pub fn is_retransmitting(&self) -> bool {
-        self.kernel_socket().is_some_and(|socket| send_queue::is_retransmitting(socket).unwrap_or(false))
+        self.kernel_socket()
+            .is_some_and(|socket| send_queue::is_retransmitting(socket).unwrap_or(false))
     }
     /// Whether the kernel has sent all output, or some of it within `period`. False where it cannot tell.
     pub fn is_draining(&self, period: Duration) -> bool {
-        self.kernel_socket().is_some_and(|socket| send_queue::is_draining(socket, period).unwrap_or(false))
+        self.kernel_socket()
+            .is_some_and(|socket| send_queue::is_draining(socket, period).unwrap_or(false))
     }
     fn kernel_socket(&self) -> Option<&std::net::TcpStream> {
         match &self.0 {
@@ -194,7 +211,11 @@ impl TcpStream {
     pub fn receive(&self, into: &mut [u8], waits: bool) -> io::Result<usize> {
         match &self.0 {
             Stream::Real(socket) => {
-                let flags = if waits { RecvFlags::empty() } else { RecvFlags::DONTWAIT };
+                let flags = if waits {
+                    RecvFlags::empty()
+                } else {
+                    RecvFlags::DONTWAIT
+                };
                 Ok(rustix::net::recv(socket, into, flags)?.0)
             }
             Stream::Simulated(socket) => socket.receive(into, false, waits),
@@ -210,7 +231,12 @@ impl TcpStream {
         }
     }
     /// Like [`TcpStream::receive`], but appends at most `bytes_max` to `buffer`.
-    pub fn receive_into(&self, buffer: &mut BytesMut, bytes_max: usize, waits: bool) -> io::Result<usize> {
+    pub fn receive_into(
+        &self,
+        buffer: &mut BytesMut,
+        bytes_max: usize,
+        waits: bool,
+    ) -> io::Result<usize> {
         let start = buffer.len();
         let Stream::Real(socket) = &self.0 else {
             // Initialising the memory is the price here, so ask for little more than what is there.
@@ -220,8 +246,13 @@ impl TcpStream {
             return received;
         };
         buffer.reserve(bytes_max);
-        let flags = if waits { RecvFlags::empty() } else { RecvFlags::DONTWAIT };
-        let ((filled, _), _) = rustix::net::recv(socket, &mut buffer.spare_capacity_mut()[..bytes_max], flags)?;
+        let flags = if waits {
+            RecvFlags::empty()
+        } else {
+            RecvFlags::DONTWAIT
+        };
+        let ((filled, _), _) =
+            rustix::net::recv(socket, &mut buffer.spare_capacity_mut()[..bytes_max], flags)?;
         let received = filled.len();
         // SAFETY: `recv` has initialised that many bytes at the start of the spare capacity.
         unsafe { buffer.set_len(start + received) };
@@ -234,9 +265,12 @@ impl TcpStream {
         let parts = &parts[..parts.len().min(PARTS_MAX)];
         match (&self.0, parts) {
             (_, [only]) => self.send_now(only),
-            (Stream::Real(socket), _) => {
-                Ok(rustix::net::sendmsg(socket, parts, &mut SendAncillaryBuffer::default(), SEND_FLAGS)?)
-            }
+            (Stream::Real(socket), _) => Ok(rustix::net::sendmsg(
+                socket,
+                parts,
+                &mut SendAncillaryBuffer::default(),
+                SEND_FLAGS,
+            )?),
             _ => self.send_now(&Vec::from_iter(parts.iter().map(|part| &**part)).concat()),
         }
     }
@@ -289,7 +323,12 @@ impl TcpStream {
         }
     }
     /// Wraps an outgoing connection to `host` in TLS; see [`TcpStream::shake_hands`].
-    pub fn securing(self, context: &Arc<Context>, host: &str, address: IpAddr) -> io::Result<TcpStream> {
+    pub fn securing(
+        self,
+        context: &Arc<Context>,
+        host: &str,
+        address: IpAddr,
+    ) -> io::Result<TcpStream> {
         match self.0 {
             Stream::Real(socket) => {
                 let secured = Secured::connect(socket, context, host, Some(address))?;
@@ -325,7 +364,9 @@ impl TcpStream {
             Stream::Secured(secured) => match secured.stage() {
                 Stage::Plain => Protection::None,
                 Stage::Unknown | Stage::Handshake => Protection::Unsettled,
-                Stage::Secured => Protection::Tls { subject: secured.peer_subject() },
+                Stage::Secured => Protection::Tls {
+                    subject: secured.peer_subject(),
+                },
             },
             _ => Protection::None,
         }
@@ -371,7 +412,11 @@ impl TcpListener {
         if let Some(machine) = simulation() {
             return Ok(TcpListener(Listener::Simulated(machine.listen(address)?)));
         }
-        let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+        let socket = Socket::new(
+            Domain::for_address(address),
+            Type::STREAM,
+            Some(Protocol::TCP),
+        )?;
         if address.is_ipv6() {
             socket.set_only_v6(false)?;
         }
@@ -379,12 +424,16 @@ impl TcpListener {
         socket.set_nonblocking(true)?;
         socket.bind(&address.into())?;
         socket.listen(backlog)?;
-        Ok(TcpListener(Listener::Real(mio::net::TcpListener::from_std(socket.into()))))
+        Ok(TcpListener(Listener::Real(
+            mio::net::TcpListener::from_std(socket.into()),
+        )))
     }
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match &self.0 {
             Listener::Real(listener) => listener.local_addr(),
-            Listener::Simulated(id) => simulation().expect("simulated sockets have a machine").own(*id),
+            Listener::Simulated(id) => simulation()
+                .expect("simulated sockets have a machine")
+                .own(*id),
         }
     }
     pub fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
@@ -394,8 +443,13 @@ impl TcpListener {
                 Ok((std::net::TcpStream::from(socket).into(), peer))
             }
             Listener::Simulated(id) => {
-                let (socket, peer) = simulation().expect("simulated sockets have a machine").accept(*id)?;
-                Ok((TcpStream(Stream::Simulated(Simulated::new(socket, true))), peer))
+                let (socket, peer) = simulation()
+                    .expect("simulated sockets have a machine")
+                    .accept(*id)?;
+                Ok((
+                    TcpStream(Stream::Simulated(Simulated::new(socket, true))),
+                    peer,
+                ))
             }
         }
     }
@@ -404,7 +458,9 @@ impl TcpListener {
 impl Drop for TcpListener {
     fn drop(&mut self) {
         if let Listener::Simulated(id) = &self.0 {
-            simulation().expect("simulated sockets have a machine").close(*id);
+            simulation()
+                .expect("simulated sockets have a machine")
+                .close(*id);
         }
     }
 }

@@ -41,11 +41,14 @@ pub enum Place {
 impl Source for TcpStream {
     fn place(&self) -> Place {
         match &self.0 {
-            Stream::Real(socket) => Place::Real(socket.as_raw_fd(), Interest::READABLE | Interest::WRITABLE),
-            Stream::Simulated(socket) => Place::Simulated(socket.id),
-            Stream::Secured(secured) => {
-                Place::Real(secured.socket().as_raw_fd(), Interest::READABLE | Interest::WRITABLE)
+            Stream::Real(socket) => {
+                Place::Real(socket.as_raw_fd(), Interest::READABLE | Interest::WRITABLE)
             }
+            Stream::Simulated(socket) => Place::Simulated(socket.id),
+            Stream::Secured(secured) => Place::Real(
+                secured.socket().as_raw_fd(),
+                Interest::READABLE | Interest::WRITABLE,
+            ),
         }
     }
 }
@@ -62,11 +65,17 @@ impl Poll {
     /// `events_max` limits the events of one poll.
     pub fn new(events_max: usize) -> io::Result<Poll> {
         if let Some(machine) = simulation() {
-            return Ok(Poll { real: None, registry: Registry(Kind::Simulated(machine.open_poll())) });
+            return Ok(Poll {
+                real: None,
+                registry: Registry(Kind::Simulated(machine.open_poll())),
+            });
         }
         let poll = mio::Poll::new()?;
         let registry = Registry(Kind::Real(poll.registry().try_clone()?));
-        Ok(Poll { real: Some((poll, mio::Events::with_capacity(events_max))), registry })
+        Ok(Poll {
+            real: Some((poll, mio::Events::with_capacity(events_max))),
+            registry,
+        })
     }
     pub fn registry(&self) -> &Registry {
         &self.registry
@@ -99,7 +108,11 @@ impl Registry {
         let (Kind::Real(registry), Some((poll, _))) = (&self.0, &poll.real) else {
             return Err(io::ErrorKind::Unsupported.into());
         };
-        registry.register(&mut SourceFd(&poll.as_raw_fd()), Token(token), Interest::READABLE)
+        registry.register(
+            &mut SourceFd(&poll.as_raw_fd()),
+            Token(token),
+            Interest::READABLE,
+        )
     }
     pub fn deregister_poll(&self, poll: &Poll) -> io::Result<()> {
         let (Kind::Real(registry), Some((poll, _))) = (&self.0, &poll.real) else {
@@ -113,7 +126,9 @@ impl Registry {
                 registry.register(&mut SourceFd(&fd), Token(token), interest)
             }
             (Kind::Simulated(poll), Place::Simulated(socket)) => {
-                simulation().expect("a simulated poll has a machine").watch(socket, *poll, token);
+                simulation()
+                    .expect("a simulated poll has a machine")
+                    .watch(socket, *poll, token);
                 Ok(())
             }
             _ => unreachable!("a machine is simulated or not"),
@@ -123,7 +138,9 @@ impl Registry {
         match (&self.0, source.place()) {
             (Kind::Real(registry), Place::Real(fd, _)) => registry.deregister(&mut SourceFd(&fd)),
             (_, Place::Simulated(socket)) => {
-                simulation().expect("a simulated poll has a machine").unwatch(socket);
+                simulation()
+                    .expect("a simulated poll has a machine")
+                    .unwatch(socket);
                 Ok(())
             }
             _ => unreachable!("a machine is simulated or not"),
@@ -152,7 +169,9 @@ impl Waker {
         match &self.0 {
             Wake::Real(waker) => waker.wake(),
             Wake::Simulated(poll, token) => {
-                simulation().expect("a simulated poll has a machine").wake(*poll, *token);
+                simulation()
+                    .expect("a simulated poll has a machine")
+                    .wake(*poll, *token);
                 Ok(())
             }
         }

@@ -19,8 +19,15 @@ impl ReservedPort {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP))?;
         socket.set_reuse_address(true)?;
         socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
-        let port = socket.local_addr()?.as_socket().expect("a TCP socket has an IP address").port();
-        Ok(ReservedPort { port, _socket: cfg!(target_os = "linux").then_some(socket) })
+        let port = socket
+            .local_addr()?
+            .as_socket()
+            .expect("a TCP socket has an IP address")
+            .port();
+        Ok(ReservedPort {
+            port,
+            _socket: cfg!(target_os = "linux").then_some(socket),
+        })
     }
 
     pub fn port(&self) -> u16 {

@@ -19,7 +19,12 @@ pub struct Delivery {
 pub fn has_unsent(socket: &TcpStream) -> io::Result<bool> {
     use rustix::ioctl::{Getter, Opcode, ioctl};
     // SAFETY: this request writes one `int`.
-    Ok(unsafe { ioctl(socket, Getter::<{ libc::SIOCOUTQNSD as Opcode }, libc::c_int>::new()) }? > 0)
+    Ok(unsafe {
+        ioctl(
+            socket,
+            Getter::<{ libc::SIOCOUTQNSD as Opcode }, libc::c_int>::new(),
+        )
+    }? > 0)
 }
 
 /// Whether sent data has timed out and is still unacknowledged.
@@ -35,7 +40,11 @@ pub fn is_draining(socket: &TcpStream, period: Duration) -> io::Result<bool> {
     const LAST_DATA_SENT_AT: usize = 44;
 
     let info = tcp_info(socket)?;
-    let idle_millis = u32::from_ne_bytes(*info[LAST_DATA_SENT_AT..].first_chunk().expect("it is within the struct"));
+    let idle_millis = u32::from_ne_bytes(
+        *info[LAST_DATA_SENT_AT..]
+            .first_chunk()
+            .expect("it is within the struct"),
+    );
     Ok(Duration::from_millis(idle_millis.into()) < period || !has_unsent(socket)?)
 }
 
@@ -55,13 +64,21 @@ pub fn delivery(socket: &TcpStream) -> Option<Delivery> {
     let segment_bytes = int(SND_MSS_AT)? as usize;
 
     // SAFETY: this request writes one `int`.
-    let unacked = unsafe { ioctl(socket, Getter::<{ libc::TIOCOUTQ as Opcode }, libc::c_int>::new()) }.ok()?;
+    let unacked = unsafe {
+        ioctl(
+            socket,
+            Getter::<{ libc::TIOCOUTQ as Opcode }, libc::c_int>::new(),
+        )
+    }
+    .ok()?;
 
     Some(Delivery {
         pending_bytes: (unacked as usize).saturating_sub(int(SACKED_AT)? as usize * segment_bytes),
         acked_bytes: long(BYTES_ACKED_AT)?,
         segment_bytes,
-        rtt_min: Duration::from_micros(int(MIN_RTT_AT).filter(|micros| *micros != u32::MAX)?.into()),
+        rtt_min: Duration::from_micros(
+            int(MIN_RTT_AT).filter(|micros| *micros != u32::MAX)?.into(),
+        ),
         bytes_per_second: long(DELIVERY_RATE_AT).filter(|rate| *rate > 0)?,
     })
 }
@@ -74,9 +91,19 @@ fn tcp_info(socket: &TcpStream) -> io::Result<[u8; 168]> {
     let mut length = info.len() as libc::socklen_t;
     // SAFETY: the kernel writes at most `length` bytes, which is the size of `info`.
     let result = unsafe {
-        libc::getsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_INFO, info.as_mut_ptr().cast(), &mut length)
+        libc::getsockopt(
+            socket.as_raw_fd(),
+            libc::IPPROTO_TCP,
+            libc::TCP_INFO,
+            info.as_mut_ptr().cast(),
+            &mut length,
+        )
     };
-    if result == 0 { Ok(info) } else { Err(io::Error::last_os_error()) }
+    if result == 0 {
+        Ok(info)
+    } else {
+        Err(io::Error::last_os_error())
+    }
 }
 
 #[cfg(not(target_os = "linux"))]

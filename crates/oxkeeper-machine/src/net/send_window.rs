@@ -32,7 +32,8 @@ impl SendWindow {
     pub fn reserve(&mut self, socket: &TcpStream, wanted: usize) -> usize {
         if wanted > self.credit {
             let delivery = socket.kernel_socket().and_then(send_queue::delivery);
-            self.credit = delivery.map_or(usize::MAX, |delivery| self.room(&delivery, Instant::now()));
+            self.credit =
+                delivery.map_or(usize::MAX, |delivery| self.room(&delivery, Instant::now()));
         }
 
         let granted = wanted.min(self.credit);
@@ -44,15 +45,22 @@ impl SendWindow {
         let period = DELAY + 2 * delivery.rtt_min;
         let expired = self.samples.partition_point(|(at, _)| now - *at > period);
         self.samples.drain(..expired);
-        if self.samples.back().is_none_or(|(at, _)| now - *at >= SAMPLE_INTERVAL) {
+        if self
+            .samples
+            .back()
+            .is_none_or(|(at, _)| now - *at >= SAMPLE_INTERVAL)
+        {
             self.samples.push_back((now, delivery.acked_bytes));
         }
         let recent = (delivery.acked_bytes - self.samples[0].1) as usize;
 
         // The kernel remembers the rate while the connection is idle, so a long link need not ramp up again.
-        let path_capacity = (delivery.bytes_per_second as f64 * delivery.rtt_min.as_secs_f64()) as usize;
+        let path_capacity =
+            (delivery.bytes_per_second as f64 * delivery.rtt_min.as_secs_f64()) as usize;
         let floor = WINDOW_BYTES_MIN.max(WINDOW_SEGMENTS_MIN * delivery.segment_bytes);
-        let window = recent.max(path_capacity.saturating_mul(3)).saturating_add(floor);
+        let window = recent
+            .max(path_capacity.saturating_mul(3))
+            .saturating_add(floor);
 
         // Waiting for a useful amount avoids tiny segments.
         let room = window.saturating_sub(delivery.pending_bytes);

@@ -23,7 +23,12 @@ fn machine() -> &'static dyn Simulation {
 impl Simulated {
     pub fn new(id: SocketId, nonblocking: bool) -> Simulated {
         let [read_timeout, write_timeout] = [0; 2].map(AtomicU64::new);
-        Simulated { id, nonblocking: AtomicBool::new(nonblocking), read_timeout, write_timeout }
+        Simulated {
+            id,
+            nonblocking: AtomicBool::new(nonblocking),
+            read_timeout,
+            write_timeout,
+        }
     }
     /// Waits until it is connected.
     pub fn connect(id: SocketId, duration: Duration) -> io::Result<Simulated> {
@@ -46,10 +51,14 @@ impl Simulated {
         !self.nonblocking.load(Relaxed)
     }
     pub fn receive(&self, into: &mut [u8], keeps: bool, waits: bool) -> io::Result<usize> {
-        self.retry(waits, &self.read_timeout, || machine().receive(self.id, into, keeps))
+        self.retry(waits, &self.read_timeout, || {
+            machine().receive(self.id, into, keeps)
+        })
     }
     pub fn send(&self, bytes: &[u8], waits: bool) -> io::Result<usize> {
-        self.retry(waits, &self.write_timeout, || machine().send(self.id, bytes))
+        self.retry(waits, &self.write_timeout, || {
+            machine().send(self.id, bytes)
+        })
     }
     fn retry(
         &self,
@@ -58,7 +67,8 @@ impl Simulated {
         mut call: impl FnMut() -> io::Result<usize>,
     ) -> io::Result<usize> {
         machine().pass();
-        let timeout = Some(Duration::from_micros(timeout.load(Relaxed))).filter(|timeout| !timeout.is_zero());
+        let timeout =
+            Some(Duration::from_micros(timeout.load(Relaxed))).filter(|timeout| !timeout.is_zero());
         let until = timeout.map(|timeout| machine().now() + timeout);
         loop {
             match call() {
@@ -93,11 +103,17 @@ impl Simulated {
         Ok(())
     }
     pub fn set_read_timeout(&self, duration: Option<Duration>) -> io::Result<()> {
-        self.read_timeout.store(duration.map_or(0, |duration| duration.as_micros() as u64), Relaxed);
+        self.read_timeout.store(
+            duration.map_or(0, |duration| duration.as_micros() as u64),
+            Relaxed,
+        );
         Ok(())
     }
     pub fn set_write_timeout(&self, duration: Option<Duration>) -> io::Result<()> {
-        self.write_timeout.store(duration.map_or(0, |duration| duration.as_micros() as u64), Relaxed);
+        self.write_timeout.store(
+            duration.map_or(0, |duration| duration.as_micros() as u64),
+            Relaxed,
+        );
         Ok(())
     }
 }

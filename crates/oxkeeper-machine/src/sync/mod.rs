@@ -6,7 +6,9 @@ pub mod mpsc;
 
 use crate::simulation::{Simulation, ThreadId, simulation};
 use std::ops::{Deref, DerefMut};
-pub use std::sync::{Arc, LockResult, PoisonError, RwLockReadGuard, RwLockWriteGuard, Weak, atomic};
+pub use std::sync::{
+    Arc, LockResult, PoisonError, RwLockReadGuard, RwLockWriteGuard, Weak, atomic,
+};
 use std::sync::{TryLockError, TryLockResult};
 use std::time::{Duration, Instant};
 
@@ -78,7 +80,10 @@ pub struct MutexGuard<'a, T> {
 
 impl<T> Mutex<T> {
     pub const fn new(value: T) -> Mutex<T> {
-        Mutex(std::sync::Mutex::new(value), Waiters(atomic::AtomicU32::new(0)))
+        Mutex(
+            std::sync::Mutex::new(value),
+            Waiters(atomic::AtomicU32::new(0)),
+        )
     }
     #[inline]
     pub fn lock(&self) -> LockResult<MutexGuard<'_, T>> {
@@ -89,10 +94,16 @@ impl<T> Mutex<T> {
         self.1.let_in();
     }
     #[inline]
-    fn guarded<'a>(&'a self, guard: LockResult<std::sync::MutexGuard<'a, T>>) -> LockResult<MutexGuard<'a, T>> {
+    fn guarded<'a>(
+        &'a self,
+        guard: LockResult<std::sync::MutexGuard<'a, T>>,
+    ) -> LockResult<MutexGuard<'a, T>> {
         match guard {
             Ok(guard) => Ok(MutexGuard { guard, mutex: self }),
-            Err(poisoned) => Err(PoisonError::new(MutexGuard { guard: poisoned.into_inner(), mutex: self })),
+            Err(poisoned) => Err(PoisonError::new(MutexGuard {
+                guard: poisoned.into_inner(),
+                mutex: self,
+            })),
         }
     }
     /// Whether any thread holds the lock.
@@ -118,7 +129,10 @@ pub struct RwLock<T>(std::sync::RwLock<T>, Waiters);
 
 impl<T> RwLock<T> {
     pub const fn new(value: T) -> RwLock<T> {
-        RwLock(std::sync::RwLock::new(value), Waiters(atomic::AtomicU32::new(0)))
+        RwLock(
+            std::sync::RwLock::new(value),
+            Waiters(atomic::AtomicU32::new(0)),
+        )
     }
     #[inline]
     pub fn read(&self) -> LockResult<RwLockReadGuard<'_, T>> {
@@ -146,7 +160,10 @@ pub struct Condvar {
 
 impl Condvar {
     pub const fn new() -> Condvar {
-        Condvar { real: std::sync::Condvar::new(), waiting: std::sync::Mutex::new(Vec::new()) }
+        Condvar {
+            real: std::sync::Condvar::new(),
+            waiting: std::sync::Mutex::new(Vec::new()),
+        }
     }
     pub fn wait<'a, T>(&self, guard: MutexGuard<'a, T>) -> LockResult<MutexGuard<'a, T>> {
         match simulation() {
@@ -155,7 +172,11 @@ impl Condvar {
         }
     }
     /// Waits for a notification or the timeout, and may return spuriously.
-    pub fn wait_timeout<'a, T>(&self, guard: MutexGuard<'a, T>, duration: Duration) -> LockResult<MutexGuard<'a, T>> {
+    pub fn wait_timeout<'a, T>(
+        &self,
+        guard: MutexGuard<'a, T>,
+        duration: Duration,
+    ) -> LockResult<MutexGuard<'a, T>> {
         match simulation() {
             None => {
                 let MutexGuard { guard, mutex } = guard;
@@ -199,7 +220,10 @@ impl Condvar {
     pub fn notify_all(&self) {
         match simulation() {
             None => self.real.notify_all(),
-            Some(machine) => self.waiting().drain(..).for_each(|thread| machine.unpark(thread)),
+            Some(machine) => self
+                .waiting()
+                .drain(..)
+                .for_each(|thread| machine.unpark(thread)),
         }
     }
 }

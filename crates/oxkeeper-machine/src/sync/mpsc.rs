@@ -12,7 +12,16 @@ type Waiting = Arc<Mutex<Option<ThreadId>>>;
 pub fn channel<T>() -> (Sender<T>, Receiver<T>) {
     let (sender, receiver) = mpsc::channel();
     let waiting = Waiting::default();
-    (Sender { inner: Some(sender), waiting: waiting.clone() }, Receiver { inner: receiver, waiting })
+    (
+        Sender {
+            inner: Some(sender),
+            waiting: waiting.clone(),
+        },
+        Receiver {
+            inner: receiver,
+            waiting,
+        },
+    )
 }
 
 #[derive(Debug)]
@@ -30,19 +39,30 @@ pub struct Receiver<T> {
 
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Sender<T> {
-        Sender { inner: self.inner.clone(), waiting: self.waiting.clone() }
+        Sender {
+            inner: self.inner.clone(),
+            waiting: self.waiting.clone(),
+        }
     }
 }
 
 impl<T> Sender<T> {
     pub fn send(&self, value: T) -> Result<(), SendError<T>> {
-        let sent = self.inner.as_ref().expect("the sender is taken only on drop").send(value);
+        let sent = self
+            .inner
+            .as_ref()
+            .expect("the sender is taken only on drop")
+            .send(value);
         self.wake_receiver();
         sent
     }
     fn wake_receiver(&self) {
         if let Some(machine) = simulation()
-            && let Some(thread) = self.waiting.lock().unwrap_or_else(PoisonError::into_inner).take()
+            && let Some(thread) = self
+                .waiting
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .take()
         {
             machine.unpark(thread);
         }

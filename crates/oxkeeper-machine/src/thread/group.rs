@@ -28,11 +28,17 @@ struct State {
 }
 
 impl Group {
-    pub fn spawn(&self, name: impl Into<String>, work: impl FnOnce() + Send + 'static) -> io::Result<Member> {
+    pub fn spawn(
+        &self,
+        name: impl Into<String>,
+        work: impl FnOnce() + Send + 'static,
+    ) -> io::Result<Member> {
         let thread = super::spawn(name, work)?;
         let mut state = self.lock();
         // A finished thread keeps its stack until its handle is dropped.
-        state.threads.retain(|_, thread| !matches!(&thread.kind, Kind::Real(thread) if thread.is_finished()));
+        state.threads.retain(
+            |_, thread| !matches!(&thread.kind, Kind::Real(thread) if thread.is_finished()),
+        );
         state.spawned += 1;
         let member = Member(state.spawned);
         state.threads.insert(member, thread);
@@ -43,7 +49,10 @@ impl Group {
     #[must_use]
     pub fn sleep(&self, duration: Duration) -> bool {
         match simulation() {
-            None => drop(self.cancelled.wait_timeout_while(self.lock(), duration, |state| !state.is_cancelled)),
+            None => drop(
+                self.cancelled
+                    .wait_timeout_while(self.lock(), duration, |state| !state.is_cancelled),
+            ),
             Some(_) => super::sleep(duration),
         }
         !self.lock().is_cancelled

@@ -37,7 +37,9 @@ impl JoinHandle {
                 let (is_done, changed) = &*done;
                 let mut is_done = is_done.lock().unwrap_or_else(PoisonError::into_inner);
                 while !*is_done {
-                    is_done = changed.wait(is_done).unwrap_or_else(PoisonError::into_inner);
+                    is_done = changed
+                        .wait(is_done)
+                        .unwrap_or_else(PoisonError::into_inner);
                 }
                 Ok(())
             }
@@ -46,7 +48,10 @@ impl JoinHandle {
 }
 
 /// Starts a named thread.
-pub fn spawn(name: impl Into<String>, work: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle> {
+pub fn spawn(
+    name: impl Into<String>,
+    work: impl FnOnce() + Send + 'static,
+) -> io::Result<JoinHandle> {
     let name = name.into();
     let kind = match simulation() {
         None => Kind::Real(std::thread::Builder::new().name(name.clone()).spawn(work)?),
@@ -71,7 +76,10 @@ pub fn catch_panic<T>(work: impl FnOnce() -> T) -> Result<T, String> {
         return Ok(work());
     }
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).map_err(|payload| {
-        let text = payload.downcast_ref::<String>().map(String::as_str).or_else(|| payload.downcast_ref().copied());
+        let text = payload
+            .downcast_ref::<String>()
+            .map(String::as_str)
+            .or_else(|| payload.downcast_ref().copied());
         format!(
             "thread {} panicked: {}",
             std::thread::current().name().unwrap_or("<unnamed>"),

@@ -30,7 +30,11 @@ impl ConnectRequest {
             timeout_ms: r.int()?,
             session: SessionId(r.long()?),
             password: r.buffer()?.unwrap_or_default().to_vec(),
-            read_only: if r.is_empty() { None } else { Some(r.boolean()?) },
+            read_only: if r.is_empty() {
+                None
+            } else {
+                Some(r.boolean()?)
+            },
         })
     }
     pub fn write(&self, w: &mut Writer) {
@@ -74,13 +78,19 @@ impl ConnectResponse {
             password: {
                 let at = r.position();
                 let bytes = r.buffer()?.unwrap_or_default();
-                bytes.try_into().map_err(|_| DecodeError::UnreasonableLength {
-                    at,
-                    length: bytes.len() as i64,
-                    max: PASSWORD_BYTES,
-                })?
+                bytes
+                    .try_into()
+                    .map_err(|_| DecodeError::UnreasonableLength {
+                        at,
+                        length: bytes.len() as i64,
+                        max: PASSWORD_BYTES,
+                    })?
             },
-            read_only: if r.is_empty() { None } else { Some(r.boolean()?) },
+            read_only: if r.is_empty() {
+                None
+            } else {
+                Some(r.boolean()?)
+            },
         })
     }
     pub fn write(&self, w: &mut Writer) {

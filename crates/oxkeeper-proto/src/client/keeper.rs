@@ -68,7 +68,9 @@ impl Flags {
 
     /// Flags beyond the end of `data` are off.
     pub fn from_data(data: &[u8]) -> Flags {
-        Flags(u16::from_be_bytes([0, 1].map(|at| data.get(at).copied().unwrap_or(0))))
+        Flags(u16::from_be_bytes(
+            [0, 1].map(|at| data.get(at).copied().unwrap_or(0)),
+        ))
     }
 
     pub const fn data(self) -> [u8; 2] {
@@ -116,26 +118,54 @@ pub struct Read<'a> {
 impl<'a> Read<'a> {
     /// A read without a watch, a filter or the children's contents.
     pub fn new(op: i32, path: impl Into<Cow<'a, str>>) -> Read<'a> {
-        Read { op, path: path.into(), watch: false, filter: ChildFilter::All, with_stats: false, with_data: false }
+        Read {
+            op,
+            path: path.into(),
+            watch: false,
+            filter: ChildFilter::All,
+            with_stats: false,
+            with_data: false,
+        }
     }
 
     /// Decodes the body of a request of type `op`.
-    #[expect(clippy::self_named_constructors, reason = "every record has read and write")]
+    #[expect(
+        clippy::self_named_constructors,
+        reason = "every record has read and write"
+    )]
     pub fn read(op: i32, r: &mut Reader<'a>) -> Result<Read<'a>, DecodeError> {
         use OpCode::{Exists, GetChildren, GetChildren2, GetData};
         let list = Extension::from_number(op).filter(|extension| !extension.is_write());
-        if list.is_none() && !matches!(OpCode::from_number(op), Some(Exists | GetData | GetChildren | GetChildren2)) {
-            return Err(DecodeError::Unknown { at: r.position(), what: "operation in multiRead", value: op.into() });
+        if list.is_none()
+            && !matches!(
+                OpCode::from_number(op),
+                Some(Exists | GetData | GetChildren | GetChildren2)
+            )
+        {
+            return Err(DecodeError::Unknown {
+                at: r.position(),
+                what: "operation in multiRead",
+                value: op.into(),
+            });
         }
         let PathWatchRequest { path, watch } = PathWatchRequest::read(r)?;
-        let mut read = Read { watch, ..Read::new(op, path) };
+        let mut read = Read {
+            watch,
+            ..Read::new(op, path)
+        };
         if list.is_some() {
             let at = r.position();
             read.filter = match r.take(1)?[0] {
                 0 => ChildFilter::All,
                 1 => ChildFilter::Persistent,
                 2 => ChildFilter::Ephemeral,
-                other => return Err(DecodeError::Unknown { at, what: "list filter", value: other.into() }),
+                other => {
+                    return Err(DecodeError::Unknown {
+                        at,
+                        what: "list filter",
+                        value: other.into(),
+                    });
+                }
             };
         }
         if list == Some(Extension::ListWithData) {
@@ -147,7 +177,11 @@ impl<'a> Read<'a> {
     /// Decodes the next part of a multiRead. `None` at its end.
     pub fn read_part(r: &mut Reader<'a>) -> Result<Option<Read<'a>>, DecodeError> {
         let header = MultiHeader::read(r)?;
-        if header.done { Ok(None) } else { Read::read(header.op, r).map(Some) }
+        if header.done {
+            Ok(None)
+        } else {
+            Read::read(header.op, r).map(Some)
+        }
     }
 
     pub fn write(&self, w: &mut Writer) {
@@ -180,7 +214,9 @@ impl<'a> Write<'a> {
         Ok(match Extension::from_number(op) {
             Some(Extension::CheckNotExists) => Write::CheckNotExists(CheckVersionRequest::read(r)?),
             Some(Extension::CreateIfNotExists) => Write::CreateIfNotExists(CreateRequest::read(r)?),
-            Some(Extension::CheckStat) => Write::CheckStat(CheckVersionRequest::read(r)?, read_stat(r)?),
+            Some(Extension::CheckStat) => {
+                Write::CheckStat(CheckVersionRequest::read(r)?, read_stat(r)?)
+            }
             _ => match read_one(r, op, at)? {
                 read if read.is_read() => return Err(DecodeError::MixedMulti { at }),
                 write => Write::Standard(write),
@@ -239,18 +275,26 @@ impl<'a> Writes<'a> {
     pub fn of_client(op: i32, body: &'a [u8], allowed: Flags) -> Result<Writes<'a>, DecodeError> {
         let (r, mut parts) = (&mut Reader::unbounded(body), Vec::new());
         let read = |op: i32, at: usize, r: &mut Reader<'a>| match Extension::from_number(op) {
-            Some(extension) if !allowed.contains(extension.flag()) => {
-                Err(DecodeError::Unknown { at, what: "operation in multi", value: op.into() })
-            }
+            Some(extension) if !allowed.contains(extension.flag()) => Err(DecodeError::Unknown {
+                at,
+                what: "operation in multi",
+                value: op.into(),
+            }),
             _ => Write::read(op, at, r),
         };
         if op != OpCode::Multi.number() {
-            return Ok(Writes { parts: vec![read(op, 0, r)?], is_lone: true });
+            return Ok(Writes {
+                parts: vec![read(op, 0, r)?],
+                is_lone: true,
+            });
         }
         loop {
             let (at, header) = (r.position(), MultiHeader::read(r)?);
             if header.done {
-                return Ok(Writes { parts, is_lone: false });
+                return Ok(Writes {
+                    parts,
+                    is_lone: false,
+                });
             }
             parts.push(read(header.op, at, r)?);
         }
@@ -312,10 +356,21 @@ mod tests {
 
     #[test]
     fn flags_have_keepers_bit_order() {
-        assert_eq!((Flags::ALL.data(), Flags::READS.data()), ([0xf2, 0x20], [0xc0, 0x20]));
+        assert_eq!(
+            (Flags::ALL.data(), Flags::READS.data()),
+            ([0xf2, 0x20], [0xc0, 0x20])
+        );
         for extension in (500..510).filter_map(Extension::from_number) {
-            assert_eq!(Flags::WRITES.contains(extension.flag()), extension.is_write(), "{extension:?}");
-            assert_eq!(Flags::READS.contains(extension.flag()), !extension.is_write(), "{extension:?}");
+            assert_eq!(
+                Flags::WRITES.contains(extension.flag()),
+                extension.is_write(),
+                "{extension:?}"
+            );
+            assert_eq!(
+                Flags::READS.contains(extension.flag()),
+                !extension.is_write(),
+                "{extension:?}"
+            );
         }
         assert_eq!(Flags::from_data(&[0x80]), Extension::FilteredList.flag());
         assert_eq!(Flags::from_data(&[0xf2, 0x20, 0xff]), Flags::ALL);
@@ -323,12 +378,29 @@ mod tests {
 
     #[test]
     fn extensions_decode_only_inside_an_envelope() {
-        let check = CheckVersionRequest { path: "/a".into(), version: 3 };
+        let check = CheckVersionRequest {
+            path: "/a".into(),
+            version: 3,
+        };
         let parts = vec![
-            Write::Standard(MultiOp::Delete(DeleteRequest { path: "/b".into(), version: -1 })),
+            Write::Standard(MultiOp::Delete(DeleteRequest {
+                path: "/b".into(),
+                version: -1,
+            })),
             Write::CheckNotExists(check.clone()),
-            Write::CreateIfNotExists(CreateRequest { path: "/c".into(), data: Some(b"x"), acl: None, flags: 1 }),
-            Write::CheckStat(check, Stat { cversion: 7, ..Stat::default() }),
+            Write::CreateIfNotExists(CreateRequest {
+                path: "/c".into(),
+                data: Some(b"x"),
+                acl: None,
+                flags: 1,
+            }),
+            Write::CheckStat(
+                check,
+                Stat {
+                    cversion: 7,
+                    ..Stat::default()
+                },
+            ),
         ];
         let body = encoded(|w| {
             for part in &parts {
@@ -338,11 +410,21 @@ mod tests {
             write_parts_end(w);
         });
         let wrapped = envelope(OpCode::Multi.number(), &body);
-        assert_eq!(Writes::of_multi(&wrapped), Ok(Writes { parts, is_lone: false }));
+        assert_eq!(
+            Writes::of_multi(&wrapped),
+            Ok(Writes {
+                parts,
+                is_lone: false
+            })
+        );
         assert!(Writes::of_multi(&body).is_err() && Writes::of_multi(NOT_AN_ENVELOPE).is_err());
         assert!(read_multi(&mut Reader::unbounded(&wrapped)).is_err());
-        assert!(Writes::of_multi(&envelope(OpCode::Multi.number(), &wrapped)).is_err(), "envelopes do not nest");
-        (0..wrapped.len()).for_each(|end| assert!(Writes::of_multi(&wrapped[..end]).is_err(), "{end}"));
+        assert!(
+            Writes::of_multi(&envelope(OpCode::Multi.number(), &wrapped)).is_err(),
+            "envelopes do not nest"
+        );
+        (0..wrapped.len())
+            .for_each(|end| assert!(Writes::of_multi(&wrapped[..end]).is_err(), "{end}"));
     }
 
     #[test]
@@ -351,6 +433,9 @@ mod tests {
             write_part_header(OpCode::GetData.number(), -101, w);
             write_parts_end(w);
         });
-        assert_eq!(read_multi_results(&mut Reader::unbounded(&results)), Ok(vec![MultiResult::Error(-101)]));
+        assert_eq!(
+            read_multi_results(&mut Reader::unbounded(&results)),
+            Ok(vec![MultiResult::Error(-101)])
+        );
     }
 }

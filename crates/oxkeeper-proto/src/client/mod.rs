@@ -8,8 +8,8 @@ mod request;
 
 pub use connect::{ConnectRequest, ConnectResponse, PASSWORD_BYTES, Password};
 pub use multi::{
-    MultiOp, MultiOps, MultiResult, read_multi, read_multi_op, read_multi_results, write_multi, write_multi_result,
-    write_multi_result_header, write_multi_results,
+    MultiOp, MultiOps, MultiResult, read_multi, read_multi_op, read_multi_results, write_multi,
+    write_multi_result, write_multi_result_header, write_multi_results,
 };
 pub use reply::{EventState, EventType, ReplyHeader, WatcherEvent};
 pub use request::*;

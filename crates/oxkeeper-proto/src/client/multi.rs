@@ -1,7 +1,8 @@
 //! Multi and multiRead: a list of operations framed by headers (ZooKeeper's `MultiOperationRecord`, `MultiResponse`).
 
 use super::request::{
-    CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, PathWatchRequest, SetDataRequest,
+    CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, PathWatchRequest,
+    SetDataRequest,
 };
 use crate::jute::{DecodeError, Reader, Writer};
 use oxkeeper_types::{CreateMode, OpCode, Stat};
@@ -71,7 +72,11 @@ pub(super) struct MultiHeader {
 
 impl MultiHeader {
     pub fn read(r: &mut Reader) -> Result<MultiHeader, DecodeError> {
-        Ok(MultiHeader { op: r.int()?, done: r.boolean()?, error: r.int()? })
+        Ok(MultiHeader {
+            op: r.int()?,
+            done: r.boolean()?,
+            error: r.int()?,
+        })
     }
     pub fn write(op: i32, done: bool, error: i32, w: &mut Writer) {
         w.int(op);
@@ -86,8 +91,13 @@ pub fn read_multi<'a>(r: &mut Reader<'a>) -> Result<MultiOps<'a>, DecodeError> {
     let mut ops: MultiOps<'a> = Vec::new();
     loop {
         let at = r.position();
-        let Some(op) = read_multi_op(r)? else { return Ok(ops) };
-        if ops.first().is_some_and(|first| first.is_read() != op.is_read()) {
+        let Some(op) = read_multi_op(r)? else {
+            return Ok(ops);
+        };
+        if ops
+            .first()
+            .is_some_and(|first| first.is_read() != op.is_read())
+        {
             return Err(DecodeError::MixedMulti { at });
         }
         ops.push(op);
@@ -98,18 +108,40 @@ pub fn read_multi<'a>(r: &mut Reader<'a>) -> Result<MultiOps<'a>, DecodeError> {
 pub fn read_multi_op<'a>(r: &mut Reader<'a>) -> Result<Option<MultiOp<'a>>, DecodeError> {
     let at = r.position();
     let header = MultiHeader::read(r)?;
-    if header.done { Ok(None) } else { read_one(r, header.op, at).map(Some) }
+    if header.done {
+        Ok(None)
+    } else {
+        read_one(r, header.op, at).map(Some)
+    }
 }
 
-pub(super) fn read_one<'a>(r: &mut Reader<'a>, number: i32, at: usize) -> Result<MultiOp<'a>, DecodeError> {
-    let unknown = || DecodeError::Unknown { at, what: "operation in multi", value: number as i64 };
+pub(super) fn read_one<'a>(
+    r: &mut Reader<'a>,
+    number: i32,
+    at: usize,
+) -> Result<MultiOp<'a>, DecodeError> {
+    let unknown = || DecodeError::Unknown {
+        at,
+        what: "operation in multi",
+        value: number as i64,
+    };
     Ok(match OpCode::from_number(number).ok_or_else(unknown)? {
         op @ (OpCode::Create | OpCode::Create2 | OpCode::CreateContainer) => {
             let request = CreateRequest::read(r)?;
             let flag = request.flags;
-            let bad_flag = || DecodeError::Unknown { at, what: "create flag in multi", value: flag as i64 };
-            let mode = CreateMode::from_flag(flag).filter(|m| !m.is_ttl()).ok_or_else(bad_flag)?;
-            let op = if mode == CreateMode::Container { OpCode::CreateContainer } else { op };
+            let bad_flag = || DecodeError::Unknown {
+                at,
+                what: "create flag in multi",
+                value: flag as i64,
+            };
+            let mode = CreateMode::from_flag(flag)
+                .filter(|m| !m.is_ttl())
+                .ok_or_else(bad_flag)?;
+            let op = if mode == CreateMode::Container {
+                OpCode::CreateContainer
+            } else {
+                op
+            };
             MultiOp::Create { op, request }
         }
         OpCode::CreateTtl => MultiOp::CreateTtl(CreateTtlRequest::read(r)?),
@@ -159,7 +191,9 @@ pub enum MultiResult {
 }
 
 pub fn write_multi_results(results: &[MultiResult], w: &mut Writer) {
-    results.iter().for_each(|result| write_multi_result(result, w));
+    results
+        .iter()
+        .for_each(|result| write_multi_result(result, w));
     MultiHeader::write(-1, true, -1, w);
 }
 
@@ -214,28 +248,46 @@ pub fn read_multi_results(r: &mut Reader) -> Result<Vec<MultiResult>, DecodeErro
         }
         results.push(match OpCode::from_number(header.op) {
             // ClickHouse Keeper's form of a failed read, which has no body.
-            Some(OpCode::GetData | OpCode::GetChildren) if header.error != 0 => MultiResult::Error(header.error),
-            Some(OpCode::Create) => MultiResult::Create { path: r.required_string()?.into_owned() },
+            Some(OpCode::GetData | OpCode::GetChildren) if header.error != 0 => {
+                MultiResult::Error(header.error)
+            }
+            Some(OpCode::Create) => MultiResult::Create {
+                path: r.required_string()?.into_owned(),
+            },
             Some(OpCode::Create2) => {
                 let path = r.required_string()?.into_owned();
-                MultiResult::Create2 { path, stat: crate::jute::read_stat(r)? }
+                MultiResult::Create2 {
+                    path,
+                    stat: crate::jute::read_stat(r)?,
+                }
             }
             Some(OpCode::Delete) => MultiResult::Delete,
-            Some(OpCode::SetData) => MultiResult::SetData { stat: crate::jute::read_stat(r)? },
+            Some(OpCode::SetData) => MultiResult::SetData {
+                stat: crate::jute::read_stat(r)?,
+            },
             Some(OpCode::Check) => MultiResult::Check,
             Some(OpCode::GetData) => {
                 let data = r.buffer()?.map(<[u8]>::to_vec);
-                MultiResult::GetData { data, stat: crate::jute::read_stat(r)? }
+                MultiResult::GetData {
+                    data,
+                    stat: crate::jute::read_stat(r)?,
+                }
             }
-            Some(OpCode::GetChildren) => {
-                MultiResult::GetChildren { names: r.strings()?.into_iter().map(|s| s.into_owned()).collect() }
-            }
+            Some(OpCode::GetChildren) => MultiResult::GetChildren {
+                names: r.strings()?.into_iter().map(|s| s.into_owned()).collect(),
+            },
             Some(OpCode::Error) => {
                 let code = r.int()?;
 
                 MultiResult::Error(code)
             }
-            _ => return Err(DecodeError::Unknown { at, what: "result in multi", value: header.op as i64 }),
+            _ => {
+                return Err(DecodeError::Unknown {
+                    at,
+                    what: "result in multi",
+                    value: header.op as i64,
+                });
+            }
         });
     }
 }

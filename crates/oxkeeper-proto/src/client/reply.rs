@@ -15,7 +15,11 @@ pub struct ReplyHeader {
 
 impl ReplyHeader {
     pub fn read(r: &mut Reader) -> Result<ReplyHeader, DecodeError> {
-        Ok(ReplyHeader { xid: Xid(r.int()?), zxid: Zxid(r.long()?), error: r.int()? })
+        Ok(ReplyHeader {
+            xid: Xid(r.int()?),
+            zxid: Zxid(r.long()?),
+            error: r.int()?,
+        })
     }
     pub fn write(&self, w: &mut Writer) {
         w.int(self.xid.0);
@@ -70,7 +74,10 @@ impl WatcherEvent {
             value: number as i64,
         })?;
         r.int()?;
-        Ok(WatcherEvent { kind, path: r.required_string()?.into_owned() })
+        Ok(WatcherEvent {
+            kind,
+            path: r.required_string()?.into_owned(),
+        })
     }
     pub fn write(kind: EventType, path: &str, w: &mut Writer) {
         w.int(kind as i32);

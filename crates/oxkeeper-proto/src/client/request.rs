@@ -14,7 +14,10 @@ pub struct RequestHeader {
 
 impl RequestHeader {
     pub fn read(r: &mut Reader) -> Result<RequestHeader, DecodeError> {
-        Ok(RequestHeader { xid: Xid(r.int()?), op: r.int()? })
+        Ok(RequestHeader {
+            xid: Xid(r.int()?),
+            op: r.int()?,
+        })
     }
     pub fn write(&self, w: &mut Writer) {
         w.int(self.xid.0);

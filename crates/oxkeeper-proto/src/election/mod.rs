@@ -56,36 +56,73 @@ impl Greeting {
     /// Reads the front of `bytes`. A first word >= 0 is a 3.4 server's id and nothing else follows.
     pub fn read(bytes: &[u8]) -> Result<GreetingRead, DecodeError> {
         let mut r = Reader::unbounded(bytes);
-        let Ok(version) = r.long() else { return Ok(GreetingRead::Partial) };
+        let Ok(version) = r.long() else {
+            return Ok(GreetingRead::Partial);
+        };
         if version >= 0 {
-            let greeting = Greeting { server: ServerId(version), addresses: Vec::new() };
-            return Ok(GreetingRead::Whole { greeting, consumed: 8 });
+            let greeting = Greeting {
+                server: ServerId(version),
+                addresses: Vec::new(),
+            };
+            return Ok(GreetingRead::Whole {
+                greeting,
+                consumed: 8,
+            });
         }
         if version == LOST_TXNS {
-            let (Ok(_), Ok(_), Ok(after), Ok(before)) = (r.long(), r.int(), r.long(), r.long()) else {
+            let (Ok(_), Ok(_), Ok(after), Ok(before)) = (r.long(), r.int(), r.long(), r.long())
+            else {
                 return Ok(GreetingRead::Partial);
             };
-            return Ok(GreetingRead::Lost { after: Zxid(after), before: Zxid(before) });
+            return Ok(GreetingRead::Lost {
+                after: Zxid(after),
+                before: Zxid(before),
+            });
         }
         if version != PROTOCOL_V1 && version != PROTOCOL_V2 {
-            return Err(DecodeError::Unknown { at: 0, what: "election protocol version", value: version });
+            return Err(DecodeError::Unknown {
+                at: 0,
+                what: "election protocol version",
+                value: version,
+            });
         }
-        let (Ok(server), Ok(length)) = (r.long(), r.int()) else { return Ok(GreetingRead::Partial) };
+        let (Ok(server), Ok(length)) = (r.long(), r.int()) else {
+            return Ok(GreetingRead::Partial);
+        };
         if length <= 0 || length as usize > ELECTION_ADDRESS_BYTES_MAX {
             let max = ELECTION_ADDRESS_BYTES_MAX;
-            return Err(DecodeError::UnreasonableLength { at: 16, length: length.into(), max });
+            return Err(DecodeError::UnreasonableLength {
+                at: 16,
+                length: length.into(),
+                max,
+            });
         }
-        let Ok(text) = r.take(length as usize) else { return Ok(GreetingRead::Partial) };
-        let addresses = String::from_utf8_lossy(text).split('|').map(str::to_owned).collect();
+        let Ok(text) = r.take(length as usize) else {
+            return Ok(GreetingRead::Partial);
+        };
+        let addresses = String::from_utf8_lossy(text)
+            .split('|')
+            .map(str::to_owned)
+            .collect();
         let consumed = r.position();
-        Ok(GreetingRead::Whole { greeting: Greeting { server: ServerId(server), addresses }, consumed })
+        Ok(GreetingRead::Whole {
+            greeting: Greeting {
+                server: ServerId(server),
+                addresses,
+            },
+            consumed,
+        })
     }
 
     /// Writes the form with one address, or with several where there are several.
     pub fn write(&self, out: &mut Vec<u8>) {
         let text = self.addresses.join("|");
         let mut w = Writer::new(out);
-        w.long(if self.addresses.len() > 1 { PROTOCOL_V2 } else { PROTOCOL_V1 });
+        w.long(if self.addresses.len() > 1 {
+            PROTOCOL_V2
+        } else {
+            PROTOCOL_V1
+        });
         w.long(self.server.0);
         w.buffer(Some(text.as_bytes()));
     }
@@ -155,7 +192,11 @@ impl Notification {
         let zxid = Zxid(r.long()?);
         let round = r.long()?;
         // 28 bytes: the oldest format, without an epoch; it is the zxid's.
-        let peer_epoch = if r.is_empty() { zxid.epoch() } else { Epoch(r.long()?) };
+        let peer_epoch = if r.is_empty() {
+            zxid.epoch()
+        } else {
+            Epoch(r.long()?)
+        };
         // 40 bytes: 3.4 servers, which pad the epoch with four bytes.
         let version = if body.len() <= 40 { 0 } else { r.int()? };
         let config = if version > 1 {
@@ -167,8 +208,18 @@ impl Notification {
         } else {
             None
         };
-        let Some(state) = PeerState::from_number(state) else { return Ok(None) };
-        Ok(Some(Notification { state, leader, zxid, round, peer_epoch, version, config }))
+        let Some(state) = PeerState::from_number(state) else {
+            return Ok(None);
+        };
+        Ok(Some(Notification {
+            state,
+            leader,
+            zxid,
+            round,
+            peer_epoch,
+            version,
+            config,
+        }))
     }
 }
 
@@ -200,8 +251,13 @@ mod tests {
     fn notifications_survive_the_wire() {
         let mut out = Vec::new();
         notification().write_frame(&mut out);
-        let crate::frame::Frame::Whole { body, consumed } = next_frame(&out) else { panic!("a whole frame") };
-        assert_eq!((Notification::read(body), consumed), (Ok(Some(notification())), out.len()));
+        let crate::frame::Frame::Whole { body, consumed } = next_frame(&out) else {
+            panic!("a whole frame")
+        };
+        assert_eq!(
+            (Notification::read(body), consumed),
+            (Ok(Some(notification())), out.len())
+        );
     }
 
     #[test]
@@ -210,16 +266,41 @@ mod tests {
         notification().write_frame(&mut out);
         let text = "server.1=\u{fc}:1:2:participant\nversion=0".as_bytes();
         let longs = [3, 0x1_0000_0007, 5, 1].map(i64::to_be_bytes).concat();
-        let body = [&[0; 4][..], &longs, &[0, 0, 0, 2], &(text.len() as i32).to_be_bytes(), text].concat();
-        assert_eq!(out, [&(body.len() as i32).to_be_bytes()[..], &body].concat());
-        let states = [PeerState::Looking, PeerState::Following, PeerState::Leading, PeerState::Observing];
+        let body = [
+            &[0; 4][..],
+            &longs,
+            &[0, 0, 0, 2],
+            &(text.len() as i32).to_be_bytes(),
+            text,
+        ]
+        .concat();
+        assert_eq!(
+            out,
+            [&(body.len() as i32).to_be_bytes()[..], &body].concat()
+        );
+        let states = [
+            PeerState::Looking,
+            PeerState::Following,
+            PeerState::Leading,
+            PeerState::Observing,
+        ];
         for (number, state) in (0i32..).zip(states) {
             out[4..8].copy_from_slice(&number.to_be_bytes());
-            assert_eq!(Notification::read(&out[4..]), Ok(Some(Notification { state, ..notification() })));
+            assert_eq!(
+                Notification::read(&out[4..]),
+                Ok(Some(Notification {
+                    state,
+                    ..notification()
+                }))
+            );
         }
         for number in [-1i32, 4] {
             out[4..8].copy_from_slice(&number.to_be_bytes());
-            assert_eq!(Notification::read(&out[4..]), Ok(None), "{number} is no state");
+            assert_eq!(
+                Notification::read(&out[4..]),
+                Ok(None),
+                "{number} is no state"
+            );
         }
     }
 
@@ -228,7 +309,10 @@ mod tests {
         let mut out = Vec::new();
         notification().write_frame(&mut out);
         let oldest = Notification::read(&out[4..32]).unwrap().unwrap();
-        assert_eq!((oldest.peer_epoch, oldest.version, oldest.config), (Epoch(1), 0, None));
+        assert_eq!(
+            (oldest.peer_epoch, oldest.version, oldest.config),
+            (Epoch(1), 0, None)
+        );
         let of_34 = Notification::read(&out[4..44]).unwrap().unwrap();
         assert_eq!((of_34.peer_epoch, of_34.version), (Epoch(1), 0));
         assert!(Notification::read(&out[4..31]).is_err());
@@ -246,23 +330,55 @@ mod tests {
 
     #[test]
     fn greetings_survive_in_both_versions_and_in_pieces() {
-        for addresses in [vec!["a:3888".to_owned()], vec!["a:3888".into(), "[::1]:3888".into()]] {
-            let greeting = Greeting { server: ServerId(2), addresses };
+        for addresses in [
+            vec!["a:3888".to_owned()],
+            vec!["a:3888".into(), "[::1]:3888".into()],
+        ] {
+            let greeting = Greeting {
+                server: ServerId(2),
+                addresses,
+            };
             let mut out = Vec::new();
             greeting.write(&mut out);
             for cut in 0..out.len() {
-                assert_eq!(Greeting::read(&out[..cut]), Ok(GreetingRead::Partial), "{cut}");
+                assert_eq!(
+                    Greeting::read(&out[..cut]),
+                    Ok(GreetingRead::Partial),
+                    "{cut}"
+                );
             }
-            assert_eq!(Greeting::read(&out), Ok(GreetingRead::Whole { greeting, consumed: out.len() }));
+            assert_eq!(
+                Greeting::read(&out),
+                Ok(GreetingRead::Whole {
+                    greeting,
+                    consumed: out.len()
+                })
+            );
         }
         let (mut lost, after, before) = (Vec::new(), Zxid(5), Zxid(0x1_0000_0002));
         write_lost(ServerId(2), after, before, &mut lost);
         for cut in 0..lost.len() {
-            assert_eq!(Greeting::read(&lost[..cut]), Ok(GreetingRead::Partial), "{cut}");
+            assert_eq!(
+                Greeting::read(&lost[..cut]),
+                Ok(GreetingRead::Partial),
+                "{cut}"
+            );
         }
-        assert_eq!(Greeting::read(&lost), Ok(GreetingRead::Lost { after, before }));
-        let old = Greeting { server: ServerId(4), addresses: vec![] };
-        assert_eq!(Greeting::read(&4i64.to_be_bytes()), Ok(GreetingRead::Whole { greeting: old, consumed: 8 }));
+        assert_eq!(
+            Greeting::read(&lost),
+            Ok(GreetingRead::Lost { after, before })
+        );
+        let old = Greeting {
+            server: ServerId(4),
+            addresses: vec![],
+        };
+        assert_eq!(
+            Greeting::read(&4i64.to_be_bytes()),
+            Ok(GreetingRead::Whole {
+                greeting: old,
+                consumed: 8
+            })
+        );
         assert!(Greeting::read(&(-5i64).to_be_bytes()).is_err());
     }
 }

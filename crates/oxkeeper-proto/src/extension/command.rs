@@ -21,17 +21,29 @@ impl MoveLeader {
 
     /// `None` if the body of this `sync` is not the command.
     pub fn parse(body: &[u8]) -> Option<MoveLeader> {
-        let target = Reader::unbounded(body).required_string().ok()?.strip_prefix(Self::PREFIX)?.parse().ok()?;
+        let target = Reader::unbounded(body)
+            .required_string()
+            .ok()?
+            .strip_prefix(Self::PREFIX)?
+            .parse()
+            .ok()?;
         Some(MoveLeader(ServerId(target)))
     }
 
     pub fn result_text(result: Result<(), TransferError>) -> String {
-        result.map_or_else(|error| format!("{}{error}", Self::ERROR), |()| Self::OK.to_owned())
+        result.map_or_else(
+            |error| format!("{}{error}", Self::ERROR),
+            |()| Self::OK.to_owned(),
+        )
     }
 
     /// Success or the reason for the failure. `None` if the server does not know the command.
     pub fn parse_result(text: &str) -> Option<Result<(), &str>> {
-        if text == Self::OK { Some(Ok(())) } else { text.strip_prefix(Self::ERROR).map(Err) }
+        if text == Self::OK {
+            Some(Ok(()))
+        } else {
+            text.strip_prefix(Self::ERROR).map(Err)
+        }
     }
 }
 
@@ -52,6 +64,10 @@ impl IncidentQuery<'_> {
 
     /// `None` if the body of this `sync` is not the command.
     pub fn parse(body: &[u8]) -> Option<IncidentQuery<'_>> {
-        Reader::unbounded(body).buffer().ok()??.strip_prefix(Self::PREFIX.as_bytes()).map(IncidentQuery)
+        Reader::unbounded(body)
+            .buffer()
+            .ok()??
+            .strip_prefix(Self::PREFIX.as_bytes())
+            .map(IncidentQuery)
     }
 }

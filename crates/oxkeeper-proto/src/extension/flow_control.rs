@@ -29,9 +29,9 @@ impl WritePause {
     /// `None` for any other packet.
     pub fn decode(packet: &Packet) -> Option<WritePause> {
         match packet {
-            Packet::Request { request, .. } if request.op == OP => {
-                WritePause::LEVELS.into_iter().find(|level| *level as i32 == request.xid.0)
-            }
+            Packet::Request { request, .. } if request.op == OP => WritePause::LEVELS
+                .into_iter()
+                .find(|level| *level as i32 == request.xid.0),
             _ => None,
         }
     }
@@ -48,6 +48,9 @@ mod tests {
         }
 
         assert_eq!(WritePause::decode(&packet(OP, Xid(3), Bytes::new())), None);
-        assert_eq!(WritePause::decode(&packet(OP + 1, Xid(1), Bytes::new())), None);
+        assert_eq!(
+            WritePause::decode(&packet(OP + 1, Xid(1), Bytes::new())),
+            None
+        );
     }
 }

@@ -67,19 +67,58 @@ pub enum LeaseMessage {
 impl LeaseMessage {
     /// The message's type and fields.
     pub(super) fn to_fields(&self) -> (i32, Vec<i64>) {
-        let of = |holder: &HolderId, rest: &[i64]| [&[holder.server.0, holder.token], rest].concat();
+        let of =
+            |holder: &HolderId, rest: &[i64]| [&[holder.server.0, holder.token], rest].concat();
 
         match self {
             LeaseMessage::Activity { holder, sessions } => {
-                let pairs = Vec::from_iter(sessions.iter().flat_map(|(session, idle)| [session.0, idle.0]));
+                let pairs = Vec::from_iter(
+                    sessions
+                        .iter()
+                        .flat_map(|(session, idle)| [session.0, idle.0]),
+                );
                 (19, of(holder, &pairs))
             }
-            &LeaseMessage::Report(Report { holder, epoch, number, sent_at, followed_at, knows_long_leases }) => {
-                (20, of(&holder, &[epoch.0, number, sent_at.0, followed_at.0, knows_long_leases.into()]))
-            }
-            &LeaseMessage::Grant(Grant { holder, number, confirmed_at, sent_at, is_enforced, knows_long_leases }) => {
-                (21, of(&holder, &[number, confirmed_at.0, sent_at.0, is_enforced.into(), knows_long_leases.into()]))
-            }
+            &LeaseMessage::Report(Report {
+                holder,
+                epoch,
+                number,
+                sent_at,
+                followed_at,
+                knows_long_leases,
+            }) => (
+                20,
+                of(
+                    &holder,
+                    &[
+                        epoch.0,
+                        number,
+                        sent_at.0,
+                        followed_at.0,
+                        knows_long_leases.into(),
+                    ],
+                ),
+            ),
+            &LeaseMessage::Grant(Grant {
+                holder,
+                number,
+                confirmed_at,
+                sent_at,
+                is_enforced,
+                knows_long_leases,
+            }) => (
+                21,
+                of(
+                    &holder,
+                    &[
+                        number,
+                        confirmed_at.0,
+                        sent_at.0,
+                        is_enforced.into(),
+                        knows_long_leases.into(),
+                    ],
+                ),
+            ),
             LeaseMessage::Release(holder) => (22, of(holder, &[])),
             LeaseMessage::Inquiry(epoch) => (23, vec![epoch.0]),
             LeaseMessage::Superseded(epoch) => (24, vec![epoch.0]),
@@ -90,24 +129,45 @@ impl LeaseMessage {
         let (holder, rest) = match (kind, fields) {
             (23, &[epoch]) => return Some(LeaseMessage::Inquiry(Epoch(epoch))),
             (24, &[epoch]) => return Some(LeaseMessage::Superseded(Epoch(epoch))),
-            (_, &[server, token, ref rest @ ..]) => (HolderId { server: ServerId(server), token }, rest),
+            (_, &[server, token, ref rest @ ..]) => (
+                HolderId {
+                    server: ServerId(server),
+                    token,
+                },
+                rest,
+            ),
             _ => return None,
         };
 
         Some(match (kind, rest) {
             (19, pairs) => {
-                let session = |pair: &[i64]| Some((SessionId(pair[0]), time(*pair.get(1)?).max(Millis(0))));
-                LeaseMessage::Activity { holder, sessions: pairs.chunks(2).map(session).collect::<Option<_>>()? }
+                let session =
+                    |pair: &[i64]| Some((SessionId(pair[0]), time(*pair.get(1)?).max(Millis(0))));
+                LeaseMessage::Activity {
+                    holder,
+                    sessions: pairs.chunks(2).map(session).collect::<Option<_>>()?,
+                }
             }
-            (20, &[epoch, number, sent_at, followed_at, knows_long_leases]) => LeaseMessage::Report(Report {
-                holder,
-                epoch: Epoch(epoch),
-                number,
-                sent_at: time(sent_at),
-                followed_at: time(followed_at),
-                knows_long_leases: knows_long_leases != 0,
-            }),
-            (21, &[number, confirmed_at, sent_at, is_enforced, knows_long_leases]) => LeaseMessage::Grant(Grant {
+            (20, &[epoch, number, sent_at, followed_at, knows_long_leases]) => {
+                LeaseMessage::Report(Report {
+                    holder,
+                    epoch: Epoch(epoch),
+                    number,
+                    sent_at: time(sent_at),
+                    followed_at: time(followed_at),
+                    knows_long_leases: knows_long_leases != 0,
+                })
+            }
+            (
+                21,
+                &[
+                    number,
+                    confirmed_at,
+                    sent_at,
+                    is_enforced,
+                    knows_long_leases,
+                ],
+            ) => LeaseMessage::Grant(Grant {
                 holder,
                 number,
                 confirmed_at: time(confirmed_at),
@@ -159,11 +219,17 @@ pub fn decode_all(body: &[u8]) -> Option<Vec<LeaseMessage>> {
 mod tests {
     use super::*;
 
-    const HOLDER: HolderId = HolderId { server: ServerId(2), token: -7 };
+    const HOLDER: HolderId = HolderId {
+        server: ServerId(2),
+        token: -7,
+    };
 
     fn samples() -> Vec<LeaseMessage> {
         vec![
-            LeaseMessage::Activity { holder: HOLDER, sessions: vec![(SessionId(5), Millis(30))] },
+            LeaseMessage::Activity {
+                holder: HOLDER,
+                sessions: vec![(SessionId(5), Millis(30))],
+            },
             LeaseMessage::Report(Report {
                 holder: HOLDER,
                 epoch: Epoch(3),
@@ -203,8 +269,16 @@ mod tests {
 
     #[test]
     fn activity_is_never_in_the_future() {
-        let activity = |idle| vec![LeaseMessage::Activity { holder: HOLDER, sessions: vec![(SessionId(5), idle)] }];
+        let activity = |idle| {
+            vec![LeaseMessage::Activity {
+                holder: HOLDER,
+                sessions: vec![(SessionId(5), idle)],
+            }]
+        };
 
-        assert_eq!(decode_all(&encode_all(&activity(Millis(i64::MIN)))), Some(activity(Millis(0))));
+        assert_eq!(
+            decode_all(&encode_all(&activity(Millis(i64::MIN)))),
+            Some(activity(Millis(0)))
+        );
     }
 }

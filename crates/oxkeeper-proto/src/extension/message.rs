@@ -94,11 +94,24 @@ impl Message {
     /// Whether only peers with [`LEASES`](super::capability::LEASES) send it.
     pub fn needs_leases(&self) -> bool {
         use Message::{Grant, Joined, Remaining, Renew, SessionAlive, StillFollowing};
-        matches!(self, Renew { .. } | Grant { .. } | Remaining(_) | SessionAlive { .. } | StillFollowing(_) | Joined(_))
+        matches!(
+            self,
+            Renew { .. }
+                | Grant { .. }
+                | Remaining(_)
+                | SessionAlive { .. }
+                | StillFollowing(_)
+                | Joined(_)
+        )
     }
 
     pub fn encode(self) -> Packet {
-        let flatten = |sessions: SessionList| sessions.iter().flat_map(|(id, timeout)| [id.0, timeout.0]).collect();
+        let flatten = |sessions: SessionList| {
+            sessions
+                .iter()
+                .flat_map(|(id, timeout)| [id.0, timeout.0])
+                .collect()
+        };
         let (kind, fields) = match self {
             Message::Request { target } => (1, vec![target.0]),
             Message::Alive { attempt } => (2, vec![attempt]),
@@ -120,29 +133,62 @@ impl Message {
             Message::Joined(observer) => (18, vec![observer.0]),
             Message::Lease(message) => message.to_fields(),
         };
-        packet(OP, Xid(kind), fields.into_iter().flat_map(i64::to_be_bytes).collect())
+        packet(
+            OP,
+            Xid(kind),
+            fields.into_iter().flat_map(i64::to_be_bytes).collect(),
+        )
     }
 
     pub fn decode(request: &Forwarded) -> Option<Message> {
         let fields = read_longs(&request.body)?;
-        let session = |pair: &[i64]| Some((SessionId(pair[0]), Millis(i32::try_from(*pair.get(1)?).ok()?.into())));
+        let session = |pair: &[i64]| {
+            Some((
+                SessionId(pair[0]),
+                Millis(i32::try_from(*pair.get(1)?).ok()?.into()),
+            ))
+        };
         Some(match (request.xid.0, &fields[..]) {
-            (1, &[target]) => Message::Request { target: ServerId(target) },
+            (1, &[target]) => Message::Request {
+                target: ServerId(target),
+            },
             (2, &[attempt]) => Message::Alive { attempt },
             (3, pairs) => Message::Connected(pairs.chunks(2).map(session).collect::<Option<_>>()?),
-            (4, &[attempt, applied]) => Message::Drained { attempt, applied: Zxid(applied) },
-            (5, &[id, error]) => Message::Refused { target: ServerId(id), error: TransferError::from_number(error) },
+            (4, &[attempt, applied]) => Message::Drained {
+                attempt,
+                applied: Zxid(applied),
+            },
+            (5, &[id, error]) => Message::Refused {
+                target: ServerId(id),
+                error: TransferError::from_number(error),
+            },
             (6, &[attempt]) => Message::Probe { attempt },
-            (7, &[attempt, target]) => Message::Pause { attempt, target: ServerId(target) },
+            (7, &[attempt, target]) => Message::Pause {
+                attempt,
+                target: ServerId(target),
+            },
             (8, []) => Message::Resume,
             (9, sessions) => Message::Moved(sessions.iter().copied().map(SessionId).collect()),
-            (10, &[target]) => Message::Switch { target: ServerId(target) },
+            (10, &[target]) => Message::Switch {
+                target: ServerId(target),
+            },
             (11, pairs) => Message::Claim(pairs.chunks(2).map(session).collect::<Option<_>>()?),
-            (12, &[after]) => Message::LogsMoves { after: Epoch(after) },
-            (13, &[sent, reported]) => Message::Renew { sent: Millis(sent), reported: Millis(reported) },
-            (14, &[end, sent]) => Message::Grant { end: Millis(end), sent: Millis(sent) },
+            (12, &[after]) => Message::LogsMoves {
+                after: Epoch(after),
+            },
+            (13, &[sent, reported]) => Message::Renew {
+                sent: Millis(sent),
+                reported: Millis(reported),
+            },
+            (14, &[end, sent]) => Message::Grant {
+                end: Millis(end),
+                sent: Millis(sent),
+            },
             (15, pairs) => Message::Remaining(pairs.chunks(2).map(session).collect::<Option<_>>()?),
-            (16, &[id, count]) => Message::SessionAlive { session: SessionId(id), count: count.try_into().ok()? },
+            (16, &[id, count]) => Message::SessionAlive {
+                session: SessionId(id),
+                count: count.try_into().ok()?,
+            },
             (17, &[after]) => Message::StillFollowing(Millis(after)),
             (18, &[observer]) => Message::Joined(ServerId(observer)),
             (kind, fields) => Message::Lease(LeaseMessage::from_fields(kind, fields)?),
@@ -151,7 +197,9 @@ impl Message {
 }
 
 pub(super) fn read_longs(body: &[u8]) -> Option<Vec<i64>> {
-    body.chunks(8).map(|bytes| bytes.try_into().ok().map(i64::from_be_bytes)).collect()
+    body.chunks(8)
+        .map(|bytes| bytes.try_into().ok().map(i64::from_be_bytes))
+        .collect()
 }
 
 /// Whether the packet reports on disk space.
@@ -171,7 +219,9 @@ impl SpaceReport {
     }
 
     pub fn decode(request: &Forwarded) -> Option<SpaceReport> {
-        matches!(request.xid.0, 0 | 1).then_some(SpaceReport { is_full: request.xid.0 == 1 })
+        matches!(request.xid.0, 0 | 1).then_some(SpaceReport {
+            is_full: request.xid.0 == 1,
+        })
     }
 }
 
@@ -193,7 +243,10 @@ impl Shortage {
     pub fn encode(self) -> Packet {
         match self {
             Shortage::Memory => packet(SPACE_OP, Xid(1), MEMORY_BODY),
-            _ => SpaceReport { is_full: self == Shortage::Disk }.encode(),
+            _ => SpaceReport {
+                is_full: self == Shortage::Disk,
+            }
+            .encode(),
         }
     }
 
@@ -207,5 +260,13 @@ impl Shortage {
 }
 
 pub(super) fn packet(op: i32, xid: Xid, body: Bytes) -> Packet {
-    Packet::Request { request: Forwarded { session: SessionId::NONE, xid, op, body }, auth: Arc::new([]) }
+    Packet::Request {
+        request: Forwarded {
+            session: SessionId::NONE,
+            xid,
+            op,
+            body,
+        },
+        auth: Arc::new([]),
+    }
 }

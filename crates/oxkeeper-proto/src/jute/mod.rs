@@ -20,7 +20,11 @@ pub enum DecodeError {
     #[error("null where a value is required at byte {at}")]
     Null { at: usize },
     #[error("unknown {what} {value} at byte {at}")]
-    Unknown { at: usize, what: &'static str, value: i64 },
+    Unknown {
+        at: usize,
+        what: &'static str,
+        value: i64,
+    },
     #[error("read and write operations mixed in one multi at byte {at}")]
     MixedMulti { at: usize },
 }

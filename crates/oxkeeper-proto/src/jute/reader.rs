@@ -15,7 +15,11 @@ pub struct Reader<'a> {
 impl<'a> Reader<'a> {
     /// Reads `bytes`; no buffer in it may be longer than `length_max` bytes.
     pub fn new(bytes: &'a [u8], length_max: usize) -> Reader<'a> {
-        Reader { bytes, at: 0, length_max }
+        Reader {
+            bytes,
+            at: 0,
+            length_max,
+        }
     }
     /// For bytes whose size was already bounded: a buffer can be as long as the slice.
     pub fn unbounded(bytes: &'a [u8]) -> Reader<'a> {
@@ -35,7 +39,10 @@ impl<'a> Reader<'a> {
     pub fn take(&mut self, n: usize) -> Result<&'a [u8], DecodeError> {
         let left = self.bytes.len() - self.at;
         if n > left {
-            return Err(DecodeError::Truncated { at: self.bytes.len(), wanted: n - left });
+            return Err(DecodeError::Truncated {
+                at: self.bytes.len(),
+                wanted: n - left,
+            });
         }
         let taken = &self.bytes[self.at..self.at + n];
         self.at += n;
@@ -63,7 +70,11 @@ impl<'a> Reader<'a> {
             return Ok(None);
         }
         if length < 0 || length as usize > self.length_max {
-            return Err(DecodeError::UnreasonableLength { at, length: length as i64, max: self.length_max });
+            return Err(DecodeError::UnreasonableLength {
+                at,
+                length: length as i64,
+                max: self.length_max,
+            });
         }
         self.take(length as usize).map(Some)
     }
@@ -81,7 +92,11 @@ impl<'a> Reader<'a> {
     /// The count of a vector: `None` where it is null; other negative counts read as empty.
     pub fn count(&mut self) -> Result<Option<usize>, DecodeError> {
         let n = self.int()?;
-        Ok(if n == -1 { None } else { Some(n.max(0) as usize) })
+        Ok(if n == -1 {
+            None
+        } else {
+            Some(n.max(0) as usize)
+        })
     }
     /// A vector of strings; a null vector or null items fail like any bad record.
     pub fn strings(&mut self) -> Result<Strings<'a>, DecodeError> {
@@ -115,7 +130,9 @@ pub fn text(bytes: &[u8]) -> Cow<'_, str> {
     loop {
         decoded.push_str(std::str::from_utf8(&rest[..valid]).expect("checked up to here"));
         rest = &rest[valid..];
-        let Err(fault) = std::str::from_utf8(rest) else { break };
+        let Err(fault) = std::str::from_utf8(rest) else {
+            break;
+        };
         valid = fault.valid_up_to();
         if valid > 0 {
             continue;

@@ -13,7 +13,13 @@ fn read_id(r: &mut Reader) -> Result<Id, DecodeError> {
 /// A list of ACL entries, `None` where it is null.
 pub fn read_acl_list(r: &mut Reader) -> Result<Option<Vec<Acl>>, DecodeError> {
     let Some(n) = r.count()? else { return Ok(None) };
-    r.items(n, |r| Ok(Acl { perms: Perms(r.int()?), id: read_id(r)? })).map(Some)
+    r.items(n, |r| {
+        Ok(Acl {
+            perms: Perms(r.int()?),
+            id: read_id(r)?,
+        })
+    })
+    .map(Some)
 }
 
 /// A list of ids, empty where it is null (`authinfo` of a quorum packet).

@@ -42,7 +42,8 @@ impl<'a> Writer<'a> {
         for c in v.chars() {
             let mut utf8 = [0; 4];
             if (c as u32) < 0x1_0000 {
-                self.out.extend_from_slice(c.encode_utf8(&mut utf8).as_bytes());
+                self.out
+                    .extend_from_slice(c.encode_utf8(&mut utf8).as_bytes());
             } else {
                 let mut units = [0; 2];
                 for unit in c.encode_utf16(&mut units) {

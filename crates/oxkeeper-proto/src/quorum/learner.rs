@@ -28,9 +28,17 @@ impl LearnerInfo {
     pub(super) fn read(r: &mut Reader) -> Result<LearnerInfo, DecodeError> {
         let left = r.remaining().len();
         Ok(LearnerInfo {
-            server: if left >= 8 { Some(ServerId(r.long()?)) } else { None },
+            server: if left >= 8 {
+                Some(ServerId(r.long()?))
+            } else {
+                None
+            },
             protocol_version: if left >= 12 { r.int()? } else { 0 },
-            config_version: if left >= 20 { Zxid(r.long()?) } else { Zxid::ZERO },
+            config_version: if left >= 20 {
+                Zxid(r.long()?)
+            } else {
+                Zxid::ZERO
+            },
         })
     }
 }
@@ -50,7 +58,11 @@ pub struct AckEpoch {
 impl AckEpoch {
     /// The end of the learner's history, whether or not the leader may extend it. `None` if it has none.
     pub fn end_of_history(&self) -> Option<Zxid> {
-        if self.last_zxid == Zxid::NONE { self.kept } else { Some(self.last_zxid) }
+        if self.last_zxid == Zxid::NONE {
+            self.kept
+        } else {
+            Some(self.last_zxid)
+        }
     }
     pub(super) fn to_bytes(self) -> Vec<u8> {
         let mut out = Vec::with_capacity(12);
@@ -64,8 +76,16 @@ impl AckEpoch {
     pub(super) fn read(last_zxid: Zxid, r: &mut Reader) -> Result<AckEpoch, DecodeError> {
         let epoch = r.int()?;
         let current_epoch = (epoch != -1).then_some(Epoch(i64::from(epoch)));
-        let kept = if r.remaining().len() >= 8 { Some(Zxid(r.long()?)) } else { None };
-        Ok(AckEpoch { current_epoch, last_zxid, kept })
+        let kept = if r.remaining().len() >= 8 {
+            Some(Zxid(r.long()?))
+        } else {
+            None
+        };
+        Ok(AckEpoch {
+            current_epoch,
+            last_zxid,
+            kept,
+        })
     }
 }
 
@@ -109,7 +129,10 @@ impl Revalidate {
         let mut out = Vec::with_capacity(12);
         let mut w = Writer::new(&mut out);
         match self {
-            Revalidate::Ask { session, timeout_ms } => {
+            Revalidate::Ask {
+                session,
+                timeout_ms,
+            } => {
                 w.long(session.0);
                 w.int(timeout_ms);
             }
@@ -124,9 +147,15 @@ impl Revalidate {
     pub(super) fn read(r: &mut Reader) -> Result<Revalidate, DecodeError> {
         let session = SessionId(r.long()?);
         Ok(if r.remaining().len() >= 4 {
-            Revalidate::Ask { session, timeout_ms: r.int()? }
+            Revalidate::Ask {
+                session,
+                timeout_ms: r.int()?,
+            }
         } else {
-            Revalidate::Answer { session, valid: r.boolean()? }
+            Revalidate::Answer {
+                session,
+                valid: r.boolean()?,
+            }
         })
     }
 }
@@ -151,7 +180,10 @@ impl SessionTouch {
     pub(super) fn read_all(r: &mut Reader) -> Result<Vec<SessionTouch>, DecodeError> {
         let mut all = Vec::with_capacity(r.remaining().len() / 12);
         while !r.is_empty() {
-            all.push(SessionTouch { session: SessionId(r.long()?), timeout_ms: r.int()? });
+            all.push(SessionTouch {
+                session: SessionId(r.long()?),
+                timeout_ms: r.int()?,
+            });
         }
         Ok(all)
     }

@@ -128,7 +128,11 @@ impl Packet {
     }
 
     /// Like [`Packet::write`], but leaves out a proposal's transaction of at least `bytes_min`. Returns it with its position.
-    pub fn write_around_payload(&self, out: &mut Vec<u8>, bytes_min: usize) -> Option<(usize, &Bytes)> {
+    pub fn write_around_payload(
+        &self,
+        out: &mut Vec<u8>,
+        bytes_min: usize,
+    ) -> Option<(usize, &Bytes)> {
         let (kind, zxid, txn) = match self {
             Packet::Proposal { zxid, txn } if txn.len() >= bytes_min => (PROPOSAL, zxid, txn),
             Packet::Inform { zxid, txn } if txn.len() >= bytes_min => (INFORM, zxid, txn),
@@ -146,7 +150,8 @@ impl Packet {
     pub fn write(&self, out: &mut Vec<u8>) {
         let mut plain = |kind: i32, zxid: Zxid, data: Option<&[u8]>| {
             write_head(out, kind, zxid, data);
-            data.into_iter().for_each(|data| out.extend_from_slice(data));
+            data.into_iter()
+                .for_each(|data| out.extend_from_slice(data));
             out.extend_from_slice(&NO_IDENTITIES);
         };
         match self {
@@ -163,7 +168,11 @@ impl Packet {
             Packet::Ack { zxid } => plain(ACK, *zxid, None),
             Packet::Commit { zxid } => plain(COMMIT, *zxid, None),
             Packet::Ping { zxid, touched } => {
-                plain(PING, *zxid, touched.as_deref().map(SessionTouch::to_bytes).as_deref());
+                plain(
+                    PING,
+                    *zxid,
+                    touched.as_deref().map(SessionTouch::to_bytes).as_deref(),
+                );
             }
             Packet::Revalidate(r) => plain(REVALIDATE, Zxid::NONE, Some(&r.to_bytes())),
             Packet::Sync { zxid } => plain(SYNC, *zxid, None),
@@ -172,20 +181,45 @@ impl Packet {
                 plain(COMMITANDACTIVATE, *zxid, Some(&leader.0.to_be_bytes()));
             }
             Packet::NewLeader { epoch, config } => {
-                plain(NEWLEADER, epoch_zxid(*epoch), config.as_ref().map(|c| c.as_bytes()));
+                plain(
+                    NEWLEADER,
+                    epoch_zxid(*epoch),
+                    config.as_ref().map(|c| c.as_bytes()),
+                );
             }
-            Packet::FollowerInfo { accepted_epoch, info } => {
-                plain(FOLLOWERINFO, epoch_zxid(*accepted_epoch), Some(&info.to_bytes()));
+            Packet::FollowerInfo {
+                accepted_epoch,
+                info,
+            } => {
+                plain(
+                    FOLLOWERINFO,
+                    epoch_zxid(*accepted_epoch),
+                    Some(&info.to_bytes()),
+                );
             }
             Packet::UpToDate { zxid } => plain(UPTODATE, *zxid, None),
             Packet::Diff { zxid } => plain(DIFF, *zxid, None),
             Packet::Trunc { zxid } => plain(TRUNC, *zxid, None),
             Packet::Snap { zxid } => plain(SNAP, *zxid, None),
-            Packet::ObserverInfo { accepted_epoch, info } => {
-                plain(OBSERVERINFO, epoch_zxid(*accepted_epoch), Some(&info.to_bytes()));
+            Packet::ObserverInfo {
+                accepted_epoch,
+                info,
+            } => {
+                plain(
+                    OBSERVERINFO,
+                    epoch_zxid(*accepted_epoch),
+                    Some(&info.to_bytes()),
+                );
             }
-            Packet::LeaderInfo { epoch, protocol_version } => {
-                plain(LEADERINFO, epoch_zxid(*epoch), Some(&protocol_version.to_be_bytes()));
+            Packet::LeaderInfo {
+                epoch,
+                protocol_version,
+            } => {
+                plain(
+                    LEADERINFO,
+                    epoch_zxid(*epoch),
+                    Some(&protocol_version.to_be_bytes()),
+                );
             }
             Packet::AckEpoch(ack) => plain(ACKEPOCH, ack.last_zxid, Some(&ack.to_bytes())),
             Packet::InformAndActivate { zxid, leader, txn } => {
@@ -203,8 +237,11 @@ const NO_IDENTITIES: [u8; 4] = (-1i32).to_be_bytes();
 /// The type, the zxid and the length of the data, in one store.
 #[inline]
 fn write_head(out: &mut Vec<u8>, kind: i32, zxid: Zxid, data: Option<&[u8]>) {
-    let length = data.map_or(-1, |data| i32::try_from(data.len()).expect("a packet is shorter than 2 GiB"));
-    let head = u128::from(kind as u32) << 96 | u128::from(zxid.0 as u64) << 32 | u128::from(length as u32);
+    let length = data.map_or(-1, |data| {
+        i32::try_from(data.len()).expect("a packet is shorter than 2 GiB")
+    });
+    let head =
+        u128::from(kind as u32) << 96 | u128::from(zxid.0 as u64) << 32 | u128::from(length as u32);
     out.extend_from_slice(&head.to_be_bytes());
 }
 
@@ -240,12 +277,23 @@ impl PacketReader {
     pub fn read(&mut self, stream: &Bytes, length_max: usize) -> Result<PacketRead, DecodeError> {
         let mut r = Reader::new(stream, length_max);
         match self.read_whole(&mut r, stream) {
-            Ok(packet) => Ok(PacketRead::Whole { packet, consumed: r.position() }),
+            Ok(packet) => Ok(PacketRead::Whole {
+                packet,
+                consumed: r.position(),
+            }),
             // Truncation at the end of the buffer means that more bytes are needed. Inside the data it is an error.
             Err(DecodeError::Truncated { at, .. }) if at == stream.len() => {
                 let max = length_max.saturating_add(IDENTITIES_BYTES_MAX);
-                let too_long = DecodeError::UnreasonableLength { at: 0, length: at as i64, max };
-                if at > max { Err(too_long) } else { Ok(PacketRead::Partial) }
+                let too_long = DecodeError::UnreasonableLength {
+                    at: 0,
+                    length: at as i64,
+                    max,
+                };
+                if at > max {
+                    Err(too_long)
+                } else {
+                    Ok(PacketRead::Partial)
+                }
             }
             Err(fault) => Err(fault),
         }
@@ -257,7 +305,8 @@ impl PacketReader {
         let data = r.buffer()?.map(|d| stream.slice_ref(d));
         let packet = if kind == REQUEST {
             let auth = self.read_auth(r)?;
-            Forwarded::read(&data.unwrap_or_default()).map(|request| Packet::Request { request, auth })
+            Forwarded::read(&data.unwrap_or_default())
+                .map(|request| Packet::Request { request, auth })
         } else {
             // Its identities, two strings each, mean nothing.
             (0..2 * r.count()?.unwrap_or(0)).try_for_each(|_| r.buffer().map(drop))?;
@@ -265,9 +314,11 @@ impl PacketReader {
         };
         // The whole packet has arrived, so nothing may look like "more bytes needed".
         packet.map_err(|fault| match fault {
-            DecodeError::Truncated { wanted, .. } => {
-                DecodeError::UnreasonableLength { at: r.position(), length: -(wanted as i64), max: 0 }
-            }
+            DecodeError::Truncated { wanted, .. } => DecodeError::UnreasonableLength {
+                at: r.position(),
+                length: -(wanted as i64),
+                max: 0,
+            },
             other => other,
         })
     }
@@ -275,12 +326,19 @@ impl PacketReader {
     fn read_auth(&mut self, r: &mut Reader) -> Result<Arc<[Id]>, DecodeError> {
         let rest = r.remaining();
         // The encoding carries its own lengths, so a matching prefix is the whole list.
-        if let Some((encoded, auth)) = self.last_auth.as_ref().filter(|(encoded, _)| rest.starts_with(encoded)) {
+        if let Some((encoded, auth)) = self
+            .last_auth
+            .as_ref()
+            .filter(|(encoded, _)| rest.starts_with(encoded))
+        {
             r.take(encoded.len())?;
             return Ok(auth.clone());
         }
         let auth: Arc<[Id]> = read_id_list(r)?.into();
-        self.last_auth = Some((rest[..rest.len() - r.remaining().len()].to_vec(), auth.clone()));
+        self.last_auth = Some((
+            rest[..rest.len() - r.remaining().len()].to_vec(),
+            auth.clone(),
+        ));
         Ok(auth)
     }
 }
@@ -294,30 +352,57 @@ fn decode(kind: i32, zxid: Zxid, data: Option<Bytes>) -> Result<Packet, DecodeEr
         ACK => Packet::Ack { zxid },
         COMMIT => Packet::Commit { zxid },
         PING => {
-            let touched = has_data.then(|| SessionTouch::read_all(&mut r)).transpose()?;
+            let touched = has_data
+                .then(|| SessionTouch::read_all(&mut r))
+                .transpose()?;
             Packet::Ping { zxid, touched }
         }
         REVALIDATE => Packet::Revalidate(Revalidate::read(&mut r)?),
         SYNC => Packet::Sync { zxid },
         INFORM => Packet::Inform { zxid, txn: body },
-        COMMITANDACTIVATE => Packet::CommitAndActivate { zxid, leader: ServerId(r.long()?) },
+        COMMITANDACTIVATE => Packet::CommitAndActivate {
+            zxid,
+            leader: ServerId(r.long()?),
+        },
         NEWLEADER => {
             let config = has_data.then(|| String::from_utf8_lossy(&body).into_owned());
-            Packet::NewLeader { epoch: zxid.epoch(), config }
+            Packet::NewLeader {
+                epoch: zxid.epoch(),
+                config,
+            }
         }
-        FOLLOWERINFO => Packet::FollowerInfo { accepted_epoch: zxid.epoch(), info: LearnerInfo::read(&mut r)? },
+        FOLLOWERINFO => Packet::FollowerInfo {
+            accepted_epoch: zxid.epoch(),
+            info: LearnerInfo::read(&mut r)?,
+        },
         UPTODATE => Packet::UpToDate { zxid },
         DIFF => Packet::Diff { zxid },
         TRUNC => Packet::Trunc { zxid },
         SNAP => Packet::Snap { zxid },
-        OBSERVERINFO => Packet::ObserverInfo { accepted_epoch: zxid.epoch(), info: LearnerInfo::read(&mut r)? },
-        LEADERINFO => Packet::LeaderInfo { epoch: zxid.epoch(), protocol_version: r.int()? },
+        OBSERVERINFO => Packet::ObserverInfo {
+            accepted_epoch: zxid.epoch(),
+            info: LearnerInfo::read(&mut r)?,
+        },
+        LEADERINFO => Packet::LeaderInfo {
+            epoch: zxid.epoch(),
+            protocol_version: r.int()?,
+        },
         ACKEPOCH => Packet::AckEpoch(AckEpoch::read(zxid, &mut r)?),
         INFORMANDACTIVATE => {
             let leader = ServerId(r.long()?);
-            Packet::InformAndActivate { zxid, leader, txn: body.slice(8..) }
+            Packet::InformAndActivate {
+                zxid,
+                leader,
+                txn: body.slice(8..),
+            }
         }
-        other => return Err(DecodeError::Unknown { at: 0, what: "quorum packet type", value: other.into() }),
+        other => {
+            return Err(DecodeError::Unknown {
+                at: 0,
+                what: "quorum packet type",
+                value: other.into(),
+            });
+        }
     })
 }
 

@@ -99,22 +99,45 @@ impl Txn {
 
     fn write(&self, w: &mut Writer) {
         match self {
-            Txn::Create { path, data, acl, ephemeral, parent_cversion, .. } => {
+            Txn::Create {
+                path,
+                data,
+                acl,
+                ephemeral,
+                parent_cversion,
+                ..
+            } => {
                 write_create(w, path, data, acl);
                 w.boolean(*ephemeral);
                 w.int(*parent_cversion);
             }
-            Txn::CreateContainer { path, data, acl, parent_cversion } => {
+            Txn::CreateContainer {
+                path,
+                data,
+                acl,
+                parent_cversion,
+            } => {
                 write_create(w, path, data, acl);
                 w.int(*parent_cversion);
             }
-            Txn::CreateTtl { path, data, acl, parent_cversion, ttl_ms } => {
+            Txn::CreateTtl {
+                path,
+                data,
+                acl,
+                parent_cversion,
+                ttl_ms,
+            } => {
                 write_create(w, path, data, acl);
                 w.int(*parent_cversion);
                 w.long(*ttl_ms);
             }
             Txn::Delete { path, .. } => w.string(path),
-            Txn::SetData { path, data, version, .. } => {
+            Txn::SetData {
+                path,
+                data,
+                version,
+                ..
+            } => {
                 w.string(path);
                 w.buffer(data.as_deref());
                 w.int(*version);
@@ -151,7 +174,8 @@ fn write_multi(w: &mut Writer, txns: &[Txn]) {
         let start = w.out.len();
         w.int(0);
         txn.write(w);
-        let length = i32::try_from(w.out.len() - start - 4).expect("a record is shorter than 2 GiB");
+        let length =
+            i32::try_from(w.out.len() - start - 4).expect("a record is shorter than 2 GiB");
         w.out[start..start + 4].copy_from_slice(&length.to_be_bytes());
     }
 }
@@ -186,15 +210,31 @@ impl TxnEntry {
         let time = r.long()?;
         let at = r.position();
         let number = r.int()?;
-        let unknown = DecodeError::Unknown { at, what: "transaction type", value: number as i64 };
+        let unknown = DecodeError::Unknown {
+            at,
+            what: "transaction type",
+            value: number as i64,
+        };
         let op = OpCode::from_number(number).ok_or(unknown)?;
         let txn = read_record(op, &mut r, bytes, unknown)?;
         // A truncated digest reads as none, as in ZooKeeper.
         let digest = match (r.int(), r.long()) {
-            (Ok(version), Ok(digest)) => Some(TxnDigest { version, tree_digest: digest as u64 }),
+            (Ok(version), Ok(digest)) => Some(TxnDigest {
+                version,
+                tree_digest: digest as u64,
+            }),
             _ => None,
         };
-        Ok(TxnEntry { header: TxnHeader { session, cxid, zxid, time }, txn, digest })
+        Ok(TxnEntry {
+            header: TxnHeader {
+                session,
+                cxid,
+                zxid,
+                time,
+            },
+            txn,
+            digest,
+        })
     }
 }
 
@@ -207,7 +247,10 @@ pub fn is_refusal(bytes: &[u8]) -> bool {
 #[doc(hidden)]
 #[inline]
 pub fn is_node_write(op: OpCode) -> bool {
-    !matches!(op, OpCode::CreateSession | OpCode::CloseSession | OpCode::Error)
+    !matches!(
+        op,
+        OpCode::CreateSession | OpCode::CloseSession | OpCode::Error
+    )
 }
 
 /// The time of an encoded transaction, if it [`is_node_write`].
@@ -229,7 +272,9 @@ pub fn proposed_members(bytes: &Bytes) -> Option<String> {
         return None;
     }
     match TxnEntry::read(bytes).ok()?.txn {
-        Txn::SetData { data: Some(data), .. } => String::from_utf8(data.to_vec()).ok(),
+        Txn::SetData {
+            data: Some(data), ..
+        } => String::from_utf8(data.to_vec()).ok(),
         _ => None,
     }
 }
@@ -249,16 +294,36 @@ pub fn write_txn(header: &TxnHeader, txn: &Txn, digest: Option<TxnDigest>, out: 
     }
 }
 
-fn read_record(op: OpCode, r: &mut Reader, bytes: &Bytes, unknown: DecodeError) -> Result<Txn, DecodeError> {
+fn read_record(
+    op: OpCode,
+    r: &mut Reader,
+    bytes: &Bytes,
+    unknown: DecodeError,
+) -> Result<Txn, DecodeError> {
     let data = |r: &mut Reader| r.buffer().map(|b| b.map(|b| bytes.slice_ref(b)));
     let path = |r: &mut Reader| r.required_string().map(|p| p.into_owned());
     Ok(match op {
         OpCode::Create | OpCode::Create2 => {
-            let (path, data, acl, ephemeral) =
-                (path(r)?, data(r)?, read_acl_list(r)?.unwrap_or_default(), r.boolean()?);
+            let (path, data, acl, ephemeral) = (
+                path(r)?,
+                data(r)?,
+                read_acl_list(r)?.unwrap_or_default(),
+                r.boolean()?,
+            );
             // Logs from before 3.4 end here; -1 makes the tree count the parent's version itself (`CreateTxnV0`).
-            let parent_cversion = if r.is_empty() && op == OpCode::Create { -1 } else { r.int()? };
-            Txn::Create { op, path, data, acl, ephemeral, parent_cversion }
+            let parent_cversion = if r.is_empty() && op == OpCode::Create {
+                -1
+            } else {
+                r.int()?
+            };
+            Txn::Create {
+                op,
+                path,
+                data,
+                acl,
+                ephemeral,
+                parent_cversion,
+            }
         }
         OpCode::CreateContainer => Txn::CreateContainer {
             path: path(r)?,
@@ -274,12 +339,28 @@ fn read_record(op: OpCode, r: &mut Reader, bytes: &Bytes, unknown: DecodeError) 
             ttl_ms: r.long()?,
         },
         OpCode::Delete | OpCode::DeleteContainer => Txn::Delete { op, path: path(r)? },
-        OpCode::SetData | OpCode::Reconfig => Txn::SetData { op, path: path(r)?, data: data(r)?, version: r.int()? },
-        OpCode::SetAcl => Txn::SetAcl { path: path(r)?, acl: read_acl_list(r)?.unwrap_or_default(), version: r.int()? },
-        OpCode::Check => Txn::Check { path: path(r)?, version: r.int()? },
+        OpCode::SetData | OpCode::Reconfig => Txn::SetData {
+            op,
+            path: path(r)?,
+            data: data(r)?,
+            version: r.int()?,
+        },
+        OpCode::SetAcl => Txn::SetAcl {
+            path: path(r)?,
+            acl: read_acl_list(r)?.unwrap_or_default(),
+            version: r.int()?,
+        },
+        OpCode::Check => Txn::Check {
+            path: path(r)?,
+            version: r.int()?,
+        },
         OpCode::Multi => Txn::Multi(read_multi(r, bytes)?),
-        OpCode::CreateSession => Txn::CreateSession { timeout_ms: r.int()? },
-        OpCode::CloseSession => Txn::CloseSession { paths: read_close_session(r)? },
+        OpCode::CreateSession => Txn::CreateSession {
+            timeout_ms: r.int()?,
+        },
+        OpCode::CloseSession => Txn::CloseSession {
+            paths: read_close_session(r)?,
+        },
         OpCode::Error => Txn::Error { code: r.int()? },
         _ => return Err(unknown),
     })
@@ -297,7 +378,11 @@ fn read_close_session(r: &mut Reader) -> Result<Option<Vec<String>>, DecodeError
     let at = r.position();
     let paths: Vec<String> = r.strings()?.into_iter().map(|p| p.into_owned()).collect();
     if paths.iter().any(String::is_empty) {
-        return Err(DecodeError::Unknown { at, what: "path of a deleted ephemeral, its length", value: 0 });
+        return Err(DecodeError::Unknown {
+            at,
+            what: "path of a deleted ephemeral, its length",
+            value: 0,
+        });
     }
     Ok(Some(paths))
 }
@@ -308,8 +393,14 @@ fn read_multi(r: &mut Reader, bytes: &Bytes) -> Result<Vec<Txn>, DecodeError> {
     r.items(n, |r| {
         let at = r.position();
         let number = r.int()?;
-        let unknown = DecodeError::Unknown { at, what: "transaction type in multi", value: number as i64 };
-        let op = OpCode::from_number(number).filter(|op| *op != OpCode::Multi).ok_or(unknown)?;
+        let unknown = DecodeError::Unknown {
+            at,
+            what: "transaction type in multi",
+            value: number as i64,
+        };
+        let op = OpCode::from_number(number)
+            .filter(|op| *op != OpCode::Multi)
+            .ok_or(unknown)?;
         let record = r.buffer()?.ok_or(DecodeError::Null { at })?;
         read_record(op, &mut Reader::unbounded(record), bytes, unknown)
     })

@@ -34,7 +34,11 @@ pub async fn play<E: Display + From<ClientError>>(
     let mut arguments = std::env::args().skip(1);
     let servers = arguments.next().unwrap_or_else(|| QUICK_START.to_string());
     let seconds = arguments.next().unwrap_or_else(|| "1".to_string());
-    let Some(pause) = seconds.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()) else {
+    let Some(pause) = seconds
+        .parse()
+        .ok()
+        .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
+    else {
         eprintln!("{name}: the pause must be a number of seconds, got '{seconds}'");
         return ExitCode::FAILURE;
     };
@@ -49,9 +53,16 @@ async fn on_stage<E: From<ClientError>>(
 ) -> Result<(), E> {
     eprintln!("{name}: connecting to {servers}");
     let client = Client::connect(&servers).await?;
-    let (dir, _) = client.create(&format!("/{name}-"), "", CreateMode::PersistentSequential).await?;
+    let (dir, _) = client
+        .create(&format!("/{name}-"), "", CreateMode::PersistentSequential)
+        .await?;
     eprintln!("{name}: working under {dir}");
-    let told = story(Stage { servers, dir: dir.clone(), pause }).await;
+    let told = story(Stage {
+        servers,
+        dir: dir.clone(),
+        pause,
+    })
+    .await;
     let tidied = client.delete_all(&dir).await;
     client.close().await?;
     told.and(Ok(tidied?))

@@ -8,7 +8,8 @@ use super::shared::Shared;
 use super::{CacheState, Extent};
 use crate::paths::child;
 use oxkeeper_client::{
-    Client, ClientError, ErrorCode, ReadAnswer, Request, SessionState, Stat, StateStream, WatchStream, Watched,
+    Client, ClientError, ErrorCode, ReadAnswer, Request, SessionState, Stat, StateStream,
+    WatchStream, Watched,
 };
 use std::collections::{BTreeSet, VecDeque};
 use std::future::ready;
@@ -62,7 +63,15 @@ enum Notification {
 impl Refresher {
     pub fn new(shared: Arc<Shared>, client: &Client, path: &str, extent: Extent) -> Refresher {
         let (client, path) = (client.clone(), path.to_string());
-        Refresher { shared, client, path, extent, due: Due::default(), connected: false, one_by_one: false }
+        Refresher {
+            shared,
+            client,
+            path,
+            extent,
+            due: Due::default(),
+            connected: false,
+            one_by_one: false,
+        }
     }
 
     /// Runs until the session ends or the server rejects a request.
@@ -98,7 +107,11 @@ impl Refresher {
     }
 
     /// Runs until the stream ends.
-    async fn keep(&mut self, mut stream: WatchStream, states: &mut StateStream) -> Result<(), ClientError> {
+    async fn keep(
+        &mut self,
+        mut stream: WatchStream,
+        states: &mut StateStream,
+    ) -> Result<(), ClientError> {
         loop {
             for _ in 0..EVENTS_PER_TURN {
                 let heard = tokio::select! {
@@ -196,7 +209,9 @@ impl Refresher {
                 result => result.map(drop),
             }
         } else {
-            self.read_nodes(&due.paths.iter().cloned().collect::<Vec<_>>()).await.map(drop)
+            self.read_nodes(&due.paths.iter().cloned().collect::<Vec<_>>())
+                .await
+                .map(drop)
         }
     }
 
@@ -256,17 +271,25 @@ impl Refresher {
         let (mut asked, mut done, mut under_way) = (0, 0, VecDeque::new());
         loop {
             while under_way.len() < READS_AT_ONCE && asked < paths.len() {
-                let count = if self.one_by_one { 1 } else { NODES_PER_READ.min(paths.len() - asked) };
+                let count = if self.one_by_one {
+                    1
+                } else {
+                    NODES_PER_READ.min(paths.len() - asked)
+                };
                 under_way.push_back((count, self.ask(&paths[asked..][..count], what)));
                 asked += count;
             }
-            let Some((count, request)) = under_way.pop_front() else { return Ok(()) };
+            let Some((count, request)) = under_way.pop_front() else {
+                return Ok(());
+            };
             let answers = match request.answers().await {
                 Err(error) if error.is(ErrorCode::Unimplemented) && !self.one_by_one => Vec::new(),
                 // The response would exceed the server's limit.
                 Err(error)
-                    if matches!(error.code(), Some(ErrorCode::MarshallingError | ErrorCode::BadArguments))
-                        && !self.one_by_one =>
+                    if matches!(
+                        error.code(),
+                        Some(ErrorCode::MarshallingError | ErrorCode::BadArguments)
+                    ) && !self.one_by_one =>
                 {
                     Vec::new()
                 }
@@ -279,7 +302,10 @@ impl Refresher {
                 asked = done;
                 continue;
             }
-            paths[done..][..count].iter().zip(answers).for_each(|(path, answer)| take(path, answer));
+            paths[done..][..count]
+                .iter()
+                .zip(answers)
+                .for_each(|(path, answer)| take(path, answer));
             done += count;
         }
     }
@@ -289,12 +315,18 @@ impl Refresher {
         match (self.one_by_one, what) {
             (true, Read::Node) => PendingReads::Node(client.get(&paths[0])),
             (true, Read::Children) => PendingReads::Children(client.children(&paths[0])),
-            (false, Read::Node) => {
-                PendingReads::Several(paths.iter().fold(client.multi_read(), |r, path| r.get(path)).fetch())
-            }
-            (false, Read::Children) => {
-                PendingReads::Several(paths.iter().fold(client.multi_read(), |r, path| r.children(path)).fetch())
-            }
+            (false, Read::Node) => PendingReads::Several(
+                paths
+                    .iter()
+                    .fold(client.multi_read(), |r, path| r.get(path))
+                    .fetch(),
+            ),
+            (false, Read::Children) => PendingReads::Several(
+                paths
+                    .iter()
+                    .fold(client.multi_read(), |r, path| r.children(path))
+                    .fetch(),
+            ),
         }
     }
 }
@@ -316,8 +348,12 @@ impl PendingReads {
     async fn answers(self) -> Result<Vec<ReadAnswer>, ClientError> {
         let one = match self {
             PendingReads::Several(request) => return request.await,
-            PendingReads::Node(request) => request.await.map(|(data, stat)| ReadAnswer::Data(data, stat)),
-            PendingReads::Children(request) => request.await.map(|(names, _)| ReadAnswer::Children(names)),
+            PendingReads::Node(request) => request
+                .await
+                .map(|(data, stat)| ReadAnswer::Data(data, stat)),
+            PendingReads::Children(request) => {
+                request.await.map(|(names, _)| ReadAnswer::Children(names))
+            }
         };
         match one {
             Err(ClientError::Server { code, .. }) => Ok(vec![ReadAnswer::Error(code)]),

@@ -33,7 +33,15 @@ struct Follower {
 impl Shared {
     pub fn new(root: &str) -> Shared {
         let (tree, state) = (Tree::new(root), CacheState::Filling);
-        Shared { inner: Mutex::new(Inner { tree, state, followers: Vec::new(), next_id: 0, waiting: Vec::new() }) }
+        Shared {
+            inner: Mutex::new(Inner {
+                tree,
+                state,
+                followers: Vec::new(),
+                next_id: 0,
+                waiting: Vec::new(),
+            }),
+        }
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -77,7 +85,13 @@ impl Shared {
         let mut inner = self.lock();
         inner.next_id += 1;
         let id = inner.next_id;
-        inner.followers.push(Follower { id, queue: VecDeque::new(), max: max.max(1), behind: true, reader: None });
+        inner.followers.push(Follower {
+            id,
+            queue: VecDeque::new(),
+            max: max.max(1),
+            behind: true,
+            reader: None,
+        });
         id
     }
 
@@ -89,10 +103,15 @@ impl Shared {
     pub fn poll_event(&self, id: u64, cx: &mut Context) -> Poll<Option<CacheEvent>> {
         let mut guard = self.lock();
         let inner = &mut *guard;
-        let follower =
-            inner.followers.iter_mut().find(|follower| follower.id == id).expect("it is taken out when it is dropped");
+        let follower = inner
+            .followers
+            .iter_mut()
+            .find(|follower| follower.id == id)
+            .expect("it is taken out when it is dropped");
         if std::mem::take(&mut follower.behind) {
-            follower.queue.push_back(CacheEvent::State(inner.state.clone()));
+            follower
+                .queue
+                .push_back(CacheEvent::State(inner.state.clone()));
             return Poll::Ready(Some(CacheEvent::Everything(inner.tree.all())));
         }
         match follower.queue.pop_front() {

@@ -23,7 +23,10 @@ struct Known {
 
 impl Tree {
     pub fn new(root: &str) -> Tree {
-        Tree { root: root.to_string(), nodes: BTreeMap::new() }
+        Tree {
+            root: root.to_string(),
+            nodes: BTreeMap::new(),
+        }
     }
     pub fn get(&self, path: &str) -> Option<&Arc<CachedNode>> {
         self.nodes.get(path).map(|known| &known.node)
@@ -31,11 +34,20 @@ impl Tree {
     /// Sorted by name; `None` if the node is not cached.
     pub fn children(&self, path: &str) -> Option<Vec<Arc<CachedNode>>> {
         let known = self.nodes.get(path)?;
-        Some(known.children.iter().map(|name| self.nodes[&child(path, name)].node.clone()).collect())
+        Some(
+            known
+                .children
+                .iter()
+                .map(|name| self.nodes[&child(path, name)].node.clone())
+                .collect(),
+        )
     }
     /// Sorted by path.
     pub fn all(&self) -> Vec<Arc<CachedNode>> {
-        self.nodes.values().map(|known| known.node.clone()).collect()
+        self.nodes
+            .values()
+            .map(|known| known.node.clone())
+            .collect()
     }
     pub fn len(&self) -> usize {
         self.nodes.len()
@@ -44,10 +56,20 @@ impl Tree {
     /// Records a node that the server has returned.
     pub fn put(&mut self, path: &str, data: Vec<u8>, stat: Stat) -> Vec<CacheEvent> {
         let mut events = Vec::new();
-        let node = Arc::new(CachedNode { path: path.to_string(), data, stat });
+        let node = Arc::new(CachedNode {
+            path: path.to_string(),
+            data,
+            stat,
+        });
         let Some(known) = self.nodes.get(path) else {
             if self.adopt(path) {
-                self.nodes.insert(path.to_string(), Known { node: node.clone(), children: BTreeSet::new() });
+                self.nodes.insert(
+                    path.to_string(),
+                    Known {
+                        node: node.clone(),
+                        children: BTreeSet::new(),
+                    },
+                );
                 events.push(CacheEvent::Created(node));
             }
             return events;
@@ -58,12 +80,21 @@ impl Tree {
             self.forget_below(path, |below| below.stat.czxid < stat.czxid, &mut events);
             events.push(CacheEvent::Deleted(before));
             events.push(CacheEvent::Created(node.clone()));
-        } else if stat.czxid < before.stat.czxid || stat.mzxid < before.stat.mzxid || stat.pzxid < before.stat.pzxid {
+        } else if stat.czxid < before.stat.czxid
+            || stat.mzxid < before.stat.mzxid
+            || stat.pzxid < before.stat.pzxid
+        {
             return events;
         } else if stat.mzxid > before.stat.mzxid {
-            events.push(CacheEvent::Changed { before, after: node.clone() });
+            events.push(CacheEvent::Changed {
+                before,
+                after: node.clone(),
+            });
         }
-        self.nodes.get_mut(path).expect("it was looked at above").node = node;
+        self.nodes
+            .get_mut(path)
+            .expect("it was looked at above")
+            .node = node;
         events
     }
 
@@ -73,8 +104,11 @@ impl Tree {
         if path == self.root {
             return true;
         }
-        let parent = split(path).and_then(|(parent, name)| Some((self.nodes.get_mut(parent)?, name)));
-        parent.map(|(parent, name)| parent.children.insert(name.to_string())).is_some()
+        let parent =
+            split(path).and_then(|(parent, name)| Some((self.nodes.get_mut(parent)?, name)));
+        parent
+            .map(|(parent, name)| parent.children.insert(name.to_string()))
+            .is_some()
     }
 
     /// Removes a node that no longer exists, with its descendants.
@@ -94,14 +128,25 @@ impl Tree {
 
     /// Removes the children that the server no longer lists.
     pub fn keep_children(&mut self, path: &str, names: &BTreeSet<String>) -> Vec<CacheEvent> {
-        let Some(known) = self.nodes.get(path) else { return Vec::new() };
+        let Some(known) = self.nodes.get(path) else {
+            return Vec::new();
+        };
         let gone: Vec<String> = known.children.difference(names).cloned().collect();
-        gone.iter().flat_map(|name| self.remove(&child(path, name))).collect()
+        gone.iter()
+            .flat_map(|name| self.remove(&child(path, name)))
+            .collect()
     }
 
     /// The deepest first.
-    fn forget_below(&mut self, path: &str, which: impl Fn(&CachedNode) -> bool + Copy, events: &mut Vec<CacheEvent>) {
-        let Some(known) = self.nodes.get(path) else { return };
+    fn forget_below(
+        &mut self,
+        path: &str,
+        which: impl Fn(&CachedNode) -> bool + Copy,
+        events: &mut Vec<CacheEvent>,
+    ) {
+        let Some(known) = self.nodes.get(path) else {
+            return;
+        };
         let names: Vec<String> = known.children.iter().cloned().collect();
         for name in names {
             let path = child(path, &name);
@@ -118,7 +163,12 @@ mod tests {
     use oxkeeper_client::Zxid;
 
     fn stat(czxid: i64, mzxid: i64) -> Stat {
-        Stat { czxid: Zxid(czxid), mzxid: Zxid(mzxid), pzxid: Zxid(czxid), ..Stat::default() }
+        Stat {
+            czxid: Zxid(czxid),
+            mzxid: Zxid(mzxid),
+            pzxid: Zxid(czxid),
+            ..Stat::default()
+        }
     }
 
     /// `+/a`, `-/a`, `~/a` for what was created, deleted and changed.
@@ -135,7 +185,10 @@ mod tests {
     fn filled() -> Tree {
         let mut tree = Tree::new("/r");
         for (path, zxid) in [("/r", 1), ("/r/a", 2), ("/r/a/b", 3), ("/r/c", 4)] {
-            assert_eq!(told(&tree.put(path, vec![], stat(zxid, zxid))), [format!("+{path}")]);
+            assert_eq!(
+                told(&tree.put(path, vec![], stat(zxid, zxid))),
+                [format!("+{path}")]
+            );
         }
         tree
     }
@@ -143,10 +196,22 @@ mod tests {
     #[test]
     fn a_stale_response_changes_nothing() {
         let mut tree = filled();
-        assert_eq!(told(&tree.put("/r/a", b"new".to_vec(), stat(2, 7))), ["~/r/a"]);
-        assert_eq!(told(&tree.put("/r/a", b"old".to_vec(), stat(2, 5))), [""; 0]);
-        assert_eq!(told(&tree.put("/r/a", b"former".to_vec(), stat(1, 9))), [""; 0]);
-        assert_eq!(told(&tree.put("/r/a", b"new".to_vec(), stat(2, 7))), [""; 0]);
+        assert_eq!(
+            told(&tree.put("/r/a", b"new".to_vec(), stat(2, 7))),
+            ["~/r/a"]
+        );
+        assert_eq!(
+            told(&tree.put("/r/a", b"old".to_vec(), stat(2, 5))),
+            [""; 0]
+        );
+        assert_eq!(
+            told(&tree.put("/r/a", b"former".to_vec(), stat(1, 9))),
+            [""; 0]
+        );
+        assert_eq!(
+            told(&tree.put("/r/a", b"new".to_vec(), stat(2, 7))),
+            [""; 0]
+        );
         assert_eq!(tree.get("/r/a").unwrap().data, b"new");
     }
 
@@ -154,8 +219,16 @@ mod tests {
     fn a_recreated_node_loses_only_its_older_descendants() {
         let mut tree = filled();
         assert_eq!(told(&tree.put("/r/a/d", vec![], stat(11, 11))), ["+/r/a/d"]);
-        assert_eq!(told(&tree.put("/r/a", vec![], stat(10, 10))), ["-/r/a/b", "-/r/a", "+/r/a"]);
-        let names: Vec<_> = tree.children("/r/a").unwrap().iter().map(|node| node.path.clone()).collect();
+        assert_eq!(
+            told(&tree.put("/r/a", vec![], stat(10, 10))),
+            ["-/r/a/b", "-/r/a", "+/r/a"]
+        );
+        let names: Vec<_> = tree
+            .children("/r/a")
+            .unwrap()
+            .iter()
+            .map(|node| node.path.clone())
+            .collect();
         assert_eq!(names, ["/r/a/d"]);
     }
 
@@ -164,8 +237,15 @@ mod tests {
         let mut tree = filled();
         assert_eq!(told(&tree.remove("/r/a")), ["-/r/a/b", "-/r/a"]);
         assert_eq!(told(&tree.remove("/r/a")), [""; 0]);
-        assert_eq!(told(&tree.put("/r/a/b", vec![], stat(8, 8))), [""; 0], "its parent is not known yet");
-        assert_eq!(told(&tree.keep_children("/r", &BTreeSet::from(["x".to_string()]))), ["-/r/c"]);
+        assert_eq!(
+            told(&tree.put("/r/a/b", vec![], stat(8, 8))),
+            [""; 0],
+            "its parent is not known yet"
+        );
+        assert_eq!(
+            told(&tree.keep_children("/r", &BTreeSet::from(["x".to_string()]))),
+            ["-/r/c"]
+        );
         assert_eq!(told(&tree.remove("/r")), ["-/r"]);
         assert_eq!(tree.len(), 0);
     }

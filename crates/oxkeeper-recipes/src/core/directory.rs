@@ -18,7 +18,12 @@ pub struct Directory {
 
 impl Directory {
     pub fn new(path: &str) -> Directory {
-        Directory { path: path.to_string(), end: path.len(), mode: CreateMode::Container, denied: None }
+        Directory {
+            path: path.to_string(),
+            end: path.len(),
+            mode: CreateMode::Container,
+            denied: None,
+        }
     }
 
     fn current(&self) -> &str {
@@ -26,11 +31,17 @@ impl Directory {
     }
 
     fn create(&self) -> Step<()> {
-        Step::Ask(Ask::Create { path: self.current().to_string(), data: Vec::new(), mode: self.mode })
+        Step::Ask(Ask::Create {
+            path: self.current().to_string(),
+            data: Vec::new(),
+            mode: self.mode,
+        })
     }
 
     fn descend(&mut self) -> Step<()> {
-        let Some(rest) = self.path.get(self.end + 1..) else { return Step::Done(()) };
+        let Some(rest) = self.path.get(self.end + 1..) else {
+            return Step::Done(());
+        };
         self.end += 1 + rest.find('/').unwrap_or(rest.len());
         self.create()
     }
@@ -40,11 +51,22 @@ impl Directory {
             Some(ErrorCode::NodeExists) => return Ok(self.descend()),
             Some(ErrorCode::NoAuth) => {
                 self.denied = Some(error);
-                return Ok(Step::Ask(Ask::Exists { path: self.current().to_string(), watch: false }));
+                return Ok(Step::Ask(Ask::Exists {
+                    path: self.current().to_string(),
+                    watch: false,
+                }));
             }
             // This also happens on the way down, if the server has just removed an empty container.
-            Some(ErrorCode::NoNode) => self.end = self.current().rfind('/').filter(|slash| *slash > 0).ok_or(error)?,
-            Some(ErrorCode::Unimplemented) if self.mode == CreateMode::Container => self.mode = CreateMode::Persistent,
+            Some(ErrorCode::NoNode) => {
+                self.end = self
+                    .current()
+                    .rfind('/')
+                    .filter(|slash| *slash > 0)
+                    .ok_or(error)?
+            }
+            Some(ErrorCode::Unimplemented) if self.mode == CreateMode::Container => {
+                self.mode = CreateMode::Persistent
+            }
             _ => return Err(error),
         }
         Ok(self.create())

@@ -32,16 +32,26 @@ impl Leave {
     /// its quorum still responds to one.
     fn begin(&mut self) -> Step<()> {
         self.awaits_barrier = self.unanswered;
-        if self.unanswered { Step::Ask(Ask::Delete { path: child(&self.dir, &self.prefix) }) } else { self.list() }
+        if self.unanswered {
+            Step::Ask(Ask::Delete {
+                path: child(&self.dir, &self.prefix),
+            })
+        } else {
+            self.list()
+        }
     }
 
     fn list(&self) -> Step<()> {
-        Step::Ask(Ask::Children { path: self.dir.clone() })
+        Step::Ask(Ask::Children {
+            path: self.dir.clone(),
+        })
     }
 
     fn remove(&self) -> Step<()> {
         match self.doomed.last() {
-            Some(name) => Step::Ask(Ask::Delete { path: child(&self.dir, name) }),
+            Some(name) => Step::Ask(Ask::Delete {
+                path: child(&self.dir, name),
+            }),
             None => Step::Done(()),
         }
     }
@@ -56,8 +66,10 @@ impl Machine for Leave {
             Input::Answer { result, .. } => result,
             Input::Changed(_) => unreachable!("nothing is watched here"),
         };
-        let is_ordered =
-            result.as_ref().err().is_none_or(|error| error.is(ErrorCode::NoNode) || error.is(ErrorCode::NoAuth));
+        let is_ordered = result
+            .as_ref()
+            .err()
+            .is_none_or(|error| error.is(ErrorCode::NoNode) || error.is(ErrorCode::NoAuth));
         if std::mem::take(&mut self.awaits_barrier) && is_ordered {
             return Ok(self.list());
         }

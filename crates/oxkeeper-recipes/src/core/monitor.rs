@@ -13,11 +13,17 @@ pub struct Vigil {
 impl Vigil {
     /// `created` is the node's `czxid`.
     pub fn new(node: &str, created: Zxid) -> Vigil {
-        Vigil { node: node.to_string(), created }
+        Vigil {
+            node: node.to_string(),
+            created,
+        }
     }
 
     fn look(&self) -> Step<()> {
-        Step::Ask(Ask::Exists { path: self.node.clone(), watch: true })
+        Step::Ask(Ask::Exists {
+            path: self.node.clone(),
+            watch: true,
+        })
     }
 }
 
@@ -29,10 +35,17 @@ impl Machine for Vigil {
             Input::Begin => Ok(self.look()),
             Input::Changed(EventType::NodeDeleted) => Ok(Step::Done(())),
             Input::Changed(_) => Ok(self.look()),
-            Input::Answer { result: Ok(Answer::Stat(Some(stat))), .. } if stat.czxid == self.created => Ok(Step::Wait),
+            Input::Answer {
+                result: Ok(Answer::Stat(Some(stat))),
+                ..
+            } if stat.czxid == self.created => Ok(Step::Wait),
             Input::Answer { result: Ok(_), .. } => Ok(Step::Done(())),
-            Input::Answer { result: Err(error), .. } if error.is_of_the_connection() => Ok(self.look()),
-            Input::Answer { result: Err(error), .. } => Err(error),
+            Input::Answer {
+                result: Err(error), ..
+            } if error.is_of_the_connection() => Ok(self.look()),
+            Input::Answer {
+                result: Err(error), ..
+            } => Err(error),
         }
     }
 }

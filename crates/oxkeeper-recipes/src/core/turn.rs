@@ -79,7 +79,15 @@ impl Turn {
     /// restart when the parent is recreated, so two nodes could get the same name.
     pub fn new(dir: &str, prefix: &str, kind: &'static str, data: &[u8], rule: Rule) -> Turn {
         let (dir, prefix, data) = (dir.to_string(), prefix.to_string(), data.to_vec());
-        Turn { dir, prefix, kind, data, rule, state: State::Creating, unanswered: false }
+        Turn {
+            dir,
+            prefix,
+            kind,
+            data,
+            rule,
+            state: State::Creating,
+            unanswered: false,
+        }
     }
 
     /// Returns the machine that deletes this contender's nodes. Valid at any point, even with a request in flight.
@@ -95,12 +103,18 @@ impl Turn {
         self.state = State::Creating;
         self.unanswered = true;
         let path = self.path(&format!("{}{}", self.prefix, self.kind));
-        Step::Ask(Ask::Create { path, data: self.data.clone(), mode: CreateMode::EphemeralSequential })
+        Step::Ask(Ask::Create {
+            path,
+            data: self.data.clone(),
+            mode: CreateMode::EphemeralSequential,
+        })
     }
 
     fn look(&mut self) -> Step<Placed> {
         self.state = State::Looking;
-        Step::Ask(Ask::Children { path: self.dir.clone() })
+        Step::Ask(Ask::Children {
+            path: self.dir.clone(),
+        })
     }
 
     fn watch(&mut self, path: String) -> Step<Placed> {
@@ -108,20 +122,29 @@ impl Turn {
         Step::Ask(Ask::Exists { path, watch: true })
     }
 
-    fn on_created(&mut self, result: Result<Answer, ClientError>) -> Result<Step<Placed>, ClientError> {
+    fn on_created(
+        &mut self,
+        result: Result<Answer, ClientError>,
+    ) -> Result<Step<Placed>, ClientError> {
         match result {
             Ok(_) => {
                 self.unanswered = false;
                 Ok(self.look())
             }
-            Err(error) if error.is(ErrorCode::NoNode) => self.on_directory(Directory::new(&self.dir), Input::Begin),
+            Err(error) if error.is(ErrorCode::NoNode) => {
+                self.on_directory(Directory::new(&self.dir), Input::Begin)
+            }
             // It may have been created; the listing will show.
             Err(error) if error.is_of_the_connection() => Ok(self.look()),
             Err(error) => Err(error),
         }
     }
 
-    fn on_directory(&mut self, mut directory: Directory, input: Input) -> Result<Step<Placed>, ClientError> {
+    fn on_directory(
+        &mut self,
+        mut directory: Directory,
+        input: Input,
+    ) -> Result<Step<Placed>, ClientError> {
         match directory.step(input) {
             Ok(Step::Ask(ask)) => {
                 self.state = State::Directory(directory);
@@ -137,7 +160,9 @@ impl Turn {
     fn on_line(&mut self, names: Vec<String>) -> Step<Placed> {
         let line = in_order(names);
         let mut ours = (0..line.len()).filter(|at| line[*at].name.starts_with(&self.prefix));
-        let Some(at) = ours.next() else { return self.create() };
+        let Some(at) = ours.next() else {
+            return self.create();
+        };
         let doomed = ours.map(|at| line[at].name.clone()).collect();
         self.tidy(doomed, line, at)
     }
@@ -153,14 +178,20 @@ impl Turn {
             None => {
                 let node = self.path(&line[at].name);
                 self.state = State::Owning { node: node.clone() };
-                Step::Ask(Ask::Exists { path: node, watch: false })
+                Step::Ask(Ask::Exists {
+                    path: node,
+                    watch: false,
+                })
             }
         }
     }
 
     fn on_front(&mut self, node: String, session: SessionId, stat: Option<Stat>) -> Step<Placed> {
         match stat {
-            Some(stat) if stat.ephemeral_owner == session.0 => Step::Done(Placed { node, fence: stat.czxid }),
+            Some(stat) if stat.ephemeral_owner == session.0 => Step::Done(Placed {
+                node,
+                fence: stat.czxid,
+            }),
             // A node with our name belongs to another session, and will be deleted with it.
             Some(_) => self.watch(node),
             None => self.look(),
@@ -184,9 +215,13 @@ impl Machine for Turn {
         let of_the_connection = |error: &ClientError| error.is_of_the_connection();
         match std::mem::replace(&mut self.state, State::Looking) {
             State::Creating => self.on_created(result),
-            State::Directory(directory) => self.on_directory(directory, Input::Answer { session, result }),
+            State::Directory(directory) => {
+                self.on_directory(directory, Input::Answer { session, result })
+            }
             State::Tidying { doomed, line, at } => match result {
-                Err(error) if !error.is(ErrorCode::NoNode) && !of_the_connection(&error) => Err(error),
+                Err(error) if !error.is(ErrorCode::NoNode) && !of_the_connection(&error) => {
+                    Err(error)
+                }
                 _ => Ok(self.tidy(doomed, line, at)),
             },
             // Reads are retried, starting with the listing.
@@ -198,7 +233,9 @@ impl Machine for Turn {
                 Ok(other) => unreachable!("{other:?} where names were asked for"),
             },
             state @ (State::Owning { .. } | State::Watching) => match (state, result?) {
-                (State::Owning { node }, Answer::Stat(stat)) => Ok(self.on_front(node, session, stat)),
+                (State::Owning { node }, Answer::Stat(stat)) => {
+                    Ok(self.on_front(node, session, stat))
+                }
                 (_, Answer::Stat(Some(_))) => Ok(Step::Wait),
                 (_, Answer::Stat(None)) => Ok(self.look()),
                 (_, other) => unreachable!("{other:?} where a stat was asked for"),

@@ -99,9 +99,13 @@ pub struct UriSpecError {
 impl<T> ServiceInstance<T> {
     /// A dynamic instance with a random id, this host's address and the current time.
     pub fn new(name: &str) -> ServiceInstance<T> {
-        let address = String::from_utf8(address::local()).ok().filter(|address| !address.is_empty());
+        let address = String::from_utf8(address::local())
+            .ok()
+            .filter(|address| !address.is_empty());
         // A clock before 1970 is wrong anyway.
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
         ServiceInstance {
             name: name.to_string(),
             id: Uuid::new_v4().to_string(),
@@ -127,17 +131,30 @@ impl<T> ServiceInstance<T> {
             false => part.value.clone(),
             true => {
                 let own = variables.iter().find(|(name, _)| *name == part.value);
-                own.map_or_else(|| self.variable(&part.value), |(_, value)| value.to_string())
+                own.map_or_else(
+                    || self.variable(&part.value),
+                    |(_, value)| value.to_string(),
+                )
             }
         };
-        self.uri_spec.iter().flat_map(|spec| &spec.parts).map(value).collect()
+        self.uri_spec
+            .iter()
+            .flat_map(|spec| &spec.parts)
+            .map(value)
+            .collect()
     }
 
     /// Empty for an unknown variable.
     fn variable(&self, name: &str) -> String {
-        let number = |number: Option<i32>| number.map(|number| number.to_string()).unwrap_or_default();
+        let number =
+            |number: Option<i32>| number.map(|number| number.to_string()).unwrap_or_default();
         match name {
-            "scheme" => if self.ssl_port.is_some() { "https" } else { "http" }.to_string(),
+            "scheme" => if self.ssl_port.is_some() {
+                "https"
+            } else {
+                "http"
+            }
+            .to_string(),
             "name" => self.name.clone(),
             "id" => self.id.clone(),
             "address" => self.address.clone().unwrap_or_default(),
@@ -171,7 +188,10 @@ impl FromStr for UriSpec {
     type Err = UriSpecError;
 
     fn from_str(text: &str) -> Result<UriSpec, UriSpecError> {
-        let error = |at| UriSpecError { text: text.to_string(), at };
+        let error = |at| UriSpecError {
+            text: text.to_string(),
+            at,
+        };
         let (mut parts, mut at, mut open) = (Vec::new(), 0, None);
         for (brace, _) in text.match_indices(['{', '}']).chain([(text.len(), "")]) {
             let (variable, piece) = (open.is_some(), &text[at..brace]);
@@ -236,8 +256,15 @@ struct Read {
 }
 
 impl Codec {
-    pub fn write<T: Serialize>(&self, instance: &ServiceInstance<T>) -> Result<Vec<u8>, serde_json::Error> {
-        let payload = instance.payload.as_ref().map(|payload| self.write_payload(payload)).transpose()?;
+    pub fn write<T: Serialize>(
+        &self,
+        instance: &ServiceInstance<T>,
+    ) -> Result<Vec<u8>, serde_json::Error> {
+        let payload = instance
+            .payload
+            .as_ref()
+            .map(|payload| self.write_payload(payload))
+            .transpose()?;
         serde_json::to_vec(&Written {
             name: &instance.name,
             id: &instance.id,
@@ -268,9 +295,15 @@ impl Codec {
     }
 
     /// Unknown members are ignored.
-    pub fn read<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<ServiceInstance<T>, serde_json::Error> {
+    pub fn read<T: DeserializeOwned>(
+        &self,
+        bytes: &[u8],
+    ) -> Result<ServiceInstance<T>, serde_json::Error> {
         let read: Read = serde_json::from_slice(bytes)?;
-        let payload = read.payload.map(|payload| self.read_payload(payload.get())).transpose()?;
+        let payload = read
+            .payload
+            .map(|payload| self.read_payload(payload.get()))
+            .transpose()?;
         Ok(ServiceInstance {
             name: read.name,
             id: read.id,

@@ -74,8 +74,18 @@ struct Inner<T> {
 }
 
 impl<T: DeserializeOwned> ServiceProvider<T> {
-    pub(super) fn start(client: &Client, path: String, codec: Codec, strategy: Strategy) -> ServiceProvider<T> {
-        let inner = Inner { read: HashMap::new(), errors: HashMap::new(), given: 0, stuck_to: None };
+    pub(super) fn start(
+        client: &Client,
+        path: String,
+        codec: Codec,
+        strategy: Strategy,
+    ) -> ServiceProvider<T> {
+        let inner = Inner {
+            read: HashMap::new(),
+            errors: HashMap::new(),
+            given: 0,
+            stuck_to: None,
+        };
         ServiceProvider {
             cache: TreeCache::start(client, &path),
             path,
@@ -122,7 +132,10 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
             }
             Strategy::Sticky => {
                 let stuck_to = inner.stuck_to.as_ref();
-                let at = all.iter().position(|instance| Some(&instance.id) == stuck_to).unwrap_or_else(random);
+                let at = all
+                    .iter()
+                    .position(|instance| Some(&instance.id) == stuck_to)
+                    .unwrap_or_else(random);
                 inner.stuck_to = Some(all[at].id.clone());
                 at
             }
@@ -135,12 +148,20 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
         let nodes = self.cache.children(&self.path).unwrap_or_default();
         let mut inner = self.lock();
         let now = Instant::now();
-        inner.errors.retain(|_, (since, _)| now.duration_since(*since) < self.errors_count_for);
+        inner
+            .errors
+            .retain(|_, (since, _)| now.duration_since(*since) < self.errors_count_for);
         let is_up = |inner: &Inner<T>, instance: &ServiceInstance<T>| {
-            inner.errors.get(&key(instance)).is_none_or(|(_, errors)| *errors < self.errors_until_down)
+            inner
+                .errors
+                .get(&key(instance))
+                .is_none_or(|(_, errors)| *errors < self.errors_until_down)
         };
         let read = inner.decode_nodes(&nodes, &self.codec);
-        read.into_iter().flatten().filter(|instance| instance.enabled && is_up(&inner, instance)).collect()
+        read.into_iter()
+            .flatten()
+            .filter(|instance| instance.enabled && is_up(&inner, instance))
+            .collect()
     }
 
     /// Returns the service's nodes that could not be parsed.
@@ -148,7 +169,10 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
         let nodes = self.cache.children(&self.path).unwrap_or_default();
         let read = self.lock().decode_nodes(&nodes, &self.codec);
         let unreadable = |(node, read): (&Arc<CachedNode>, Reading<T>)| {
-            read.err().map(|reason| Unreadable { path: node.path.clone(), reason })
+            read.err().map(|reason| Unreadable {
+                path: node.path.clone(),
+                reason,
+            })
         };
         nodes.iter().zip(read).filter_map(unreadable).collect()
     }
@@ -156,7 +180,10 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
     /// Records a failed call to an instance.
     pub fn note_error(&self, instance: &ServiceInstance<T>) {
         let mut inner = self.lock();
-        let (since, errors) = inner.errors.entry(key(instance)).or_insert((Instant::now(), 0));
+        let (since, errors) = inner
+            .errors
+            .entry(key(instance))
+            .or_insert((Instant::now(), 0));
         if since.elapsed() >= self.errors_count_for {
             (*since, *errors) = (Instant::now(), 0);
         }
@@ -178,12 +205,15 @@ impl<T: DeserializeOwned> Inner<T> {
     fn decode_nodes(&mut self, nodes: &[Arc<CachedNode>], codec: &Codec) -> Vec<Reading<T>> {
         let mut before = std::mem::take(&mut self.read);
         let mut look = |node: &Arc<CachedNode>| {
-            let (_, read) =
-                before.remove(&node.path).filter(|(zxid, _)| *zxid == node.stat.mzxid).unwrap_or_else(|| {
+            let (_, read) = before
+                .remove(&node.path)
+                .filter(|(zxid, _)| *zxid == node.stat.mzxid)
+                .unwrap_or_else(|| {
                     let read = codec.read(&node.data).map(Arc::new);
                     (node.stat.mzxid, read.map_err(|error| error.to_string()))
                 });
-            self.read.insert(node.path.clone(), (node.stat.mzxid, read.clone()));
+            self.read
+                .insert(node.path.clone(), (node.stat.mzxid, read.clone()));
             read
         };
         nodes.iter().map(&mut look).collect()

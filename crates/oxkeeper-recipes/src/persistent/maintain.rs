@@ -4,7 +4,9 @@
 use super::NodeState;
 use crate::paths::{child, name, split_prefix};
 use crate::{cleanup, parents};
-use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, EventType, NodeOptions, SessionState, StateStream};
+use oxkeeper_client::{
+    Client, ClientError, CreateMode, ErrorCode, EventType, NodeOptions, SessionState, StateStream,
+};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -33,7 +35,12 @@ pub struct Status {
 
 impl Default for Status {
     fn default() -> Status {
-        Status { state: NodeState::Missing, path: None, written: 0, refused: None }
+        Status {
+            state: NodeState::Missing,
+            path: None,
+            written: 0,
+            refused: None,
+        }
     }
 }
 
@@ -76,26 +83,53 @@ enum Next {
 impl Maintainer {
     pub fn new(client: &Client, path: &str, options: NodeOptions) -> Maintainer {
         let (client, path) = (client.clone(), path.to_string());
-        Maintainer { client, path, options, own: false, stays: false, node: None, unsure: false }
+        Maintainer {
+            client,
+            path,
+            options,
+            own: false,
+            stays: false,
+            node: None,
+            unsure: false,
+        }
     }
     /// Marks the name as unique, so that the node can be found after a lost response.
     pub fn with_unique_name(self) -> Maintainer {
         Maintainer { own: true, ..self }
     }
     pub fn without_deletion(self) -> Maintainer {
-        Maintainer { stays: true, ..self }
+        Maintainer {
+            stays: true,
+            ..self
+        }
     }
 
     /// Runs until the handle is dropped or the node cannot be maintained. Fails if the node could not be deleted.
-    pub async fn run(self, wished: watch::Receiver<Desired>, tell: watch::Sender<Status>) -> Result<(), ClientError> {
+    pub async fn run(
+        self,
+        wished: watch::Receiver<Desired>,
+        tell: watch::Sender<Status>,
+    ) -> Result<(), ClientError> {
         let (mut states, data) = (self.client.state(), wished.borrow().data.clone());
-        let mut running = Running { maintainer: self, wished, tell, data, settled: 0 };
+        let mut running = Running {
+            maintainer: self,
+            wished,
+            tell,
+            data,
+            settled: 0,
+        };
         let ended = running.keep(&mut states).await;
-        let Running { maintainer, tell, .. } = running;
+        let Running {
+            maintainer, tell, ..
+        } = running;
         if let Err(error) = ended {
             tell.send_modify(|told| told.state = NodeState::Ended(error));
         }
-        if maintainer.stays { Ok(()) } else { maintainer.remove().await }
+        if maintainer.stays {
+            Ok(())
+        } else {
+            maintainer.remove().await
+        }
     }
 
     /// Returns the node's path, and whether it already existed.
@@ -142,7 +176,9 @@ impl Maintainer {
             result => result?.0,
         };
         let is_number = |rest: &str| rest.len() >= 10 && rest.parse::<i32>().is_ok();
-        let ours = names.iter().filter(|found| found.strip_prefix(name(&self.path)).is_some_and(is_number));
+        let ours = names
+            .iter()
+            .filter(|found| found.strip_prefix(name(&self.path)).is_some_and(is_number));
         Ok(ours.map(|name| child(self.parent(), name)).collect())
     }
 
@@ -159,10 +195,12 @@ impl Maintainer {
 
     async fn delete(&self, path: &str) -> Result<(), ClientError> {
         match self.client.exists(path).await? {
-            Some(stat) if !self.is_foreign(stat.ephemeral_owner) => match self.client.delete(path, -1).await {
-                Err(error) if error.is(ErrorCode::NoNode) => Ok(()),
-                result => result,
-            },
+            Some(stat) if !self.is_foreign(stat.ephemeral_owner) => {
+                match self.client.delete(path, -1).await {
+                    Err(error) if error.is(ErrorCode::NoNode) => Ok(()),
+                    result => result,
+                }
+            }
             _ => Ok(()),
         }
     }
@@ -182,13 +220,18 @@ impl Maintainer {
                 }
             }
             // An ephemeral node is deleted with its session.
-            let is_gone = self.options.mode.is_ephemeral() && self.client.current_state().is_final();
+            let is_gone =
+                self.options.mode.is_ephemeral() && self.client.current_state().is_final();
             return if is_gone { Ok(()) } else { result };
         }
     }
 
     async fn try_remove(&self) -> Result<(), ClientError> {
-        let paths = if self.unsure { self.found().await? } else { self.node.iter().cloned().collect() };
+        let paths = if self.unsure {
+            self.found().await?
+        } else {
+            self.node.iter().cloned().collect()
+        };
         for path in paths {
             self.delete(&path).await?;
         }
@@ -263,7 +306,11 @@ impl Running {
             let Some(stat) = stat else { break };
             let of_another = self.maintainer.is_foreign(stat.ephemeral_owner);
             self.tell.send_modify(|told| told.path = Some(node.clone()));
-            self.tell(if of_another { NodeState::OfAnother } else { NodeState::There });
+            self.tell(if of_another {
+                NodeState::OfAnother
+            } else {
+                NodeState::There
+            });
             tokio::select! {
                 event = &mut changed => if event?.kind == EventType::NodeDeleted {
                     break;
@@ -295,10 +342,15 @@ impl Running {
             }
             Err(error) if error.is(ErrorCode::NoNode) => return Ok(()),
             Err(error @ ClientError::TooManyRequests { .. }) => return Err(error),
-            Err(error) if is_connection_error(&error) || self.maintainer.client.current_state().is_final() => {
+            Err(error)
+                if is_connection_error(&error)
+                    || self.maintainer.client.current_state().is_final() =>
+            {
                 return Err(error);
             }
-            Err(error) => self.tell.send_modify(|told| told.refused = Some((version, error))),
+            Err(error) => self
+                .tell
+                .send_modify(|told| told.refused = Some((version, error))),
         }
         self.settled = version;
         Ok(())
@@ -331,5 +383,8 @@ fn without_number(options: &NodeOptions) -> NodeOptions {
         CreateMode::PersistentSequentialWithTtl => CreateMode::PersistentWithTtl,
         mode => mode,
     };
-    NodeOptions { mode, ..options.clone() }
+    NodeOptions {
+        mode,
+        ..options.clone()
+    }
 }

@@ -28,24 +28,38 @@ pub fn to_bytes<I: AsRef<[u8]>>(items: impl IntoIterator<Item = I>) -> Vec<u8> {
 /// Decodes a node's items. As in Curator, bytes after the end marker are ignored.
 pub fn from_bytes(bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     let cut_short = |what| format!("ends at byte {} where {what} is expected", bytes.len());
-    let (version, mut rest) = bytes.split_first_chunk().ok_or_else(|| cut_short("the version"))?;
+    let (version, mut rest) = bytes
+        .split_first_chunk()
+        .ok_or_else(|| cut_short("the version"))?;
     let version = u32::from_be_bytes(*version);
     if version != VERSION {
-        return Err(format!("begins with {version:#010x} where {VERSION:#010x} is expected"));
+        return Err(format!(
+            "begins with {version:#010x} where {VERSION:#010x} is expected"
+        ));
     }
     let mut items = Vec::new();
     loop {
-        let (code, behind) = rest.split_first().ok_or_else(|| cut_short("an item or the end"))?;
+        let (code, behind) = rest
+            .split_first()
+            .ok_or_else(|| cut_short("an item or the end"))?;
         match *code {
             END => return Ok(items),
             ITEM => {
-                let (length, behind) = behind.split_first_chunk().ok_or_else(|| cut_short("an item's length"))?;
+                let (length, behind) = behind
+                    .split_first_chunk()
+                    .ok_or_else(|| cut_short("an item's length"))?;
                 let length = u32::from_be_bytes(*length) as usize;
-                let (item, behind) = behind.split_at_checked(length).ok_or_else(|| cut_short("the end of an item"))?;
+                let (item, behind) = behind
+                    .split_at_checked(length)
+                    .ok_or_else(|| cut_short("the end of an item"))?;
                 items.push(item.to_vec());
                 rest = behind;
             }
-            other => return Err(format!("has {other} where {ITEM} (an item) or {END} (the end) is expected")),
+            other => {
+                return Err(format!(
+                    "has {other} where {ITEM} (an item) or {END} (the end) is expected"
+                ));
+            }
         }
     }
 }
@@ -69,18 +83,25 @@ pub fn with_id(id: &str) -> String {
 pub fn due_ms(name: &str) -> u64 {
     let mut parts = name.rsplit(BAR).skip(1);
     let said = parts.next().filter(|_| parts.next().is_some());
-    said.and_then(|hex| u64::from_str_radix(hex, 16).ok()).unwrap_or(0)
+    said.and_then(|hex| u64::from_str_radix(hex, 16).ok())
+        .unwrap_or(0)
 }
 
 /// The id between the first two delimiters, or the whole name if there are none.
 pub fn id(name: &str) -> &str {
     let mut parts = name.splitn(3, BAR).skip(1);
-    parts.next().filter(|_| parts.next().is_some()).unwrap_or(name)
+    parts
+        .next()
+        .filter(|_| parts.next().is_some())
+        .unwrap_or(name)
 }
 
 /// The sort key in a queue with ids: the name without the id.
 pub fn without_id(name: &str) -> (&str, &str) {
-    match name.split_once(BAR).and_then(|(before, rest)| Some((before, rest.split_once(BAR)?.1))) {
+    match name
+        .split_once(BAR)
+        .and_then(|(before, rest)| Some((before, rest.split_once(BAR)?.1)))
+    {
         Some(parts) => parts,
         None => (name, ""),
     }
@@ -93,7 +114,10 @@ mod tests {
     #[test]
     fn items_are_curators_bytes_both_ways() {
         let bytes = to_bytes([&b"ab"[..], b""]);
-        assert_eq!(bytes, [0, 1, 0, 1, 1, 0, 0, 0, 2, b'a', b'b', 1, 0, 0, 0, 0, 2]);
+        assert_eq!(
+            bytes,
+            [0, 1, 0, 1, 1, 0, 0, 0, 2, b'a', b'b', 1, 0, 0, 0, 0, 2]
+        );
         assert_eq!(from_bytes(&bytes).unwrap(), [b"ab".to_vec(), b"".to_vec()]);
         assert_eq!(from_bytes(&to_bytes([""; 0])).unwrap(), [b""; 0]);
     }
@@ -102,28 +126,58 @@ mod tests {
     fn foreign_data_is_rejected() {
         let whole = to_bytes(["ab"]);
         for length in 0..whole.len() {
-            assert!(from_bytes(&whole[..length]).unwrap_err().contains("expected"), "{length} bytes");
+            assert!(
+                from_bytes(&whole[..length])
+                    .unwrap_err()
+                    .contains("expected"),
+                "{length} bytes"
+            );
         }
         assert!(from_bytes(b"hello").unwrap_err().contains("0x00010001"));
         assert!(from_bytes(&[0, 1, 0, 1, 9]).unwrap_err().contains("has 9"));
-        assert!(from_bytes(&[0, 1, 0, 1, 1, 255, 255, 255, 255, 0]).unwrap_err().contains("the end of an item"));
+        assert!(
+            from_bytes(&[0, 1, 0, 1, 1, 255, 255, 255, 255, 0])
+                .unwrap_err()
+                .contains("the end of an item")
+        );
     }
 
     #[test]
     fn names_are_curators() {
         assert_eq!(
             [0, 255, -1, i32::MIN].map(with_priority),
-            ["queue-100000000", "queue-1000000FF", "queue-0FFFFFFFF", "queue-080000000"]
+            [
+                "queue-100000000",
+                "queue-1000000FF",
+                "queue-0FFFFFFFF",
+                "queue-080000000"
+            ]
         );
         let mut sorted = [5, -5, 0, i32::MAX, i32::MIN].map(with_priority);
         sorted.sort();
         assert_eq!(sorted, [i32::MIN, -5, 0, 5, i32::MAX].map(with_priority));
         let name = format!("{}0000000001", with_due(1_700_000_000_000));
-        assert_eq!((name.as_str(), due_ms(&name)), ("queue-|18BCFE56800|0000000001", 1_700_000_000_000));
-        assert_eq!([due_ms("queue-0000000001"), due_ms("queue-|x|0000000001"), due_ms("|")], [0; 3]);
+        assert_eq!(
+            (name.as_str(), due_ms(&name)),
+            ("queue-|18BCFE56800|0000000001", 1_700_000_000_000)
+        );
+        assert_eq!(
+            [
+                due_ms("queue-0000000001"),
+                due_ms("queue-|x|0000000001"),
+                due_ms("|")
+            ],
+            [0; 3]
+        );
         let name = format!("{}0000000001", with_id("a/b|c"));
-        assert_eq!((name.as_str(), id(&name)), ("queue-|a_b_c|0000000001", "a_b_c"));
+        assert_eq!(
+            (name.as_str(), id(&name)),
+            ("queue-|a_b_c|0000000001", "a_b_c")
+        );
         assert_eq!(without_id(&name), ("queue-", "0000000001"));
-        assert_eq!((id("queue-7"), without_id("queue-7")), ("queue-7", ("queue-7", "")));
+        assert_eq!(
+            (id("queue-7"), without_id("queue-7")),
+            ("queue-7", ("queue-7", ""))
+        );
     }
 }

@@ -64,13 +64,25 @@ pub async fn wait(line: &Line, locks: &str) -> Result<Lease, QueueError> {
 
 /// `None` if another consumer has leased or removed it.
 async fn hold(line: &Line, locks: &str, name: &str) -> Result<Option<Lease>, QueueError> {
-    let Some(held) = Held::new(&line.client, &child(locks, name)).await? else { return Ok(None) };
-    let Some((data, _)) = line.read(name).await? else { return Ok(None) };
+    let Some(held) = Held::new(&line.client, &child(locks, name)).await? else {
+        return Ok(None);
+    };
+    let Some((data, _)) = line.read(name).await? else {
+        return Ok(None);
+    };
     match item::from_bytes(&data) {
-        Ok(items) => Ok(Some(Lease { held, node: line.path(name), items })),
+        Ok(items) => Ok(Some(Lease {
+            held,
+            node: line.path(name),
+            items,
+        })),
         Err(reason) => {
             line.remove(name, -1).await?;
-            Err(QueueError::Damaged { path: line.path(name), reason, data })
+            Err(QueueError::Damaged {
+                path: line.path(name),
+                reason,
+                data,
+            })
         }
     }
 }
@@ -79,8 +91,19 @@ impl Held {
     /// `None` if another consumer holds the lock.
     async fn new(client: &Client, path: &str) -> Result<Option<Held>, ClientError> {
         let (client, path, id) = (client.clone(), path.to_string(), Uuid::new_v4().to_string());
-        let mut held = Held { client, path, id, is_gone: false };
-        let is_new = create(&held.client, &held.path, held.id.as_bytes(), CreateMode::Ephemeral).await?;
+        let mut held = Held {
+            client,
+            path,
+            id,
+            is_gone: false,
+        };
+        let is_new = create(
+            &held.client,
+            &held.path,
+            held.id.as_bytes(),
+            CreateMode::Ephemeral,
+        )
+        .await?;
         if is_new || held.is_ours().await? {
             return Ok(Some(held));
         }
@@ -128,7 +151,13 @@ impl Lease {
     /// After cancellation, or an error for which [`ClientError::may_have_happened`] is true, the node is either removed
     /// or delivered again.
     pub async fn done(mut self) -> Result<(), ClientError> {
-        self.held.client.transaction().delete(&self.held.path, -1).delete(&self.node, -1).commit().await?;
+        self.held
+            .client
+            .transaction()
+            .delete(&self.held.path, -1)
+            .delete(&self.node, -1)
+            .commit()
+            .await?;
         self.held.is_gone = true;
         Ok(())
     }
@@ -146,7 +175,12 @@ impl Drop for Held {
         if !self.is_gone {
             let (path, id) = (self.path.clone(), self.id.clone());
             cleanup::spawn(&self.client, move |client| {
-                let held = Held { client, path: path.clone(), id: id.clone(), is_gone: true };
+                let held = Held {
+                    client,
+                    path: path.clone(),
+                    id: id.clone(),
+                    is_gone: true,
+                };
                 async move { held.remove().await }
             });
         }

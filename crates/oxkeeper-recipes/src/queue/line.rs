@@ -43,17 +43,29 @@ pub struct Taken {
 
 impl Taken {
     pub fn items(self) -> Result<Vec<Vec<u8>>, QueueError> {
-        item::from_bytes(&self.data).map_err(|reason| QueueError::Damaged { path: self.path, reason, data: self.data })
+        item::from_bytes(&self.data).map_err(|reason| QueueError::Damaged {
+            path: self.path,
+            reason,
+            data: self.data,
+        })
     }
 }
 
 fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as u64)
 }
 
 impl Line {
     pub fn new(client: &Client, dir: &str, prefix: &'static str, order: Order) -> Line {
-        Line { client: client.clone(), dir: dir.to_string(), prefix, order, ahead: Arc::default() }
+        Line {
+            client: client.clone(),
+            dir: dir.to_string(),
+            prefix,
+            order,
+            ahead: Arc::default(),
+        }
     }
 
     pub fn path(&self, name: &str) -> String {
@@ -63,7 +75,11 @@ impl Line {
     /// Creates a sequential node with this prefix. It is never retried, so a lost response is an error.
     pub async fn put(&self, name: &str, data: &[u8]) -> Result<(), ClientError> {
         loop {
-            match self.client.create(&self.path(name), data, CreateMode::PersistentSequential).await {
+            match self
+                .client
+                .create(&self.path(name), data, CreateMode::PersistentSequential)
+                .await
+            {
                 Err(error) if error.is(ErrorCode::NoNode) => {
                     until_answered(|| parents::create(&self.client, &self.dir)).await?;
                 }
@@ -114,7 +130,9 @@ impl Line {
                 Ok(()) => return Ok(true),
                 Err(error) if error.is(ErrorCode::NoNode) => return Ok(may_be_gone),
                 Err(error) if error.is(ErrorCode::BadVersion) => return Ok(false),
-                Err(error) if error.is_of_the_connection() => may_be_gone |= error.may_have_happened(),
+                Err(error) if error.is_of_the_connection() => {
+                    may_be_gone |= error.may_have_happened()
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -124,7 +142,10 @@ impl Line {
         // If only the item's data changed, no child watch would wake the consumer for it, so retry here.
         while let Some((data, stat)) = self.read(name).await? {
             if self.remove(name, stat.version).await? {
-                return Ok(Some(Taken { path: self.path(name), data }));
+                return Ok(Some(Taken {
+                    path: self.path(name),
+                    data,
+                }));
             }
         }
         Ok(None)
@@ -141,13 +162,19 @@ impl Line {
     /// Splits sorted names into those that are due and the next one to wait for. Deciding both at once ensures that an item
     /// which falls due during the scan is not missed.
     pub fn split_due(&self, mut names: Vec<String>) -> (Vec<String>, Option<String>) {
-        let due = names.iter().take_while(|name| self.pause(name).is_zero()).count();
+        let due = names
+            .iter()
+            .take_while(|name| self.pause(name).is_zero())
+            .count();
         let next = names.drain(due..).next();
         (names, next)
     }
 
     fn next_ahead(&self) -> Option<String> {
-        self.ahead.lock().unwrap_or_else(PoisonError::into_inner).pop_front()
+        self.ahead
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .pop_front()
     }
 
     /// Takes the first of `names` that is available.
@@ -204,7 +231,11 @@ impl Line {
     }
 
     /// Waits until the list changes or the next item is due. Fails if the session ends.
-    pub async fn wait(&self, changed: OneShotWatch, next: Option<String>) -> Result<(), ClientError> {
+    pub async fn wait(
+        &self,
+        changed: OneShotWatch,
+        next: Option<String>,
+    ) -> Result<(), ClientError> {
         match next.map(|name| self.pause(&name)) {
             Some(pause) => tokio::select! {
                 event = changed => event.map(drop),
@@ -216,11 +247,16 @@ impl Line {
 }
 
 /// Lists and watches a node's children. Creates the node if it is missing.
-pub async fn watch_children(client: &Client, dir: &str) -> Result<(Vec<String>, OneShotWatch), ClientError> {
+pub async fn watch_children(
+    client: &Client,
+    dir: &str,
+) -> Result<(Vec<String>, OneShotWatch), ClientError> {
     loop {
         match until_answered(|| client.children_and_watch(dir)).await {
             Ok(((names, _), changed)) => return Ok((names, changed)),
-            Err(error) if error.is(ErrorCode::NoNode) => until_answered(|| parents::create(client, dir)).await?,
+            Err(error) if error.is(ErrorCode::NoNode) => {
+                until_answered(|| parents::create(client, dir)).await?
+            }
             Err(error) => return Err(error),
         }
     }

@@ -70,7 +70,9 @@ impl SimpleQueue {
 
     /// Uses `path`, which is created on demand, as the queue's parent node.
     pub fn new(client: &Client, path: &str) -> SimpleQueue {
-        SimpleQueue { line: Line::new(client, path, Self::NAME, Order::Name) }
+        SimpleQueue {
+            line: Line::new(client, path, Self::NAME, Order::Name),
+        }
     }
     /// Appends an item. After cancellation, or an error for which [`ClientError::may_have_happened`] is true, the item
     /// may or may not be queued.
@@ -164,11 +166,16 @@ pub struct IdQueue {
 impl Queue {
     /// Uses `path`, which is created on demand, as the queue's parent node.
     pub fn new(client: &Client, path: &str) -> Queue {
-        Queue { line: Line::new(client, path, item::NAME, Order::Name) }
+        Queue {
+            line: Line::new(client, path, item::NAME, Order::Name),
+        }
     }
     /// Appends the items as one node. After cancellation, or an error for which [`ClientError::may_have_happened`] is
     /// true, they may or may not be queued.
-    pub async fn put<I: AsRef<[u8]>>(&self, items: impl IntoIterator<Item = I>) -> Result<(), ClientError> {
+    pub async fn put<I: AsRef<[u8]>>(
+        &self,
+        items: impl IntoIterator<Item = I>,
+    ) -> Result<(), ClientError> {
         self.line.put(item::NAME, &item::to_bytes(items)).await
     }
 }
@@ -176,7 +183,9 @@ impl Queue {
 impl PriorityQueue {
     /// Uses `path`, which is created on demand, as the queue's parent node.
     pub fn new(client: &Client, path: &str) -> PriorityQueue {
-        PriorityQueue { line: Line::new(client, path, item::NAME, Order::NewestFirst) }
+        PriorityQueue {
+            line: Line::new(client, path, item::NAME, Order::NewestFirst),
+        }
     }
     /// Like [`Queue::put`]. Lower numbers are delivered first, and equal ones in insertion order.
     pub async fn put<I: AsRef<[u8]>>(
@@ -184,14 +193,18 @@ impl PriorityQueue {
         items: impl IntoIterator<Item = I>,
         priority: i32,
     ) -> Result<(), ClientError> {
-        self.line.put(&item::with_priority(priority), &item::to_bytes(items)).await
+        self.line
+            .put(&item::with_priority(priority), &item::to_bytes(items))
+            .await
     }
 }
 
 impl DelayQueue {
     /// Uses `path`, which is created on demand, as the queue's parent node.
     pub fn new(client: &Client, path: &str) -> DelayQueue {
-        DelayQueue { line: Line::new(client, path, item::NAME, Order::Due) }
+        DelayQueue {
+            line: Line::new(client, path, item::NAME, Order::Due),
+        }
     }
     /// Like [`Queue::put`]. The items become available at `due`, with millisecond precision.
     pub async fn put<I: AsRef<[u8]>>(
@@ -199,19 +212,31 @@ impl DelayQueue {
         items: impl IntoIterator<Item = I>,
         due: SystemTime,
     ) -> Result<(), ClientError> {
-        let due_ms = due.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
-        self.line.put(&item::with_due(due_ms), &item::to_bytes(items)).await
+        let due_ms = due
+            .duration_since(UNIX_EPOCH)
+            .map_or(0, |since| since.as_millis() as u64);
+        self.line
+            .put(&item::with_due(due_ms), &item::to_bytes(items))
+            .await
     }
 }
 
 impl IdQueue {
     /// Uses `path`, which is created on demand, as the queue's parent node.
     pub fn new(client: &Client, path: &str) -> IdQueue {
-        IdQueue { line: Line::new(client, path, item::NAME, Order::WithoutId) }
+        IdQueue {
+            line: Line::new(client, path, item::NAME, Order::WithoutId),
+        }
     }
     /// Like [`Queue::put`], with an id for [`IdQueue::remove`].
-    pub async fn put<I: AsRef<[u8]>>(&self, items: impl IntoIterator<Item = I>, id: &str) -> Result<(), ClientError> {
-        self.line.put(&item::with_id(id), &item::to_bytes(items)).await
+    pub async fn put<I: AsRef<[u8]>>(
+        &self,
+        items: impl IntoIterator<Item = I>,
+        id: &str,
+    ) -> Result<(), ClientError> {
+        self.line
+            .put(&item::with_id(id), &item::to_bytes(items))
+            .await
     }
     /// Removes all nodes with this id, even leased ones, and returns their number. If cancelled, some may have been
     /// removed.

@@ -13,7 +13,12 @@ use std::time::Duration;
 type Content = BTreeMap<String, (Vec<u8>, i64, i64)>;
 
 fn content<'a>(nodes: impl IntoIterator<Item = &'a CachedNode>) -> Content {
-    let entry = |node: &CachedNode| (node.path.clone(), (node.data.clone(), node.stat.czxid.0, node.stat.mzxid.0));
+    let entry = |node: &CachedNode| {
+        (
+            node.path.clone(),
+            (node.data.clone(), node.stat.czxid.0, node.stat.mzxid.0),
+        )
+    };
     nodes.into_iter().map(entry).collect()
 }
 
@@ -24,7 +29,10 @@ fn cached(cache: &TreeCache) -> Content {
 async fn on_server(client: &Client, root: &str) -> Content {
     let (mut all, mut open) = (Content::new(), vec![root.to_string()]);
     while !open.is_empty() {
-        let asked: Vec<_> = open.iter().map(|path| (client.get(path), client.children(path))).collect();
+        let asked: Vec<_> = open
+            .iter()
+            .map(|path| (client.get(path), client.children(path)))
+            .collect();
         let paths = std::mem::take(&mut open);
         for (path, (data, names)) in paths.into_iter().zip(asked) {
             let ((data, stat), (names, _)) = match (data.await, names.await) {
@@ -77,10 +85,17 @@ impl Follower {
             CacheEvent::Changed { before, after } => {
                 let known = self.content.insert(after.path.clone(), entry(&after));
                 assert_eq!(known, Some(entry(&before)), "{}", before.path);
-                assert!(before.stat.mzxid < after.stat.mzxid && before.stat.czxid == after.stat.czxid);
+                assert!(
+                    before.stat.mzxid < after.stat.mzxid && before.stat.czxid == after.stat.czxid
+                );
             }
             CacheEvent::Deleted(node) => {
-                assert_eq!(self.content.remove(&node.path), Some(entry(&node)), "{}", node.path);
+                assert_eq!(
+                    self.content.remove(&node.path),
+                    Some(entry(&node)),
+                    "{}",
+                    node.path
+                );
             }
             CacheEvent::State(state) => self.states.push(state),
         }
@@ -96,7 +111,10 @@ impl Follower {
 async fn a_node_cache_follows_creation_and_deletion() {
     let server = start("");
     let (client, other) = (direct(&server).await, direct(&server).await);
-    other.create("/app", "", CreateMode::Persistent).await.unwrap();
+    other
+        .create("/app", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     let cache = NodeCache::start(&client.at("/app").unwrap(), "/config");
     soon("fill", cache.ready()).await.unwrap();
     assert_eq!((cache.get(), cache.state()), (None, CacheState::Whole));
@@ -105,13 +123,29 @@ async fn a_node_cache_follows_creation_and_deletion() {
     assert_eq!(next().await, CacheEvent::Everything(vec![]));
     assert_eq!(next().await, CacheEvent::State(CacheState::Whole));
 
-    other.create("/app/config", "1", CreateMode::Persistent).await.unwrap();
-    let CacheEvent::Created(first) = next().await else { panic!("it was created") };
-    assert_eq!((first.path.as_str(), &first.data[..], first.stat.version), ("/config", &b"1"[..], 0));
-    other.create("/app/config/below", "", CreateMode::Persistent).await.unwrap();
+    other
+        .create("/app/config", "1", CreateMode::Persistent)
+        .await
+        .unwrap();
+    let CacheEvent::Created(first) = next().await else {
+        panic!("it was created")
+    };
+    assert_eq!(
+        (first.path.as_str(), &first.data[..], first.stat.version),
+        ("/config", &b"1"[..], 0)
+    );
+    other
+        .create("/app/config/below", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     other.set("/app/config", "2", -1).await.unwrap();
-    let CacheEvent::Changed { before, after } = next().await else { panic!("it was changed") };
-    assert_eq!((&before, &after.data[..], after.stat.version), (&first, &b"2"[..], 1));
+    let CacheEvent::Changed { before, after } = next().await else {
+        panic!("it was changed")
+    };
+    assert_eq!(
+        (&before, &after.data[..], after.stat.version),
+        (&first, &b"2"[..], 1)
+    );
     assert_eq!(cache.get(), Some(after.clone()));
     other.delete_all("/app/config").await.unwrap();
     assert_eq!(next().await, CacheEvent::Deleted(after));
@@ -126,7 +160,10 @@ async fn a_tree_cache_follows_changes_under_a_chroot() {
     let server = start("");
     let (client, other) = (direct(&server).await, direct(&server).await);
     for path in ["/app", "/app/a", "/app/a/b", "/apple"] {
-        other.create(path, path, CreateMode::Persistent).await.unwrap();
+        other
+            .create(path, path, CreateMode::Persistent)
+            .await
+            .unwrap();
     }
     let app = client.at("/app").unwrap();
     let cache = TreeCache::start(&app, "/");
@@ -135,18 +172,48 @@ async fn a_tree_cache_follows_changes_under_a_chroot() {
     soon("fill", cache.ready()).await.unwrap();
     assert_eq!(cache.len(), 3);
     assert_eq!(cache.get("/a/b").unwrap().data, b"/app/a/b");
-    let names = |path| cache.children(path).map(|list| list.iter().map(|n| n.path.clone()).collect::<Vec<_>>());
-    assert_eq!([names("/"), names("/a/b"), names("/x")], [Some(vec!["/a".into()]), Some(vec![]), None]);
+    let names = |path| {
+        cache
+            .children(path)
+            .map(|list| list.iter().map(|n| n.path.clone()).collect::<Vec<_>>())
+    };
+    assert_eq!(
+        [names("/"), names("/a/b"), names("/x")],
+        [Some(vec!["/a".into()]), Some(vec![]), None]
+    );
 
-    other.create("/app/c", "", CreateMode::Ephemeral).await.unwrap();
-    other.transaction().delete("/app/a/b", -1).delete("/app/a", -1).commit().await.unwrap();
-    other.transaction().create("/app/a", "again", CreateMode::Persistent).set("/app", "x", -1).commit().await.unwrap();
+    other
+        .create("/app/c", "", CreateMode::Ephemeral)
+        .await
+        .unwrap();
+    other
+        .transaction()
+        .delete("/app/a/b", -1)
+        .delete("/app/a", -1)
+        .commit()
+        .await
+        .unwrap();
+    other
+        .transaction()
+        .create("/app/a", "again", CreateMode::Persistent)
+        .set("/app", "x", -1)
+        .commit()
+        .await
+        .unwrap();
     agrees(&cache, &app, "/").await;
-    follower.until(&mut events, |f| f.content == cached(&cache)).await;
-    assert_eq!(follower.content.keys().collect::<Vec<_>>(), ["/", "/a", "/c"]);
+    follower
+        .until(&mut events, |f| f.content == cached(&cache))
+        .await;
+    assert_eq!(
+        follower.content.keys().collect::<Vec<_>>(),
+        ["/", "/a", "/c"]
+    );
     other.close().await.unwrap();
     follower.until(&mut events, |f| f.content.len() == 2).await;
-    assert_eq!((follower.everything, follower.states.last()), (1, Some(&CacheState::Whole)));
+    assert_eq!(
+        (follower.everything, follower.states.last()),
+        (1, Some(&CacheState::Whole))
+    );
 }
 
 #[tokio::test]
@@ -154,23 +221,49 @@ async fn changes_during_an_outage_are_reported_as_exact_differences() {
     let server = start("");
     let proxy = Proxy::to(port(&server));
     let (client, other) = (connect(&proxy.address()).await, direct(&server).await);
-    for path in ["/t", "/t/keep", "/t/change", "/t/go", "/t/go/deep", "/t/new"] {
-        other.create(path, "1", CreateMode::Persistent).await.unwrap();
+    for path in [
+        "/t",
+        "/t/keep",
+        "/t/change",
+        "/t/go",
+        "/t/go/deep",
+        "/t/new",
+    ] {
+        other
+            .create(path, "1", CreateMode::Persistent)
+            .await
+            .unwrap();
     }
     let cache = TreeCache::start(&client, "/t");
     soon("fill", cache.ready()).await.unwrap();
     let mut events = cache.events();
     let mut follower = Follower::default();
-    follower.until(&mut events, |f| f.states == [CacheState::Whole]).await;
+    follower
+        .until(&mut events, |f| f.states == [CacheState::Whole])
+        .await;
 
     proxy.cut();
-    follower.until(&mut events, |f| f.states.last() == Some(&CacheState::MayBeStale)).await;
-    assert_eq!(cache.get("/t/change").unwrap().data, b"1", "it shows what was true once");
+    follower
+        .until(&mut events, |f| {
+            f.states.last() == Some(&CacheState::MayBeStale)
+        })
+        .await;
+    assert_eq!(
+        cache.get("/t/change").unwrap().data,
+        b"1",
+        "it shows what was true once"
+    );
     other.set("/t/change", "2", -1).await.unwrap();
     other.delete_all("/t/go").await.unwrap();
     other.delete("/t/new", -1).await.unwrap();
-    other.create("/t/new", "1", CreateMode::Persistent).await.unwrap();
-    other.create("/t/come", "1", CreateMode::Persistent).await.unwrap();
+    other
+        .create("/t/new", "1", CreateMode::Persistent)
+        .await
+        .unwrap();
+    other
+        .create("/t/come", "1", CreateMode::Persistent)
+        .await
+        .unwrap();
     proxy.restore();
     let mut told = Vec::new();
     while follower.states.last() != Some(&CacheState::Whole) {
@@ -184,14 +277,30 @@ async fn changes_during_an_outage_are_reported_as_exact_differences() {
         follower.take(event);
     }
     told.sort();
-    assert_eq!(told, ["+/t/come", "+/t/new", "-/t/go", "-/t/go/deep", "-/t/new", "~/t/change"]);
+    assert_eq!(
+        told,
+        [
+            "+/t/come",
+            "+/t/new",
+            "-/t/go",
+            "-/t/go/deep",
+            "-/t/new",
+            "~/t/change"
+        ]
+    );
     agrees(&cache, &other, "/t").await;
 
     // The cache becomes current again even if nothing has changed.
     proxy.cut();
-    follower.until(&mut events, |f| f.states.last() == Some(&CacheState::MayBeStale)).await;
+    follower
+        .until(&mut events, |f| {
+            f.states.last() == Some(&CacheState::MayBeStale)
+        })
+        .await;
     proxy.restore();
-    follower.until(&mut events, |f| f.states.last() == Some(&CacheState::Whole)).await;
+    follower
+        .until(&mut events, |f| f.states.last() == Some(&CacheState::Whole))
+        .await;
     assert_eq!(follower.everything, 1);
 }
 
@@ -199,40 +308,66 @@ async fn changes_during_an_outage_are_reported_as_exact_differences() {
 async fn session_expiry_ends_a_cache_and_its_streams() {
     let server = start("tickTime=200");
     let proxy = Proxy::to(port(&server));
-    let builder = Client::builder().session_timeout(Duration::from_secs(4)).request_timeout(TIMEOUT);
+    let builder = Client::builder()
+        .session_timeout(Duration::from_secs(4))
+        .request_timeout(TIMEOUT);
     let client = builder.connect(&proxy.address()).await.unwrap();
     let other = direct(&server).await;
-    let witness = client.create("/witness", "", CreateMode::Ephemeral).await.unwrap().0;
+    let witness = client
+        .create("/witness", "", CreateMode::Ephemeral)
+        .await
+        .unwrap()
+        .0;
     let cache = TreeCache::start(&client, "/");
     soon("fill", cache.ready()).await.unwrap();
     let never = TreeCache::start(&client, "no/path");
-    assert!(matches!(soon("refusal", never.ready()).await, Err(ClientError::Path { .. })));
+    assert!(matches!(
+        soon("refusal", never.ready()).await,
+        Err(ClientError::Path { .. })
+    ));
     let mut events = cache.events();
     proxy.cut();
-    eventually("expiry", async || other.exists(&witness).await.unwrap().is_none()).await;
+    eventually("expiry", async || {
+        other.exists(&witness).await.unwrap().is_none()
+    })
+    .await;
     proxy.restore();
     let mut last = None;
     while let Some(event) = soon("end", events.next()).await {
         last = Some(event);
     }
-    let Some(CacheEvent::State(CacheState::Ended(reason))) = last else { panic!("{last:?}") };
+    let Some(CacheEvent::State(CacheState::Ended(reason))) = last else {
+        panic!("{last:?}")
+    };
     assert!(reason.is(ErrorCode::SessionExpired), "{reason}");
     assert!(cache.get(&witness).is_some(), "it shows what it knew last");
     assert_eq!(client.current_state(), SessionState::Expired);
-    assert!(TreeCache::start(&client, "/").ready().await.unwrap_err().is(ErrorCode::SessionExpired));
+    assert!(
+        TreeCache::start(&client, "/")
+            .ready()
+            .await
+            .unwrap_err()
+            .is(ErrorCode::SessionExpired)
+    );
 }
 
 #[tokio::test]
 async fn a_slow_reader_gets_a_snapshot_instead_of_missed_events() {
     let server = start("");
     let (client, other) = (direct(&server).await, direct(&server).await);
-    other.create("/t", "", CreateMode::Persistent).await.unwrap();
+    other
+        .create("/t", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     let cache = TreeCache::start(&client, "/t");
     soon("fill", cache.ready()).await.unwrap();
     let (mut slow, mut follower) = (cache.events_up_to(3), Follower::default());
     follower.until(&mut slow, |f| f.states.len() == 1).await;
     for i in 0..20 {
-        other.create(&format!("/t/{i}"), "", CreateMode::Persistent).await.unwrap();
+        other
+            .create(&format!("/t/{i}"), "", CreateMode::Persistent)
+            .await
+            .unwrap();
     }
     agrees(&cache, &other, "/t").await;
     follower.until(&mut slow, |f| f.content.len() == 21).await;
@@ -248,19 +383,28 @@ async fn caches_work_without_persistent_watches_and_multi_read() {
     let proxy = Proxy::to_older(port(&server));
     let (client, other) = (connect(&proxy.address()).await, direct(&server).await);
     for path in ["/t", "/t/a", "/t/a/b"] {
-        other.create(path, "1", CreateMode::Persistent).await.unwrap();
+        other
+            .create(path, "1", CreateMode::Persistent)
+            .await
+            .unwrap();
     }
     let cache = TreeCache::start(&client, "/t");
     soon("fill", cache.ready()).await.unwrap();
     agrees(&cache, &other, "/t").await;
     for step in 0..5 {
         other.set("/t/a/b", step.to_string(), -1).await.unwrap();
-        other.create(&format!("/t/a/{step}"), "", CreateMode::Persistent).await.unwrap();
+        other
+            .create(&format!("/t/a/{step}"), "", CreateMode::Persistent)
+            .await
+            .unwrap();
         agrees(&cache, &other, "/t").await;
     }
     proxy.cut();
     other.delete_all("/t/a").await.unwrap();
-    other.create("/t/c", "", CreateMode::Persistent).await.unwrap();
+    other
+        .create("/t/c", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     proxy.restore();
     agrees(&cache, &other, "/t").await;
 }
@@ -283,13 +427,21 @@ async fn a_cache_fails_over_when_servers_are_killed() {
             // A failed request may have been applied; only the final state matters.
             let _ = match random.draw() % 3 {
                 0 => other.delete(&path, -1).await,
-                1 => other.create(&path, "new", CreateMode::Persistent).await.map(drop),
-                _ => other.set(&path, random.draw().to_string(), -1).await.map(drop),
+                1 => other
+                    .create(&path, "new", CreateMode::Persistent)
+                    .await
+                    .map(drop),
+                _ => other
+                    .set(&path, random.draw().to_string(), -1)
+                    .await
+                    .map(drop),
             };
         }
         ensemble.restart(id).unwrap();
         ensemble.leader().unwrap();
-        retry(|| other.set("/t", round.to_string(), -1)).await.unwrap();
+        retry(|| other.set("/t", round.to_string(), -1))
+            .await
+            .unwrap();
         agrees(&cache, &other, "/t").await;
     }
     client.close().await.unwrap();
@@ -302,7 +454,10 @@ async fn a_recreated_node_is_followed_without_persistent_watches() {
     let server = start("");
     let proxy = Proxy::to_older(port(&server));
     let (client, other) = (connect(&proxy.address()).await, direct(&server).await);
-    other.create("/t", "", CreateMode::Persistent).await.unwrap();
+    other
+        .create("/t", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     let cache = TreeCache::start(&client, "/t");
     soon("fill", cache.ready()).await.unwrap();
     for round in 0..12 {
@@ -335,7 +490,9 @@ fn change(client: &Client, random: &mut Random) -> oxkeeper_client::Committing {
     let writes = client.transaction();
     match random.draw() % 8 {
         0 => writes.delete(&path, -1),
-        1 => writes.delete(&path, -1).create(&path, data, CreateMode::Persistent),
+        1 => writes
+            .delete(&path, -1)
+            .create(&path, data, CreateMode::Persistent),
         2 | 3 => writes.create(&path, data, CreateMode::Persistent),
         4 => writes.create(&format!("{path}/deep"), data, CreateMode::Ephemeral),
         5 => writes.delete(&format!("{path}/deep"), -1),
@@ -349,12 +506,17 @@ async fn ten_thousand_nodes_agree_with_the_tree_through_random_writes_cuts_and_a
     let mut server = start("");
     let proxy = Proxy::to(port(&server));
     let (client, other) = (connect(&proxy.address()).await, direct(&server).await);
-    other.create("/t", "", CreateMode::Persistent).await.unwrap();
+    other
+        .create("/t", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     for i in 0..100 {
-        let writes = (0..100)
-            .fold(other.transaction().create(&format!("/t/{i}"), "", CreateMode::Persistent), |writes, j| {
-                writes.create(&format!("/t/{i}/{j}"), "0", CreateMode::Persistent)
-            });
+        let writes = (0..100).fold(
+            other
+                .transaction()
+                .create(&format!("/t/{i}"), "", CreateMode::Persistent),
+            |writes, j| writes.create(&format!("/t/{i}/{j}"), "0", CreateMode::Persistent),
+        );
         writes.commit().await.unwrap();
     }
     let cache = TreeCache::start(&client, "/t");
@@ -395,6 +557,12 @@ async fn ten_thousand_nodes_agree_with_the_tree_through_random_writes_cuts_and_a
     let due = cached(&cache);
     client.close().await.unwrap();
     let follower = soon("end", following).await.unwrap();
-    assert!(follower.content == due, "who followed the events knows what the cache knows");
-    assert!(matches!(follower.states.last(), Some(CacheState::Ended(ClientError::Closed))));
+    assert!(
+        follower.content == due,
+        "who followed the events knows what the cache knows"
+    );
+    assert!(matches!(
+        follower.states.last(),
+        Some(CacheState::Ended(ClientError::Closed))
+    ));
 }

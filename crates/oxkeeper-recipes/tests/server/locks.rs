@@ -3,7 +3,8 @@
 use crate::common::*;
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, SessionState};
 use oxkeeper_recipes::{
-    AtomicLong, LeaderElection, Lock, Participant, ReadWriteLock, Semaphore, SharedCount, SharedValue,
+    AtomicLong, LeaderElection, Lock, Participant, ReadWriteLock, Semaphore, SharedCount,
+    SharedValue,
 };
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::SeqCst};
@@ -67,7 +68,11 @@ async fn a_lock_has_one_owner_at_a_time_and_fences_that_grow() {
                 let guard = lock.acquire().await.unwrap();
                 assert!(guard.is_held());
                 let before = largest.swap(guard.fence(), SeqCst);
-                assert!(before < guard.fence(), "{before} came before {}", guard.fence());
+                assert!(
+                    before < guard.fence(),
+                    "{before} came before {}",
+                    guard.fence()
+                );
                 guard.release().await.unwrap();
             }
         });
@@ -75,8 +80,15 @@ async fn a_lock_has_one_owner_at_a_time_and_fences_that_grow() {
     while let Some(done) = soon("turn", tasks.join_next()).await {
         done.unwrap();
     }
-    contend(clients, 1, |client| async move { Lock::new(&client, "/locks/two").acquire().await }).await;
-    assert_eq!(observer.children("/locks/one").await.unwrap().0, [""; 0], "nothing is left behind");
+    contend(clients, 1, |client| async move {
+        Lock::new(&client, "/locks/two").acquire().await
+    })
+    .await;
+    assert_eq!(
+        observer.children("/locks/one").await.unwrap().0,
+        [""; 0],
+        "nothing is left behind"
+    );
 }
 
 /// As with Curator, the data tells an operator which host waits. It is empty if the host has only a loopback address.
@@ -86,18 +98,35 @@ async fn a_lock_node_holds_the_hosts_address_by_default() {
     let client = direct(&server).await;
     let silent = Lock::new(&client, "/silent").acquire().await.unwrap();
     let text = String::from_utf8(client.get(silent.node()).await.unwrap().0).unwrap();
-    assert!(text.is_empty() || text.parse::<std::net::IpAddr>().is_ok(), "{text}");
-    let told = Lock::new(&client, "/told").data("host-7").acquire().await.unwrap();
+    assert!(
+        text.is_empty() || text.parse::<std::net::IpAddr>().is_ok(),
+        "{text}"
+    );
+    let told = Lock::new(&client, "/told")
+        .data("host-7")
+        .acquire()
+        .await
+        .unwrap();
     assert_eq!(client.get(told.node()).await.unwrap().0, b"host-7");
-    assert_eq!(client.get("/told").await.unwrap().0, b"", "its directory says nothing");
+    assert_eq!(
+        client.get("/told").await.unwrap().0,
+        b"",
+        "its directory says nothing"
+    );
 }
 
 #[tokio::test]
 async fn semaphores_and_read_write_locks_respect_their_limits() {
     let server = start("");
     let all = clients(&server, TASKS).await;
-    contend(all.clone(), 3, |client| async move { Semaphore::new(&client, "/semaphore", 3).acquire().await }).await;
-    contend(all.clone(), 1, |client| async move { ReadWriteLock::new(&client, "/rw").write().await }).await;
+    contend(all.clone(), 3, |client| async move {
+        Semaphore::new(&client, "/semaphore", 3).acquire().await
+    })
+    .await;
+    contend(all.clone(), 1, |client| async move {
+        ReadWriteLock::new(&client, "/rw").write().await
+    })
+    .await;
     let lock = |n: usize| ReadWriteLock::new(&all[n], "/rw");
     let (first, second) = (lock(0).read().await.unwrap(), lock(1).read().await.unwrap());
     let writer = tokio::spawn({
@@ -130,7 +159,13 @@ async fn a_cancelled_waiter_leaves_the_queue() {
     let clients = clients(&server, 2).await;
     let guard = Lock::new(&clients[0], "/lock").acquire().await.unwrap();
     let second = Lock::new(&clients[1], "/lock");
-    assert!(second.try_acquire(Duration::from_millis(50)).await.unwrap().is_none());
+    assert!(
+        second
+            .try_acquire(Duration::from_millis(50))
+            .await
+            .unwrap()
+            .is_none()
+    );
     let gone = async || clients[0].children("/lock").await.unwrap().0.len() == 1;
     eventually("leaving", async || gone().await).await;
     // So does a release that is started and then cancelled.
@@ -139,14 +174,21 @@ async fn a_cancelled_waiter_leaves_the_queue() {
         _ = guard.release() => panic!("no answer can be there yet"),
         () = std::future::ready(()) => {}
     }
-    assert!(soon("turn", second.try_acquire(TIMEOUT)).await.unwrap().is_some());
+    assert!(
+        soon("turn", second.try_acquire(TIMEOUT))
+            .await
+            .unwrap()
+            .is_some()
+    );
 }
 
 #[tokio::test]
 async fn a_disconnected_holder_is_notified_before_the_lock_passes() {
     let server = start("tickTime=200");
     let proxy = Proxy::to(port(&server));
-    let builder = Client::builder().session_timeout(Duration::from_secs(4)).request_timeout(TIMEOUT);
+    let builder = Client::builder()
+        .session_timeout(Duration::from_secs(4))
+        .request_timeout(TIMEOUT);
     let cut_off = builder.connect(&proxy.address()).await.unwrap();
     let other = direct(&server).await;
     let guard = Lock::new(&cut_off, "/lock").acquire().await.unwrap();
@@ -161,11 +203,16 @@ async fn a_disconnected_holder_is_notified_before_the_lock_passes() {
     soon("loss", guard.lost()).await;
     assert!(!guard.is_held());
     let (later, owned_since) = soon("owner", next).await.unwrap();
-    assert!(known_until <= owned_since, "the first counted on its lock when another owned it");
+    assert!(
+        known_until <= owned_since,
+        "the first counted on its lock when another owned it"
+    );
     assert!(later.fence() > guard.fence() && later.is_held() && !guard.is_held());
     proxy.restore();
     assert!(
-        soon("end", guard.transaction().set("/lock", "late", -1).commit()).await.is_err(),
+        soon("end", guard.transaction().set("/lock", "late", -1).commit())
+            .await
+            .is_err(),
         "a late write is refused"
     );
 }
@@ -178,7 +225,12 @@ async fn a_holder_is_notified_when_its_node_is_deleted() {
     clients[1].delete(guard.node(), -1).await.unwrap();
     soon("loss", guard.lost()).await;
     assert!(!guard.is_held());
-    let refused = guard.transaction().set("/lock", "late", -1).commit().await.unwrap_err();
+    let refused = guard
+        .transaction()
+        .set("/lock", "late", -1)
+        .commit()
+        .await
+        .unwrap_err();
     assert!(refused.is(ErrorCode::NoNode), "{refused}");
 }
 
@@ -218,9 +270,19 @@ async fn leadership_passes_on_resignation_or_session_end() {
             tokio::task::yield_now().await;
         }
     }
-    let named = |id: &str, leads| Participant { id: id.into(), leads };
+    let named = |id: &str, leads| Participant {
+        id: id.into(),
+        leads,
+    };
     let line = election(0).participants().await.unwrap();
-    assert_eq!(line, [named("host-0", true), named("host-1", false), named("host-2", false)]);
+    assert_eq!(
+        line,
+        [
+            named("host-0", true),
+            named("host-1", false),
+            named("host-2", false)
+        ]
+    );
     first.release().await.unwrap();
     let second = soon("leader", others.remove(0)).await.unwrap();
     assert!(second.is_held());
@@ -228,7 +290,10 @@ async fn leadership_passes_on_resignation_or_session_end() {
     soon("loss", second.lost()).await;
     let third = soon("leader", others.remove(0)).await.unwrap();
     assert!(third.fence() > second.fence());
-    assert_eq!(election(0).participants().await.unwrap(), [named("host-2", true)]);
+    assert_eq!(
+        election(0).participants().await.unwrap(),
+        [named("host-2", true)]
+    );
 }
 
 async fn election_len(client: &Client) -> usize {
@@ -257,7 +322,10 @@ async fn shared_values_apply_every_change_once() {
     seen.sort_unstable();
     assert_eq!(seen, (1..=(TASKS * TURNS) as i64).collect::<Vec<_>>());
     let client = &clients[0];
-    assert_eq!(client.get("/deep/down/counter").await.unwrap().0, ((TASKS * TURNS) as i64).to_be_bytes());
+    assert_eq!(
+        client.get("/deep/down/counter").await.unwrap().0,
+        ((TASKS * TURNS) as i64).to_be_bytes()
+    );
     let counter = AtomicLong::new(client, "/deep/down/counter");
     assert!(!counter.compare_and_set(1, 2).await.unwrap());
     assert!(counter.compare_and_set(80, -1).await.unwrap());
@@ -266,11 +334,24 @@ async fn shared_values_apply_every_change_once() {
     let count = SharedCount::new(client, "/count", 7);
     assert_eq!(count.get().await.unwrap(), (7, 0));
     assert_eq!(count.set_if(8, 0).await.unwrap(), Some(1));
-    assert_eq!(count.set_if(9, 0).await.unwrap(), None, "somebody was faster");
+    assert_eq!(
+        count.set_if(9, 0).await.unwrap(),
+        None,
+        "somebody was faster"
+    );
     assert_eq!(client.get("/count").await.unwrap().0, [0, 0, 0, 8]);
 
-    client.create("/odd", "xyz", CreateMode::Persistent).await.unwrap();
+    client
+        .create("/odd", "xyz", CreateMode::Persistent)
+        .await
+        .unwrap();
     let value = SharedValue::new(client, "/odd", b"");
-    let (before, after) = value.update(|bytes| Some([bytes, b"!"].concat())).await.unwrap();
-    assert_eq!((before.as_slice(), after.as_slice()), (&b"xyz"[..], &b"xyz!"[..]));
+    let (before, after) = value
+        .update(|bytes| Some([bytes, b"!"].concat()))
+        .await
+        .unwrap();
+    assert_eq!(
+        (before.as_slice(), after.as_slice()),
+        (&b"xyz"[..], &b"xyz!"[..])
+    );
 }

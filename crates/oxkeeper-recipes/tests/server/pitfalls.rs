@@ -5,15 +5,22 @@ use crate::common::*;
 use oxkeeper_client::{Client, CreateMode, OneShotWatch, SessionState, Watched};
 use oxkeeper_recipes::core::{Answer, Ask, Input, Machine, Rule, Step, Turn, protection};
 use oxkeeper_recipes::{
-    Barrier, CacheState, DoubleBarrier, LeaderElection, Lock, NodeCache, NodeState, PersistentNode, Queue,
+    Barrier, CacheState, DoubleBarrier, LeaderElection, Lock, NodeCache, NodeState, PersistentNode,
+    Queue,
 };
 use std::time::Duration;
 use tokio::task::yield_now;
 
 /// A client with a short session, connected through a proxy.
 async fn through(proxy: &Proxy) -> Client {
-    let builder = Client::builder().session_timeout(Duration::from_secs(4)).request_timeout(TIMEOUT);
-    builder.connect_timeout(TIMEOUT).connect(&proxy.address()).await.unwrap()
+    let builder = Client::builder()
+        .session_timeout(Duration::from_secs(4))
+        .request_timeout(TIMEOUT);
+    builder
+        .connect_timeout(TIMEOUT)
+        .connect(&proxy.address())
+        .await
+        .unwrap()
 }
 
 /// CURATOR-1211, CURATOR-1137: a leader that reconnects in time continues or stops, and never leads at the same time as
@@ -36,13 +43,19 @@ async fn two_leaders_after_a_reconnect() {
         tokio::time::sleep(Duration::from_millis(50 * (round as u64 % 4))).await;
         proxy.restore();
         for _ in 0..50 {
-            assert!(!(next.is_finished() && leading.is_held()), "round {round}: two lead");
+            assert!(
+                !(next.is_finished() && leading.is_held()),
+                "round {round}: two lead"
+            );
             yield_now().await;
         }
         // Its session may have expired; the next participant leads either way.
         let _ = leading.release().await;
         leading = soon("leader", next).await.unwrap();
-        if clients.iter().any(|client| client.current_state().is_final()) {
+        if clients
+            .iter()
+            .any(|client| client.current_state().is_final())
+        {
             return;
         }
     }
@@ -55,9 +68,18 @@ async fn a_protected_create_that_finds_the_node_of_the_closing_session() {
     let server = start("");
     let (closing, ours) = (direct(&server).await, direct(&server).await);
     let prefix = protection("b1f4c5c0-0000-4000-8000-000000000000");
-    closing.create("/lock", "", CreateMode::Persistent).await.unwrap();
-    let (theirs, _) =
-        closing.create(&format!("/lock/{prefix}lock-"), "", CreateMode::EphemeralSequential).await.unwrap();
+    closing
+        .create("/lock", "", CreateMode::Persistent)
+        .await
+        .unwrap();
+    let (theirs, _) = closing
+        .create(
+            &format!("/lock/{prefix}lock-"),
+            "",
+            CreateMode::EphemeralSequential,
+        )
+        .await
+        .unwrap();
     let mut turn = Turn::new("/lock", &prefix, "lock-", b"", Rule::First(1));
     let mut input = Input::Begin;
     let mut waited: Option<OneShotWatch> = None;
@@ -68,21 +90,35 @@ async fn a_protected_create_that_finds_the_node_of_the_closing_session() {
             Step::Wait => {
                 // It has seen that its predecessor belongs to another session, which now ends.
                 closing.close().await.unwrap();
-                Input::Changed(soon("end of the other's node", waited.take().unwrap()).await.unwrap().kind)
+                Input::Changed(
+                    soon("end of the other's node", waited.take().unwrap())
+                        .await
+                        .unwrap()
+                        .kind,
+                )
             }
             Step::Ask(ask) => {
                 let result = match ask {
                     Ask::Create { .. } if !lost => {
                         lost = true;
                         let (op, path) = (oxkeeper_client::OpCode::Create2, "/lock".to_string());
-                        Err(oxkeeper_client::ClientError::ConnectionLost { op, path, host: "h:1".into() })
+                        Err(oxkeeper_client::ClientError::ConnectionLost {
+                            op,
+                            path,
+                            host: "h:1".into(),
+                        })
                     }
                     Ask::Create { path, data, mode } => {
                         created += 1;
                         ours.create(&path, data, mode).await.map(|_| Answer::Done)
                     }
-                    Ask::Children { path } => ours.children(&path).await.map(|(names, _)| Answer::Names(names)),
-                    Ask::Exists { path, watch: false } => ours.exists(&path).await.map(Answer::Stat),
+                    Ask::Children { path } => ours
+                        .children(&path)
+                        .await
+                        .map(|(names, _)| Answer::Names(names)),
+                    Ask::Exists { path, watch: false } => {
+                        ours.exists(&path).await.map(Answer::Stat)
+                    }
                     Ask::Exists { path, .. } => {
                         let (stat, watch) = ours.exists_and_watch(&path).await.unwrap();
                         waited = Some(watch);
@@ -91,13 +127,23 @@ async fn a_protected_create_that_finds_the_node_of_the_closing_session() {
                     Ask::Delete { path } => ours.delete(&path, -1).await.map(|()| Answer::Done),
                     Ask::Sync { path } => ours.sync(&path).await.map(|()| Answer::Done),
                 };
-                Input::Answer { session: ours.session(), result }
+                Input::Answer {
+                    session: ours.session(),
+                    result,
+                }
             }
         };
     };
     assert_ne!(placed.node, theirs);
     assert_eq!(created, 1, "a node of its own, once the other was gone");
-    assert_eq!(ours.exists(&placed.node).await.unwrap().unwrap().ephemeral_owner, ours.session().0);
+    assert_eq!(
+        ours.exists(&placed.node)
+            .await
+            .unwrap()
+            .unwrap()
+            .ephemeral_owner,
+        ours.session().0
+    );
 }
 
 /// apache/curator#298: the clean-up of an abandoned attempt does not affect the next one.
@@ -119,7 +165,10 @@ async fn an_abandoned_attempt_does_not_affect_the_next() {
         drop(given_up);
         let leading = soon("leader", election.lead()).await.unwrap();
         assert!(leading.is_held());
-        eventually("end of what was given up", async || other.children("/leader").await.unwrap().0.len() == 1).await;
+        eventually("end of what was given up", async || {
+            other.children("/leader").await.unwrap().0.len() == 1
+        })
+        .await;
         assert!(other.exists(leading.node()).await.unwrap().is_some() && leading.is_held());
         leading.release().await.unwrap();
     }
@@ -131,14 +180,23 @@ async fn suspended_is_not_ignored() {
     let server = start("tickTime=200");
     let (proxy, other) = (Proxy::to(port(&server)), direct(&server).await);
     let client = through(&proxy).await;
-    other.create("/config", "1", CreateMode::Persistent).await.unwrap();
+    other
+        .create("/config", "1", CreateMode::Persistent)
+        .await
+        .unwrap();
     Queue::new(&other, "/jobs").put(["job"]).await.unwrap();
     let lock = Lock::new(&client, "/lock").acquire().await.unwrap();
-    let leading = LeaderElection::latch(&client, "/leader", "x").lead().await.unwrap();
+    let leading = LeaderElection::latch(&client, "/leader", "x")
+        .lead()
+        .await
+        .unwrap();
     let lease = Queue::new(&client, "/jobs").lease("/locks").await.unwrap();
     let cache = NodeCache::start(&client, "/config");
     soon("cache", cache.ready()).await.unwrap();
-    let member = DoubleBarrier::new(&client, "/round", 1).enter().await.unwrap();
+    let member = DoubleBarrier::new(&client, "/round", 1)
+        .enter()
+        .await
+        .unwrap();
     let kept = PersistentNode::start(&client, "/kept", "", CreateMode::Ephemeral);
     kept.created().await.unwrap();
     assert!(member.is_held());
@@ -150,7 +208,10 @@ async fn suspended_is_not_ignored() {
         _ = soon("expiry", expiry) => panic!("the session expired before the loss was reported"),
     }
     assert!(!lock.is_held() && !leading.is_held() && !lease.is_held() && !member.is_held());
-    eventually("doubt", async || cache.state() == CacheState::MayBeStale && kept.state() == NodeState::MayBeGone).await;
+    eventually("doubt", async || {
+        cache.state() == CacheState::MayBeStale && kept.state() == NodeState::MayBeGone
+    })
+    .await;
     proxy.restore();
 }
 
@@ -160,7 +221,10 @@ async fn a_spurious_wake_up_at_a_barrier() {
     let server = start("");
     let (proxy, other) = (Proxy::to(port(&server)), direct(&server).await);
     let client = connect(&proxy.address()).await;
-    let (barrier, double) = (Barrier::new(&client, "/barrier"), DoubleBarrier::new(&client, "/double", 2));
+    let (barrier, double) = (
+        Barrier::new(&client, "/barrier"),
+        DoubleBarrier::new(&client, "/double", 2),
+    );
     barrier.set().await.unwrap();
     let waiting = tokio::spawn({
         let barrier = barrier.clone();
@@ -178,12 +242,21 @@ async fn a_spurious_wake_up_at_a_barrier() {
         until(&mut states, SessionState::Connected).await;
         watches_are(&server, 2).await;
         client.sync("/").await.unwrap();
-        assert!(!waiting.is_finished() && !entering.is_finished(), "round {round}: somebody has passed");
+        assert!(
+            !waiting.is_finished() && !entering.is_finished(),
+            "round {round}: somebody has passed"
+        );
     }
     other.delete("/barrier", -1).await.unwrap();
     soon("open way", waiting).await.unwrap().unwrap();
-    let member = DoubleBarrier::new(&other, "/double", 2).enter().await.unwrap();
-    let (one, two) = tokio::join!(soon("member", entering).await.unwrap().leave(), member.leave());
+    let member = DoubleBarrier::new(&other, "/double", 2)
+        .enter()
+        .await
+        .unwrap();
+    let (one, two) = tokio::join!(
+        soon("member", entering).await.unwrap().leave(),
+        member.leave()
+    );
     one.unwrap();
     two.unwrap();
 }
@@ -193,7 +266,10 @@ async fn a_spurious_wake_up_at_a_barrier() {
 async fn a_dropped_watch_is_removed_from_the_server() {
     let server = start("");
     let (client, other) = (direct(&server).await, direct(&server).await);
-    client.create("/a", "", CreateMode::Persistent).await.unwrap();
+    client
+        .create("/a", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     for path in ["/a", "/missing"] {
         drop(client.exists_and_watch(path).await.unwrap());
     }
@@ -217,10 +293,15 @@ async fn a_dropped_watch_is_removed_from_the_server() {
     drop(beside);
     client.sync("/").await.unwrap();
     other.set("/a", "1", -1).await.unwrap();
-    other.create("/a/b", "", CreateMode::Persistent).await.unwrap();
+    other
+        .create("/a/b", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     soon("event", kept).await.unwrap();
     soon("event", came).await.unwrap();
-    assert!(matches!(soon("event", stream.next()).await, Some(Watched::Event(event)) if event.path == "/a"));
+    assert!(
+        matches!(soon("event", stream.next()).await, Some(Watched::Event(event)) if event.path == "/a")
+    );
     drop(stream);
     watches_are(&server, 0).await;
 }
@@ -230,7 +311,10 @@ async fn remove_watches_is_tried_once_on_a_server_without_it() {
     let server = start("");
     let proxy = Proxy::to_oldest(port(&server));
     let client = connect(&proxy.address()).await;
-    client.create("/a", "", CreateMode::Persistent).await.unwrap();
+    client
+        .create("/a", "", CreateMode::Persistent)
+        .await
+        .unwrap();
     let mut states = client.state();
     drop(client.get_and_watch("/a").await.unwrap());
     until(&mut states, SessionState::Disconnected).await;

@@ -2,7 +2,9 @@
 
 use crate::common::*;
 use oxkeeper_client::{Client, CreateMode, ErrorCode, SessionState};
-use oxkeeper_recipes::{Barrier, DelayQueue, DoubleBarrier, IdQueue, PriorityQueue, Queue, QueueError, SimpleQueue};
+use oxkeeper_recipes::{
+    Barrier, DelayQueue, DoubleBarrier, IdQueue, PriorityQueue, Queue, QueueError, SimpleQueue,
+};
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 use tokio::task::{JoinSet, yield_now};
@@ -47,12 +49,16 @@ async fn members_of_a_double_barrier_begin_and_end_together_round_after_round() 
             let barrier = DoubleBarrier::new(&client, "/rounds", MEMBERS);
             if n == MEMBERS - 1 {
                 let observer = direct(&server).await;
-                while round == 0 && !matches!(observer.children("/rounds").await, Ok((names, _)) if names.len() == n)
+                while round == 0
+                    && !matches!(observer.children("/rounds").await, Ok((names, _)) if names.len() == n)
                     || round > 0 && names(&observer, "/rounds").await.len() < n
                 {
                     yield_now().await;
                 }
-                assert!(inside.try_join_next().is_none(), "nobody enters before all are there");
+                assert!(
+                    inside.try_join_next().is_none(),
+                    "nobody enters before all are there"
+                );
             }
             inside.spawn(async move { (barrier.enter().await.unwrap(), client) });
         }
@@ -71,12 +77,19 @@ async fn members_of_a_double_barrier_begin_and_end_together_round_after_round() 
         while names(&client, "/rounds").await.len() > 3 {
             yield_now().await;
         }
-        assert!(leaving.try_join_next().is_none(), "nobody has left before all do");
+        assert!(
+            leaving.try_join_next().is_none(),
+            "nobody has left before all do"
+        );
         soon("leaving", last.leave()).await.unwrap();
         while let Some(left) = soon("leaving", leaving.join_next()).await {
             left.unwrap();
         }
-        assert_eq!(names(&client, "/rounds").await, [""; 0], "nothing is left behind");
+        assert_eq!(
+            names(&client, "/rounds").await,
+            [""; 0],
+            "nothing is left behind"
+        );
     }
 }
 
@@ -85,8 +98,17 @@ async fn a_cancelled_entry_does_not_count() {
     let server = start("");
     let client = direct(&server).await;
     let barrier = DoubleBarrier::new(&client, "/rounds", 2);
-    assert!(barrier.try_enter(Duration::from_millis(50)).await.unwrap().is_none());
-    eventually("leaving", async || names(&client, "/rounds").await.is_empty()).await;
+    assert!(
+        barrier
+            .try_enter(Duration::from_millis(50))
+            .await
+            .unwrap()
+            .is_none()
+    );
+    eventually("leaving", async || {
+        names(&client, "/rounds").await.is_empty()
+    })
+    .await;
     let (one, two) = tokio::join!(barrier.enter(), barrier.enter());
     let (one, two) = tokio::join!(one.unwrap().leave(), two.unwrap().leave());
     one.unwrap();
@@ -109,10 +131,19 @@ async fn a_simple_queue_gives_its_items_in_their_order() {
     for item in ["a", "b", "c"] {
         queue.offer(item).await.unwrap();
     }
-    client.create("/deep/queue/other", "", CreateMode::Persistent).await.unwrap();
-    assert_eq!(names(&client, "/deep/queue").await, ["other", "qn-0000000001", "qn-0000000002", "qn-0000000003"]);
+    client
+        .create("/deep/queue/other", "", CreateMode::Persistent)
+        .await
+        .unwrap();
+    assert_eq!(
+        names(&client, "/deep/queue").await,
+        ["other", "qn-0000000001", "qn-0000000002", "qn-0000000003"]
+    );
     assert_eq!(queue.peek().await.unwrap().unwrap(), b"a");
-    assert_eq!([queue.take().await, queue.take().await].map(Result::unwrap), [b"a", b"b"]);
+    assert_eq!(
+        [queue.take().await, queue.take().await].map(Result::unwrap),
+        [b"a", b"b"]
+    );
     queue.offer("d").await.unwrap();
     assert_eq!(queue.poll().await.unwrap().unwrap(), b"c");
     assert_eq!(queue.poll().await.unwrap().unwrap(), b"d");
@@ -163,7 +194,13 @@ async fn curator_queues_order_by_priority_or_time_and_remove_by_id() {
     let server = start("");
     let client = direct(&server).await;
     let queue = PriorityQueue::new(&client, "/priority");
-    for (item, priority) in [("last", 300), ("third", 2), ("first", -7), ("second", 0), ("fourth", 2)] {
+    for (item, priority) in [
+        ("last", 300),
+        ("third", 2),
+        ("first", -7),
+        ("second", 0),
+        ("fourth", 2),
+    ] {
         queue.put([item], priority).await.unwrap();
     }
     for due in ["first", "second", "third", "fourth", "last"] {
@@ -172,12 +209,24 @@ async fn curator_queues_order_by_priority_or_time_and_remove_by_id() {
 
     let queue = DelayQueue::new(&client, "/delay");
     let now = SystemTime::now();
-    queue.put(["much later"], now + Duration::from_secs(3600)).await.unwrap();
-    queue.put(["soon"], now + Duration::from_millis(200)).await.unwrap();
-    queue.put(["at once"], now - Duration::from_secs(1)).await.unwrap();
+    queue
+        .put(["much later"], now + Duration::from_secs(3600))
+        .await
+        .unwrap();
+    queue
+        .put(["soon"], now + Duration::from_millis(200))
+        .await
+        .unwrap();
+    queue
+        .put(["at once"], now - Duration::from_secs(1))
+        .await
+        .unwrap();
     assert_eq!(queue.take().await.unwrap(), [b"at once"]);
     assert_eq!(soon("item", queue.take()).await.unwrap(), [b"soon"]);
-    assert!(now.elapsed().unwrap() >= Duration::from_millis(200), "not before its time");
+    assert!(
+        now.elapsed().unwrap() >= Duration::from_millis(200),
+        "not before its time"
+    );
     assert_eq!(queue.poll().await.unwrap(), None);
 
     let queue = IdQueue::new(&client, "/id");
@@ -186,7 +235,10 @@ async fn curator_queues_order_by_priority_or_time_and_remove_by_id() {
     }
     assert_eq!(queue.remove("b/1").await.unwrap(), 2);
     assert_eq!(queue.remove("b/1").await.unwrap(), 0);
-    assert_eq!([queue.take().await.unwrap(), queue.take().await.unwrap()], [[b"2"], [b"4"]]);
+    assert_eq!(
+        [queue.take().await.unwrap(), queue.take().await.unwrap()],
+        [[b"2"], [b"4"]]
+    );
 }
 
 #[tokio::test]
@@ -195,13 +247,31 @@ async fn a_malformed_item_is_an_error_and_does_not_stop_the_queue() {
     let client = direct(&server).await;
     let queue = Queue::new(&client, "/jobs");
     queue.put(["before"]).await.unwrap();
-    client.create("/jobs/queue-", "what is this", CreateMode::PersistentSequential).await.unwrap();
-    client.create("/jobs/queue-", "and this", CreateMode::PersistentSequential).await.unwrap();
+    client
+        .create(
+            "/jobs/queue-",
+            "what is this",
+            CreateMode::PersistentSequential,
+        )
+        .await
+        .unwrap();
+    client
+        .create("/jobs/queue-", "and this", CreateMode::PersistentSequential)
+        .await
+        .unwrap();
     queue.put(["behind"]).await.unwrap();
     assert_eq!(queue.take().await.unwrap(), [b"before"]);
-    let Err(QueueError::Damaged { path, data, .. }) = queue.take().await else { panic!("it is no item") };
-    assert_eq!((path.as_str(), data.as_slice()), ("/jobs/queue-0000000001", &b"what is this"[..]));
-    assert!(matches!(queue.lease("/locks").await, Err(QueueError::Damaged { .. })));
+    let Err(QueueError::Damaged { path, data, .. }) = queue.take().await else {
+        panic!("it is no item")
+    };
+    assert_eq!(
+        (path.as_str(), data.as_slice()),
+        ("/jobs/queue-0000000001", &b"what is this"[..])
+    );
+    assert!(matches!(
+        queue.lease("/locks").await,
+        Err(QueueError::Damaged { .. })
+    ));
     assert_eq!(queue.take().await.unwrap(), [b"behind"]);
 }
 
@@ -214,7 +284,10 @@ async fn a_leased_item_is_exclusive_until_it_is_completed_or_returned() {
     let lease = queue(&client).lease("/locks").await.unwrap();
     assert_eq!(lease.items(), [b"one", b"two"]);
     assert!(lease.is_held());
-    assert_eq!(names(&client, "/jobs").await, names(&client, "/locks").await);
+    assert_eq!(
+        names(&client, "/jobs").await,
+        names(&client, "/locks").await
+    );
     let next = queue(&other);
     let second = tokio::spawn(async move { next.lease("/locks").await.unwrap() });
     lease.put_back().await.unwrap();
@@ -223,26 +296,38 @@ async fn a_leased_item_is_exclusive_until_it_is_completed_or_returned() {
     drop(second);
     let third = soon("lease", queue(&client).lease("/locks")).await.unwrap();
     third.done().await.unwrap();
-    assert_eq!((names(&client, "/jobs").await, names(&client, "/locks").await), (vec![], vec![]));
+    assert_eq!(
+        (
+            names(&client, "/jobs").await,
+            names(&client, "/locks").await
+        ),
+        (vec![], vec![])
+    );
 }
 
 #[tokio::test]
 async fn a_disconnected_consumer_loses_its_lease_and_cannot_complete_it() {
     let server = start("tickTime=200");
     let proxy = Proxy::to(port(&server));
-    let builder = Client::builder().session_timeout(Duration::from_secs(4)).request_timeout(TIMEOUT);
+    let builder = Client::builder()
+        .session_timeout(Duration::from_secs(4))
+        .request_timeout(TIMEOUT);
     let cut_off = builder.connect(&proxy.address()).await.unwrap();
     let other = direct(&server).await;
     Queue::new(&other, "/jobs").put(["job"]).await.unwrap();
     let lease = Queue::new(&cut_off, "/jobs").lease("/locks").await.unwrap();
-    let next = tokio::spawn(async move { Queue::new(&other, "/jobs").lease("/locks").await.unwrap() });
+    let next =
+        tokio::spawn(async move { Queue::new(&other, "/jobs").lease("/locks").await.unwrap() });
     let mut states = cut_off.state();
     proxy.cut();
     until(&mut states, SessionState::Disconnected).await;
     let next = soon("lease", next).await.unwrap();
     assert!(!lease.is_held() && next.is_held());
     proxy.restore();
-    assert!(soon("end", lease.done()).await.is_err(), "its session has ended, and its right with it");
+    assert!(
+        soon("end", lease.done()).await.is_err(),
+        "its session has ended, and its right with it"
+    );
     next.done().await.unwrap();
 }
 
@@ -278,7 +363,10 @@ async fn outages_lose_no_item() {
     }
     let taken = soon("items", taking).await.unwrap();
     assert_eq!(taken.len(), ITEMS);
-    assert!(taken.values().all(|times| *times == 1), "nobody else took any, so none came twice: {taken:?}");
+    assert!(
+        taken.values().all(|times| *times == 1),
+        "nobody else took any, so none came twice: {taken:?}"
+    );
 }
 
 #[tokio::test]
@@ -293,6 +381,8 @@ async fn a_wait_ends_with_the_session() {
         yield_now().await;
     }
     client.close().await.unwrap();
-    let Err(QueueError::Client(error)) = soon("end", taking).await.unwrap() else { panic!("there was no item") };
+    let Err(QueueError::Client(error)) = soon("end", taking).await.unwrap() else {
+        panic!("there was no item")
+    };
     assert!(!error.is(ErrorCode::NoNode), "{error}");
 }

@@ -9,7 +9,11 @@ use oxkeeper_zab::Participation::Abstainer;
 
 fn list(servers: &Servers) -> String {
     let ids: Vec<_> = servers.iter().map(|id| id.0.to_string()).collect();
-    format!("{} {}", if ids.len() == 1 { "server" } else { "servers" }, ids.join(", "))
+    format!(
+        "{} {}",
+        if ids.len() == 1 { "server" } else { "servers" },
+        ids.join(", ")
+    )
 }
 
 /// For a server that is not serving. `None` if it needs no decision.
@@ -22,20 +26,33 @@ pub(super) fn advise(
 ) -> Option<Advice> {
     let statuses = &evidence.statuses;
     let those = |test: &dyn Fn(&MemberStatus) -> bool| -> Servers {
-        statuses.iter().filter(|(id, status)| **id != me && test(status)).map(|(id, _)| *id).collect()
+        statuses
+            .iter()
+            .filter(|(id, status)| **id != me && test(status))
+            .map(|(id, _)| *id)
+            .collect()
     };
     let both = |id: &ServerId| {
-        format!("server {} has {}, and this server has {}", id.0, describe(statuses[id]), describe(own))
+        format!(
+            "server {} has {}, and this server has {}",
+            id.0,
+            describe(statuses[id]),
+            describe(own)
+        )
     };
     let keep = |last: Zxid| format!("`oxkeeper resolve --keep {last} {config}`");
     let unchanged = "No data was changed. Check the data volumes and the server lines";
-    let discard =
-        format!("To give up this server's data, run `oxkeeper resolve --discard {config}`, which keeps a copy");
+    let discard = format!(
+        "To give up this server's data, run `oxkeeper resolve --discard {config}`, which keeps a copy"
+    );
 
     let working = those(&|status| status.is_serving && !may_join(own, status));
     let is_idle = verdict.part(me) == Abstainer;
     let forked = those(&|status| is_idle && relation(own, status) == Relation::Forked);
-    if let Some(other) = working.first().filter(|_| (evidence.is_quorum)(&working) || !forked.is_empty()) {
+    if let Some(other) = working
+        .first()
+        .filter(|_| (evidence.is_quorum)(&working) || !forked.is_empty())
+    {
         let keep = keep(own.last_logged);
         return Some(Advice::OtherHistory(format!(
             "{}. A quorum serves the other history, so this server stays out. {unchanged}. {discard}. To serve it \
@@ -46,11 +63,23 @@ pub(super) fn advise(
     if !those(&|status| status.is_serving).is_empty() {
         return None;
     }
-    let readable = statuses.iter().filter(|(_, status)| status.last_logged != Zxid::NONE);
-    let absent = readable.clone().map(|(id, _)| id).chain(evidence.opaque.keys()).copied().collect();
+    let readable = statuses
+        .iter()
+        .filter(|(_, status)| status.last_logged != Zxid::NONE);
+    let absent = readable
+        .clone()
+        .map(|(id, _)| id)
+        .chain(evidence.opaque.keys())
+        .copied()
+        .collect();
     let absent = evidence.voters - &absent;
     // They give no advice themselves.
-    let opaque: Servers = evidence.opaque.keys().copied().filter(|id| verdict.doubtful.contains(id)).collect();
+    let opaque: Servers = evidence
+        .opaque
+        .keys()
+        .copied()
+        .filter(|id| verdict.doubtful.contains(id))
+        .collect();
     if !opaque.is_empty() && !absent.is_empty() {
         return Some(Advice::Waiting(format!(
             "{} went back to ZooKeeper and reached an epoch that this server does not know, so the data there may be \
@@ -61,7 +90,11 @@ pub(super) fn advise(
         )));
     }
     let present = evidence.present();
-    let voting = present.iter().copied().filter(|id| verdict.part(*id) != Abstainer).collect();
+    let voting = present
+        .iter()
+        .copied()
+        .filter(|id| verdict.part(*id) != Abstainer)
+        .collect();
     if !is_idle && ((evidence.is_quorum)(&voting) || !(evidence.is_quorum)(&present)) {
         return None;
     }
@@ -95,9 +128,14 @@ pub(super) fn advise(
     let (best, status) = readable.max_by_key(|(_, status)| (!status.is_empty, rank(status)))?;
     let cause = match verdict.doubtful.len() {
         0 => "a server has run standalone".to_owned(),
-        _ => format!("the data of {} was lost or replaced", list(&verdict.doubtful)),
+        _ => format!(
+            "the data of {} was lost or replaced",
+            list(&verdict.doubtful)
+        ),
     };
-    let any_standalone = statuses.values().any(|a| statuses.values().any(|b| faces_standalone(a, b)));
+    let any_standalone = statuses
+        .values()
+        .any(|a| statuses.values().any(|b| faces_standalone(a, b)));
     ((!verdict.doubtful.is_empty() || any_standalone) && !absent.is_empty()).then(|| {
         Advice::Waiting(format!(
             "{cause}, and {} may hold more than the others. Start or repair what is missing. If it is lost for good, \

@@ -70,7 +70,9 @@ impl Auditor {
     }
 
     pub fn on_status(&mut self, peer: ServerId) {
-        self.current.iter_mut().for_each(|(_, reported)| _ = reported.insert(peer));
+        self.current
+            .iter_mut()
+            .for_each(|(_, reported)| _ = reported.insert(peer));
     }
 
     pub fn on_role(&mut self, is_serving: bool) {
@@ -86,7 +88,8 @@ impl Auditor {
     }
 
     pub fn next_deadline(&self) -> Option<Millis> {
-        self.not_before.filter(|_| self.current.is_none() && (self.is_suspicious || self.is_withheld))
+        self.not_before
+            .filter(|_| self.current.is_none() && (self.is_suspicious || self.is_withheld))
     }
 
     pub fn review(&mut self, now: Millis, tree: &Tree, panel: &Panel) -> Option<Outcome> {
@@ -108,11 +111,16 @@ impl Auditor {
         for (&id, status) in &panel.voters {
             match status {
                 Some(_) if is_overdue && !reported.contains(&id) && panel.leader != Some(id) => {}
-                Some(status) if status.is_degraded || (status.is_empty && status.position.zxid.counter() == 0) => {}
+                Some(status)
+                    if status.is_degraded
+                        || (status.is_empty && status.position.zxid.counter() == 0) => {}
                 // A voter that cannot join, as with wrong server lines, never reaches a comparable zxid.
-                Some(status) if is_late && !status.is_serving && agrees(&own, status).is_none() => {}
+                Some(status) if is_late && !status.is_serving && agrees(&own, status).is_none() => {
+                }
                 Some(status) if status.position.digest != 0 => {
-                    digests.reports.insert(id, reported.contains(&id).then_some(*status));
+                    digests
+                        .reports
+                        .insert(id, reported.contains(&id).then_some(*status));
                 }
                 _ => _ = digests.silent.insert(id),
             }
@@ -123,7 +131,8 @@ impl Auditor {
                 return None;
             }
             Audit::Outvoted if self.outvoted_in == Some(panel.epoch) && panel.has_snapshot => {
-                (!std::mem::replace(&mut self.is_beyond_repair, true)).then_some(Outcome::BeyondRepair)
+                (!std::mem::replace(&mut self.is_beyond_repair, true))
+                    .then_some(Outcome::BeyondRepair)
             }
             Audit::Outvoted => {
                 self.outvoted_in = Some(panel.epoch);

@@ -16,18 +16,31 @@ impl Admission {
         if !self.ledger.record.is_chosen {
             return;
         }
-        let Some(cause) = self.cause_of_lapse(cx, zab) else { return };
+        let Some(cause) = self.cause_of_lapse(cx, zab) else {
+            return;
+        };
 
         self.ledger.record.is_chosen = false;
-        let text = format!("the decision to keep this server's history has lapsed, because {cause}");
-        cx.signals.admission.actions.push(Action::Report(Finding::OtherHistory, text));
+        let text =
+            format!("the decision to keep this server's history has lapsed, because {cause}");
+        cx.signals
+            .admission
+            .actions
+            .push(Action::Report(Finding::OtherHistory, text));
     }
 
     fn cause_of_lapse(&self, cx: &Step, zab: &Zab) -> Option<String> {
-        let statuses = || self.peers.iter().filter_map(|(id, peer)| Some((*id, peer.status.as_ref()?)));
+        let statuses = || {
+            self.peers
+                .iter()
+                .filter_map(|(id, peer)| Some((*id, peer.status.as_ref()?)))
+        };
 
         // A decision that cannot take effect now must not depose that quorum at its next election.
-        let serving: Servers = statuses().filter(|(_, status)| status.is_serving).map(|(id, _)| id).collect();
+        let serving: Servers = statuses()
+            .filter(|(_, status)| status.is_serving)
+            .map(|(id, _)| id)
+            .collect();
         if zab.quorums().contains(&serving) {
             return Some("a quorum is serving".to_owned());
         }
@@ -37,6 +50,10 @@ impl Admission {
         let cutoff = cx.tree.last_write_time().max(Some(chosen_at));
         let (id, status) = statuses().find(|(_, status)| status.last_write_time > cutoff)?;
 
-        Some(format!("server {} has a write from after the decision, in {}", id.0, describe(status)))
+        Some(format!(
+            "server {} has a write from after the decision, in {}",
+            id.0,
+            describe(status)
+        ))
     }
 }

@@ -23,7 +23,8 @@ pub(super) fn plan(
     is_unverified: bool,
 ) -> Option<Plan> {
     let relation = relation(leader, own);
-    let outranks = (own.current_epoch, own.last_logged) > (leader.current_epoch, leader.last_logged);
+    let outranks =
+        (own.current_epoch, own.last_logged) > (leader.current_epoch, leader.last_logged);
     let has_lost = match (verdict.part(me), relation) {
         _ if leader.is_serving => may_join(own, leader).then_some(relation != Relation::Shared)?,
         _ if verdict.part(id) != Candidate => return None,
@@ -33,9 +34,15 @@ pub(super) fn plan(
     };
     let id_of = |status: &MemberStatus| status.confirmed().map(|identity| identity.id);
     let has_same_id = id_of(own).is_some() && id_of(own) == id_of(leader);
-    let has_other_nodes = !has_same_id && own.oldest_node.is_some_and(|node| Some(node) != leader.oldest_node);
+    let has_other_nodes = !has_same_id
+        && own
+            .oldest_node
+            .is_some_and(|node| Some(node) != leader.oldest_node);
     let is_replaced = verdict.doubtful.contains(&me) && own.last_logged > Zxid::ZERO;
-    let ran_standalone = own.terms.iter().any(|term| term.kind == TermKind::Standalone);
+    let ran_standalone = own
+        .terms
+        .iter()
+        .any(|term| term.kind == TermKind::Standalone);
     let (ours, theirs) = (own.position, leader.position);
     let is_comparable = ours.zxid == theirs.zxid && ours.digest != 0 && theirs.digest != 0;
     let may_differ = has_other_nodes || is_comparable || is_replaced || ran_standalone;
@@ -47,5 +54,8 @@ pub(super) fn plan(
         _ => is_unverified && own.last_logged > leader.last_logged,
     };
     let disowns = has_lost && !leader.is_serving && (own.is_degraded || outranks);
-    Some(Plan { needs_snapshot: has_lost || is_suspect, disowns })
+    Some(Plan {
+        needs_snapshot: has_lost || is_suspect,
+        disowns,
+    })
 }

@@ -19,13 +19,22 @@ impl Judged {
     pub fn new(quorums: &Quorums, evidence: &Evidence) -> Judged {
         Judged {
             quorums: quorums.clone(),
-            statuses: evidence.statuses.iter().map(|(id, &status)| (*id, status.clone())).collect(),
+            statuses: evidence
+                .statuses
+                .iter()
+                .map(|(id, &status)| (*id, status.clone()))
+                .collect(),
             opaque: evidence.opaque.clone(),
         }
     }
 
     pub fn matches(&self, quorums: &Quorums, evidence: &Evidence) -> bool {
-        let Evidence { voters: _, is_quorum: _, statuses, opaque } = evidence;
+        let Evidence {
+            voters: _,
+            is_quorum: _,
+            statuses,
+            opaque,
+        } = evidence;
         let judged = self.statuses.iter().map(|(id, status)| (id, status));
         let current = statuses.iter().map(|(id, status)| (id, *status));
 

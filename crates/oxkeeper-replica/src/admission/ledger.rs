@@ -5,7 +5,9 @@
 //! as soon as the members that understand it are a quorum.
 
 use super::verdict::Servers;
-use crate::admission_io::{Action, AdmissionEffects, AdmissionSetup, Record, Retention, Store, When};
+use crate::admission_io::{
+    Action, AdmissionEffects, AdmissionSetup, Record, Retention, Store, When,
+};
 use oxkeeper_proto::txn::write_time;
 use oxkeeper_tree::Tree;
 use oxkeeper_tree::content_proof::{is_pristine, oldest_node};
@@ -42,7 +44,11 @@ pub(super) struct Company<'a> {
 impl Company<'_> {
     /// Whether this server and the peers that pass `test` are a quorum.
     fn has_quorum(&self, test: impl Fn(ServerId, &MemberStatus) -> bool) -> bool {
-        let peers = self.statuses.iter().filter(|(id, status)| test(**id, status)).map(|(id, _)| *id);
+        let peers = self
+            .statuses
+            .iter()
+            .filter(|(id, status)| test(**id, status))
+            .map(|(id, _)| *id);
         (self.is_quorum)(&peers.chain([self.me]).collect())
     }
 }
@@ -68,12 +74,16 @@ pub(super) struct Ledger {
 }
 
 pub(super) fn position_of(tree: &Tree) -> Position {
-    Position { zxid: tree.last_processed(), digest: tree.digest() }
+    Position {
+        zxid: tree.last_processed(),
+        digest: tree.digest(),
+    }
 }
 
 /// The digests that the tree has recorded, oldest first.
 pub(super) fn checkpoints_of(tree: &Tree) -> impl Iterator<Item = Position> {
-    tree.digest_log().map(|(zxid, digest)| Position { zxid, digest })
+    tree.digest_log()
+        .map(|(zxid, digest)| Position { zxid, digest })
 }
 
 impl Ledger {
@@ -103,7 +113,10 @@ impl Ledger {
         let (record, applied) = (&self.record, tree.last_processed());
         let mut status = MemberStatus::new(record.directory, position_of(tree));
         let is_rolled_back = self.rolled_back_to.is_some() && last_logged.is_none();
-        status.identity = self.stored_identity.map(|id| Identity { confirmed: id.confirmed && !is_rolled_back, ..id });
+        status.identity = self.stored_identity.map(|id| Identity {
+            confirmed: id.confirmed && !is_rolled_back,
+            ..id
+        });
         (status.current_epoch, status.oldest_node) = (self.current_epoch, oldest_node(tree));
         (status.is_trusted, status.is_chosen, status.has_served) =
             (record.is_trusted, record.is_chosen, self.has_served);
@@ -114,13 +127,23 @@ impl Ledger {
             return status;
         };
         status.is_empty = last <= applied && is_pristine(tree);
-        status.last_change = if last > applied { last } else { tree.last_change().min(last) };
+        status.last_change = if last > applied {
+            last
+        } else {
+            tree.last_change().min(last)
+        };
         (status.last_logged, status.committed) = (last, self.committed.min(last));
         status.last_write_time = self.logged_write_time.or(tree.last_write_time());
-        status.node_count = tree.node_count().try_into().ok().filter(|_| !tree.is_outline());
+        status.node_count = tree
+            .node_count()
+            .try_into()
+            .ok()
+            .filter(|_| !tree.is_outline());
         status.terms.clone_from(&record.terms);
         status.checkpoints = checkpoints_of(tree).collect();
-        status.checkpoints.drain(..status.checkpoints.len().saturating_sub(CHECKPOINTS_MAX));
+        status
+            .checkpoints
+            .drain(..status.checkpoints.len().saturating_sub(CHECKPOINTS_MAX));
         status
     }
 
@@ -134,7 +157,11 @@ impl Ledger {
     pub fn store(&mut self, when: When, marker: Option<String>, effects: &mut AdmissionEffects) {
         if when != When::Soon || marker.is_some() || self.record != self.written {
             self.written = self.record.clone();
-            effects.actions.push(Action::Store(Box::new(Store { record: self.record.clone(), marker, when })));
+            effects.actions.push(Action::Store(Box::new(Store {
+                record: self.record.clone(),
+                marker,
+                when,
+            })));
         }
     }
 
@@ -149,7 +176,11 @@ impl Ledger {
     }
 
     fn own_offer(&mut self, own: &MemberStatus, epoch: Epoch, company: &Company) -> Offer {
-        if let Some(offer) = self.offer.as_ref().filter(|offer| offer.is_own && offer.epoch == epoch) {
+        if let Some(offer) = self
+            .offer
+            .as_ref()
+            .filter(|offer| offer.is_own && offer.epoch == epoch)
+        {
             return offer.clone();
         }
         let is_witness = |id, status: &MemberStatus| {
@@ -164,17 +195,41 @@ impl Ledger {
             None => TermKind::Restart,
         };
         let mut terms = self.record.terms.clone();
-        terms.push(Term { epoch, token: self.draw(), after: own.last_logged, kind });
+        terms.push(Term {
+            epoch,
+            token: self.draw(),
+            after: own.last_logged,
+            kind,
+        });
         terms.drain(..terms.len().saturating_sub(TERMS_MAX));
-        let (identity, retention) = (self.choose_identity(own.position, company), Retention::default());
+        let (identity, retention) = (
+            self.choose_identity(own.position, company),
+            Retention::default(),
+        );
         self.offer
-            .insert(Offer { epoch, is_own: true, identity, next: None, terms, retention, replaces: false })
+            .insert(Offer {
+                epoch,
+                is_own: true,
+                identity,
+                next: None,
+                terms,
+                retention,
+                replaces: false,
+            })
             .clone()
     }
 
     /// Records a leader's LEADERINFO. With `replaces`, its snapshot replaces a history that it does not continue.
-    pub fn on_offer(&mut self, epoch: Epoch, leader: Option<&MemberStatus>, own: &MemberStatus, replaces: bool) {
-        let terms = leader.map(|leader| leader.terms.clone()).unwrap_or_default();
+    pub fn on_offer(
+        &mut self,
+        epoch: Epoch,
+        leader: Option<&MemberStatus>,
+        own: &MemberStatus,
+        replaces: bool,
+    ) {
+        let terms = leader
+            .map(|leader| leader.terms.clone())
+            .unwrap_or_default();
         let tail = match () {
             () if own.is_empty && !own.is_degraded => Tail::Expendable,
             () if replaces || own.is_degraded => Tail::Conflicting(Zxid::NONE),
@@ -183,32 +238,56 @@ impl Ledger {
         let retention = Retention {
             tail,
             unverified_after: self.record.unverified_after.filter(|_| !own.is_empty),
-            is_prefix: leader.is_some_and(|leader| super::lineage::shared_until(own, leader) == Some(own.last_logged)),
+            is_prefix: leader.is_some_and(|leader| {
+                super::lineage::shared_until(own, leader) == Some(own.last_logged)
+            }),
             leader_has_terms: !terms.is_empty(),
             has_same_leader: epoch == self.current_epoch,
         };
         // The leader will take over a confirmed identity if it has none.
-        let keeps_own = |offered: &Identity| !offered.confirmed && own.confirmed().is_some() && !replaces;
-        let identity = leader.and_then(|leader| leader.identity).filter(|offered| !keeps_own(offered));
+        let keeps_own =
+            |offered: &Identity| !offered.confirmed && own.confirmed().is_some() && !replaces;
+        let identity = leader
+            .and_then(|leader| leader.identity)
+            .filter(|offered| !keeps_own(offered));
         let next = leader.and_then(|leader| leader.next);
-        self.offer = Some(Offer { epoch, is_own: false, identity, next, terms, retention, replaces });
+        self.offer = Some(Offer {
+            epoch,
+            is_own: false,
+            identity,
+            next,
+            terms,
+            retention,
+            replaces,
+        });
     }
 
     /// Whether the leader is known to hold this server's history, even if its tree is empty.
     pub fn leader_has_terms(&self) -> bool {
-        self.offer.as_ref().is_some_and(|offer| !offer.terms.is_empty())
+        self.offer
+            .as_ref()
+            .is_some_and(|offer| !offer.terms.is_empty())
     }
 
     /// The leader's history replaces everything after `last`.
     pub fn on_replacement(&mut self, last: Zxid, effects: &mut AdmissionEffects) {
-        let (retention, replaces) =
-            self.offer.as_ref().map(|offer| (offer.retention, offer.replaces)).unwrap_or_default();
-        (self.committed, self.record.committed) = (self.committed.min(last), self.record.committed.min(last));
+        let (retention, replaces) = self
+            .offer
+            .as_ref()
+            .map(|offer| (offer.retention, offer.replaces))
+            .unwrap_or_default();
+        (self.committed, self.record.committed) =
+            (self.committed.min(last), self.record.committed.min(last));
         self.logged_write_time = None;
         if replaces {
             // After a crash, the leader's data must not look like the history that it has replaced.
-            (self.record.identity, self.record.terms, self.record.is_chosen) = Default::default();
-            (self.committed, self.record.committed, self.stored_identity) = (Zxid::ZERO, Zxid::ZERO, None);
+            (
+                self.record.identity,
+                self.record.terms,
+                self.record.is_chosen,
+            ) = Default::default();
+            (self.committed, self.record.committed, self.stored_identity) =
+                (Zxid::ZERO, Zxid::ZERO, None);
         }
         if let Some(own) = &mut self.rolled_back_to {
             (*own, self.record.identity) = (last.min(*own), None);
@@ -233,26 +312,46 @@ impl Ledger {
     }
 
     pub fn on_serving(&mut self) {
-        let Record { identity, unverified_after, is_trusted, is_chosen, .. } = &mut self.record;
-        *identity = self.offer.as_ref().and_then(|offer| offer.next).or(*identity);
+        let Record {
+            identity,
+            unverified_after,
+            is_trusted,
+            is_chosen,
+            ..
+        } = &mut self.record;
+        *identity = self
+            .offer
+            .as_ref()
+            .and_then(|offer| offer.next)
+            .or(*identity);
         (self.has_served, *unverified_after, *is_trusted, *is_chosen) = (true, None, true, false);
     }
 
     /// For a leader. Any identity that a quorum has stored is known to it or to one of its peers, so it prefers theirs.
     fn choose_identity(&mut self, origin: Position, company: &Company) -> Option<Identity> {
         let own = self.record.identity;
-        let followers =
-            company.statuses.iter().filter(|(id, status)| company.learners.contains(id) || status.is_serving);
-        let confirmed =
-            own.into_iter().chain(followers.filter_map(|(_, status)| status.identity)).find(|id| id.confirmed);
+        let followers = company
+            .statuses
+            .iter()
+            .filter(|(id, status)| company.learners.contains(id) || status.is_serving);
+        let confirmed = own
+            .into_iter()
+            .chain(followers.filter_map(|(_, status)| status.identity))
+            .find(|id| id.confirmed);
         let proposed = company.statuses.values().find_map(|status| status.identity);
-        confirmed.or(own).or(proposed.map(|identity| Identity { confirmed: false, ..identity })).or_else(|| {
-            company.has_quorum(|_, _| true).then(|| Identity {
-                id: HistoryId::new(self.draw()),
-                origin,
+        confirmed
+            .or(own)
+            .or(proposed.map(|identity| Identity {
                 confirmed: false,
+                ..identity
+            }))
+            .or_else(|| {
+                company.has_quorum(|_, _| true).then(|| Identity {
+                    id: HistoryId::new(self.draw()),
+                    origin,
+                    confirmed: false,
+                })
             })
-        })
     }
 
     /// While serving under `leader`: takes the next step towards a confirmed identity, and returns the peers to ask.
@@ -263,25 +362,48 @@ impl Ledger {
         company: &Company,
         effects: &mut AdmissionEffects,
     ) -> Vec<ServerId> {
-        if self.record.identity.is_some_and(|identity| identity.confirmed) {
+        if self
+            .record
+            .identity
+            .is_some_and(|identity| identity.confirmed)
+        {
             return Vec::new();
         }
         if leader != company.me {
             let status = company.statuses.get(&leader);
             // A status from before the election may hold a proposal that has since been replaced.
-            let current = status.filter(|status| status.is_serving && status.current_epoch == self.current_epoch);
-            self.record.identity = current.and_then(|status| status.identity).or(self.record.identity);
-            return status.and(self.record.identity).filter(|own| !own.confirmed).map(|_| leader).into_iter().collect();
+            let current = status
+                .filter(|status| status.is_serving && status.current_epoch == self.current_epoch);
+            self.record.identity = current
+                .and_then(|status| status.identity)
+                .or(self.record.identity);
+            return status
+                .and(self.record.identity)
+                .filter(|own| !own.confirmed)
+                .map(|_| leader)
+                .into_iter()
+                .collect();
         }
         self.record.identity = self.choose_identity(position_of(tree), company);
-        let Some(proposal) = self.record.identity else { return Vec::new() };
+        let Some(proposal) = self.record.identity else {
+            return Vec::new();
+        };
         let holds_it = |_, status: &MemberStatus| {
-            status.current_epoch == self.current_epoch && status.identity.is_some_and(|theirs| theirs.id == proposal.id)
+            status.current_epoch == self.current_epoch
+                && status
+                    .identity
+                    .is_some_and(|theirs| theirs.id == proposal.id)
         };
         if self.stored_identity == Some(proposal) && company.has_quorum(holds_it) {
-            let text = format!("a quorum has stored the identity of this ensemble's history: {}", proposal.id);
+            let text = format!(
+                "a quorum has stored the identity of this ensemble's history: {}",
+                proposal.id
+            );
             effects.actions.push(Action::Info(text));
-            self.record.identity = Some(Identity { confirmed: true, ..proposal });
+            self.record.identity = Some(Identity {
+                confirmed: true,
+                ..proposal
+            });
         }
         company.statuses.keys().copied().collect()
     }

@@ -46,25 +46,43 @@ impl<'a> Branch<'a> {
     fn of(member: &'a MemberStatus, other: &MemberStatus) -> Option<Branch<'a>> {
         let (own, theirs) = last_common(&member.terms, &other.terms)?;
         let (terms, others) = (&member.terms[own + 1..], &other.terms[theirs + 1..]);
-        let end = |terms: &[Term], last: Zxid| terms.first().map_or(last, |term| term.after.min(last));
+        let end =
+            |terms: &[Term], last: Zxid| terms.first().map_or(last, |term| term.after.min(last));
         let shared = end(terms, member.last_logged).min(end(others, other.last_logged));
 
         let is_standalone = |term: &Term| term.kind == TermKind::Standalone;
         let is_superseded = |term: &Term| terms.last().is_some_and(|own| own.epoch > term.epoch);
-        let faces_standalone =
-            others.iter().any(is_standalone) && others.iter().all(|term| is_standalone(term) || is_superseded(term));
+        let faces_standalone = others.iter().any(is_standalone)
+            && others
+                .iter()
+                .all(|term| is_standalone(term) || is_superseded(term));
 
-        Some(Branch { member, terms, shared, has_parted: !terms.is_empty() || !others.is_empty(), faces_standalone })
+        Some(Branch {
+            member,
+            terms,
+            shared,
+            has_parted: !terms.is_empty() || !others.is_empty(),
+            faces_standalone,
+        })
     }
 
     /// The kinds of its own terms that hold a transaction. Only an established leader or a standalone server writes one.
     fn writers(&self) -> impl Iterator<Item = TermKind> {
-        let ends = self.terms.iter().skip(1).map(|term| term.after).chain([self.member.last_logged]);
+        let ends = self
+            .terms
+            .iter()
+            .skip(1)
+            .map(|term| term.after)
+            .chain([self.member.last_logged]);
         // A learner logs a leader's transactions before it stores that leader's term.
         let has_writes = |(term, end): &(&Term, Zxid)| {
             *end > term.after && (term.kind == TermKind::Standalone || end.epoch() == term.epoch)
         };
-        self.terms.iter().zip(ends).filter(has_writes).map(|(term, _)| term.kind)
+        self.terms
+            .iter()
+            .zip(ends)
+            .filter(has_writes)
+            .map(|(term, _)| term.kind)
     }
 
     fn is_committed(&self) -> bool {
@@ -73,7 +91,9 @@ impl<'a> Branch<'a> {
 
     fn surplus(&self) -> Surplus {
         match (self.is_committed(), self.writers().next().is_some()) {
-            (false, false) if self.faces_standalone && self.member.last_logged > self.shared => Surplus::LiveSessions,
+            (false, false) if self.faces_standalone && self.member.last_logged > self.shared => {
+                Surplus::LiveSessions
+            }
             (false, false) => Surplus::None,
             _ if self.member.last_change > self.shared => Surplus::Changes,
             (true, _) => Surplus::LiveSessions,
@@ -84,39 +104,62 @@ impl<'a> Branch<'a> {
 
 /// A member's place in Zab's order. Files that were rolled back or copied prove no epoch beyond their last transaction.
 pub(super) fn rank(member: &MemberStatus) -> (Epoch, Zxid, bool) {
-    let epoch =
-        if member.is_degraded || member.is_doubtful { member.last_logged.epoch() } else { member.current_epoch };
+    let epoch = if member.is_degraded || member.is_doubtful {
+        member.last_logged.epoch()
+    } else {
+        member.current_epoch
+    };
     (epoch, member.last_logged, !member.is_degraded)
 }
 
 /// Whether the member's last run was as a standalone server.
 pub(super) fn ends_standalone(member: &MemberStatus) -> bool {
-    member.terms.last().is_some_and(|term| term.kind == TermKind::Standalone)
+    member
+        .terms
+        .last()
+        .is_some_and(|term| term.kind == TermKind::Standalone)
 }
 
 /// Whether `other` has run standalone, and nothing since shows that the tail of `member` was abandoned.
 ///
 /// Only an election shows that, and only until `member` enters a later epoch, whose leader commits the tail.
 pub(super) fn faces_standalone(member: &MemberStatus, other: &MemberStatus) -> bool {
-    ends_standalone(other) || Branch::of(member, other).is_some_and(|branch| branch.faces_standalone)
+    ends_standalone(other)
+        || Branch::of(member, other).is_some_and(|branch| branch.faces_standalone)
 }
 
 /// How `a` relates to `b`. Swapping them swaps [`Relation::Ahead`] and [`Relation::Behind`].
 pub(super) fn relation(a: &MemberStatus, b: &MemberStatus) -> Relation {
     if a.is_degraded || b.is_degraded {
-        return if is_other_cluster(a, b) { Relation::Forked } else { Relation::Shared };
+        return if is_other_cluster(a, b) {
+            Relation::Forked
+        } else {
+            Relation::Shared
+        };
     }
     // Two transactions under one zxid.
-    if a.oldest_node.zip(b.oldest_node).is_some_and(|(a, b)| a.0 == b.0 && a.1 != b.1) {
+    if a.oldest_node
+        .zip(b.oldest_node)
+        .is_some_and(|(a, b)| a.0 == b.0 && a.1 != b.1)
+    {
         return Relation::Forked;
     }
-    let Some((of_a, of_b)) = Branch::of(a, b).zip(Branch::of(b, a)) else { return without_common_term(a, b) };
+    let Some((of_a, of_b)) = Branch::of(a, b).zip(Branch::of(b, a)) else {
+        return without_common_term(a, b);
+    };
     let (of_a, of_b) = (of_a.surplus(), of_b.surplus());
     let order = (of_a, rank(a)).cmp(&(of_b, rank(b)));
     match of_a.min(of_b) {
         Surplus::Changes => Relation::Forked,
         Surplus::None if order == rank(a).cmp(&rank(b)) => Relation::Shared,
-        _ => decided_by(order.then(a.terms.last().map(|term| term.token).cmp(&b.terms.last().map(|term| term.token)))),
+        _ => decided_by(
+            order.then(
+                a.terms
+                    .last()
+                    .map(|term| term.token)
+                    .cmp(&b.terms.last().map(|term| term.token)),
+            ),
+        ),
     }
 }
 
@@ -140,24 +183,39 @@ fn without_common_term(a: &MemberStatus, b: &MemberStatus) -> Relation {
         return Relation::Forked;
     }
     if a.is_empty != b.is_empty && !has_same_id {
-        return if either(may_have_dropped) { Relation::Shared } else { decided_by(b.is_empty.cmp(&a.is_empty)) };
+        return if either(may_have_dropped) {
+            Relation::Shared
+        } else {
+            decided_by(b.is_empty.cmp(&a.is_empty))
+        };
     }
     let (Some(of_a), Some(of_b)) = (a.confirmed(), b.confirmed()) else {
         let is_stranger = |ahead: &MemberStatus, known: &MemberStatus| {
             // An empty learner logs its leader's history before it applies it.
-            let is_catching_up = ahead.oldest_node.is_none() && ahead.position.zxid < ahead.last_logged;
+            let is_catching_up =
+                ahead.oldest_node.is_none() && ahead.position.zxid < ahead.last_logged;
             let has_other_nodes = ahead.oldest_node != known.oldest_node && !is_catching_up;
             known.confirmed().is_some() && rank(ahead) >= rank(known) && has_other_nodes
         };
-        return if either(is_stranger) { Relation::Forked } else { Relation::Shared };
+        return if either(is_stranger) {
+            Relation::Forked
+        } else {
+            Relation::Shared
+        };
     };
     // Two copies of one tree get different identities if each is started by itself.
-    let is_same = |digest: u64, member: &MemberStatus| digest != 0 && digest == member.position.digest;
+    let is_same =
+        |digest: u64, member: &MemberStatus| digest != 0 && digest == member.position.digest;
     match () {
         () if has_same_id => Relation::Shared,
-        () if a.is_empty || is_same(a.position.digest, b) => decided_by((rank(a), of_a.id).cmp(&(rank(b), of_b.id))),
+        () if a.is_empty || is_same(a.position.digest, b) => {
+            decided_by((rank(a), of_a.id).cmp(&(rank(b), of_b.id)))
+        }
         () if of_a.id.generation.max(of_b.id.generation) > 0 => Relation::Forked,
-        () => match (is_same(of_a.origin.digest, b), is_same(of_b.origin.digest, a)) {
+        () => match (
+            is_same(of_a.origin.digest, b),
+            is_same(of_b.origin.digest, a),
+        ) {
             (false, false) => Relation::Forked,
             (extends_b, extends_a) => decided_by(extends_b.cmp(&extends_a)),
         },
@@ -167,24 +225,32 @@ fn without_common_term(a: &MemberStatus, b: &MemberStatus) -> Relation {
 /// Whether `empty` may continue the history of `other` without its nodes, which were never committed. ZooKeeper leaves no
 /// terms that would show it. An ensemble that Oxkeeper has started on empty volumes has its origin in epoch 0.
 fn may_have_dropped(empty: &MemberStatus, other: &MemberStatus) -> bool {
-    let began_in_zookeeper = empty.identity.is_none_or(|identity| identity.origin.zxid.epoch() > Epoch(0));
+    let began_in_zookeeper = empty
+        .identity
+        .is_none_or(|identity| identity.origin.zxid.epoch() > Epoch(0));
     // A later leader writes only after it has committed the history that it found.
-    let is_committed =
-        |(created, _): (Zxid, i64)| created <= other.committed || created.epoch() < other.last_logged.epoch();
+    let is_committed = |(created, _): (Zxid, i64)| {
+        created <= other.committed || created.epoch() < other.last_logged.epoch()
+    };
     let is_tail = other.identity.is_none() && !other.oldest_node.is_some_and(is_committed);
     empty.is_empty && began_in_zookeeper && is_tail && empty.current_epoch > other.current_epoch
 }
 
 pub(super) fn is_other_cluster(a: &MemberStatus, b: &MemberStatus) -> bool {
-    let differs = a.confirmed().zip(b.confirmed()).is_some_and(|(a, b)| a.id.cluster != b.id.cluster);
+    let differs = a
+        .confirmed()
+        .zip(b.confirmed())
+        .is_some_and(|(a, b)| a.id.cluster != b.id.cluster);
     differs && !a.is_empty && !b.is_empty
 }
 
 fn is_restore_of(restored: &MemberStatus, other: &MemberStatus) -> bool {
-    restored.confirmed().is_some_and(|new| match other.confirmed() {
-        Some(old) => new.id.descends_from(old.id),
-        None => new.id.generation > 0 && other.last_logged < new.origin.zxid,
-    })
+    restored
+        .confirmed()
+        .is_some_and(|new| match other.confirmed() {
+            Some(old) => new.id.descends_from(old.id),
+            None => new.id.generation > 0 && other.last_logged < new.origin.zxid,
+        })
 }
 
 /// Whether `follower` loses nothing that is known to be committed if `leader` leads.
@@ -199,10 +265,13 @@ pub(super) fn leads(leader: &MemberStatus, follower: &MemberStatus) -> bool {
 pub(super) fn may_join(member: &MemberStatus, serving: &MemberStatus) -> bool {
     match (Branch::of(member, serving), relation(serving, member)) {
         (Some(branch), _) => {
-            let is_standalone = !branch.is_committed() && branch.writers().all(|kind| kind == TermKind::Standalone);
+            let is_standalone =
+                !branch.is_committed() && branch.writers().all(|kind| kind == TermKind::Standalone);
             branch.surplus() < Surplus::Changes || is_standalone
         }
-        (None, Relation::Shared) => member.is_degraded || member.current_epoch <= serving.current_epoch,
+        (None, Relation::Shared) => {
+            member.is_degraded || member.current_epoch <= serving.current_epoch
+        }
         (None, relation) => relation == Relation::Ahead || is_restore_of(serving, member),
     }
 }
@@ -210,7 +279,13 @@ pub(super) fn may_join(member: &MemberStatus, serving: &MemberStatus) -> bool {
 /// The last transaction of `member` that `holder` provably has too.
 pub(super) fn shared_until(member: &MemberStatus, holder: &MemberStatus) -> Option<Zxid> {
     // The terms of a learner that was interrupted do not describe the end of its log.
-    let is_described =
-        |status: &MemberStatus| status.terms.last().is_some_and(|t| t.epoch >= status.last_logged.epoch());
-    Branch::of(member, holder).filter(|_| is_described(member) && is_described(holder)).map(|branch| branch.shared)
+    let is_described = |status: &MemberStatus| {
+        status
+            .terms
+            .last()
+            .is_some_and(|t| t.epoch >= status.last_logged.epoch())
+    };
+    Branch::of(member, holder)
+        .filter(|_| is_described(member) && is_described(holder))
+        .map(|branch| branch.shared)
 }

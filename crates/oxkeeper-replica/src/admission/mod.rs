@@ -141,11 +141,16 @@ impl Admission {
 
     fn status(&self, cx: &Step, zab: &Zab) -> MemberStatus {
         let is_degraded = zab.is_degraded() || self.repair == Some(true);
-        let mut status = self.ledger.status(cx.tree, (!is_degraded).then(|| zab.last_logged()));
+        let mut status = self
+            .ledger
+            .status(cx.tree, (!is_degraded).then(|| zab.last_logged()));
         if self.is_serving && !is_degraded {
             status.committed = cx.tree.last_processed();
         }
-        (status.is_serving, status.is_doubtful) = (self.is_serving, self.condition.is_doubtful && !self.is_serving);
+        (status.is_serving, status.is_doubtful) = (
+            self.is_serving,
+            self.condition.is_doubtful && !self.is_serving,
+        );
         status.can_abstain = self.can_abstain;
         status
     }
@@ -169,7 +174,9 @@ impl Admission {
     fn on_handshake_sent(&mut self, cx: &mut Step, zab: &Zab, link: LinkId, packet: &Packet) {
         let mut own = self.status(cx, zab);
         if let Packet::LeaderInfo { epoch, .. } = packet {
-            self.with_company(zab, &own.clone(), |ledger, company| ledger.announce(&mut own, *epoch, company));
+            self.with_company(zab, &own.clone(), |ledger, company| {
+                ledger.announce(&mut own, *epoch, company)
+            });
         }
         cx.signals.admission.handshakes.push((link, own));
     }
@@ -178,11 +185,16 @@ impl Admission {
         match *request {
             Persist::CurrentEpoch(epoch) => {
                 let (own, effects) = (self.status(cx, zab), &mut cx.signals.admission);
-                self.with_company(zab, &own, |ledger, company| ledger.on_current_epoch(&own, epoch, company, effects));
+                self.with_company(zab, &own, |ledger, company| {
+                    ledger.on_current_epoch(&own, epoch, company, effects)
+                });
             }
-            Persist::TruncateLog { zxid } => self.ledger.on_replacement(zxid, &mut cx.signals.admission),
+            Persist::TruncateLog { zxid } => {
+                self.ledger.on_replacement(zxid, &mut cx.signals.admission)
+            }
             Persist::InstallSnapshot { zxid } => {
-                (self.has_diverged, self.snapshot_epoch) = (self.repair.is_some(), self.offered_epoch);
+                (self.has_diverged, self.snapshot_epoch) =
+                    (self.repair.is_some(), self.offered_epoch);
                 self.may_resume = false;
                 self.ledger.on_replacement(zxid, &mut cx.signals.admission);
             }
@@ -195,9 +207,8 @@ impl Admission {
             RoleChange::Looking => (None, false),
             RoleChange::Preparing { .. } => (Some(self.me), false),
             RoleChange::Leading { .. } => (Some(self.me), true),
-            RoleChange::Following { leader, serving } | RoleChange::Observing { leader, serving } => {
-                (Some(leader), serving)
-            }
+            RoleChange::Following { leader, serving }
+            | RoleChange::Observing { leader, serving } => (Some(leader), serving),
         };
         self.auditor.on_role(self.is_serving);
         (self.poll, self.is_due) = (None, true);
@@ -209,7 +220,9 @@ impl Admission {
             return;
         }
         let actions = &mut cx.signals.admission.actions;
-        if (std::mem::take(&mut self.may_have_lost) || self.verdict.may_lose) && self.leader == Some(self.me) {
+        if (std::mem::take(&mut self.may_have_lost) || self.verdict.may_lose)
+            && self.leader == Some(self.me)
+        {
             let text = format!(
                 "this server leads with the data up to zxid {}. Later writes may have been lost with the data of other \
                  servers, or were given up by the operator",
@@ -219,10 +232,19 @@ impl Admission {
         }
         // Those that wait for a quorum may now join this one, or must raise the alert.
         let is_waiting = self.verdict != Verdict::default();
-        let reporting = self.peers.iter().filter(|(_, peer)| is_waiting && peer.status.is_some());
-        actions.extend(reporting.map(|(to, _)| Action::SendStatus { to: *to, wants_response: false }));
+        let reporting = self
+            .peers
+            .iter()
+            .filter(|(_, peer)| is_waiting && peer.status.is_some());
+        actions.extend(reporting.map(|(to, _)| Action::SendStatus {
+            to: *to,
+            wants_response: false,
+        }));
         self.ledger.on_serving();
-        self.ledger.record.directories.retain(|peer, _| zab.quorums().is_voter(*peer));
+        self.ledger
+            .record
+            .directories
+            .retain(|peer, _| zab.quorums().is_voter(*peer));
     }
 
     pub fn on_digest_mismatch(&mut self) {
@@ -267,7 +289,8 @@ impl Admission {
     fn review(&mut self, cx: &mut Step, zab: &Zab) {
         let now = cx.now.monotonic;
         self.is_due = false;
-        self.peers.retain(|_, peer| peer.expires.is_none_or(|at| now < at));
+        self.peers
+            .retain(|_, peer| peer.expires.is_none_or(|at| now < at));
         self.ledger.rolled_back_to.take_if(|_| !zab.is_degraded());
         self.review_decision(cx, zab);
         let mut own = self.status(cx, zab);
@@ -275,32 +298,55 @@ impl Admission {
         let mut polled = Servers::new();
         if let Some(leader) = self.leader.filter(|_| self.is_serving) {
             let (tree, effects) = (cx.tree, &mut cx.signals.admission);
-            polled.extend(
-                self.with_company(zab, &own, |ledger, peers| ledger.advance_identity(tree, leader, peers, effects)),
-            );
+            polled.extend(self.with_company(zab, &own, |ledger, peers| {
+                ledger.advance_identity(tree, leader, peers, effects)
+            }));
         }
         self.review_digests(cx, zab, &own);
         if self.auditor.is_running()
             || (!self.is_serving && (self.verdict != Verdict::default() || self.advice.is_some()))
         {
-            polled.extend(self.peers.iter().filter(|(_, peer)| peer.status.is_some()).map(|(id, _)| *id));
+            polled.extend(
+                self.peers
+                    .iter()
+                    .filter(|(_, peer)| peer.status.is_some())
+                    .map(|(id, _)| *id),
+            );
         }
         let effects = &mut cx.signals.admission;
         let is_polling = !polled.is_empty() || self.auditor.is_running() || self.repair.is_some();
         self.poll = self.poll.filter(|_| is_polling);
         if is_polling && self.poll.is_none_or(|(at, _)| at <= now) {
-            let pause = self.poll.map_or(POLL_MIN, |(_, pause)| Millis(2 * pause.0).min(POLL_MAX));
+            let pause = self
+                .poll
+                .map_or(POLL_MIN, |(_, pause)| Millis(2 * pause.0).min(POLL_MAX));
             self.poll = Some((now + pause, pause));
-            effects.actions.extend(polled.into_iter().map(|to| Action::SendStatus { to, wants_response: true }));
+            effects
+                .actions
+                .extend(polled.into_iter().map(|to| Action::SendStatus {
+                    to,
+                    wants_response: true,
+                }));
             // Zab declines while the disk is finishing an earlier repair.
-            self.for_zab.extend(self.repair.map(|abstain| Event::RequestSnapshot { abstain }));
+            self.for_zab.extend(
+                self.repair
+                    .map(|abstain| Event::RequestSnapshot { abstain }),
+            );
         }
         self.ledger.store(When::Soon, None, effects);
-        (condition.is_withheld, own.is_doubtful) = (self.auditor.is_withheld, condition.is_doubtful);
+        (condition.is_withheld, own.is_doubtful) =
+            (self.auditor.is_withheld, condition.is_doubtful);
         effects.status = Some(own);
-        let times =
-            [self.poll.map(|(at, _)| at), self.advice.as_ref().and_then(|(_, at)| *at), self.auditor.next_deadline()];
-        self.deadline = times.into_iter().chain(self.peers.values().map(|peer| peer.expires)).flatten().min();
+        let times = [
+            self.poll.map(|(at, _)| at),
+            self.advice.as_ref().and_then(|(_, at)| *at),
+            self.auditor.next_deadline(),
+        ];
+        self.deadline = times
+            .into_iter()
+            .chain(self.peers.values().map(|peer| peer.expires))
+            .flatten()
+            .min();
         if self.condition != condition {
             self.condition = condition.clone();
             effects.actions.push(Action::Publish(condition));
@@ -309,27 +355,47 @@ impl Admission {
 
     fn review_verdict(&mut self, cx: &mut Step, zab: &Zab, own: &MemberStatus) -> Condition {
         let quorums = zab.quorums();
-        let voters: Servers = quorums.voters().into_iter().filter(|voter| quorums.counts(*voter)).collect();
+        let voters: Servers = quorums
+            .voters()
+            .into_iter()
+            .filter(|voter| quorums.counts(*voter))
+            .collect();
         let peers = || self.peers.iter().filter(|(id, _)| voters.contains(id));
         let statuses = peers().filter_map(|(id, peer)| Some((*id, peer.status.as_ref()?)));
         let opaque = peers().filter(|(_, peer)| peer.status.is_none());
         let evidence = Evidence {
             voters: &voters,
             is_quorum: &|servers| quorums.contains(servers),
-            statuses: statuses.chain(voters.contains(&self.me).then_some((self.me, own))).collect(),
-            opaque: opaque.map(|(id, peer)| (*id, peer.epoch.unwrap_or_default())).collect(),
+            statuses: statuses
+                .chain(voters.contains(&self.me).then_some((self.me, own)))
+                .collect(),
+            opaque: opaque
+                .map(|(id, peer)| (*id, peer.epoch.unwrap_or_default()))
+                .collect(),
         };
 
-        let verdict = if self.judged.as_ref().is_some_and(|judged| judged.matches(quorums, &evidence)) {
+        let verdict = if self
+            .judged
+            .as_ref()
+            .is_some_and(|judged| judged.matches(quorums, &evidence))
+        {
             self.verdict.clone()
         } else {
             self.judged = Some(Judged::new(quorums, &evidence));
             verdict::judge(&evidence)
         };
 
-        let advice =
-            if self.is_serving { None } else { advice::advise(self.me, own, &evidence, &verdict, &self.config_file) };
-        let pending = || Advice::Waiting(pending_decision(self.ledger.record.chosen_at, &self.config_file));
+        let advice = if self.is_serving {
+            None
+        } else {
+            advice::advise(self.me, own, &evidence, &verdict, &self.config_file)
+        };
+        let pending = || {
+            Advice::Waiting(pending_decision(
+                self.ledger.record.chosen_at,
+                &self.config_file,
+            ))
+        };
         let advice = advice.or_else(|| (own.is_chosen && self.leader.is_none()).then(pending));
 
         let actions = &mut cx.signals.admission.actions;
@@ -337,26 +403,52 @@ impl Admission {
             self.for_zab.push(Event::Participate(verdict.part(self.me)));
             self.poll = None;
         }
-        if verdict.resumes == Some(self.me) && self.leader.is_none() && std::mem::take(&mut self.may_resume) {
+        if verdict.resumes == Some(self.me)
+            && self.leader.is_none()
+            && std::mem::take(&mut self.may_resume)
+        {
             actions.extend(self.ledger.rolled_back_to.map(Action::Resume));
         }
-        let mut condition = if self.is_serving { Condition::default() } else { self.condition.clone() };
-        condition.is_doubtful |= !self.is_serving && !own.is_degraded && verdict.doubtful.contains(&self.me);
+        let mut condition = if self.is_serving {
+            Condition::default()
+        } else {
+            self.condition.clone()
+        };
+        condition.is_doubtful |=
+            !self.is_serving && !own.is_degraded && verdict.doubtful.contains(&self.me);
         condition.is_excluded |= matches!(advice, Some(Advice::OtherHistory(_)));
-        condition.opaque = self.peers.iter().filter(|(_, peer)| peer.status.is_none()).map(|(id, _)| *id).collect();
+        condition.opaque = self
+            .peers
+            .iter()
+            .filter(|(_, peer)| peer.status.is_none())
+            .map(|(id, _)| *id)
+            .collect();
         condition.present = self.peers.keys().copied().collect();
         self.verdict = verdict;
 
         let now = cx.now.monotonic;
         // The other side's zxid keeps changing while it serves.
         let kind = |advice: &Advice| {
-            (std::mem::discriminant(advice), matches!(advice, Advice::Waiting(_)).then(|| advice.clone()))
+            (
+                std::mem::discriminant(advice),
+                matches!(advice, Advice::Waiting(_)).then(|| advice.clone()),
+            )
         };
-        let is_same = self.advice.as_ref().map(|(advice, _)| kind(advice)) == advice.as_ref().map(kind);
-        let mut due = if is_same { self.advice.as_ref().and_then(|(_, at)| *at) } else { Some(now + ADVICE_DELAY) };
-        let text = advice.clone().map(|(Advice::OtherHistory(text) | Advice::Waiting(text))| text);
+        let is_same =
+            self.advice.as_ref().map(|(advice, _)| kind(advice)) == advice.as_ref().map(kind);
+        let mut due = if is_same {
+            self.advice.as_ref().and_then(|(_, at)| *at)
+        } else {
+            Some(now + ADVICE_DELAY)
+        };
+        let text = advice
+            .clone()
+            .map(|(Advice::OtherHistory(text) | Advice::Waiting(text))| text);
         if due.take_if(|at| *at <= now).is_some() {
-            actions.extend(text.clone().map(|text| Action::Report(Finding::OtherHistory, text)));
+            actions.extend(
+                text.clone()
+                    .map(|text| Action::Report(Finding::OtherHistory, text)),
+            );
         }
         condition.advice = text.filter(|_| due.is_none());
         self.advice = advice.map(|advice| (advice, due));
@@ -369,7 +461,8 @@ impl Admission {
         }
         // Whatever their trees hold, members that serve under one leader must agree.
         let is_comparable = |status: &MemberStatus| {
-            let has_same_term = status.is_serving && own.is_serving && status.current_epoch == own.current_epoch;
+            let has_same_term =
+                status.is_serving && own.is_serving && status.current_epoch == own.current_epoch;
             (has_same_term && !lineage::is_other_cluster(own, status))
                 || lineage::relation(own, status) == Relation::Shared
         };
@@ -380,7 +473,9 @@ impl Admission {
         });
         let panel = Panel {
             me: self.me,
-            voters: voters.map(|(id, peer)| (*id, peer.status.as_ref())).collect(),
+            voters: voters
+                .map(|(id, peer)| (*id, peer.status.as_ref()))
+                .collect(),
             is_quorum: &|servers| zab.quorums().contains(servers),
             leader: self.leader.filter(|leader| *leader != self.me),
             epoch: own.current_epoch,
@@ -396,26 +491,49 @@ impl Admission {
             Some(Outcome::BeyondRepair) => {
                 let text = "this server's tree differs from its quorum's again after a repair, so it refuses clients. Check \
                             its memory, and compare its configuration with the leader's";
-                return cx.signals.admission.actions.push(Action::Report(Finding::Divergence, text.into()));
+                return cx
+                    .signals
+                    .admission
+                    .actions
+                    .push(Action::Report(Finding::Divergence, text.into()));
             }
             Some(Outcome::Degrade) => "a quorum of voters agrees on another",
             Some(Outcome::Resync) => "the leader has another",
         };
-        let why = format!("this server has diverged: at zxid {} it has one digest, and {evidence}", own.position.zxid);
-        let abstains = outcome == Some(Outcome::Degrade) && self.can_abstain && zab.quorums().is_voter(self.me);
-        cx.signals
-            .admission
-            .actions
-            .push(Action::Report(Finding::Divergence, format!("{why}. {}", gate::KEEPS_A_COPY)));
-        self.ledger.store(When::Soon, abstains.then_some(why), &mut cx.signals.admission);
+        let why = format!(
+            "this server has diverged: at zxid {} it has one digest, and {evidence}",
+            own.position.zxid
+        );
+        let abstains = outcome == Some(Outcome::Degrade)
+            && self.can_abstain
+            && zab.quorums().is_voter(self.me);
+        cx.signals.admission.actions.push(Action::Report(
+            Finding::Divergence,
+            format!("{why}. {}", gate::KEEPS_A_COPY),
+        ));
+        self.ledger.store(
+            When::Soon,
+            abstains.then_some(why),
+            &mut cx.signals.admission,
+        );
         (self.repair, self.has_diverged) = (Some(abstains), true);
     }
 
-    fn with_company<T>(&mut self, zab: &Zab, own: &MemberStatus, work: impl FnOnce(&mut Ledger, &Company) -> T) -> T {
-        let statuses = self.peers.iter().filter_map(|(id, peer)| Some((*id, peer.status.as_ref()?)));
+    fn with_company<T>(
+        &mut self,
+        zab: &Zab,
+        own: &MemberStatus,
+        work: impl FnOnce(&mut Ledger, &Company) -> T,
+    ) -> T {
+        let statuses = self
+            .peers
+            .iter()
+            .filter_map(|(id, peer)| Some((*id, peer.status.as_ref()?)));
         let company = Company {
             me: self.me,
-            statuses: statuses.filter(|(_, status)| lineage::relation(own, status) == Relation::Shared).collect(),
+            statuses: statuses
+                .filter(|(_, status)| lineage::relation(own, status) == Relation::Shared)
+                .collect(),
             learners: &self.learners,
             is_quorum: &|servers| zab.quorums().contains(servers),
         };

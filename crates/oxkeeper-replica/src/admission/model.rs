@@ -65,8 +65,16 @@ enum Operation {
 }
 
 use Operation::*;
-const OPERATIONS: [Operation; 8] =
-    [Wipe, MoveWithoutHiddenFiles, RollBack, Corrupt, WriteStandalone, MountForeignVolume, CopyForeignFiles, Keep];
+const OPERATIONS: [Operation; 8] = [
+    Wipe,
+    MoveWithoutHiddenFiles,
+    RollBack,
+    Corrupt,
+    WriteStandalone,
+    MountForeignVolume,
+    CopyForeignFiles,
+    Keep,
+];
 
 /// A set of writes, one bit each. Bit 0 is the initial write.
 type Writes = u16;
@@ -141,18 +149,35 @@ impl Member {
     /// The writes that were proposed by leaders of which `other` knows nothing.
     fn writes_of_other_leaders(&self, other: &Member) -> Writes {
         let is_other_epoch = |epoch| {
-            let mut elections = self.terms.iter().filter(|(.., kind)| *kind != TermKind::Standalone as u8);
+            let mut elections = self
+                .terms
+                .iter()
+                .filter(|(.., kind)| *kind != TermKind::Standalone as u8);
             elections.any(|term| term.0 == epoch && !other.terms.contains(term))
         };
-        let entries = self.log.iter().filter(|(zxid, _)| is_other_epoch(zxid.epoch()));
+        let entries = self
+            .log
+            .iter()
+            .filter(|(zxid, _)| is_other_epoch(zxid.epoch()));
 
         entries.fold(0, |all, (_, write)| all | write)
     }
 
     fn status(&self, mutant: Option<Mutant>) -> MemberStatus {
-        let mut status =
-            MemberStatus::new(self.directory, Position { zxid: self.last(), digest: self.writes() as u64 + 1 });
-        let (process, origin) = (self.process.unwrap_or_default(), Position { zxid: Zxid::ZERO, digest: 1 });
+        let mut status = MemberStatus::new(
+            self.directory,
+            Position {
+                zxid: self.last(),
+                digest: self.writes() as u64 + 1,
+            },
+        );
+        let (process, origin) = (
+            self.process.unwrap_or_default(),
+            Position {
+                zxid: Zxid::ZERO,
+                digest: 1,
+            },
+        );
         status.identity = self.cluster.map(|id| Identity {
             id: HistoryId::new(id),
             origin,
@@ -160,13 +185,21 @@ impl Member {
         });
         (status.current_epoch, status.committed, status.is_empty) =
             (self.current, process.committed, self.log.is_empty());
-        status.oldest_node = self.log.first().map(|(zxid, write)| (*zxid, i64::from(*write)));
+        status.oldest_node = self
+            .log
+            .first()
+            .map(|(zxid, write)| (*zxid, i64::from(*write)));
         (status.is_trusted, status.is_chosen, status.is_degraded) =
             (self.is_trusted, self.is_chosen, self.is_rolled_back);
         (status.is_serving, status.has_served, status.is_doubtful) =
             (process.is_serving, process.has_served, process.is_doubtful);
         for &(epoch, token, after, kind) in self.terms.iter().filter(|_| !self.is_rolled_back) {
-            status.terms.push(Term { epoch, token, after, kind: TermKind::from_number(kind.into()).unwrap() });
+            status.terms.push(Term {
+                epoch,
+                token,
+                after,
+                kind: TermKind::from_number(kind.into()).unwrap(),
+            });
         }
         if self.is_corrupt() {
             status.last_logged = Zxid::NONE;
@@ -190,20 +223,50 @@ impl World {
     /// The running servers that pass `test`.
     fn running(&self, test: impl Fn(&Member) -> bool) -> Servers {
         let members = self.members.iter().enumerate();
-        members.filter(|(_, member)| member.process.is_some() && test(member)).map(|(index, _)| id(index)).collect()
+        members
+            .filter(|(_, member)| member.process.is_some() && test(member))
+            .map(|(index, _)| id(index))
+            .collect()
     }
 
     /// The same for worlds that differ only in the servers' IDs.
     fn fingerprint(&self) -> u64 {
         let unnamed = |(index, member): (usize, &Member)| {
-            let Member { log, copies, accepted, current, terms, cluster, process, .. } = member;
-            let flags = [member.is_trusted, member.is_chosen, member.is_rolled_back, member.is_touched];
-            hash((log, copies, accepted, current, terms, cluster, process, flags, self.leader == Some(index)))
+            let Member {
+                log,
+                copies,
+                accepted,
+                current,
+                terms,
+                cluster,
+                process,
+                ..
+            } = member;
+            let flags = [
+                member.is_trusted,
+                member.is_chosen,
+                member.is_rolled_back,
+                member.is_touched,
+            ];
+            hash((
+                log,
+                copies,
+                accepted,
+                current,
+                terms,
+                cluster,
+                process,
+                flags,
+                self.leader == Some(index),
+            ))
         };
         let alone: Vec<u64> = self.members.iter().enumerate().map(unnamed).collect();
         let with_memory = self.members.iter().zip(&alone).map(|(member, own)| {
             let memory = member.directories.iter().map(|(peer, directory)| {
-                hash((alone[peer.0 as usize], self.members[peer.0 as usize].directory == *directory))
+                hash((
+                    alone[peer.0 as usize],
+                    self.members[peer.0 as usize].directory == *directory,
+                ))
             });
             hash((own, memory.fold(0, u64::wrapping_add)))
         });
@@ -231,7 +294,12 @@ type Checked<T> = Result<T, &'static str>;
 
 impl Model {
     fn new(bounds: Bounds, mutant: Option<Mutant>) -> Model {
-        Model { bounds, mutant, voters: (0..bounds.voters).map(id).collect(), verdicts: RefCell::default() }
+        Model {
+            bounds,
+            mutant,
+            voters: (0..bounds.voters).map(id).collect(),
+            verdicts: RefCell::default(),
+        }
     }
 
     fn is_quorum(&self, servers: &Servers) -> bool {
@@ -246,9 +314,17 @@ impl Model {
             terms: vec![(Epoch(1), 1, Zxid::ZERO, TermKind::Restart as u8)],
             cluster: Some(1),
             directory: index as u64 + 1,
-            directories: self.voters.iter().map(|voter| (*voter, voter.0 as u64 + 1)).collect(),
+            directories: self
+                .voters
+                .iter()
+                .map(|voter| (*voter, voter.0 as u64 + 1))
+                .collect(),
             is_trusted: true,
-            process: Some(Process { is_serving: true, has_served: true, ..Process::default() }),
+            process: Some(Process {
+                is_serving: true,
+                has_served: true,
+                ..Process::default()
+            }),
             ..Member::default()
         };
         let members = (0..self.bounds.voters).map(member).collect();
@@ -266,22 +342,44 @@ impl Model {
     }
 
     fn statuses(&self, world: &World) -> BTreeMap<ServerId, MemberStatus> {
-        let running = world.members.iter().enumerate().filter(|(_, member)| member.process.is_some());
-        running.map(|(index, member)| (id(index), member.status(self.mutant))).collect()
+        let running = world
+            .members
+            .iter()
+            .enumerate()
+            .filter(|(_, member)| member.process.is_some());
+        running
+            .map(|(index, member)| (id(index), member.status(self.mutant)))
+            .collect()
     }
 
-    fn judge<'a>(&self, statuses: impl Iterator<Item = (&'a ServerId, &'a MemberStatus)>) -> Verdict {
-        let (statuses, is_quorum) =
-            (statuses.map(|(id, status)| (*id, status)).collect(), &|ids: &Servers| self.is_quorum(ids));
-        judge(&Evidence { voters: &self.voters, is_quorum, statuses, opaque: BTreeMap::new() })
+    fn judge<'a>(
+        &self,
+        statuses: impl Iterator<Item = (&'a ServerId, &'a MemberStatus)>,
+    ) -> Verdict {
+        let (statuses, is_quorum) = (
+            statuses.map(|(id, status)| (*id, status)).collect(),
+            &|ids: &Servers| self.is_quorum(ids),
+        );
+        judge(&Evidence {
+            voters: &self.voters,
+            is_quorum,
+            statuses,
+            opaque: BTreeMap::new(),
+        })
     }
 
     /// The verdict on all running servers.
     fn verdict(&self, world: &World) -> Rc<Verdict> {
-        let key = world.members.iter().fold(0, |key, member| hash((key, member.process.map(|_| member))));
+        let key = world
+            .members
+            .iter()
+            .fold(0, |key, member| hash((key, member.process.map(|_| member))));
         let mut verdicts = self.verdicts.borrow_mut();
 
-        verdicts.entry(key).or_insert_with(|| self.judge(self.statuses(world).iter()).into()).clone()
+        verdicts
+            .entry(key)
+            .or_insert_with(|| self.judge(self.statuses(world).iter()).into())
+            .clone()
     }
 
     /// The leader that the running servers elect, its followers and its verdict.
@@ -296,39 +394,63 @@ impl Model {
             if self.mutant != Some(Mutant::PairwiseVerdicts) {
                 return common.part(of);
             }
-            self.judge(statuses.iter().filter(|(id, _)| [voter, of].contains(id))).part(of)
+            self.judge(statuses.iter().filter(|(id, _)| [voter, of].contains(id)))
+                .part(of)
         };
         let claim = |of: &ServerId| (statuses[of].current_epoch, statuses[of].last_logged);
         let vote = |voter: ServerId| {
-            let candidates = statuses.keys().copied().filter(|of| part(voter, *of) == Candidate);
+            let candidates = statuses
+                .keys()
+                .copied()
+                .filter(|of| part(voter, *of) == Candidate);
             candidates
                 .max_by_key(|of| (claim(of), *of == id(preferred), *of))
                 .filter(|_| part(voter, voter) != Abstainer)
         };
-        statuses.keys().copied().filter(|leader| world.leader.is_none() && vote(*leader) == Some(*leader)).find_map(
-            |leader| {
+        statuses
+            .keys()
+            .copied()
+            .filter(|leader| world.leader.is_none() && vote(*leader) == Some(*leader))
+            .find_map(|leader| {
                 let accepts = |voter: &ServerId| {
-                    let plan = plan(&common, (*voter, &statuses[voter]), (leader, &statuses[&leader]), false);
-                    *voter == leader || plan.is_some_and(|plan| plan.disowns || claim(voter) <= claim(&leader))
+                    let plan = plan(
+                        &common,
+                        (*voter, &statuses[voter]),
+                        (leader, &statuses[&leader]),
+                        false,
+                    );
+                    *voter == leader
+                        || plan.is_some_and(|plan| plan.disowns || claim(voter) <= claim(&leader))
                 };
-                let quorum: Servers =
-                    statuses.keys().copied().filter(|voter| vote(*voter) == Some(leader)).filter(accepts).collect();
-                self.is_quorum(&quorum).then(|| (leader, quorum, common.clone()))
-            },
-        )
+                let quorum: Servers = statuses
+                    .keys()
+                    .copied()
+                    .filter(|voter| vote(*voter) == Some(leader))
+                    .filter(accepts)
+                    .collect();
+                self.is_quorum(&quorum)
+                    .then(|| (leader, quorum, common.clone()))
+            })
     }
 
     /// What running servers do at once: they note each other's directories, and rolled-back files that win are accepted.
     fn settle(&self, world: &mut World) {
         let verdict = self.verdict(world);
         let serving = world.running(Member::is_serving);
-        let directories: Vec<_> =
-            serving.iter().map(|peer| (*peer, world.members[peer.0 as usize].directory)).collect();
-        if !world.leader.is_some_and(|leader| serving.contains(&id(leader)) && self.is_quorum(&serving)) {
+        let directories: Vec<_> = serving
+            .iter()
+            .map(|peer| (*peer, world.members[peer.0 as usize].directory))
+            .collect();
+        if !world
+            .leader
+            .is_some_and(|leader| serving.contains(&id(leader)) && self.is_quorum(&serving))
+        {
             world.leader = None;
         }
         for (index, member) in world.members.iter_mut().enumerate() {
-            let Some(process) = &mut member.process else { continue };
+            let Some(process) = &mut member.process else {
+                continue;
+            };
             process.is_serving &= world.leader.is_some();
             process.is_doubtful |= !process.is_serving && verdict.doubtful.contains(&id(index));
             member.is_chosen &= world.leader.is_none();
@@ -337,8 +459,10 @@ impl Model {
             }
         }
         if let Some(member) = verdict.resumes.map(|id| &mut world.members[id.0 as usize]) {
-            (member.is_rolled_back, member.is_trusted, member.process) = (false, true, Some(Process::default()));
-            (member.current, member.terms, member.cluster) = (member.last().epoch(), Vec::new(), None);
+            (member.is_rolled_back, member.is_trusted, member.process) =
+                (false, true, Some(Process::default()));
+            (member.current, member.terms, member.cluster) =
+                (member.last().epoch(), Vec::new(), None);
             world.promised &= member.writes();
             self.settle(world);
         }
@@ -351,12 +475,22 @@ impl Model {
         leader: (ServerId, &MemberStatus),
         verdict: &Verdict,
     ) -> Checked<bool> {
-        let (theirs, member) = (world.members[leader.0.0 as usize].clone(), &mut world.members[index]);
+        let (theirs, member) = (
+            world.members[leader.0.0 as usize].clone(),
+            &mut world.members[index],
+        );
         let own = member.status(self.mutant);
-        let Some(plan) = plan(verdict, (id(index), &own), leader, false) else { return Ok(false) };
+        let Some(plan) = plan(verdict, (id(index), &own), leader, false) else {
+            return Ok(false);
+        };
         let dropped = member.writes() & !theirs.writes();
-        let is_unrelated = !member.is_touched && !member.log.is_empty() && member.writes() & theirs.writes() == 0;
-        if is_unrelated && dropped & world.committed != 0 && !leader.1.is_chosen && member.cluster != theirs.cluster {
+        let is_unrelated =
+            !member.is_touched && !member.log.is_empty() && member.writes() & theirs.writes() == 0;
+        if is_unrelated
+            && dropped & world.committed != 0
+            && !leader.1.is_chosen
+            && member.cluster != theirs.cluster
+        {
             return Err("a forked history was replaced without the operator");
         }
         let is_snapshot = plan.needs_snapshot || member.is_rolled_back;
@@ -364,32 +498,54 @@ impl Model {
             member.copies |= dropped;
         }
         // DIFF if the leader knows the last zxid; otherwise TRUNC or SNAP, which both end with the leader's log.
-        let known = theirs.log.iter().position(|(zxid, _)| *zxid == member.last()).filter(|_| !is_snapshot);
-        member.log.truncate(if known.is_some() { usize::MAX } else { 0 });
-        member.log.extend(&theirs.log[known.map_or(0, |at| at + 1)..]);
-        (member.accepted, member.current, member.cluster) = (theirs.current, theirs.current, theirs.cluster);
+        let known = theirs
+            .log
+            .iter()
+            .position(|(zxid, _)| *zxid == member.last())
+            .filter(|_| !is_snapshot);
+        member
+            .log
+            .truncate(if known.is_some() { usize::MAX } else { 0 });
+        member
+            .log
+            .extend(&theirs.log[known.map_or(0, |at| at + 1)..]);
+        (member.accepted, member.current, member.cluster) =
+            (theirs.current, theirs.current, theirs.cluster);
         member.terms = theirs.terms;
         Ok(true)
     }
 
     fn serve(world: &mut World, index: usize) {
         let member = &mut world.members[index];
-        (member.is_trusted, member.is_chosen, member.is_rolled_back, member.is_touched) = (true, false, false, false);
-        member.process =
-            Some(Process { is_serving: true, has_served: true, is_doubtful: false, committed: member.last() });
+        (
+            member.is_trusted,
+            member.is_chosen,
+            member.is_rolled_back,
+            member.is_touched,
+        ) = (true, false, false, false);
+        member.process = Some(Process {
+            is_serving: true,
+            has_served: true,
+            is_doubtful: false,
+            committed: member.last(),
+        });
     }
 
     fn elect(&self, world: &mut World, winner: usize, fails: bool) -> Checked<bool> {
         let statuses = self.statuses(world);
-        let Some((leader, quorum, verdict)) =
-            self.election(world, &statuses, winner).filter(|(leader, ..)| *leader == id(winner))
+        let Some((leader, quorum, verdict)) = self
+            .election(world, &statuses, winner)
+            .filter(|(leader, ..)| *leader == id(winner))
         else {
             return Ok(false);
         };
         let members = || quorum.iter().map(|voter| &world.members[voter.0 as usize]);
         let epoch = Epoch(members().map(|member| member.accepted.0).max().unwrap() + 1);
-        let kind =
-            if quorum.iter().all(|voter| statuses[voter].has_served) { TermKind::Failover } else { TermKind::Restart };
+        let kind = if quorum.iter().all(|voter| statuses[voter].has_served) {
+            TermKind::Failover
+        } else {
+            TermKind::Restart
+        };
         // Without a witness, nothing shows that there was more.
         let is_blind = members().all(|member| member.is_touched || member.log.is_empty());
         let held = world.members[leader.0 as usize].writes();
@@ -405,14 +561,28 @@ impl Model {
         if !statuses[&leader].is_chosen {
             self.check_unattended_election(world, winner, &quorum, &verdict)?;
         }
-        let is_shared = |voter: &&ServerId| relation(&statuses[&leader], &statuses[voter]) == Relation::Shared;
-        let inherited =
-            quorum.iter().filter(is_shared).find_map(|voter| statuses[voter].confirmed()).map(|it| it.id.cluster);
-        (world.elections, world.overruled) = (world.elections + 1, world.overruled | (world.committed & !held));
+        let is_shared =
+            |voter: &&ServerId| relation(&statuses[&leader], &statuses[voter]) == Relation::Shared;
+        let inherited = quorum
+            .iter()
+            .filter(is_shared)
+            .find_map(|voter| statuses[voter].confirmed())
+            .map(|it| it.id.cluster);
+        (world.elections, world.overruled) = (
+            world.elections + 1,
+            world.overruled | (world.committed & !held),
+        );
         world.has_parted |= verdict.may_lose || is_blind;
-        quorum.iter().for_each(|voter| world.members[voter.0 as usize].accepted = epoch);
-        let (token, elected) = (10 + u64::from(world.elections), &mut world.members[leader.0 as usize]);
-        elected.terms.push((epoch, token, elected.last(), kind as u8));
+        quorum
+            .iter()
+            .for_each(|voter| world.members[voter.0 as usize].accepted = epoch);
+        let (token, elected) = (
+            10 + u64::from(world.elections),
+            &mut world.members[leader.0 as usize],
+        );
+        elected
+            .terms
+            .push((epoch, token, elected.last(), kind as u8));
         elected.cluster = elected.cluster.or(inherited).or((!fails).then_some(token));
         let mut offer = statuses[&leader].clone();
         (offer.terms, elected.current) = (elected.status(None).terms, epoch);
@@ -423,8 +593,11 @@ impl Model {
         for voter in quorum.iter().filter(|voter| **voter != leader) {
             self.synchronise(world, voter.0 as usize, (leader, &offer), &verdict)?;
         }
-        quorum.iter().for_each(|voter| Model::serve(world, voter.0 as usize));
-        (world.leader, world.promised, world.committed) = (Some(leader.0 as usize), held, world.committed | held);
+        quorum
+            .iter()
+            .for_each(|voter| Model::serve(world, voter.0 as usize));
+        (world.leader, world.promised, world.committed) =
+            (Some(leader.0 as usize), held, world.committed | held);
         Ok(true)
     }
 
@@ -451,7 +624,10 @@ impl Model {
             let rival = &world.members[rival.0 as usize];
             let is_forked = leader.writes() & !rival.writes() != 0;
             is_forked
-                && self.is_quorum(&world.running(|member| !member.is_touched && rival.log.starts_with(&member.log)))
+                && self.is_quorum(
+                    &world
+                        .running(|member| !member.is_touched && rival.log.starts_with(&member.log)),
+                )
         };
         let has_served = leader.process.is_some_and(|process| process.has_served);
         if !leader.is_touched && !has_served && rivals.iter().any(could_win) {
@@ -468,7 +644,8 @@ impl Model {
             return Ok(false);
         }
 
-        let is_prefix = theirs.log.starts_with(&member.log) && theirs.terms.starts_with(&member.terms);
+        let is_prefix =
+            theirs.log.starts_with(&member.log) && theirs.terms.starts_with(&member.terms);
         let must_join = !member.is_touched && (is_prefix || !world.has_parted);
         let at_stake = member.writes_of_other_leaders(theirs) & world.committed & !theirs.writes();
         let has_common_term = member.terms.iter().any(|term| theirs.terms.contains(term));
@@ -487,7 +664,11 @@ impl Model {
     }
 
     fn on_intact_logs(&self, world: &World) -> Writes {
-        world.members.iter().filter(|member| !member.is_touched).fold(0, |all, member| all | member.writes())
+        world
+            .members
+            .iter()
+            .filter(|member| !member.is_touched)
+            .fold(0, |all, member| all | member.writes())
             & world.committed
     }
 
@@ -495,23 +676,45 @@ impl Model {
     /// has written, nothing shows whether a proposal was committed, so those count too.
     fn must_elect(&self, world: &World) -> bool {
         let entries = || world.members.iter().flat_map(|member| &member.log);
-        let all =
-            entries().fold(0, |all, (_, write)| all | write) & if world.has_parted { !0 } else { world.committed };
+        let all = entries().fold(0, |all, (_, write)| all | write)
+            & if world.has_parted {
+                !0
+            } else {
+                world.committed
+            };
         // Copies without their hidden files that have served by themselves are another ensemble.
-        let clusters: BTreeSet<_> =
-            world.members.iter().filter_map(|it| it.cluster.filter(|_| !it.log.is_empty())).collect();
-        world.members.iter().all(|member| member.process.is_some() && !member.is_corrupt())
+        let clusters: BTreeSet<_> = world
+            .members
+            .iter()
+            .filter_map(|it| it.cluster.filter(|_| !it.log.is_empty()))
+            .collect();
+        world
+            .members
+            .iter()
+            .all(|member| member.process.is_some() && !member.is_corrupt())
             && (clusters.len() <= 1 || self.mutant == Some(Mutant::ExtensionIsAnotherHistory))
             && entries().all(|(_, write)| *write != FOREIGN_WRITE)
-            && world.members.iter().any(|member| member.writes() & all == all)
+            && world
+                .members
+                .iter()
+                .any(|member| member.writes() & all == all)
     }
 
     fn operate(&self, world: &mut World, operation: Operation, index: usize) -> bool {
         world.operator_actions += 1;
-        let source = world.members[if let CopyMember(source) = operation { source } else { index }].clone();
+        let source = world.members[if let CopyMember(source) = operation {
+            source
+        } else {
+            index
+        }]
+        .clone();
         let fresh = 100 + u64::from(world.operator_actions);
         let member = &mut world.members[index];
-        let blank = Member { directory: fresh, is_touched: true, ..Member::default() };
+        let blank = Member {
+            directory: fresh,
+            is_touched: true,
+            ..Member::default()
+        };
         let files = |from: &Member| Member {
             log: from.log.clone(),
             accepted: from.accepted,
@@ -519,7 +722,12 @@ impl Model {
             ..blank.clone()
         };
         let log = vec![(Zxid::new(Epoch(2), 1), FOREIGN_WRITE)];
-        let foreign = Member { log, accepted: Epoch(2), current: Epoch(2), ..blank.clone() };
+        let foreign = Member {
+            log,
+            accepted: Epoch(2),
+            current: Epoch(2),
+            ..blank.clone()
+        };
         match operation {
             Wipe => *member = blank,
             MoveWithoutHiddenFiles | CopyMember(_) | Keep if source.is_corrupt() => return false,
@@ -541,7 +749,9 @@ impl Model {
             WriteStandalone if member.is_rolled_back => return false,
             WriteStandalone => {
                 let (last, write) = (member.last(), 1 << (8 + world.operator_actions));
-                member.terms.push((last.epoch(), fresh, last, TermKind::Standalone as u8));
+                member
+                    .terms
+                    .push((last.epoch(), fresh, last, TermKind::Standalone as u8));
                 member.log.push((Zxid(last.0 + 1), write));
                 member.cluster.get_or_insert(fresh);
                 (world.committed, world.has_parted) = (world.committed | write, true);
@@ -549,7 +759,13 @@ impl Model {
                     (member.cluster, member.terms) = (Some(fresh), Vec::new());
                 }
             }
-            MountForeignVolume => *member = Member { cluster: Some(99), is_trusted: true, ..foreign },
+            MountForeignVolume => {
+                *member = Member {
+                    cluster: Some(99),
+                    is_trusted: true,
+                    ..foreign
+                }
+            }
             CopyForeignFiles if self.mutant == Some(Mutant::MetadataOutranksContent) => {
                 *member = Member {
                     log: foreign.log,
@@ -560,15 +776,23 @@ impl Model {
                 }
             }
             CopyForeignFiles => *member = foreign,
-            Keep => (member.is_chosen, member.is_trusted, member.is_rolled_back) = (true, true, false),
+            Keep => {
+                (member.is_chosen, member.is_trusted, member.is_rolled_back) = (true, true, false)
+            }
         }
-        world.committed &= world.members.iter().fold(0, |all, member| all | member.writes() | member.copies);
+        world.committed &= world
+            .members
+            .iter()
+            .fold(0, |all, member| all | member.writes() | member.copies);
         true
     }
 
     /// `None` if the step is not possible.
     fn take(&self, before: &World, step: Step) -> Checked<Option<World>> {
-        let (is_up, bounds) = (|index: usize| before.members[index].process.is_some(), self.bounds);
+        let (is_up, bounds) = (
+            |index: usize| before.members[index].process.is_some(),
+            self.bounds,
+        );
         let is_enabled = match step {
             Step::Crash(index) => is_up(index),
             Step::Join(index) => is_up(index) && before.leader.is_some(),
@@ -578,13 +802,22 @@ impl Model {
                     && before.elections < bounds.elections
                     && self.is_quorum(&before.running(|member| !member.is_serving()))
             }
-            Step::Write | Step::LoseProposal => before.leader.is_some() && before.writes < bounds.writes,
-            Step::Operate(_, index) => !is_up(index) && before.operator_actions < bounds.operator_actions,
+            Step::Write | Step::LoseProposal => {
+                before.leader.is_some() && before.writes < bounds.writes
+            }
+            Step::Operate(_, index) => {
+                !is_up(index) && before.operator_actions < bounds.operator_actions
+            }
         };
-        let Some(mut world) = is_enabled.then(|| before.clone()) else { return Ok(None) };
+        let Some(mut world) = is_enabled.then(|| before.clone()) else {
+            return Ok(None);
+        };
         let is_possible = match (step, before.leader) {
             (Step::Crash(index), _) => world.members[index].process.take().is_some(),
-            (Step::Start(index), _) => world.members[index].process.replace(Process::default()).is_none(),
+            (Step::Start(index), _) => world.members[index]
+                .process
+                .replace(Process::default())
+                .is_none(),
             (Step::Elect(index) | Step::FailElection(index), None) => {
                 self.elect(&mut world, index, matches!(step, Step::FailElection(_)))?
             }
@@ -593,18 +826,24 @@ impl Model {
             }
             (Step::Write | Step::LoseProposal, Some(leader)) => {
                 world.writes += 1;
-                let (last, epoch, write) =
-                    (before.members[leader].last(), before.members[leader].current, 1 << world.writes);
+                let (last, epoch, write) = (
+                    before.members[leader].last(),
+                    before.members[leader].current,
+                    1 << world.writes,
+                );
                 let zxid = Zxid(last.max(Zxid::new(epoch, 0)).0 + 1);
                 if matches!(step, Step::LoseProposal) {
                     world.members[leader].log.push((zxid, write));
                     world.members[leader].process = None;
                 } else {
-                    for index in (0..bounds.voters).filter(|index| before.members[*index].is_serving()) {
+                    for index in
+                        (0..bounds.voters).filter(|index| before.members[*index].is_serving())
+                    {
                         world.members[index].log.push((zxid, write));
                         Model::serve(&mut world, index);
                     }
-                    (world.committed, world.promised) = (world.committed | write, world.promised | write);
+                    (world.committed, world.promised) =
+                        (world.committed | write, world.promised | write);
                 }
                 true
             }
@@ -618,19 +857,34 @@ impl Model {
     }
 
     fn check(&self, world: &World) -> Checked<()> {
-        if world.committed & !world.members.iter().fold(0, |all, member| all | member.writes() | member.copies) != 0 {
+        if world.committed
+            & !world
+                .members
+                .iter()
+                .fold(0, |all, member| all | member.writes() | member.copies)
+            != 0
+        {
             return Err("a committed write was erased");
         }
         if let Some(leader) = world.leader {
-            let agrees = |member: &Member| !member.is_serving() || member.log == world.members[leader].log;
-            return if world.members.iter().all(agrees) { Ok(()) } else { Err("serving members disagree") };
+            let agrees =
+                |member: &Member| !member.is_serving() || member.log == world.members[leader].log;
+            return if world.members.iter().all(agrees) {
+                Ok(())
+            } else {
+                Err("serving members disagree")
+            };
         }
         let statuses = self.statuses(world);
-        let is_undisturbed = world.operator_actions == 0 && self.is_quorum(&statuses.keys().copied().collect());
-        let is_untouched = !world.has_parted && self.is_quorum(&world.running(|member| !member.is_touched));
+        let is_undisturbed =
+            world.operator_actions == 0 && self.is_quorum(&statuses.keys().copied().collect());
+        let is_untouched =
+            !world.has_parted && self.is_quorum(&world.running(|member| !member.is_touched));
         let chosen = statuses.values().filter(|status| status.is_chosen).count();
         let is_decided = chosen == 1 && statuses.len() == self.bounds.voters;
-        if (is_undisturbed || is_decided || (chosen == 0 && (is_untouched || self.must_elect(world))))
+        if (is_undisturbed
+            || is_decided
+            || (chosen == 0 && (is_untouched || self.must_elect(world))))
             && self.election(world, &statuses, 0).is_none()
         {
             return Err("no leader is elected");
@@ -643,7 +897,9 @@ impl Model {
     fn explore(&self, opening: &[Step]) -> Result<usize, String> {
         let mut start = self.initial();
         for step in opening {
-            start = self.take(&start, *step)?.ok_or_else(|| format!("{step:?} is not possible"))?;
+            start = self
+                .take(&start, *step)?
+                .ok_or_else(|| format!("{step:?} is not possible"))?;
             self.check(&start)?;
         }
 
@@ -664,9 +920,16 @@ impl Model {
         while let Some((world, path)) = queue.pop_front() {
             for (number, step) in steps.iter().enumerate() {
                 let path = || [&path[..], &[number as u8]].concat();
-                let failure = |why| format!("{why}: {:?}", Vec::from_iter(path().iter().map(|n| steps[*n as usize])));
-                if let Some(next) =
-                    self.take(&world, *step).map_err(failure)?.filter(|next| seen.insert(next.fingerprint()))
+                let failure = |why| {
+                    format!(
+                        "{why}: {:?}",
+                        Vec::from_iter(path().iter().map(|n| steps[*n as usize]))
+                    )
+                };
+                if let Some(next) = self
+                    .take(&world, *step)
+                    .map_err(failure)?
+                    .filter(|next| seen.insert(next.fingerprint()))
                 {
                     self.check(&next).map_err(failure)?;
                     queue.push_back((next, path()));
@@ -683,15 +946,39 @@ fn explore(bounds: Bounds, mutant: Option<Mutant>) -> Result<usize, String> {
     result
 }
 
-const SMALL: Bounds = Bounds { voters: 3, elections: 1, writes: 1, operator_actions: 1 };
+const SMALL: Bounds = Bounds {
+    voters: 3,
+    elections: 1,
+    writes: 1,
+    operator_actions: 1,
+};
 
 /// An optimised build checks the larger bounds.
 #[test]
 fn ensembles_are_safe_and_live() {
-    let larger = [(3, 3, 1, 2), (3, 1, 2, 2), (4, 2, 1, 1), (4, 1, 1, 2), (5, 1, 1, 2)];
-    let bounds: &[_] = if cfg!(debug_assertions) { &[(3, 1, 1, 1), (4, 1, 1, 1)] } else { &larger };
+    let larger = [
+        (3, 3, 1, 2),
+        (3, 1, 2, 2),
+        (4, 2, 1, 1),
+        (4, 1, 1, 2),
+        (5, 1, 1, 2),
+    ];
+    let bounds: &[_] = if cfg!(debug_assertions) {
+        &[(3, 1, 1, 1), (4, 1, 1, 1)]
+    } else {
+        &larger
+    };
     for &(voters, elections, writes, operator_actions) in bounds {
-        explore(Bounds { voters, elections, writes, operator_actions }, None).unwrap();
+        explore(
+            Bounds {
+                voters,
+                elections,
+                writes,
+                operator_actions,
+            },
+            None,
+        )
+        .unwrap();
     }
 }
 
@@ -702,9 +989,20 @@ fn explore_after(opening: &[Step], bounds: Bounds) {
 
 #[test]
 fn a_failed_election_does_not_ratify_a_standalone_run() {
-    let opening =
-        [Step::LoseProposal, Step::Crash(1), Step::Operate(WriteStandalone, 1), Step::Start(1), Step::FailElection(1)];
-    explore_after(&opening, Bounds { elections: 3, ..SMALL });
+    let opening = [
+        Step::LoseProposal,
+        Step::Crash(1),
+        Step::Operate(WriteStandalone, 1),
+        Step::Start(1),
+        Step::FailElection(1),
+    ];
+    explore_after(
+        &opening,
+        Bounds {
+            elections: 3,
+            ..SMALL
+        },
+    );
 }
 
 #[test]
@@ -718,30 +1016,69 @@ fn a_failed_failover_does_not_prove_a_tail_uncommitted() {
         Step::Operate(CopyMember(1), 0),
         Step::Operate(Keep, 1),
     ];
-    explore_after(&opening, Bounds { elections: 3, operator_actions: 2, ..SMALL });
+    explore_after(
+        &opening,
+        Bounds {
+            elections: 3,
+            operator_actions: 2,
+            ..SMALL
+        },
+    );
 }
 
 #[test]
 fn a_fork_waits_for_the_operator() {
     let opening = [Step::Crash(0), Step::Operate(WriteStandalone, 0)];
-    explore_after(&opening, Bounds { writes: 0, operator_actions: 2, ..SMALL });
+    explore_after(
+        &opening,
+        Bounds {
+            writes: 0,
+            operator_actions: 2,
+            ..SMALL
+        },
+    );
 }
 
 #[test]
 fn losing_both_copies_of_a_write_needs_all_voters_and_is_reported() {
-    let opening = [Step::Crash(1), Step::Write, Step::Crash(0), Step::Operate(Wipe, 0)];
-    explore_after(&opening, Bounds { operator_actions: 2, ..SMALL });
+    let opening = [
+        Step::Crash(1),
+        Step::Write,
+        Step::Crash(0),
+        Step::Operate(Wipe, 0),
+    ];
+    explore_after(
+        &opening,
+        Bounds {
+            operator_actions: 2,
+            ..SMALL
+        },
+    );
 }
 
 #[test]
 fn a_member_keeps_what_another_quorum_has_committed() {
-    let opening = [Step::Crash(0), Step::Elect(1), Step::Write, Step::Operate(Keep, 0)];
-    explore_after(&opening, Bounds { elections: 2, ..SMALL });
+    let opening = [
+        Step::Crash(0),
+        Step::Elect(1),
+        Step::Write,
+        Step::Operate(Keep, 0),
+    ];
+    explore_after(
+        &opening,
+        Bounds {
+            elections: 2,
+            ..SMALL
+        },
+    );
 }
 
 #[test]
 fn each_mutant_of_the_rule_is_found() {
-    let two_actions = Bounds { operator_actions: 2, ..SMALL };
+    let two_actions = Bounds {
+        operator_actions: 2,
+        ..SMALL
+    };
     for (mutant, bounds) in [
         (Mutant::MetadataOutranksContent, SMALL),
         (Mutant::ExtensionIsAnotherHistory, SMALL),
@@ -749,6 +1086,9 @@ fn each_mutant_of_the_rule_is_found() {
         (Mutant::ForkGoesUnnoticed, two_actions),
         (Mutant::PairwiseVerdicts, two_actions),
     ] {
-        assert!(explore(bounds, Some(mutant)).is_err(), "{mutant:?} survives");
+        assert!(
+            explore(bounds, Some(mutant)).is_err(),
+            "{mutant:?} survives"
+        );
     }
 }

@@ -10,7 +10,9 @@ impl Retention {
     /// Before `snapshot` replaces `old`, or else before a truncation to `new_last`: the zxid after which the files must
     /// be kept, if any. It may visit every node, so the disk thread calls it.
     pub fn kept_after(&self, old: &Tree, snapshot: Option<&Tree>, new_last: Zxid) -> Option<Zxid> {
-        self.kept_after_with(old, snapshot, new_last, |new| unproven_after(old, new, self.has_same_leader))
+        self.kept_after_with(old, snapshot, new_last, |new| {
+            unproven_after(old, new, self.has_same_leader)
+        })
     }
 
     /// The same for a snapshot that may be an outline. `compare` takes the place of [`unproven_after`].
@@ -23,13 +25,20 @@ impl Retention {
     ) -> Option<Zxid> {
         let shared = match (self.tail, snapshot) {
             // Content outranks the terms. An uncommitted tail may have deleted a node, so only a prefix can be refuted.
-            (Tail::Expendable, Some(new)) if self.is_prefix && contradicts(old, new) => Some(Zxid::NONE),
+            (Tail::Expendable, Some(new)) if self.is_prefix && contradicts(old, new) => {
+                Some(Zxid::NONE)
+            }
             (Tail::Expendable, _) => None,
             (Tail::After(shared) | Tail::Conflicting(shared), _) => Some(shared.min(new_last)),
             (Tail::Unknown, None) => Some(new_last),
-            (Tail::Unknown, Some(_)) if self.leader_has_terms && !self.has_same_leader => Some(Zxid::NONE),
+            (Tail::Unknown, Some(_)) if self.leader_has_terms && !self.has_same_leader => {
+                Some(Zxid::NONE)
+            }
             (Tail::Unknown, Some(new)) => compare(new),
         };
-        shared.into_iter().chain(self.unverified_after.map(|after| after.min(new_last))).min()
+        shared
+            .into_iter()
+            .chain(self.unverified_after.map(|after| after.min(new_last)))
+            .min()
     }
 }

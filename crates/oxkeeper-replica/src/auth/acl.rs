@@ -20,30 +20,55 @@ pub fn allowed(options: &Options, acl: Option<&[Acl]>, perms: Perms, caller: &[I
         return true;
     }
     // Fast path: `world:anyone` does not depend on the caller.
-    if acl.iter().any(|entry| entry.perms.grants_any(perms) && is_anyone(&entry.id)) {
+    if acl
+        .iter()
+        .any(|entry| entry.perms.grants_any(perms) && is_anyone(&entry.id))
+    {
         return true;
     }
     if caller.iter().any(|id| id.scheme == SUPER) {
         return true;
     }
-    let mut granted = acl.iter().filter(|entry| entry.perms.grants_any(perms)).map(|entry| &entry.id);
+    let mut granted = acl
+        .iter()
+        .filter(|entry| entry.perms.grants_any(perms))
+        .map(|entry| &entry.id);
     if caller.len().min(acl.len()) <= SCAN_MAX {
         return granted.any(|wanted| matches_caller(&options.auth, wanted, caller));
     }
     // Digest is the only scheme in which a client can add many identities, and it matches by equality.
-    let (digests, others): (BTreeSet<&Id>, BTreeSet<&Id>) = caller.iter().partition(|id| id.scheme == "digest");
-    granted.any(|wanted| matches_caller(&options.auth, wanted, others.iter().chain(digests.get(wanted)).copied()))
+    let (digests, others): (BTreeSet<&Id>, BTreeSet<&Id>) =
+        caller.iter().partition(|id| id.scheme == "digest");
+    granted.any(|wanted| {
+        matches_caller(
+            &options.auth,
+            wanted,
+            others.iter().chain(digests.get(wanted)).copied(),
+        )
+    })
 }
 
-fn matches_caller<'a>(options: &AuthOptions, wanted: &Id, caller: impl IntoIterator<Item = &'a Id>) -> bool {
-    let Some(scheme) = Scheme::known(options, &wanted.scheme) else { return false };
-    caller.into_iter().any(|id| id.scheme == wanted.scheme && scheme.matches(options, &id.id, &wanted.id))
+fn matches_caller<'a>(
+    options: &AuthOptions,
+    wanted: &Id,
+    caller: impl IntoIterator<Item = &'a Id>,
+) -> bool {
+    let Some(scheme) = Scheme::known(options, &wanted.scheme) else {
+        return false;
+    };
+    caller
+        .into_iter()
+        .any(|id| id.scheme == wanted.scheme && scheme.matches(options, &id.id, &wanted.id))
 }
 
 /// The ACL to store for the one a client sent: duplicates are removed, and `auth` is replaced by the caller's authenticated
 /// identities. Fails with `InvalidAcl` for a null or empty list, an unknown scheme or a malformed id, and with
 /// `MarshallingError` if the expansion cannot fit in a transaction.
-pub fn fixup_acl(options: &Options, caller: &[Id], acl: Option<Vec<Acl>>) -> Result<Vec<Acl>, ErrorCode> {
+pub fn fixup_acl(
+    options: &Options,
+    caller: &[Id],
+    acl: Option<Vec<Acl>>,
+) -> Result<Vec<Acl>, ErrorCode> {
     let mut budget = options.record_bytes_max;
     ValidAcl::new(options, caller, acl)?.expand(&mut budget)
 }
@@ -57,15 +82,28 @@ pub(crate) struct ValidAcl<'a> {
 }
 
 impl<'a> ValidAcl<'a> {
-    pub(crate) fn new(options: &Options, caller: &'a [Id], acl: Option<Vec<Acl>>) -> Result<Self, ErrorCode> {
-        let mut entries = acl.filter(|acl| !acl.is_empty()).ok_or(ErrorCode::InvalidAcl)?;
+    pub(crate) fn new(
+        options: &Options,
+        caller: &'a [Id],
+        acl: Option<Vec<Acl>>,
+    ) -> Result<Self, ErrorCode> {
+        let mut entries = acl
+            .filter(|acl| !acl.is_empty())
+            .ok_or(ErrorCode::InvalidAcl)?;
         let mut identities = Vec::new();
         if is_open_acl(&entries) {
-            return Ok(ValidAcl { entries, identities });
+            return Ok(ValidAcl {
+                entries,
+                identities,
+            });
         }
         let scheme = |id: &Id| Scheme::known(&options.auth, &id.scheme);
         if entries.iter().any(is_auth) {
-            identities.extend(caller.iter().filter(|id| scheme(id).is_some_and(Scheme::is_authenticated)));
+            identities.extend(
+                caller
+                    .iter()
+                    .filter(|id| scheme(id).is_some_and(Scheme::is_authenticated)),
+            );
         }
         let is_valid = |entry: &Acl| {
             is_anyone(&entry.id)
@@ -77,9 +115,16 @@ impl<'a> ValidAcl<'a> {
         }
         if entries.len() > 1 {
             let mut seen = BTreeSet::new();
-            entries = entries.iter().filter(|entry| seen.insert(*entry)).cloned().collect();
+            entries = entries
+                .iter()
+                .filter(|entry| seen.insert(*entry))
+                .cloned()
+                .collect();
         }
-        Ok(ValidAcl { entries, identities })
+        Ok(ValidAcl {
+            entries,
+            identities,
+        })
     }
 
     /// Expands the `auth` entries and charges their encoded size to `budget`. Fails before allocating if they exceed it.
@@ -89,11 +134,17 @@ impl<'a> ValidAcl<'a> {
         }
         let each: usize = self.identities.iter().map(|id| entry_bytes(id)).sum();
         let bytes = each.saturating_mul(self.entries.iter().filter(|entry| is_auth(entry)).count());
-        *budget = budget.checked_sub(bytes).ok_or(ErrorCode::MarshallingError)?;
+        *budget = budget
+            .checked_sub(bytes)
+            .ok_or(ErrorCode::MarshallingError)?;
         let mut expanded = Vec::with_capacity(self.entries.len());
         for entry in self.entries {
             if is_auth(&entry) {
-                expanded.extend(self.identities.iter().map(|&id| Acl::new(entry.perms, id.clone())));
+                expanded.extend(
+                    self.identities
+                        .iter()
+                        .map(|&id| Acl::new(entry.perms, id.clone())),
+                );
             } else {
                 expanded.push(entry);
             }
@@ -114,7 +165,9 @@ pub(crate) fn entry_bytes(id: &Id) -> usize {
 /// What getACL shows to a caller without ADMIN: password hashes of digest ids become `x` (CW111).
 pub fn masked_acl(acl: &[Acl]) -> Vec<Acl> {
     let mask = |entry: &Acl| match entry.id.id.split_once(':') {
-        Some((user, _)) if entry.id.scheme == "digest" => Acl::new(entry.perms, Id::new("digest", format!("{user}:x"))),
+        Some((user, _)) if entry.id.scheme == "digest" => {
+            Acl::new(entry.perms, Id::new("digest", format!("{user}:x")))
+        }
         _ => entry.clone(),
     };
     acl.iter().map(mask).collect()

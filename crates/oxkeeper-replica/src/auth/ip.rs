@@ -18,7 +18,11 @@ struct Address {
 
 impl Address {
     fn parse(text: &str) -> Option<Address> {
-        if text.contains(':') { parse_v6(text).map(|bytes| Address { bytes, length: 16 }) } else { parse_v4(text) }
+        if text.contains(':') {
+            parse_v6(text).map(|bytes| Address { bytes, length: 16 })
+        } else {
+            parse_v4(text)
+        }
     }
 
     /// Keeps the first `bits` bits and clears the others.
@@ -48,11 +52,21 @@ fn parse_v4(text: &str) -> Option<Address> {
 /// Eight groups of at most four hex digits, or fewer with one `::`. No embedded IPv4, no zone.
 fn parse_v6(text: &str) -> Option<[u8; 16]> {
     let mut halves = text.split("::");
-    let (before, after, more) = (halves.next().unwrap_or_default(), halves.next(), halves.next());
+    let (before, after, more) = (
+        halves.next().unwrap_or_default(),
+        halves.next(),
+        halves.next(),
+    );
     if more.is_some() {
         return None;
     }
-    let groups = |half: &str| if half.is_empty() { 0 } else { half.split(':').count() };
+    let groups = |half: &str| {
+        if half.is_empty() {
+            0
+        } else {
+            half.split(':').count()
+        }
+    };
     let mut bytes = [0; 16];
     match after {
         None => {
@@ -94,7 +108,9 @@ fn parse_prefix(text: &str) -> Option<(Address, usize)> {
         Some((address, bits)) => (Address::parse(address)?, Some(bits.parse::<i32>().ok()?)),
     };
     let most = address.length * 8;
-    let bits = bits.map_or(Some(most), |bits| usize::try_from(bits).ok().filter(|bits| *bits <= most))?;
+    let bits = bits.map_or(Some(most), |bits| {
+        usize::try_from(bits).ok().filter(|bits| *bits <= most)
+    })?;
     Some((address, bits))
 }
 
@@ -103,7 +119,11 @@ pub(super) fn is_valid(id: &str) -> bool {
 }
 
 pub(super) fn matches(caller: &str, wanted: &str) -> bool {
-    let Some((wanted, bits)) = parse_prefix(wanted) else { return false };
-    let Some(caller) = Address::parse(caller) else { return false };
+    let Some((wanted, bits)) = parse_prefix(wanted) else {
+        return false;
+    };
+    let Some(caller) = Address::parse(caller) else {
+        return false;
+    };
     caller.length == wanted.length && caller.masked(bits) == wanted.masked(bits)
 }

@@ -25,16 +25,32 @@ pub(crate) struct AclMemo {
 
 impl AclMemo {
     /// Like [`allowed`]. `acl` and `caller` must stay allocated and unchanged for as long as the memo is used.
-    pub(crate) fn allowed(&self, options: &Options, acl: Option<&[Acl]>, perms: Perms, caller: &[Id]) -> bool {
+    pub(crate) fn allowed(
+        &self,
+        options: &Options,
+        acl: Option<&[Acl]>,
+        perms: Perms,
+        caller: &[Id],
+    ) -> bool {
         let check = || allowed(options, acl, perms, caller);
         match acl.filter(|acl| is_expensive(acl, caller)) {
-            Some(acl) => *self.verdicts.borrow_mut().entry((acl, perms, caller)).or_insert_with(check),
+            Some(acl) => *self
+                .verdicts
+                .borrow_mut()
+                .entry((acl, perms, caller))
+                .or_insert_with(check),
             None => check(),
         }
     }
 
     /// Like [`AclMemo::allowed`], for an ACL that its owner may drop during the request.
-    pub(crate) fn allowed_pinned(&self, options: &Options, acl: Option<&AclList>, perms: Perms, caller: &[Id]) -> bool {
+    pub(crate) fn allowed_pinned(
+        &self,
+        options: &Options,
+        acl: Option<&AclList>,
+        perms: Perms,
+        caller: &[Id],
+    ) -> bool {
         if let Some(acl) = acl.filter(|acl| is_expensive(acl, caller)) {
             self.pinned.borrow_mut().push(acl.clone());
         }
@@ -44,7 +60,9 @@ impl AclMemo {
 
 fn is_expensive(acl: &[Acl], caller: &[Id]) -> bool {
     acl.len().saturating_mul(caller.len().max(1)) > CHEAP_PAIRS_MAX
-        || acl.iter().any(|entry| entry.id.id.len() > CHEAP_ID_BYTES_MAX)
+        || acl
+            .iter()
+            .any(|entry| entry.id.id.len() > CHEAP_ID_BYTES_MAX)
 }
 
 #[cfg(test)]
@@ -52,10 +70,14 @@ mod tests {
     use super::*;
 
     fn users(numbers: std::ops::Range<u32>) -> Vec<Id> {
-        numbers.map(|n| Id::new("digest", format!("user{n}:hash"))).collect()
+        numbers
+            .map(|n| Id::new("digest", format!("user{n}:hash")))
+            .collect()
     }
     fn readable_by(ids: Vec<Id>) -> AclList {
-        ids.into_iter().map(|id| Acl::new(Perms::READ, id)).collect()
+        ids.into_iter()
+            .map(|id| Acl::new(Perms::READ, id))
+            .collect()
     }
 
     #[test]
@@ -78,7 +100,10 @@ mod tests {
         let (memo, options, caller) = (AclMemo::default(), Options::default(), users(0..1));
         for first in [0, 1, 0, 1] {
             let acl = readable_by(users(first..first + 100));
-            assert_eq!(memo.allowed_pinned(&options, Some(&acl), Perms::READ, &caller), first == 0);
+            assert_eq!(
+                memo.allowed_pinned(&options, Some(&acl), Perms::READ, &caller),
+                first == 0
+            );
         }
     }
 }

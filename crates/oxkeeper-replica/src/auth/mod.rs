@@ -52,13 +52,22 @@ pub fn authenticate(
     peer: IpAddr,
     ids: &mut Vec<Id>,
 ) -> AuthVerdict {
-    let Some(scheme) = scheme.and_then(|name| Scheme::known(options, name)) else { return AuthVerdict::Failed };
+    let Some(scheme) = scheme.and_then(|name| Scheme::known(options, name)) else {
+        return AuthVerdict::Failed;
+    };
     match scheme {
         Scheme::Digest => {
             // ZooKeeper's provider throws on null data, which counts as a failure.
-            let Some(auth) = auth else { return AuthVerdict::Failed };
-            let id = Id::new("digest", digest_id(options.digest_algorithm, &String::from_utf8_lossy(auth)));
-            if !ids.contains(&id) && ids.iter().chain([&id]).map(entry_bytes).sum::<usize>() > IDENTITY_BYTES_MAX {
+            let Some(auth) = auth else {
+                return AuthVerdict::Failed;
+            };
+            let id = Id::new(
+                "digest",
+                digest_id(options.digest_algorithm, &String::from_utf8_lossy(auth)),
+            );
+            if !ids.contains(&id)
+                && ids.iter().chain([&id]).map(entry_bytes).sum::<usize>() > IDENTITY_BYTES_MAX
+            {
                 return AuthVerdict::Failed;
             }
             if options.super_digest.as_ref() == Some(&id.id) {
@@ -108,7 +117,11 @@ pub fn add_x509_ids(options: &AuthOptions, subject: &str, ids: &mut Vec<Id>) {
 /// Adds the identities of a completed SASL exchange.
 pub fn add_sasl_ids(options: &AuthOptions, authorization_id: &str, ids: &mut Vec<Id>) {
     add_id(ids, Id::new("sasl", authorization_id));
-    if options.sasl_super_users.iter().any(|name| name == authorization_id) {
+    if options
+        .sasl_super_users
+        .iter()
+        .any(|name| name == authorization_id)
+    {
         add_id(ids, Id::new(SUPER, ""));
     }
 }
@@ -116,7 +129,10 @@ pub fn add_sasl_ids(options: &AuthOptions, authorization_id: &str, ids: &mut Vec
 /// Whether a connection may send requests other than auth packets. With `enforce.auth.enabled` it needs an identity in
 /// one of the enforced schemes (`AuthenticationHelper`); otherwise it gets error -124 and is closed.
 pub fn meets_enforcement(options: &AuthOptions, ids: &[Id]) -> bool {
-    options.enforced_schemes.is_empty() || ids.iter().any(|id| options.enforced_schemes.contains(&id.scheme))
+    options.enforced_schemes.is_empty()
+        || ids
+            .iter()
+            .any(|id| options.enforced_schemes.contains(&id.scheme))
 }
 
 /// The whoAmI response: the scheme and user name of each identity. The name is empty if the scheme has no provider,
@@ -124,7 +140,10 @@ pub fn meets_enforcement(options: &AuthOptions, ids: &[Id]) -> bool {
 pub fn user_names<'a>(options: &AuthOptions, ids: &'a [Id]) -> Vec<(&'a str, &'a str)> {
     ids.iter()
         .map(|id| {
-            (id.scheme.as_str(), Scheme::known(options, &id.scheme).map_or("", |scheme| scheme.user_name(&id.id)))
+            (
+                id.scheme.as_str(),
+                Scheme::known(options, &id.scheme).map_or("", |scheme| scheme.user_name(&id.id)),
+            )
         })
         .collect()
 }
@@ -133,18 +152,28 @@ pub fn user_names<'a>(options: &AuthOptions, ids: &'a [Id]) -> Vec<(&'a str, &'a
 ///
 /// A digest credential without a colon or a password is its own user name, so anyone who read that name could log in with it.
 pub fn public_user_name<'a>(options: &AuthOptions, id: &'a Id) -> &'a str {
-    let Some(scheme) = Scheme::known(options, &id.scheme) else { return "" };
+    let Some(scheme) = Scheme::known(options, &id.scheme) else {
+        return "";
+    };
     let name = scheme.user_name(&id.id);
-    let is_whole = |suffix| digest_id(options.digest_algorithm, &format!("{name}{suffix}")) == id.id;
+    let is_whole =
+        |suffix| digest_id(options.digest_algorithm, &format!("{name}{suffix}")) == id.id;
     let is_secret = scheme == Scheme::Digest && ["", ":"].into_iter().any(is_whole);
     if is_secret { "(hidden)" } else { name }
 }
 
 /// The comma-separated user names for the audit log, or `None` if there are none (`AuthUtil.getUsers`).
 pub fn joined_user_names(options: &AuthOptions, ids: &[Id]) -> Option<String> {
-    let names: Vec<&str> =
-        ids.iter().map(|id| public_user_name(options, id)).filter(|name| !name.trim().is_empty()).collect();
-    if names.is_empty() { None } else { Some(names.join(",")) }
+    let names: Vec<&str> = ids
+        .iter()
+        .map(|id| public_user_name(options, id))
+        .filter(|name| !name.trim().is_empty())
+        .collect();
+    if names.is_empty() {
+        None
+    } else {
+        Some(names.join(","))
+    }
 }
 
 #[cfg(test)]

@@ -48,8 +48,12 @@ impl SessionIds {
         rules: OwnerRules,
         known: impl Iterator<Item = (SessionId, Millis)>,
     ) -> SessionIds {
-        let salt = ((wall.0 as u64 ^ seed).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (64 - SALT_BITS)) as i64;
-        let mut ids = SessionIds { next: first_session_id(wall, server, rules), salt };
+        let salt =
+            ((wall.0 as u64 ^ seed).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (64 - SALT_BITS)) as i64;
+        let mut ids = SessionIds {
+            next: first_session_id(wall, server, rules),
+            salt,
+        };
         known.for_each(|(session, _)| ids.pass(session));
         ids
     }
@@ -67,7 +71,10 @@ impl SessionIds {
     pub fn pass(&mut self, session: SessionId) {
         let server = |id: SessionId| id.0 >> SERVER_SHIFT;
         let next = skip_reserved((((session.0 >> SALT_BITS) + 1) << SALT_BITS) | self.salt);
-        if server(session) == server(self.next) && server(next) == server(self.next) && session.0 >= self.next.0 {
+        if server(session) == server(self.next)
+            && server(next) == server(self.next)
+            && session.0 >= self.next.0
+        {
             self.next = next;
         }
     }
@@ -96,5 +103,9 @@ pub(super) fn next_session_id(session: SessionId) -> SessionId {
 
 /// Skips 0, which means no session, and the owner value that marks containers.
 fn skip_reserved(raw: i64) -> SessionId {
-    SessionId(if raw == 0 || raw == CONTAINER_OWNER { raw + 1 } else { raw })
+    SessionId(if raw == 0 || raw == CONTAINER_OWNER {
+        raw + 1
+    } else {
+        raw
+    })
 }

@@ -50,7 +50,9 @@ impl Scheme {
             Scheme::Ip => ip::matches(caller, wanted),
             Scheme::X509 => caller == wanted || options.x509_super_user.as_deref() == Some(caller),
             Scheme::Sasl => {
-                caller == SUPER || caller == wanted || options.let_any_sasl_user_do_x.as_deref() == Some(wanted)
+                caller == SUPER
+                    || caller == wanted
+                    || options.let_any_sasl_user_do_x.as_deref() == Some(wanted)
             }
             Scheme::Ensemble => false,
         }
@@ -67,7 +69,11 @@ impl Scheme {
 
 /// Requires exactly one colon. Trailing colons do not count, because Java's `split` drops trailing empty parts.
 fn is_valid_digest(id: &str) -> bool {
-    id.trim_end_matches(':').bytes().filter(|b| *b == b':').count() == 1
+    id.trim_end_matches(':')
+        .bytes()
+        .filter(|b| *b == b':')
+        .count()
+        == 1
 }
 
 /// A Kerberos name: `user` or `user/host`, optionally with `@REALM` (ZooKeeper's `KerberosName`). Any name without `@`
@@ -106,7 +112,9 @@ const DN_KEYWORDS: &[&str] = &[
 
 /// Follows `X500Principal`: `TYPE=value` parts separated by `,`, `;` or `+`. The empty name is valid.
 fn is_valid_distinguished_name(name: &str) -> bool {
-    name.is_empty() || split_unquoted(name).is_some_and(|parts| parts.iter().all(|part| is_valid_attribute(part)))
+    name.is_empty()
+        || split_unquoted(name)
+            .is_some_and(|parts| parts.iter().all(|part| is_valid_attribute(part)))
 }
 
 /// Splits at unquoted, unescaped separators. Returns `None` for an unterminated quote or escape.
@@ -129,19 +137,27 @@ fn split_unquoted(name: &str) -> Option<Vec<&str>> {
 }
 
 fn is_valid_attribute(part: &str) -> bool {
-    let Some((kind, value)) = part.split_once('=') else { return false };
+    let Some((kind, value)) = part.split_once('=') else {
+        return false;
+    };
     is_valid_attribute_type(kind.trim()) && is_valid_attribute_value(value.trim())
 }
 
 fn is_valid_attribute_type(kind: &str) -> bool {
-    if DN_KEYWORDS.iter().any(|known| known.eq_ignore_ascii_case(kind)) {
+    if DN_KEYWORDS
+        .iter()
+        .any(|known| known.eq_ignore_ascii_case(kind))
+    {
         return true;
     }
     let oid = match kind.get(..4) {
         Some(prefix) if prefix.eq_ignore_ascii_case("oid.") => &kind[4..],
         _ => kind,
     };
-    oid.contains('.') && oid.split('.').all(|arc| !arc.is_empty() && arc.bytes().all(|b| b.is_ascii_digit()))
+    oid.contains('.')
+        && oid
+            .split('.')
+            .all(|arc| !arc.is_empty() && arc.bytes().all(|b| b.is_ascii_digit()))
 }
 
 fn is_valid_attribute_value(value: &str) -> bool {
@@ -176,7 +192,10 @@ fn is_der_value(hex: &str) -> bool {
     if !hex.len().is_multiple_of(2) || !hex.bytes().all(|b| b.is_ascii_hexdigit()) {
         return false;
     }
-    let byte = |at: usize| hex.get(2 * at..2 * at + 2).and_then(|b| usize::from_str_radix(b, 16).ok());
+    let byte = |at: usize| {
+        hex.get(2 * at..2 * at + 2)
+            .and_then(|b| usize::from_str_radix(b, 16).ok())
+    };
     let Some(first) = byte(1) else { return false };
     let (head, length) = if first < 0x80 {
         (2, Some(first))

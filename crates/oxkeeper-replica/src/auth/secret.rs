@@ -33,29 +33,49 @@ impl SessionPasswords {
     /// Panics without a secret.
     pub fn new(mode: SecretMode, secrets: &[&str]) -> SessionPasswords {
         assert!(!secrets.is_empty(), "{mode:?} needs a secret");
-        let key = |secret: &&str| Hmac::new_from_slice(secret.as_bytes()).expect("HMAC takes keys of any length");
-        SessionPasswords { mode, keys: secrets.iter().map(key).collect() }
+        let key = |secret: &&str| {
+            Hmac::new_from_slice(secret.as_bytes()).expect("HMAC takes keys of any length")
+        };
+        SessionPasswords {
+            mode,
+            keys: secrets.iter().map(key).collect(),
+        }
     }
 
     /// Lets operators compare servers. No session has the ID that it is derived from, so it is part of no password.
     pub fn fingerprints(&self) -> Vec<String> {
-        let prefix =
-            |key| *mac(key, SessionId::NONE).finalize().into_bytes().first_chunk().expect("SHA-256 has 32 bytes");
-        self.keys.iter().map(|key| format!("{:08x}", u32::from_be_bytes(prefix(key)))).collect()
+        let prefix = |key| {
+            *mac(key, SessionId::NONE)
+                .finalize()
+                .into_bytes()
+                .first_chunk()
+                .expect("SHA-256 has 32 bytes")
+        };
+        self.keys
+            .iter()
+            .map(|key| format!("{:08x}", u32::from_be_bytes(prefix(key))))
+            .collect()
     }
 
     pub fn issue(&self, session: SessionId) -> Password {
         if self.mode == SecretMode::Accept {
             return session_password(session);
         }
-        *mac(&self.keys[0], session).finalize().into_bytes().first_chunk().expect("SHA-256 has 32 bytes")
+        *mac(&self.keys[0], session)
+            .finalize()
+            .into_bytes()
+            .first_chunk()
+            .expect("SHA-256 has 32 bytes")
     }
 
     pub(crate) fn accepts(&self, session: SessionId, password: &[u8]) -> bool {
         // The comparison takes constant time, but would also accept a prefix.
-        let matches =
-            |key| password.len() == PASSWORD_BYTES && mac(key, session).verify_truncated_left(password).is_ok();
-        self.keys.iter().any(matches) || (self.mode != SecretMode::Require && is_session_password(session, password))
+        let matches = |key| {
+            password.len() == PASSWORD_BYTES
+                && mac(key, session).verify_truncated_left(password).is_ok()
+        };
+        self.keys.iter().any(matches)
+            || (self.mode != SecretMode::Require && is_session_password(session, password))
     }
 }
 
@@ -65,7 +85,9 @@ fn mac(key: &Hmac<Sha256>, session: SessionId) -> Hmac<Sha256> {
 
 impl fmt::Debug for SessionPasswords {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.debug_struct("SessionPasswords").field("mode", &self.mode).finish_non_exhaustive()
+        out.debug_struct("SessionPasswords")
+            .field("mode", &self.mode)
+            .finish_non_exhaustive()
     }
 }
 
@@ -87,12 +109,20 @@ mod tests {
             SessionPasswords::new(Require, &["new", "old"]),
             SessionPasswords::new(Require, &["new"]),
         ];
-        let accepts = |server: usize, issuer: usize| steps[server].accepts(SESSION, &steps[issuer].issue(SESSION));
+        let accepts = |server: usize, issuer: usize| {
+            steps[server].accepts(SESSION, &steps[issuer].issue(SESSION))
+        };
         for step in 1..steps.len() {
-            assert!(accepts(step, step) && accepts(step, step - 1) && accepts(step - 1, step), "step {step}");
+            assert!(
+                accepts(step, step) && accepts(step, step - 1) && accepts(step - 1, step),
+                "step {step}"
+            );
         }
         assert!(!accepts(3, 0) && !accepts(6, 3));
-        assert_eq!(steps[4].fingerprints(), [steps[1].fingerprints(), steps[6].fingerprints()].concat());
+        assert_eq!(
+            steps[4].fingerprints(),
+            [steps[1].fingerprints(), steps[6].fingerprints()].concat()
+        );
         assert_ne!(steps[3].fingerprints(), steps[6].fingerprints());
     }
 
@@ -101,7 +131,10 @@ mod tests {
         let passwords = SessionPasswords::new(Require, &["secret"]);
         let password = passwords.issue(SESSION);
         // From Python's hmac module. Releases must agree on it, or a rolling upgrade loses sessions.
-        assert_eq!(u128::from_be_bytes(password), 0x552b83d9d627d25f72c9078ab8a32e17);
+        assert_eq!(
+            u128::from_be_bytes(password),
+            0x552b83d9d627d25f72c9078ab8a32e17
+        );
         assert!(!passwords.accepts(SessionId(1), &password));
         assert!((0..PASSWORD_BYTES).all(|length| !passwords.accepts(SESSION, &password[..length])));
     }

@@ -32,11 +32,26 @@ fn try_auth(options: &Options, scheme: &str, auth: &[u8]) -> (AuthVerdict, Vec<I
 #[test]
 fn digest_ids_are_user_and_hash() {
     // The first is the example of the administrator's guide; the others were computed with the JDK.
-    assert_eq!(digest_id(DigestAlgorithm::Sha1, "super:test"), "super:D/InIHSb7yEEbrWz8b9l71RjZJU=");
-    assert_eq!(digest_id(DigestAlgorithm::Sha256, "a:b"), "a:Z4OjHqv2jMwGYPk1wIJigr3SJB86gKny0Q1Zrqnrtdg=");
-    assert_eq!(digest_id(DigestAlgorithm::Sha1, "a:b"), "a:3OptnM09ILoVSfbZtd3mB0IViII=");
-    assert_eq!(digest_id(DigestAlgorithm::Md5, "a:b"), "a:2BYMmz3CDU6TGutPRSYhVQ==");
-    assert_eq!(digest_id(DigestAlgorithm::Sha3_256, "a:b"), "a:ejvga8z66+WtMLJrmlP4mB2ikyi0ZnEdX7dJ2QqhVbg=");
+    assert_eq!(
+        digest_id(DigestAlgorithm::Sha1, "super:test"),
+        "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
+    );
+    assert_eq!(
+        digest_id(DigestAlgorithm::Sha256, "a:b"),
+        "a:Z4OjHqv2jMwGYPk1wIJigr3SJB86gKny0Q1Zrqnrtdg="
+    );
+    assert_eq!(
+        digest_id(DigestAlgorithm::Sha1, "a:b"),
+        "a:3OptnM09ILoVSfbZtd3mB0IViII="
+    );
+    assert_eq!(
+        digest_id(DigestAlgorithm::Md5, "a:b"),
+        "a:2BYMmz3CDU6TGutPRSYhVQ=="
+    );
+    assert_eq!(
+        digest_id(DigestAlgorithm::Sha3_256, "a:b"),
+        "a:ejvga8z66+WtMLJrmlP4mB2ikyi0ZnEdX7dJ2QqhVbg="
+    );
     let sha512 = "a:mdoaJYs51sQ7xY1yh5/CxU2MLd6OyA+mb0neO06R7P3yavbdaDJ9XFm/4RaKEBLXUxeYO/0qTS5uXf3tYf0Smw==";
     assert_eq!(digest_id(DigestAlgorithm::Sha512, "a:b"), sha512);
     assert!(digest_id(DigestAlgorithm::Sha1, "nocolon").starts_with("nocolon:"));
@@ -47,7 +62,13 @@ fn digest_auth_adds_an_id_once() {
     let options = options();
     let mut ids = vec![ip_id(peer())];
     for _ in 0..2 {
-        let verdict = authenticate(&options.auth, Some("digest"), Some(b"u:p"), peer(), &mut ids);
+        let verdict = authenticate(
+            &options.auth,
+            Some("digest"),
+            Some(b"u:p"),
+            peer(),
+            &mut ids,
+        );
         assert_eq!(verdict, AuthVerdict::Accepted);
     }
     assert_eq!(ids.len(), 2);
@@ -68,11 +89,24 @@ fn the_super_digest_adds_super_too() {
 fn unknown_schemes_fail() {
     let mut options = options();
     for scheme in ["world", "auth", "super", "ensemble", "sasl", "x509", "nope"] {
-        assert_eq!(try_auth(&options, scheme, b"x").0, AuthVerdict::Failed, "{scheme}");
+        assert_eq!(
+            try_auth(&options, scheme, b"x").0,
+            AuthVerdict::Failed,
+            "{scheme}"
+        );
     }
-    assert_eq!(authenticate(&options.auth, None, Some(b"x"), peer(), &mut vec![]), AuthVerdict::Failed);
-    assert_eq!(authenticate(&options.auth, Some("digest"), None, peer(), &mut vec![]), AuthVerdict::Failed);
-    assert_eq!(try_auth(&options, "ip", b"x"), (AuthVerdict::Accepted, vec![Id::new("ip", "10.1.2.3")]));
+    assert_eq!(
+        authenticate(&options.auth, None, Some(b"x"), peer(), &mut vec![]),
+        AuthVerdict::Failed
+    );
+    assert_eq!(
+        authenticate(&options.auth, Some("digest"), None, peer(), &mut vec![]),
+        AuthVerdict::Failed
+    );
+    assert_eq!(
+        try_auth(&options, "ip", b"x"),
+        (AuthVerdict::Accepted, vec![Id::new("ip", "10.1.2.3")])
+    );
     options.auth.digest_enabled = false;
     assert_eq!(try_auth(&options, "digest", b"a:b").0, AuthVerdict::Failed);
 }
@@ -80,7 +114,11 @@ fn unknown_schemes_fail() {
 #[test]
 fn client_of_another_ensemble_is_closed_without_response() {
     let mut options = options();
-    assert_eq!(try_auth(&options, "ensemble", b"").0, AuthVerdict::Failed, "the scheme is not known");
+    assert_eq!(
+        try_auth(&options, "ensemble", b"").0,
+        AuthVerdict::Failed,
+        "the scheme is not known"
+    );
     options.auth.ensemble_enabled = true;
     for name in [&b""[..], b"any"] {
         assert_eq!(
@@ -90,9 +128,18 @@ fn client_of_another_ensemble_is_closed_without_response() {
         );
     }
     options.auth.ensemble_names = vec!["one".into(), "two".into()];
-    assert_eq!(try_auth(&options, "ensemble", b"two"), (AuthVerdict::Accepted, vec![]));
-    assert_eq!(try_auth(&options, "ensemble", b""), (AuthVerdict::Accepted, vec![]));
-    assert_eq!(try_auth(&options, "ensemble", b"three"), (AuthVerdict::CloseWithoutReply, vec![]));
+    assert_eq!(
+        try_auth(&options, "ensemble", b"two"),
+        (AuthVerdict::Accepted, vec![])
+    );
+    assert_eq!(
+        try_auth(&options, "ensemble", b""),
+        (AuthVerdict::Accepted, vec![])
+    );
+    assert_eq!(
+        try_auth(&options, "ensemble", b"three"),
+        (AuthVerdict::CloseWithoutReply, vec![])
+    );
 }
 
 #[test]
@@ -104,10 +151,16 @@ fn certificates_and_sasl_names_become_ids() {
     add_x509_ids(&options.auth, "CN=a", &mut ids);
     add_sasl_ids(&options.auth, "bob", &mut ids);
     assert_eq!(ids, [Id::new("x509", "CN=a"), Id::new("sasl", "bob")]);
-    assert_eq!(authenticate(&options.auth, Some("x509"), None, peer(), &mut ids), AuthVerdict::Accepted);
+    assert_eq!(
+        authenticate(&options.auth, Some("x509"), None, peer(), &mut ids),
+        AuthVerdict::Accepted
+    );
     let mut ids = vec![];
     add_x509_ids(&options.auth, "CN=root", &mut ids);
-    assert_eq!(ids, [Id::new("super", "CN=root"), Id::new("x509", "CN=root")]);
+    assert_eq!(
+        ids,
+        [Id::new("super", "CN=root"), Id::new("x509", "CN=root")]
+    );
     let mut ids = vec![];
     add_sasl_ids(&options.auth, "admin", &mut ids);
     assert_eq!(ids, [Id::new("sasl", "admin"), Id::new("super", "")]);
@@ -119,7 +172,10 @@ fn enforced_schemes_must_be_met() {
     assert!(meets_enforcement(&options.auth, &[]));
     options.auth.enforced_schemes = vec!["sasl".into(), "digest".into()];
     assert!(!meets_enforcement(&options.auth, &[ip_id(peer())]));
-    assert!(meets_enforcement(&options.auth, &[Id::new("digest", "a:b")]));
+    assert!(meets_enforcement(
+        &options.auth,
+        &[Id::new("digest", "a:b")]
+    ));
 }
 
 #[test]
@@ -133,7 +189,16 @@ fn addresses_are_named_as_java_does() {
 
 #[test]
 fn ip_ids_in_acls() {
-    for id in ["1.2.3.4", "1.2.3.4/0", "1.2.3.4/32", "::1", "::", "1::/64", "2001:db8:0:0:0:0:0:1/128", "01.2.3.4"] {
+    for id in [
+        "1.2.3.4",
+        "1.2.3.4/0",
+        "1.2.3.4/32",
+        "::1",
+        "::",
+        "1::/64",
+        "2001:db8:0:0:0:0:0:1/128",
+        "01.2.3.4",
+    ] {
         assert!(Scheme::Ip.is_valid(id), "{id}");
     }
     for id in [
@@ -180,16 +245,30 @@ fn ip_entries_match_by_prefix() {
 
 #[test]
 fn digest_ids_need_one_colon() {
-    for (id, valid) in
-        [("a:b", true), (":b", true), ("a:b:", true), ("a", false), ("a:", false), ("a:b:c", false), ("", false)]
-    {
+    for (id, valid) in [
+        ("a:b", true),
+        (":b", true),
+        ("a:b:", true),
+        ("a", false),
+        ("a:", false),
+        ("a:b:c", false),
+        ("", false),
+    ] {
         assert_eq!(Scheme::Digest.is_valid(id), valid, "{id:?}");
     }
 }
 
 #[test]
 fn sasl_ids_are_kerberos_names() {
-    for id in ["bob", "bob/host", "bob@REALM", "bob/host@REALM", "a/b/c", "", "@R"] {
+    for id in [
+        "bob",
+        "bob/host",
+        "bob@REALM",
+        "bob/host@REALM",
+        "a/b/c",
+        "",
+        "@R",
+    ] {
         assert!(Scheme::Sasl.is_valid(id), "{id:?}");
     }
     for id in ["a/b/c@R", "a@b@c", "a@b/c"] {
@@ -245,26 +324,66 @@ fn let_any_sasl_user_do_x_admits_any_sasl_user() {
     options.auth.let_any_sasl_user_do_x = Some("everyone".into());
     assert!(allowed(&options, Some(&guarded), Perms::READ, &caller));
     assert!(!allowed(&options, Some(&guarded), Perms::WRITE, &caller));
-    assert!(!allowed(&options, Some(&guarded), Perms::READ, &[Id::new("digest", "a:b")]));
+    assert!(!allowed(
+        &options,
+        Some(&guarded),
+        Perms::READ,
+        &[Id::new("digest", "a:b")]
+    ));
 }
 
 #[test]
 fn acl_grants_by_permission_scheme_and_id() {
-    let bits = [Perms::READ, Perms::WRITE, Perms::CREATE, Perms::DELETE, Perms::ADMIN, Perms::ALL];
+    let bits = [
+        Perms::READ,
+        Perms::WRITE,
+        Perms::CREATE,
+        Perms::DELETE,
+        Perms::ADMIN,
+        Perms::ALL,
+    ];
     assert_eq!(bits.map(|perms| perms.0), [1, 2, 4, 8, 16, 31]);
     let options = options();
     let guarded = [
         Acl::new(Perms::READ, Id::anyone()),
-        Acl::new(Perms(Perms::WRITE.0 | Perms::ADMIN.0), Id::new("digest", "a:b")),
+        Acl::new(
+            Perms(Perms::WRITE.0 | Perms::ADMIN.0),
+            Id::new("digest", "a:b"),
+        ),
     ];
     let anonymous = [ip_id(peer())];
     assert!(allowed(&options, Some(&guarded), Perms::READ, &anonymous));
     assert!(!allowed(&options, Some(&guarded), Perms::WRITE, &anonymous));
-    assert!(allowed(&options, Some(&guarded), Perms(Perms::READ.0 | Perms::ADMIN.0), &anonymous));
-    assert!(allowed(&options, Some(&guarded), Perms::WRITE, &[Id::new("digest", "a:b")]));
-    assert!(!allowed(&options, Some(&guarded), Perms::WRITE, &[Id::new("x509", "a:b")]));
-    assert!(!allowed(&options, Some(&guarded), Perms::DELETE, &[Id::new("digest", "a:b")]));
-    assert!(allowed(&options, Some(&guarded), Perms::DELETE, &[Id::new("super", "")]));
+    assert!(allowed(
+        &options,
+        Some(&guarded),
+        Perms(Perms::READ.0 | Perms::ADMIN.0),
+        &anonymous
+    ));
+    assert!(allowed(
+        &options,
+        Some(&guarded),
+        Perms::WRITE,
+        &[Id::new("digest", "a:b")]
+    ));
+    assert!(!allowed(
+        &options,
+        Some(&guarded),
+        Perms::WRITE,
+        &[Id::new("x509", "a:b")]
+    ));
+    assert!(!allowed(
+        &options,
+        Some(&guarded),
+        Perms::DELETE,
+        &[Id::new("digest", "a:b")]
+    ));
+    assert!(allowed(
+        &options,
+        Some(&guarded),
+        Perms::DELETE,
+        &[Id::new("super", "")]
+    ));
 }
 
 #[test]
@@ -272,39 +391,79 @@ fn empty_acl_and_skip_acl_allow_everything() {
     let mut options = options();
     assert!(allowed(&options, None, Perms::ALL, &[]));
     assert!(allowed(&options, Some(&[]), Perms::ALL, &[]));
-    assert!(!allowed(&options, Some(&[acl("digest", "a:b")]), Perms::ALL, &[]));
+    assert!(!allowed(
+        &options,
+        Some(&[acl("digest", "a:b")]),
+        Perms::ALL,
+        &[]
+    ));
     options.skip_acl = true;
-    assert!(allowed(&options, Some(&[acl("digest", "a:b")]), Perms::ALL, &[]));
+    assert!(allowed(
+        &options,
+        Some(&[acl("digest", "a:b")]),
+        Perms::ALL,
+        &[]
+    ));
 }
 
 #[test]
 fn disabled_scheme_grants_nothing() {
     let mut options = options();
     options.auth.digest_enabled = false;
-    assert!(!allowed(&options, Some(&[acl("digest", "a:b")]), Perms::READ, &[Id::new("digest", "a:b")]));
+    assert!(!allowed(
+        &options,
+        Some(&[acl("digest", "a:b")]),
+        Perms::READ,
+        &[Id::new("digest", "a:b")]
+    ));
 }
 
 #[test]
 fn fixup_deduplicates_and_expands_auth_entries() {
     let options = options();
-    let caller = [ip_id(peer()), Id::new("digest", "a:b"), Id::new("super", "")];
+    let caller = [
+        ip_id(peer()),
+        Id::new("digest", "a:b"),
+        Id::new("super", ""),
+    ];
     let fix = |list: Vec<Acl>| fixup_acl(&options, &caller, Some(list));
     assert_eq!(fix(open_acl()), Ok(open_acl()));
-    assert_eq!(fix(vec![acl("digest", "u:p"), acl("digest", "u:p")]), Ok(vec![acl("digest", "u:p")]));
+    assert_eq!(
+        fix(vec![acl("digest", "u:p"), acl("digest", "u:p")]),
+        Ok(vec![acl("digest", "u:p")])
+    );
     // `ip` and `super` are not authenticated identities.
-    assert_eq!(fix(vec![acl("auth", "ignored")]), Ok(vec![acl("digest", "a:b")]));
-    assert_eq!(fix(vec![acl("ip", "1.2.3.0/24"), acl("sasl", "x")]).map(|l| l.len()), Ok(2));
+    assert_eq!(
+        fix(vec![acl("auth", "ignored")]),
+        Ok(vec![acl("digest", "a:b")])
+    );
+    assert_eq!(
+        fix(vec![acl("ip", "1.2.3.0/24"), acl("sasl", "x")]).map(|l| l.len()),
+        Ok(2)
+    );
 }
 
 #[test]
 fn invalid_acls_are_rejected() {
     let options = options();
     let caller = [ip_id(peer())];
-    assert_eq!(fixup_acl(&options, &caller, None), Err(ErrorCode::InvalidAcl));
-    assert_eq!(fixup_acl(&options, &caller, Some(vec![])), Err(ErrorCode::InvalidAcl));
-    for (scheme, id) in
-        [("world", "bob"), ("auth", ""), ("digest", "nocolon"), ("ip", "x"), ("super", ""), ("", ""), ("ensemble", "a")]
-    {
+    assert_eq!(
+        fixup_acl(&options, &caller, None),
+        Err(ErrorCode::InvalidAcl)
+    );
+    assert_eq!(
+        fixup_acl(&options, &caller, Some(vec![])),
+        Err(ErrorCode::InvalidAcl)
+    );
+    for (scheme, id) in [
+        ("world", "bob"),
+        ("auth", ""),
+        ("digest", "nocolon"),
+        ("ip", "x"),
+        ("super", ""),
+        ("", ""),
+        ("ensemble", "a"),
+    ] {
         assert_eq!(
             fixup_acl(&options, &caller, Some(vec![acl(scheme, id)])),
             Err(ErrorCode::InvalidAcl),
@@ -315,27 +474,58 @@ fn invalid_acls_are_rejected() {
 
 #[test]
 fn password_hashes_are_masked() {
-    let list = [acl("digest", "u:secret"), acl("sasl", "a:b"), acl("digest", "odd")];
-    assert_eq!(masked_acl(&list), [acl("digest", "u:x"), acl("sasl", "a:b"), acl("digest", "odd")]);
+    let list = [
+        acl("digest", "u:secret"),
+        acl("sasl", "a:b"),
+        acl("digest", "odd"),
+    ];
+    assert_eq!(
+        masked_acl(&list),
+        [
+            acl("digest", "u:x"),
+            acl("sasl", "a:b"),
+            acl("digest", "odd")
+        ]
+    );
 }
 
 #[test]
 fn user_names_of_a_caller() {
     let options = options();
-    let ids = [Id::new("ip", "1.2.3.4"), Id::new("super", ""), Id::new("digest", "u:h")];
-    assert_eq!(user_names(&options.auth, &ids), [("ip", "1.2.3.4"), ("super", ""), ("digest", "u")]);
-    assert_eq!(joined_user_names(&options.auth, &ids).as_deref(), Some("1.2.3.4,u"));
+    let ids = [
+        Id::new("ip", "1.2.3.4"),
+        Id::new("super", ""),
+        Id::new("digest", "u:h"),
+    ];
+    assert_eq!(
+        user_names(&options.auth, &ids),
+        [("ip", "1.2.3.4"), ("super", ""), ("digest", "u")]
+    );
+    assert_eq!(
+        joined_user_names(&options.auth, &ids).as_deref(),
+        Some("1.2.3.4,u")
+    );
     assert_eq!(joined_user_names(&options.auth, &ids[1..2]), None);
 }
 
 #[test]
 fn session_ids_start_with_the_server() {
-    let first = first_session_id(Millis(1_700_000_000_000), ServerId(3), OwnerRules::default());
+    let first = first_session_id(
+        Millis(1_700_000_000_000),
+        ServerId(3),
+        OwnerRules::default(),
+    );
     assert_eq!((first.0 as u64) >> 56, 3);
-    assert_eq!(first.0 & 0xff_ffff, ((1_700_000_000_000_i64 << 24) as u64 >> 8) as i64 & 0xff_ffff);
+    assert_eq!(
+        first.0 & 0xff_ffff,
+        ((1_700_000_000_000_i64 << 24) as u64 >> 8) as i64 & 0xff_ffff
+    );
     assert_eq!(next_session_id(first), SessionId(first.0 + 1));
     // Server 128 at time 0 would get the owner value that marks containers.
-    assert_eq!(first_session_id(Millis(0), ServerId(128), OwnerRules::default()), SessionId(i64::MIN + 1));
+    assert_eq!(
+        first_session_id(Millis(0), ServerId(128), OwnerRules::default()),
+        SessionId(i64::MIN + 1)
+    );
     assert_eq!(next_session_id(SessionId(-1)), SessionId(1));
 }
 
@@ -349,22 +539,44 @@ fn session_ids_skip_known_sessions_of_the_same_server() {
     };
     let first = ids(&[]).take();
     let ahead = SessionId(first.0 + 5_000_000);
-    let jumps =
-        |from: SessionId, to: SessionId| (from.0 + 1..from.0 + (2 << 32)).contains(&to.0) && to.0 >> 32 > from.0 >> 32;
+    let jumps = |from: SessionId, to: SessionId| {
+        (from.0 + 1..from.0 + (2 << 32)).contains(&to.0) && to.0 >> 32 > from.0 >> 32
+    };
     let skipped = ids(&[ahead, of(4, 0xff_ffff_ffff_ffff), SessionId(-1), of(3, 7)]).take();
-    assert!(jumps(ahead, skipped), "{skipped}: IDs just after {ahead} may belong to ended sessions");
-    let later =
-        SessionIds::new(now + Millis(1), 0, ServerId(3), OwnerRules::default(), [(ahead, Millis(1))].into_iter())
-            .take();
-    assert!(jumps(ahead, later) && later != skipped, "{later} in another run, {skipped} in this one");
-    assert_eq!(ids(&[of(3, 0xff_ffff_ffff_ffff)]).take(), first, "the last id of the range has none above it");
+    assert!(
+        jumps(ahead, skipped),
+        "{skipped}: IDs just after {ahead} may belong to ended sessions"
+    );
+    let later = SessionIds::new(
+        now + Millis(1),
+        0,
+        ServerId(3),
+        OwnerRules::default(),
+        [(ahead, Millis(1))].into_iter(),
+    )
+    .take();
+    assert!(
+        jumps(ahead, later) && later != skipped,
+        "{later} in another run, {skipped} in this one"
+    );
+    assert_eq!(
+        ids(&[of(3, 0xff_ffff_ffff_ffff)]).take(),
+        first,
+        "the last id of the range has none above it"
+    );
     let mut passed = ids(&[]);
     passed.pass(first);
     let next = passed.take();
     assert!(jumps(first, next));
     assert_eq!(passed.take(), SessionId(next.0 + 1));
     // A server above 127 has negative ids.
-    let mut high = SessionIds::new(now, 0, ServerId(200), OwnerRules::default(), std::iter::empty());
+    let mut high = SessionIds::new(
+        now,
+        0,
+        ServerId(200),
+        OwnerRules::default(),
+        std::iter::empty(),
+    );
     let first = high.take();
     let known = SessionId(first.0 + 9);
     high.pass(known);
@@ -376,12 +588,25 @@ fn passwords_match_zookeeper() {
     // new java.util.Random(id ^ 0xB3415C00L).nextBytes(new byte[16]), computed with a JDK.
     let password = |id| u128::from_be_bytes(session_password(SessionId(id)));
     assert_eq!(password(1), 0x054cc74a37327db215e702e20c73f005);
-    assert_eq!(password(0x100_0000_0000_0001), 0x054cc74a37327db215e702e20c73f005, "only 48 bits count");
+    assert_eq!(
+        password(0x100_0000_0000_0001),
+        0x054cc74a37327db215e702e20c73f005,
+        "only 48 bits count"
+    );
     assert_eq!(password(-5), 0xd47144b5e45e45c49c3b7fdcd66257ba);
-    assert!(is_session_password(SessionId(7), &session_password(SessionId(7))));
-    assert!(!is_session_password(SessionId(7), &session_password(SessionId(8))));
+    assert!(is_session_password(
+        SessionId(7),
+        &session_password(SessionId(7))
+    ));
+    assert!(!is_session_password(
+        SessionId(7),
+        &session_password(SessionId(8))
+    ));
     assert!(!is_session_password(SessionId(7), &[]));
-    assert!(!is_session_password(SessionId::NONE, &session_password(SessionId::NONE)));
+    assert!(!is_session_password(
+        SessionId::NONE,
+        &session_password(SessionId::NONE)
+    ));
 }
 
 #[test]
@@ -389,10 +614,22 @@ fn the_identities_of_a_connection_are_bounded() {
     let (options, mut ids) = (crate::Options::default().auth, Vec::new());
     let mut add = |user: &str| {
         let credentials = format!("{user}:secret");
-        authenticate(&options, Some("digest"), Some(credentials.as_bytes()), [127, 0, 0, 1].into(), &mut ids)
+        authenticate(
+            &options,
+            Some("digest"),
+            Some(credentials.as_bytes()),
+            [127, 0, 0, 1].into(),
+            &mut ids,
+        )
     };
     assert_eq!(add(&"u".repeat(500_000)), AuthVerdict::Failed);
-    let accepted = (0..1000).take_while(|n| add(&format!("user{n:03}")) == AuthVerdict::Accepted).count();
-    assert_eq!(add("user000"), AuthVerdict::Accepted, "a repeated identity takes no space");
+    let accepted = (0..1000)
+        .take_while(|n| add(&format!("user{n:03}")) == AuthVerdict::Accepted)
+        .count();
+    assert_eq!(
+        add("user000"),
+        AuthVerdict::Accepted,
+        "a repeated identity takes no space"
+    );
     assert_eq!((accepted, ids.len()), (606, 606));
 }

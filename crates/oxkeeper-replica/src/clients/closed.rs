@@ -42,6 +42,9 @@ mod tests {
         (0..=KEPT_SESSIONS).for_each(|id| closed.insert(SessionId(id as i64), Millis(0)));
         assert!(closed.contains(SessionId(0)));
         closed.insert(SessionId(-1), KEPT_TIME + Millis(1));
-        assert_eq!([0, 1, 2].map(|id| closed.contains(SessionId(id))), [false, false, true]);
+        assert_eq!(
+            [0, 1, 2].map(|id| closed.contains(SessionId(id))),
+            [false, false, true]
+        );
     }
 }

@@ -46,14 +46,22 @@ impl Forwarded {
     /// Removes the request that became this transaction, and returns its origin.
     pub fn claim(&mut self, entry: &TxnEntry) -> Origin {
         let session = entry.header.session;
-        let Some(waiting) = self.writes.get_mut(&session) else { return Origin::Elsewhere };
+        let Some(waiting) = self.writes.get_mut(&session) else {
+            return Origin::Elsewhere;
+        };
         let is_creation = matches!(entry.txn, Txn::CreateSession { .. });
         let is_match = |origin: &mut Origin| match origin {
             Origin::Client { xid, .. } => !is_creation && xid.0 == entry.header.cxid,
             Origin::Handshake { .. } => is_creation,
-            Origin::Elsewhere | Origin::Learner(_) => unreachable!("only our own clients' requests are queued"),
+            Origin::Elsewhere | Origin::Learner(_) => {
+                unreachable!("only our own clients' requests are queued")
+            }
         };
-        let origin = waiting.front_mut().is_some_and(is_match).then(|| waiting.pop_front()).flatten();
+        let origin = waiting
+            .front_mut()
+            .is_some_and(is_match)
+            .then(|| waiting.pop_front())
+            .flatten();
         if waiting.is_empty() {
             self.writes.remove(&session);
         }
@@ -65,10 +73,13 @@ impl Forwarded {
         if matches!(entry.txn, Txn::CreateSession { .. }) {
             return None;
         }
-        self.writes.get(&entry.header.session)?.iter().find_map(|origin| match origin {
-            Origin::Client { conn, xid, .. } if xid.0 == entry.header.cxid => Some(*conn),
-            _ => None,
-        })
+        self.writes
+            .get(&entry.header.session)?
+            .iter()
+            .find_map(|origin| match origin {
+                Origin::Client { conn, xid, .. } if xid.0 == entry.header.cxid => Some(*conn),
+                _ => None,
+            })
     }
 
     pub fn push_sync(&mut self, request: Submitted) {
@@ -80,7 +91,10 @@ impl Forwarded {
     }
 
     pub fn push_revalidation(&mut self, session: SessionId, handshake: Handshake) {
-        self.revalidations.entry(session).or_default().push_back(Some(handshake));
+        self.revalidations
+            .entry(session)
+            .or_default()
+            .push_back(Some(handshake));
         self.resuming.insert(handshake.conn, session);
     }
 
@@ -96,7 +110,9 @@ impl Forwarded {
     }
 
     pub fn disconnected(&mut self, conn: ConnId) {
-        let Some(session) = self.resuming.remove(&conn) else { return };
+        let Some(session) = self.resuming.remove(&conn) else {
+            return;
+        };
         for waiting in self.revalidations.get_mut(&session).into_iter().flatten() {
             waiting.take_if(|handshake| handshake.conn == conn);
         }
@@ -104,21 +120,44 @@ impl Forwarded {
 
     /// The handshakes that wait for a revalidation.
     pub fn revalidations(&self) -> impl Iterator<Item = (SessionId, Handshake)> {
-        self.revalidations.iter().flat_map(|(session, waiting)| waiting.iter().flatten().map(|open| (*session, *open)))
+        self.revalidations
+            .iter()
+            .flat_map(|(session, waiting)| waiting.iter().flatten().map(|open| (*session, *open)))
     }
 
     /// Those of the session's oldest `count` revalidations whose connections are open.
     pub fn revalidations_of(&self, session: SessionId, count: usize) -> Vec<Handshake> {
-        self.revalidations.get(&session).into_iter().flatten().take(count).flatten().copied().collect()
+        self.revalidations
+            .get(&session)
+            .into_iter()
+            .flatten()
+            .take(count)
+            .flatten()
+            .copied()
+            .collect()
     }
 
     /// The handshakes that wait for a new session, by connection.
     pub fn creations(&self) -> Vec<Handshake> {
         let creation = |origin: &Origin| match *origin {
-            Origin::Handshake { conn, timeout, read_only, .. } => Some(Handshake { conn, timeout, read_only }),
+            Origin::Handshake {
+                conn,
+                timeout,
+                read_only,
+                ..
+            } => Some(Handshake {
+                conn,
+                timeout,
+                read_only,
+            }),
             _ => None,
         };
-        let mut creations: Vec<_> = self.writes.values().flatten().filter_map(creation).collect();
+        let mut creations: Vec<_> = self
+            .writes
+            .values()
+            .flatten()
+            .filter_map(creation)
+            .collect();
         creations.sort_unstable_by_key(|handshake| handshake.conn);
         creations
     }

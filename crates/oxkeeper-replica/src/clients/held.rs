@@ -44,7 +44,10 @@ impl Held {
 
     /// Puts clients' inputs ahead of everything else.
     pub(super) fn push_front(&mut self, inputs: Vec<Input>) {
-        inputs.into_iter().rev().for_each(|input| self.inputs.push_front(input));
+        inputs
+            .into_iter()
+            .rev()
+            .for_each(|input| self.inputs.push_front(input));
     }
 
     /// Returns false if the connection was known to be closed.
@@ -53,13 +56,19 @@ impl Held {
     }
 
     pub(super) fn take(&mut self) -> VecDeque<Input> {
-        let Held { mut inputs, closed, .. } = std::mem::take(self);
-        inputs.retain(|input| !matches!(input, Input::Connect { conn, .. } if closed.contains(conn)));
+        let Held {
+            mut inputs, closed, ..
+        } = std::mem::take(self);
+        inputs
+            .retain(|input| !matches!(input, Input::Connect { conn, .. } if closed.contains(conn)));
         inputs
     }
 
     pub(super) fn take_learner_packets(&mut self) -> VecDeque<Input> {
-        let (packets, own) = self.inputs.drain(..).partition(|input| matches!(input, Input::Peer(_)));
+        let (packets, own) = self
+            .inputs
+            .drain(..)
+            .partition(|input| matches!(input, Input::Peer(_)));
         (self.inputs, self.learner_bytes) = (own, 0);
         packets
     }
@@ -67,7 +76,11 @@ impl Held {
 
 /// Includes the queue entry, so that empty requests count too.
 fn held_size(packet: &Packet) -> usize {
-    let Packet::Request { request, auth } = packet else { return size_of::<Input>() };
-    let ids = auth.iter().map(|id| size_of::<Id>() + id.scheme.len() + id.id.len());
+    let Packet::Request { request, auth } = packet else {
+        return size_of::<Input>();
+    };
+    let ids = auth
+        .iter()
+        .map(|id| size_of::<Id>() + id.scheme.len() + id.id.len());
     size_of::<Input>() + request.body.len() + ids.sum::<usize>()
 }

@@ -32,14 +32,17 @@ impl Clients {
         timeout: Millis,
     ) -> bool {
         let now = cx.now.monotonic;
-        let is_local = resumed.map_or(self.sessions.has_local(), |session| self.sessions.is_local(session));
+        let is_local = resumed.map_or(self.sessions.has_local(), |session| {
+            self.sessions.is_local(session)
+        });
         if is_local || matches!(self.mode, Mode::Standalone | Mode::ReadOnly) {
             return true;
         }
 
         // Any other handshake gets its response only after a quorum has confirmed the leader.
         let responds_at_once = resumed.is_some() && self.is_primary() && !self.keeps_connections;
-        if self.lease.evicts(now, timeout) || (responds_at_once && !self.lease.covers(now, timeout)) {
+        if self.lease.evicts(now, timeout) || (responds_at_once && !self.lease.covers(now, timeout))
+        {
             // The client is alive, and may know no other server.
             if let Some(session) = resumed {
                 self.sessions.touch_global(session, now);
@@ -57,29 +60,45 @@ impl Clients {
         self.sessions.unconfirmed.get_or_insert_default().restart();
 
         for connected in self.sessions.connected() {
-            cx.signals.leases.connections.insert(connected.conn, LONG_AGO);
+            cx.signals
+                .leases
+                .connections
+                .insert(connected.conn, LONG_AGO);
         }
     }
 
     /// Renews the leases of the connections whose activity was in the report `number`.
     pub fn confirm_activity(&mut self, cx: &mut Step, number: i64, timing: Timing) {
-        let Some(unconfirmed) = &mut self.sessions.unconfirmed else { return };
+        let Some(unconfirmed) = &mut self.sessions.unconfirmed else {
+            return;
+        };
 
         for (session, active_at) in unconfirmed.confirm(number) {
             if let Some(live) = self.sessions.global().get(session)
                 && let Some(conn) = live.conn()
             {
-                cx.signals.leases.connections.insert(conn, active_at + timing.idle_time(live.timeout));
+                cx.signals
+                    .leases
+                    .connections
+                    .insert(conn, active_at + timing.idle_time(live.timeout));
             }
         }
     }
 
     /// Closes the connections whose clients need the rest of their timeout to find another server.
     pub fn evict_unleased(&mut self, cx: &mut Step) {
-        let established = self.sessions.connected().into_iter().map(|connected| (connected.conn, connected.timeout));
-        let waiting =
-            self.handshakes(&self.forwarded).into_iter().map(|(_, handshake)| (handshake.conn, handshake.timeout));
-        let overdue = established.chain(waiting).filter(|(_, timeout)| self.lease.evicts(cx.now.monotonic, *timeout));
+        let established = self
+            .sessions
+            .connected()
+            .into_iter()
+            .map(|connected| (connected.conn, connected.timeout));
+        let waiting = self
+            .handshakes(&self.forwarded)
+            .into_iter()
+            .map(|(_, handshake)| (handshake.conn, handshake.timeout));
+        let overdue = established
+            .chain(waiting)
+            .filter(|(_, timeout)| self.lease.evicts(cx.now.monotonic, *timeout));
         let evicted = BTreeSet::from_iter(overdue.map(|(conn, _)| conn));
 
         for &conn in &evicted {
@@ -87,12 +106,17 @@ impl Clients {
             cx.out.close(conn, CloseReason::NotServing);
         }
         if !evicted.is_empty() {
-            cx.signals.failover_events.push(FailoverEvent::Evicted { connections: evicted.len() });
+            cx.signals.failover_events.push(FailoverEvent::Evicted {
+                connections: evicted.len(),
+            });
         }
     }
 }
 
 /// The leader is about to create or renew the session, which covers this much without any report.
 pub(super) fn start_lease(cx: &mut Step, conn: ConnId, timeout: Millis) {
-    cx.signals.leases.connections.insert(conn, cx.now.monotonic + serving_time(timeout));
+    cx.signals
+        .leases
+        .connections
+        .insert(conn, cx.now.monotonic + serving_time(timeout));
 }

@@ -27,7 +27,12 @@ impl Clients {
     pub fn take_touched(&mut self, tree: &Tree, now: Now) -> Vec<SessionTouch> {
         self.touch_unobserved(tree, now);
         let touched = std::mem::take(&mut self.touched).into_iter();
-        touched.map(|(session, timeout)| SessionTouch { session, timeout_ms: timeout_ms(timeout) }).collect()
+        touched
+            .map(|(session, timeout)| SessionTouch {
+                session,
+                timeout_ms: timeout_ms(timeout),
+            })
+            .collect()
     }
 
     /// Nothing expires during a hold, because a held handshake may be about to resume a session.
@@ -43,7 +48,10 @@ impl Clients {
         }
         self.touch_unobserved(cx.tree, cx.now);
         let local = self.sessions.expire_local(cx.now.monotonic);
-        local.iter().for_each(|session| self.sessions.end(*session, CloseReason::SessionExpired, cx.out));
+        local.iter().for_each(|session| {
+            self.sessions
+                .end(*session, CloseReason::SessionExpired, cx.out)
+        });
         let global = if self.is_primary() && self.has_long_lease {
             self.sessions.expire_global(cx.now.monotonic)
         } else {
@@ -55,16 +63,29 @@ impl Clients {
     }
 
     /// Ends a session ahead of its timeout. Returns the closeSession if this server must propose it.
-    pub fn kill(&mut self, cx: &mut Step, session: SessionId, upstream: Option<Upstream>) -> Option<OwnWrite> {
+    pub fn kill(
+        &mut self,
+        cx: &mut Step,
+        session: SessionId,
+        upstream: Option<Upstream>,
+    ) -> Option<OwnWrite> {
         if self.is_holding() {
             return None;
         }
         let close = OwnWrite::new(session, OpCode::CloseSession, Bytes::new());
         match self.forwards_to(upstream) {
-            _ if self.is_local(session) => self.sessions.end(session, CloseReason::SessionExpired, cx.out),
+            _ if self.is_local(session) => {
+                self.sessions
+                    .end(session, CloseReason::SessionExpired, cx.out)
+            }
             // Every leader accepts a closeSession from any of its learners.
-            Some(upstream) if is_replicated(cx.tree, session) => self.forward_own(upstream, close, cx.out),
-            _ => return (self.is_primary() && self.sessions.open(session).is_some()).then_some(close),
+            Some(upstream) if is_replicated(cx.tree, session) => {
+                self.forward_own(upstream, close, cx.out)
+            }
+            _ => {
+                return (self.is_primary() && self.sessions.open(session).is_some())
+                    .then_some(close);
+            }
         }
         None
     }
@@ -73,8 +94,18 @@ impl Clients {
         if self.is_holding() {
             return self.next_suspension_deadline();
         }
-        let global = self.sessions.next_global_deadline().filter(|_| self.is_primary() && self.has_long_lease);
-        [global, self.sessions.next_local_deadline(), self.sessions.long_leases.next_end()].into_iter().flatten().min()
+        let global = self
+            .sessions
+            .next_global_deadline()
+            .filter(|_| self.is_primary() && self.has_long_lease);
+        [
+            global,
+            self.sessions.next_local_deadline(),
+            self.sessions.long_leases.next_end(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     // Long leases
@@ -88,13 +119,19 @@ impl Clients {
     pub fn set_has_long_lease(&mut self, cx: &mut Step, has_long_lease: bool) {
         self.has_long_lease = has_long_lease;
         if !has_long_lease {
-            let handshakes = self.forwarded.revalidations().map(|(_, handshake)| handshake.conn);
+            let handshakes = self
+                .forwarded
+                .revalidations()
+                .map(|(_, handshake)| handshake.conn);
             for conn in BTreeSet::from_iter(self.sessions.conns().chain(handshakes)) {
                 self.on_disconnected(conn);
                 cx.out.close(conn, CloseReason::NotServing);
             }
         } else if self.is_primary() {
-            cx.tree.sessions().iter().for_each(|(session, _)| self.touch(session, cx.now));
+            cx.tree
+                .sessions()
+                .iter()
+                .for_each(|(session, _)| self.touch(session, cx.now));
         }
     }
 
@@ -109,7 +146,9 @@ impl Clients {
 
     /// On a new leader: no existing session expires before `end`, or before it has had a full timeout after that.
     pub fn inherit_sessions(&mut self, tree: &Tree, end: Millis) {
-        self.sessions.long_leases.inherit(tree.sessions().iter().map(|(session, _)| session), end);
+        self.sessions
+            .long_leases
+            .inherit(tree.sessions().iter().map(|(session, _)| session), end);
     }
 
     /// Renews the sessions whose activity this server cannot have seen.
@@ -119,7 +158,11 @@ impl Clients {
             if self.is_primary() {
                 self.touch(session, now);
             } else {
-                self.touched.extend(tree.sessions().get(session).map(|timeout| (session, timeout)));
+                self.touched.extend(
+                    tree.sessions()
+                        .get(session)
+                        .map(|timeout| (session, timeout)),
+                );
             }
         }
     }

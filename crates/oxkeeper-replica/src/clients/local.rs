@@ -51,7 +51,11 @@ impl LocalRequests {
     }
 
     pub fn start_probe(&mut self, link: LinkId, session: SessionId) {
-        self.probe = Some(Probe { link, session, accepted: None });
+        self.probe = Some(Probe {
+            link,
+            session,
+            accepted: None,
+        });
     }
 
     pub fn has_waiting(&self) -> bool {
@@ -64,14 +68,27 @@ impl LocalRequests {
 
     /// The requests that waited for the probe, once it has a result.
     pub fn take_ready(&mut self) -> Vec<Submitted> {
-        let is_ready = self.probe.as_ref().is_some_and(|probe| probe.accepted.is_some());
-        if is_ready { std::mem::take(&mut self.waiting) } else { Vec::new() }
+        let is_ready = self
+            .probe
+            .as_ref()
+            .is_some_and(|probe| probe.accepted.is_some());
+        if is_ready {
+            std::mem::take(&mut self.waiting)
+        } else {
+            Vec::new()
+        }
     }
 
     /// Forgets the probe and the requests in flight. Returns the requests that waited for them.
     pub fn take_unsent(&mut self) -> Vec<Submitted> {
-        let LocalRequests { in_flight, waiting, .. } = std::mem::take(self);
-        in_flight.into_values().filter_map(|in_flight| in_flight.close).chain(waiting).collect()
+        let LocalRequests {
+            in_flight, waiting, ..
+        } = std::mem::take(self);
+        in_flight
+            .into_values()
+            .filter_map(|in_flight| in_flight.close)
+            .chain(waiting)
+            .collect()
     }
 
     /// Records a request that goes ahead without an upgrade.
@@ -84,7 +101,9 @@ impl LocalRequests {
 
     /// Returns the closeSession unless it has to wait for earlier responses.
     pub fn on_close(&mut self, request: Submitted) -> Option<Submitted> {
-        let Some(in_flight) = self.in_flight.get_mut(&request.conn) else { return Some(request) };
+        let Some(in_flight) = self.in_flight.get_mut(&request.conn) else {
+            return Some(request);
+        };
         in_flight.close = Some(request);
         None
     }
@@ -93,7 +112,9 @@ impl LocalRequests {
     pub fn on_delivered(&mut self, deliveries: &[Delivery]) -> Vec<Submitted> {
         let mut closes = Vec::new();
         for response in deliveries.iter().filter(|delivery| delivery.is_reply) {
-            let Some(in_flight) = self.in_flight.get_mut(&response.conn) else { continue };
+            let Some(in_flight) = self.in_flight.get_mut(&response.conn) else {
+                continue;
+            };
             in_flight.requests -= 1;
             if in_flight.requests == 0 {
                 closes.extend(self.forget(response.conn));
@@ -109,12 +130,20 @@ impl LocalRequests {
 
     /// Observes a transaction's result before it becomes a response.
     pub fn on_applied(&mut self, header: &TxnHeader, applied: &mut Applied) {
-        if let Some(probe) = self.probe.as_mut().filter(|probe| probe.session == header.session) {
+        if let Some(probe) = self
+            .probe
+            .as_mut()
+            .filter(|probe| probe.session == header.session)
+        {
             probe.accepted = Some(applied.error == ErrorCode::BadArguments);
         }
         if self.denied.remove(&(header.session, header.cxid)) {
             // A ZooKeeper leader reports SessionExpired and leaves the real reason to the learner.
-            let errors = applied.multi.iter_mut().map(|part| &mut part.error).chain([&mut applied.error]);
+            let errors = applied
+                .multi
+                .iter_mut()
+                .map(|part| &mut part.error)
+                .chain([&mut applied.error]);
             for error in errors.filter(|error| **error == ErrorCode::SessionExpired) {
                 *error = ErrorCode::EphemeralOnLocalSession;
             }
@@ -127,14 +156,19 @@ pub(super) fn creates_ephemeral(op: OpCode, body: &[u8]) -> bool {
     let is_ephemeral = |flags| CreateMode::from_flag(flags).is_some_and(CreateMode::is_ephemeral);
     let mut reader = Reader::unbounded(body);
     match op {
-        OpCode::Create | OpCode::Create2 => CreateRequest::read(&mut reader).is_ok_and(|r| is_ephemeral(r.flags)),
-        OpCode::Multi => Writes::of_multi(body).unwrap_or_default().parts.iter().any(|part| match part {
-            Write::Standard(MultiOp::Create { request, .. }) | Write::CreateIfNotExists(request) => {
-                is_ephemeral(request.flags)
-            }
-            Write::Standard(MultiOp::CreateTtl(request)) => is_ephemeral(request.flags),
-            _ => false,
-        }),
+        OpCode::Create | OpCode::Create2 => {
+            CreateRequest::read(&mut reader).is_ok_and(|r| is_ephemeral(r.flags))
+        }
+        OpCode::Multi => Writes::of_multi(body)
+            .unwrap_or_default()
+            .parts
+            .iter()
+            .any(|part| match part {
+                Write::Standard(MultiOp::Create { request, .. })
+                | Write::CreateIfNotExists(request) => is_ephemeral(request.flags),
+                Write::Standard(MultiOp::CreateTtl(request)) => is_ephemeral(request.flags),
+                _ => false,
+            }),
         _ => false,
     }
 }

@@ -76,18 +76,31 @@ pub(crate) struct OwnWrite {
 
 impl OwnWrite {
     pub fn new(session: SessionId, op: OpCode, body: Bytes) -> OwnWrite {
-        OwnWrite { origin: Origin::Elsewhere, session, op, body }
+        OwnWrite {
+            origin: Origin::Elsewhere,
+            session,
+            op,
+            body,
+        }
     }
 
     fn create_session(session: SessionId, timeout: Millis) -> OwnWrite {
-        OwnWrite::new(session, OpCode::CreateSession, Bytes::copy_from_slice(&timeout_ms(timeout).to_be_bytes()))
+        OwnWrite::new(
+            session,
+            OpCode::CreateSession,
+            Bytes::copy_from_slice(&timeout_ms(timeout).to_be_bytes()),
+        )
     }
 }
 
 /// A client's request that the primary must put in order.
 #[derive(Debug)]
 pub(crate) enum Accepted {
-    Write { request: Submitted, origin: Origin, session_check: Result<(), ErrorCode> },
+    Write {
+        request: Submitted,
+        origin: Origin,
+        session_check: Result<(), ErrorCode>,
+    },
     Sync(ClientSync),
 }
 
@@ -130,9 +143,18 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    pub fn new(options: &Options, passwords: SessionPasswords, is_standalone: bool, tree: &Tree, now: Now) -> Clients {
-        let (role, mode) =
-            if is_standalone { (Role::Primary, Mode::Standalone) } else { (Role::Electing, Mode::Looking) };
+    pub fn new(
+        options: &Options,
+        passwords: SessionPasswords,
+        is_standalone: bool,
+        tree: &Tree,
+        now: Now,
+    ) -> Clients {
+        let (role, mode) = if is_standalone {
+            (Role::Primary, Mode::Standalone)
+        } else {
+            (Role::Electing, Mode::Looking)
+        };
         let mut sessions = Sessions::new(options.tick);
         if is_standalone {
             sessions.restart(tree.sessions().iter(), now.monotonic);
@@ -144,7 +166,13 @@ impl Clients {
             keeps_connections: false,
             suspension: None,
             sessions,
-            ids: SessionIds::new(now.wall, options.seed, options.server, options.owner_rules, tree.sessions().iter()),
+            ids: SessionIds::new(
+                now.wall,
+                options.seed,
+                options.server,
+                options.owner_rules,
+                tree.sessions().iter(),
+            ),
             passwords,
             upgrades_local: false,
             local: LocalRequests::default(),
@@ -222,7 +250,8 @@ impl Clients {
             self.sessions.holders = None;
             self.held.take_learner_packets();
         } else if self.is_primary() {
-            self.sessions.restart(cx.tree.sessions().iter(), cx.now.monotonic);
+            self.sessions
+                .restart(cx.tree.sessions().iter(), cx.now.monotonic);
         }
         self.serve_role(cx.out);
     }
@@ -245,7 +274,11 @@ impl Clients {
             return;
         }
         let mut conns = self.sessions.clear();
-        conns.extend(std::mem::take(&mut self.forwarded).revalidations().map(|(_, handshake)| handshake.conn));
+        conns.extend(
+            std::mem::take(&mut self.forwarded)
+                .revalidations()
+                .map(|(_, handshake)| handshake.conn),
+        );
         for input in self.held.take() {
             match input {
                 Input::Connect { conn, .. } => conns.push(conn),
@@ -255,7 +288,9 @@ impl Clients {
         }
         conns.sort_unstable();
         conns.dedup();
-        conns.into_iter().for_each(|conn| out.close(conn, CloseReason::NotServing));
+        conns
+            .into_iter()
+            .for_each(|conn| out.close(conn, CloseReason::NotServing));
         self.touched.clear();
         (self.local, self.resumptions) = Default::default();
         self.serve(Mode::Looking, out);
@@ -282,10 +317,15 @@ impl Clients {
         if let Input::Submit(request) = &input {
             self.touch(request.session, now);
         }
-        let is_client = matches!(input, Input::Submit(_) | Input::Connect { .. } | Input::Disconnected { .. });
+        let is_client = matches!(
+            input,
+            Input::Submit(_) | Input::Connect { .. } | Input::Disconnected { .. }
+        );
         if is_client && (self.is_holding() || !self.held.is_empty()) {
             match &input {
-                Input::Connect { conn, request } => self.limit_wait(*conn, Millis(request.timeout_ms.into()), now),
+                Input::Connect { conn, request } => {
+                    self.limit_wait(*conn, Millis(request.timeout_ms.into()), now)
+                }
                 Input::Disconnected { conn } => {
                     self.held.cancel_handshake(*conn);
                     self.cancel_wait(*conn);
@@ -304,7 +344,11 @@ impl Clients {
 
     /// The inputs to replay, oldest first. Empty while the hold lasts.
     pub fn take_released(&mut self) -> VecDeque<Input> {
-        if self.is_holding() { VecDeque::new() } else { self.held.take() }
+        if self.is_holding() {
+            VecDeque::new()
+        } else {
+            self.held.take()
+        }
     }
 
     pub fn take_held_learner_packets(&mut self) -> VecDeque<Input> {

@@ -61,7 +61,11 @@ pub(crate) struct ReadStep<'a> {
 
 impl Queue {
     fn has_due(&self) -> bool {
-        let oldest = self.deferred.front().map(|deferred| &deferred.served.read).or(self.waiting.front());
+        let oldest = self
+            .deferred
+            .front()
+            .map(|deferred| &deferred.served.read)
+            .or(self.waiting.front());
         oldest.is_some_and(|read| read.after <= self.responses)
     }
 }
@@ -77,13 +81,18 @@ impl WaitingReads {
     }
 
     pub fn close(&mut self, conn: ConnId) {
-        self.count -= self.queues.remove(&conn).map_or(0, |queue| queue.waiting.len());
+        self.count -= self
+            .queues
+            .remove(&conn)
+            .map_or(0, |queue| queue.waiting.len());
         self.due.remove(&conn);
     }
 
     pub fn push(&mut self, read: PipelinedRead) {
         let conn = read.submitted.conn;
-        let Some(queue) = self.queues.get_mut(&conn) else { return };
+        let Some(queue) = self.queues.get_mut(&conn) else {
+            return;
+        };
 
         queue.waiting.push_back(read);
         self.count += 1;
@@ -95,7 +104,10 @@ impl WaitingReads {
     /// Removes the connection's oldest waiting read, if it is due after `further` more responses.
     fn pop(&mut self, conn: ConnId, further: u64) -> Option<PipelinedRead> {
         let queue = self.queues.get_mut(&conn)?;
-        queue.waiting.front().filter(|read| read.after <= queue.responses + further)?;
+        queue
+            .waiting
+            .front()
+            .filter(|read| read.after <= queue.responses + further)?;
 
         let read = queue.waiting.pop_front();
         if queue.waiting.is_empty() {
@@ -107,13 +119,19 @@ impl WaitingReads {
 
     /// Removes the connection's oldest deferred read, if it is due.
     fn pop_deferred(&mut self, conn: ConnId) -> Option<DeferredRead> {
-        self.queues.get_mut(&conn).filter(|queue| queue.has_due())?.deferred.pop_front()
+        self.queues
+            .get_mut(&conn)
+            .filter(|queue| queue.has_due())?
+            .deferred
+            .pop_front()
     }
 
     /// Lets the reads that were deferred with a write after `last` wait again.
     pub(super) fn truncate(&mut self, last: Zxid) {
         for queue in self.queues.values_mut() {
-            let kept = queue.deferred.partition_point(|deferred| deferred.before <= last);
+            let kept = queue
+                .deferred
+                .partition_point(|deferred| deferred.before <= last);
             for deferred in queue.deferred.drain(kept..).rev() {
                 queue.waiting.push_front(deferred.served.read);
                 self.count += 1;
@@ -133,7 +151,9 @@ impl Clients {
     /// could not be served, as when the session has ended.
     #[inline]
     pub(super) fn admit_response(&mut self, conn: ConnId, out: &mut Outputs) -> bool {
-        let Some(queue) = self.reads.queues.get_mut(&conn) else { return true };
+        let Some(queue) = self.reads.queues.get_mut(&conn) else {
+            return true;
+        };
         if queue.has_due() {
             if self.may_read(conn, out) {
                 self.sessions.disconnected(conn);
@@ -189,7 +209,9 @@ impl Clients {
         let watches = RefCell::new(&mut *step.watches);
         while let Some(read) = self.reads.pop(conn, 0) {
             let (served, work) = read.serve(step.state, step.options, &watches, step.effects);
-            step.effects.served.push((step.out.deliveries.len(), served));
+            step.effects
+                .served
+                .push((step.out.deliveries.len(), served));
 
             *budget = budget.saturating_sub(work.max(READ_WORK));
             if *budget == 0 {
@@ -200,8 +222,19 @@ impl Clients {
     }
 
     /// Evaluates the reads that precede the connection's write `entry`.
-    fn defer_reads(&mut self, step: &mut ReadStep, conn: ConnId, entry: &TxnEntry, budget: &mut usize) {
-        let Some(earlier) = self.sessions.unanswered_before(conn, Xid(entry.header.cxid)) else { return };
+    fn defer_reads(
+        &mut self,
+        step: &mut ReadStep,
+        conn: ConnId,
+        entry: &TxnEntry,
+        budget: &mut usize,
+    ) {
+        let Some(earlier) = self
+            .sessions
+            .unanswered_before(conn, Xid(entry.header.cxid))
+        else {
+            return;
+        };
 
         while *budget > 0
             && let Some(mut read) = self.reads.pop(conn, earlier as u64)
@@ -213,26 +246,43 @@ impl Clients {
             served.read.work_max = work_max;
             *budget = budget.saturating_sub(work.max(READ_WORK));
 
-            let deferred = DeferredRead { served, watch: noted.0.take(), before: entry.header.zxid };
-            self.reads.queues.get_mut(&conn).expect("the read came from it").deferred.push_back(deferred);
+            let deferred = DeferredRead {
+                served,
+                watch: noted.0.take(),
+                before: entry.header.zxid,
+            };
+            self.reads
+                .queues
+                .get_mut(&conn)
+                .expect("the read came from it")
+                .deferred
+                .push_back(deferred);
         }
     }
 
     /// Responds to the reads and syncs that precede a deferred write on its connection.
     pub fn respond_before(&mut self, step: &mut ReadStep, write: &Deferred) {
-        let Some(conn) = self.forwarded.connection_of(&write.proposed.prepared.entry) else { return };
+        let Some(conn) = self.forwarded.connection_of(&write.proposed.prepared.entry) else {
+            return;
+        };
         let watches = RefCell::new(&mut *step.watches);
 
         loop {
             while self.may_read(conn, step.out)
-                && let Some(DeferredRead { mut served, watch, .. }) = self.reads.pop_deferred(conn)
+                && let Some(DeferredRead {
+                    mut served, watch, ..
+                }) = self.reads.pop_deferred(conn)
             {
                 served.settle_watch(watch, step.state, step.options, &watches);
-                step.effects.served.push((step.out.deliveries.len(), served));
+                step.effects
+                    .served
+                    .push((step.out.deliveries.len(), served));
             }
 
             // The response to this sync was lost with the leader. The commit of a later write confirms it.
-            let Some(request) = self.sessions.pop_unanswered_sync(conn) else { return };
+            let Some(request) = self.sessions.pop_unanswered_sync(conn) else {
+                return;
+            };
             if self.admit_response(conn, step.out) {
                 send_sync_reply(&ClientSync::answered(request), write.previous, step.out);
             }

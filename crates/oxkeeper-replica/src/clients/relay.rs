@@ -50,7 +50,9 @@ impl Relay {
                 _ => self.revalidations.push_back((sender, 1)),
             }
         }
-        let Packet::Request { request, .. } = packet else { return None };
+        let Packet::Request { request, .. } = packet else {
+            return None;
+        };
         match OpCode::from_number(request.op)? {
             OpCode::Sync => self.syncs.push_back(sender),
             OpCode::CreateSession => {
@@ -59,10 +61,15 @@ impl Relay {
             }
             OpCode::CloseSession => {}
             _ if self.unconfirmed.contains(&request.session) => {}
-            _ if self.owners.get(&request.session).is_some_and(|owner| *owner != sender) => {
+            _ if self
+                .owners
+                .get(&request.session)
+                .is_some_and(|owner| *owner != sender) =>
+            {
                 (request.op, request.body) = (OpCode::Delete.number(), Bytes::from_static(MOVED));
                 if let Sender::Observer(link) = sender {
-                    self.replaced.push_back((request.session, request.xid, link));
+                    self.replaced
+                        .push_back((request.session, request.xid, link));
                 }
                 return Some(request.session);
             }
@@ -75,9 +82,15 @@ impl Relay {
         match *txn {
             Txn::CloseSession { .. } => drop(self.owners.remove(&header.session)),
             Txn::Error { code } => {
-                let at = self.replaced.iter().position(|(id, xid, _)| (*id, xid.0) == (header.session, header.cxid));
-                let is_accurate =
-                    [ErrorCode::SessionMoved.number(), ErrorCode::SessionExpired.number()].contains(&code);
+                let at = self
+                    .replaced
+                    .iter()
+                    .position(|(id, xid, _)| (*id, xid.0) == (header.session, header.cxid));
+                let is_accurate = [
+                    ErrorCode::SessionMoved.number(),
+                    ErrorCode::SessionExpired.number(),
+                ]
+                .contains(&code);
                 let replaced = at.and_then(|at| self.replaced.remove(at));
                 self.misinformed = replaced.filter(|_| !is_accurate).map(|(_, _, link)| link);
             }
@@ -122,22 +135,41 @@ impl Clients {
     }
 
     /// Passes an observer's request on to the leader. Returns false if the packet is for this server.
-    pub fn relay_request(&mut self, observer: LinkId, leader: LinkId, packet: &Packet, out: &mut Outputs) -> bool {
+    pub fn relay_request(
+        &mut self,
+        observer: LinkId,
+        leader: LinkId,
+        packet: &Packet,
+        out: &mut Outputs,
+    ) -> bool {
         match packet {
             // The leader would attribute a control message to this server.
-            Packet::Request { request, .. } if OpCode::from_number(request.op).is_none() => return false,
-            Packet::Revalidate(Revalidate::Ask { session, .. }) if self.sessions.global().get(*session).is_some() => {
+            Packet::Request { request, .. } if OpCode::from_number(request.op).is_none() => {
+                return false;
+            }
+            Packet::Revalidate(Revalidate::Ask { session, .. })
+                if self.sessions.global().get(*session).is_some() =>
+            {
                 self.relay.adopt(*session, Sender::OwnClient);
             }
             Packet::Request { .. } | Packet::Revalidate(Revalidate::Ask { .. }) => {}
-            Packet::Ping { touched: Some(touched), .. } if self.role == Role::Learner => {
-                self.touched.extend(touched.iter().map(|touch| (touch.session, Millis(touch.timeout_ms.into()))));
+            Packet::Ping {
+                touched: Some(touched),
+                ..
+            } if self.role == Role::Learner => {
+                self.touched.extend(
+                    touched
+                        .iter()
+                        .map(|touch| (touch.session, Millis(touch.timeout_ms.into()))),
+                );
                 return false;
             }
             _ => return false,
         }
         match packet {
-            Packet::Revalidate(Revalidate::Ask { session, .. }) => self.sessions.long_leases.hold(observer, *session),
+            Packet::Revalidate(Revalidate::Ask { session, .. }) => {
+                self.sessions.long_leases.hold(observer, *session)
+            }
             Packet::Request { request, .. } if request.op == OpCode::CreateSession.number() => {
                 self.sessions.long_leases.hold(observer, request.session)
             }
@@ -164,14 +196,20 @@ impl Clients {
 
     /// The observer through which the session was last created or resumed, if any.
     pub fn observer_of(&self, session: SessionId) -> Option<LinkId> {
-        let Some(Sender::Observer(link)) = self.relay.owners.get(&session) else { return None };
+        let Some(Sender::Observer(link)) = self.relay.owners.get(&session) else {
+            return None;
+        };
         Some(*link)
     }
 
     /// Returns the observer whose request this packet of the leader responds to.
     pub fn relay_response(&mut self, packet: &Packet, out: &mut Outputs) -> Option<LinkId> {
         let sender = self.relay.on_response(packet);
-        if let Packet::Revalidate(Revalidate::Answer { session, valid: false }) = packet {
+        if let Packet::Revalidate(Revalidate::Answer {
+            session,
+            valid: false,
+        }) = packet
+        {
             self.sessions.long_leases.forget(*session);
         }
         // The old connection could otherwise outlive the relay's record through a leader transfer.
@@ -180,7 +218,9 @@ impl Clients {
         {
             self.sessions.close_moved(&[*session], out);
         }
-        let Some(Sender::Observer(link)) = sender else { return None };
+        let Some(Sender::Observer(link)) = sender else {
+            return None;
+        };
         Some(link)
     }
 }
@@ -194,7 +234,12 @@ mod tests {
     fn a_revalidation_elsewhere_fences_a_global_session_but_not_a_local_one() {
         let (session, home) = (SessionId(7), Sender::Observer(LinkId(1)));
         let request = |op: OpCode| Packet::Request {
-            request: Forwarded { session, xid: Xid(1), op: op.number(), body: Bytes::new() },
+            request: Forwarded {
+                session,
+                xid: Xid(1),
+                op: op.number(),
+                body: Bytes::new(),
+            },
             auth: [].into(),
         };
         for is_global in [false, true] {
@@ -202,8 +247,17 @@ mod tests {
             if is_global {
                 relay.record(home, &mut request(OpCode::CreateSession));
             }
-            relay.record(Sender::OwnClient, &mut Packet::Revalidate(Revalidate::Ask { session, timeout_ms: 1 }));
-            assert_eq!(relay.record(home, &mut request(OpCode::SetData)).is_some(), is_global);
+            relay.record(
+                Sender::OwnClient,
+                &mut Packet::Revalidate(Revalidate::Ask {
+                    session,
+                    timeout_ms: 1,
+                }),
+            );
+            assert_eq!(
+                relay.record(home, &mut request(OpCode::SetData)).is_some(),
+                is_global
+            );
         }
     }
 }

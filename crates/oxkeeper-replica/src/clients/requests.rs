@@ -34,14 +34,18 @@ impl Clients {
         request: Submitted,
         upstream: Option<Upstream>,
     ) -> Option<(Submitted, Option<OwnWrite>)> {
-        let Submitted { conn, session, op, .. } = request;
+        let Submitted {
+            conn, session, op, ..
+        } = request;
         self.sessions.touch(session, cx.now.monotonic);
         // On failure the connection was superseded and closed, or will close after the response to its closeSession.
         self.sessions.check(session, conn).ok()?;
         let is_write = !matches!(op, OpCode::Sync | OpCode::CloseSession);
         let is_ephemeral = local::creates_ephemeral(op, &request.body);
         let needs_upgrade = match (is_write, is_ephemeral && self.upgrades_local) {
-            (true, false) => self.leader_accepts_local_writes(upstream, cx.out).map(|accepts| !accepts),
+            (true, false) => self
+                .leader_accepts_local_writes(upstream, cx.out)
+                .map(|accepts| !accepts),
             (_, upgrades) => Some(upgrades),
         };
         let Some(needs_upgrade) = needs_upgrade.filter(|_| !self.local.has_waiting()) else {
@@ -61,27 +65,45 @@ impl Clients {
         let timeout = self.sessions.upgrade(session, cx.now.monotonic);
         super::leased::start_lease(cx, conn, timeout);
         let upgrade = OwnWrite::create_session(session, timeout);
-        let Some(upstream) = upstream else { return Some((request, Some(upgrade))) };
+        let Some(upstream) = upstream else {
+            return Some((request, Some(upgrade)));
+        };
         self.forward_own(upstream, upgrade, cx.out);
         Some((request, None))
     }
 
     /// `None` while the probe is in flight.
-    fn leader_accepts_local_writes(&mut self, upstream: Option<Upstream>, out: &mut Outputs) -> Option<bool> {
-        let Some(upstream) = upstream else { return Some(true) };
+    fn leader_accepts_local_writes(
+        &mut self,
+        upstream: Option<Upstream>,
+        out: &mut Outputs,
+    ) -> Option<bool> {
+        let Some(upstream) = upstream else {
+            return Some(true);
+        };
         if let Some(probe) = self.local.probe(upstream.link) {
             return probe.accepted;
         }
         let (session, mut body) = (self.ids.take(), Vec::new());
-        SetDataRequest { path: "".into(), data: None, version: -1 }.write(&mut Writer::new(&mut body));
-        self.forward_own(upstream, OwnWrite::new(session, OpCode::SetData, body.into()), out);
+        SetDataRequest {
+            path: "".into(),
+            data: None,
+            version: -1,
+        }
+        .write(&mut Writer::new(&mut body));
+        self.forward_own(
+            upstream,
+            OwnWrite::new(session, OpCode::SetData, body.into()),
+            out,
+        );
         self.local.start_probe(upstream.link, session);
         None
     }
 
     fn close_local(&mut self, cx: &mut Step, request: &Submitted) {
         send_status(request, cx.tree.last_processed(), ErrorCode::Ok, cx.out);
-        self.sessions.end(request.session, CloseReason::SessionClosed, cx.out);
+        self.sessions
+            .end(request.session, CloseReason::SessionClosed, cx.out);
     }
 
     /// Completes the closes of local sessions that waited for the responses in `deliveries[first..]`. Returns the requests
@@ -117,7 +139,8 @@ impl Clients {
 
     #[inline]
     fn accept(&mut self, cx: &mut Step, request: Submitted, lacks_space: bool) -> Option<Accepted> {
-        self.sessions.touch_global(request.session, cx.now.monotonic);
+        self.sessions
+            .touch_global(request.session, cx.now.monotonic);
         let session_check = self.sessions.check(request.session, request.conn);
         let refused = match (request.op, session_check) {
             (OpCode::Sync, Err(ErrorCode::SessionMoved)) => {
@@ -129,7 +152,11 @@ impl Clients {
             (_, Ok(())) if lacks_space => Some(NO_SPACE),
             _ => {
                 self.retain(&request, false);
-                return Some(Accepted::Write { origin: self.origin_of(&request), request, session_check });
+                return Some(Accepted::Write {
+                    origin: self.origin_of(&request),
+                    request,
+                    session_check,
+                });
             }
         };
         self.retain(&request, true);
@@ -140,23 +167,40 @@ impl Clients {
     #[inline]
     fn retain(&mut self, request: &Submitted, is_sync: bool) {
         if self.keeps_connections {
-            self.sessions.push_unanswered(Unanswered { request: request.clone(), is_sync });
+            self.sessions.push_unanswered(Unanswered {
+                request: request.clone(),
+                is_sync,
+            });
         }
     }
 
     fn origin_of(&self, request: &Submitted) -> Origin {
         // The response to an envelope depends on the request.
-        let asked = if self.is_audited || is_envelope(request.op, &request.body) { Asked::of(request) } else { None };
-        Origin::Client { conn: request.conn, xid: request.xid, asked }
+        let asked = if self.is_audited || is_envelope(request.op, &request.body) {
+            Asked::of(request)
+        } else {
+            None
+        };
+        Origin::Client {
+            conn: request.conn,
+            xid: request.xid,
+            asked,
+        }
     }
 
     /// A read-only server accepts only the closeSession of a session that it opened itself.
     fn refuse_write(&mut self, cx: &mut Step, request: &Submitted) {
-        let is_close = request.op == OpCode::CloseSession && !is_replicated(cx.tree, request.session);
-        let code = if is_close { ErrorCode::Ok } else { ErrorCode::NotReadOnly };
+        let is_close =
+            request.op == OpCode::CloseSession && !is_replicated(cx.tree, request.session);
+        let code = if is_close {
+            ErrorCode::Ok
+        } else {
+            ErrorCode::NotReadOnly
+        };
         send_status(request, cx.tree.last_processed(), code, cx.out);
         if is_close {
-            self.sessions.end_read_only(request.session, request.conn, cx.out);
+            self.sessions
+                .end_read_only(request.session, request.conn, cx.out);
         }
     }
 
@@ -164,11 +208,24 @@ impl Clients {
 
     /// The link to the leader, if this server serves as a learner.
     pub(super) fn forwards_to(&self, upstream: Option<Upstream>) -> Option<Upstream> {
-        matches!(self.mode, Mode::Follower | Mode::Observer).then(|| upstream.expect("a serving learner has a leader"))
+        matches!(self.mode, Mode::Follower | Mode::Observer)
+            .then(|| upstream.expect("a serving learner has a leader"))
     }
 
-    fn forward(&mut self, cx: &mut Step, request: Submitted, lacks_space: bool, upstream: Upstream) {
-        let Submitted { conn, session, xid, op, .. } = request;
+    fn forward(
+        &mut self,
+        cx: &mut Step,
+        request: Submitted,
+        lacks_space: bool,
+        upstream: Upstream,
+    ) {
+        let Submitted {
+            conn,
+            session,
+            xid,
+            op,
+            ..
+        } = request;
         self.touch(session, cx.now);
         if self.sessions.check(session, conn).is_err() {
             return cx.out.close(conn, CloseReason::SessionMoved);
@@ -185,24 +242,52 @@ impl Clients {
         } else {
             self.forwarded.push_write(session, self.origin_of(&request));
         }
-        let request = quorum::Forwarded { session, xid, op: op.number(), body };
+        let request = quorum::Forwarded {
+            session,
+            xid,
+            op: op.number(),
+            body,
+        };
         self.send_to_leader(upstream, Packet::Request { request, auth }, cx.out);
     }
 
     pub(super) fn forward_own(
         &mut self,
         upstream: Upstream,
-        OwnWrite { session, op, body, .. }: OwnWrite,
+        OwnWrite {
+            session, op, body, ..
+        }: OwnWrite,
         out: &mut Outputs,
     ) {
-        let request = quorum::Forwarded { session, xid: Xid(0), op: op.number(), body };
-        self.send_to_leader(upstream, Packet::Request { request, auth: Arc::new([]) }, out);
+        let request = quorum::Forwarded {
+            session,
+            xid: Xid(0),
+            op: op.number(),
+            body,
+        };
+        self.send_to_leader(
+            upstream,
+            Packet::Request {
+                request,
+                auth: Arc::new([]),
+            },
+            out,
+        );
     }
 
-    pub(super) fn send_to_leader(&mut self, upstream: Upstream, mut packet: Packet, out: &mut Outputs) {
+    pub(super) fn send_to_leader(
+        &mut self,
+        upstream: Upstream,
+        mut packet: Packet,
+        out: &mut Outputs,
+    ) {
         if upstream.is_shared
             && let Some(moved) = self.relay.record(Sender::OwnClient, &mut packet)
-            && let Some(conn) = self.sessions.global().get(moved).and_then(|live| live.conn())
+            && let Some(conn) = self
+                .sessions
+                .global()
+                .get(moved)
+                .and_then(|live| live.conn())
         {
             out.close(conn, CloseReason::SessionMoved);
         }
@@ -223,7 +308,13 @@ impl Clients {
 
     /// Observes a transaction's result, whether or not clients may see it.
     #[inline]
-    pub fn on_applied(&mut self, entry: &TxnEntry, applied: &mut Applied, now: Now, out: &mut Outputs) {
+    pub fn on_applied(
+        &mut self,
+        entry: &TxnEntry,
+        applied: &mut Applied,
+        now: Now,
+        out: &mut Outputs,
+    ) {
         let header = &entry.header;
         if self.sessions.has_local() {
             if applied.op == OpCode::CloseSession {
@@ -231,7 +322,10 @@ impl Clients {
             }
             self.local.on_applied(header, applied);
         }
-        if is_move_record(entry) && self.sessions.on_move_record(header.session, header.zxid) && self.is_suspended() {
+        if is_move_record(entry)
+            && self.sessions.on_move_record(header.session, header.zxid)
+            && self.is_suspended()
+        {
             self.sessions.close_moved(&[header.session], out);
         }
     }
@@ -247,7 +341,10 @@ impl Clients {
     ) {
         let recipient = match self.role {
             Role::Learner => (self.forwarded.claim(&prepared.entry), refusal_of(applied)),
-            _ => (std::mem::replace(origin, Origin::Elsewhere), prepared.refused),
+            _ => (
+                std::mem::replace(origin, Origin::Elsewhere),
+                prepared.refused,
+            ),
         };
         self.send_response(now, &prepared.entry, recipient, applied, out);
     }
@@ -264,21 +361,43 @@ impl Clients {
         let (session, mut reason) = (entry.header.session, CloseReason::SessionExpired);
         match origin {
             Origin::Elsewhere | Origin::Learner(_) => {}
-            Origin::Handshake { .. } if is_move_record(entry) => self.on_own_move(session, entry.header.zxid, now, out),
-            Origin::Handshake { conn, session, timeout, read_only } => {
+            Origin::Handshake { .. } if is_move_record(entry) => {
+                self.on_own_move(session, entry.header.zxid, now, out)
+            }
+            Origin::Handshake {
+                conn,
+                session,
+                timeout,
+                read_only,
+            } => {
                 let is_connected = self.sessions.session_of(conn) == Some(session);
                 if is_connected || self.is_primary() {
-                    self.sessions.assign(session, timeout, is_connected.then_some(Speaker::Conn(conn)), now.monotonic);
+                    self.sessions.assign(
+                        session,
+                        timeout,
+                        is_connected.then_some(Speaker::Conn(conn)),
+                        now.monotonic,
+                    );
                 }
                 if is_connected {
                     self.sessions.record_activity(session, now.monotonic);
-                    self.establish(session, Handshake { conn, timeout, read_only }, out);
+                    self.establish(
+                        session,
+                        Handshake {
+                            conn,
+                            timeout,
+                            read_only,
+                        },
+                        out,
+                    );
                 }
             }
             Origin::Client { conn, xid, asked } => {
                 reason = CloseReason::SessionClosed;
                 let extended = asked.as_deref().and_then(Asked::extended);
-                if self.admit_response(conn, out) && !send_reply(conn, xid, extended, entry, applied, refused, out) {
+                if self.admit_response(conn, out)
+                    && !send_reply(conn, xid, extended, entry, applied, refused, out)
+                {
                     self.sessions.set_stale(conn);
                 }
                 self.on_responded(conn);
@@ -300,7 +419,13 @@ impl Clients {
         self.on_responded(sync.request.conn);
     }
 
-    pub fn respond_with_failure(&mut self, request: &Submitted, failure: Failure, zxid: Zxid, out: &mut Outputs) {
+    pub fn respond_with_failure(
+        &mut self,
+        request: &Submitted,
+        failure: Failure,
+        zxid: Zxid,
+        out: &mut Outputs,
+    ) {
         if self.admit_response(request.conn, out) {
             send_failure(request, zxid, failure, out);
         }

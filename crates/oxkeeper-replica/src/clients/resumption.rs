@@ -31,8 +31,15 @@ struct Wait {
 impl Clients {
     /// A closed connection must not be established, nor renew its session, when the hold ends.
     pub(super) fn cancel_wait(&mut self, conn: ConnId) {
-        let Some(session) = self.sessions.session_of(conn) else { return };
-        if self.resumptions.waiting.get(&session).is_some_and(|wait| wait.handshake.conn == conn) {
+        let Some(session) = self.sessions.session_of(conn) else {
+            return;
+        };
+        if self
+            .resumptions
+            .waiting
+            .get(&session)
+            .is_some_and(|wait| wait.handshake.conn == conn)
+        {
             self.resumptions.waiting.remove(&session);
         }
     }
@@ -51,24 +58,49 @@ impl Clients {
             return self.establish(session, handshake, out);
         }
         self.respond_to_handshake(session, handshake, out);
-        self.resumptions.waiting.insert(session, Wait { handshake, last_write, round });
-        self.resumptions.rounds.extend(round.map(|round| (round, session)));
+        self.resumptions.waiting.insert(
+            session,
+            Wait {
+                handshake,
+                last_write,
+                round,
+            },
+        );
+        self.resumptions
+            .rounds
+            .extend(round.map(|round| (round, session)));
     }
 
     /// The session's transaction `zxid` is applied and visible.
     #[inline]
-    pub(super) fn on_session_write(&mut self, session: SessionId, zxid: Zxid, now: Now, out: &mut Outputs) {
-        let Some(wait) = self.resumptions.waiting.get_mut(&session) else { return };
+    pub(super) fn on_session_write(
+        &mut self,
+        session: SessionId,
+        zxid: Zxid,
+        now: Now,
+        out: &mut Outputs,
+    ) {
+        let Some(wait) = self.resumptions.waiting.get_mut(&session) else {
+            return;
+        };
         wait.last_write.take_if(|last_write| zxid >= *last_write);
         self.end_wait_if_due(session, now, out);
     }
 
     /// On the leader: the confirmation rounds through `confirmed` are complete.
     pub(crate) fn on_leadership_confirmed(&mut self, confirmed: u64, now: Now, out: &mut Outputs) {
-        while let Some(&(_, session)) = self.resumptions.rounds.first().filter(|(round, _)| *round <= confirmed) {
+        while let Some(&(_, session)) = self
+            .resumptions
+            .rounds
+            .first()
+            .filter(|(round, _)| *round <= confirmed)
+        {
             self.resumptions.rounds.pop_first();
             let wait = self.resumptions.waiting.get_mut(&session);
-            if wait.and_then(|wait| wait.round.take_if(|round| *round <= confirmed)).is_some() {
+            if wait
+                .and_then(|wait| wait.round.take_if(|round| *round <= confirmed))
+                .is_some()
+            {
                 self.end_wait_if_due(session, now, out);
             }
         }
@@ -76,7 +108,8 @@ impl Clients {
 
     fn end_wait_if_due(&mut self, session: SessionId, now: Now, out: &mut Outputs) {
         let wait = &self.resumptions.waiting[&session];
-        if wait.last_write.is_none() && wait.round.is_none() && !self.forwarded.has_writes(session) {
+        if wait.last_write.is_none() && wait.round.is_none() && !self.forwarded.has_writes(session)
+        {
             self.end_wait(session, now, out);
         }
     }
@@ -90,7 +123,9 @@ impl Clients {
     }
 
     fn end_wait(&mut self, session: SessionId, now: Now, out: &mut Outputs) {
-        let Some(Wait { handshake, .. }) = self.resumptions.waiting.remove(&session) else { return };
+        let Some(Wait { handshake, .. }) = self.resumptions.waiting.remove(&session) else {
+            return;
+        };
         if self.sessions.session_of(handshake.conn) == Some(session) {
             self.touch(session, now);
             self.establish(session, handshake, out);
@@ -99,7 +134,9 @@ impl Clients {
 
     /// The pings of a waiting connection are not read, so it counts as active.
     pub(super) fn touch_waiting(&mut self, now: Now) {
-        self.resumptions.waiting.retain(|_, wait| self.sessions.session_of(wait.handshake.conn).is_some());
+        self.resumptions
+            .waiting
+            .retain(|_, wait| self.sessions.session_of(wait.handshake.conn).is_some());
         for session in Vec::from_iter(self.resumptions.waiting.keys().copied()) {
             self.touch(session, now);
         }

@@ -34,7 +34,13 @@ struct Connection {
 
 impl Connection {
     fn new(session: SessionId, resumed_at: Zxid) -> Connection {
-        Connection { session, resumed_at, is_stale: false, unanswered: VecDeque::new(), replays: 0 }
+        Connection {
+            session,
+            resumed_at,
+            is_stale: false,
+            unanswered: VecDeque::new(),
+            replays: 0,
+        }
     }
 }
 
@@ -121,7 +127,9 @@ impl Sessions {
     }
 
     pub fn session_of(&self, conn: ConnId) -> Option<SessionId> {
-        self.connections.get(&conn).map(|connection| connection.session)
+        self.connections
+            .get(&conn)
+            .map(|connection| connection.session)
     }
 
     /// A global session that is not closing.
@@ -130,12 +138,20 @@ impl Sessions {
     }
 
     pub(super) fn is_open(&self, session: SessionId) -> bool {
-        let tracker = if self.is_local(session) { &self.local } else { &self.global };
+        let tracker = if self.is_local(session) {
+            &self.local
+        } else {
+            &self.global
+        };
         tracker.get(session).is_some_and(|live| !live.closing)
     }
 
     fn tracker_of(&mut self, session: SessionId) -> &mut Tracker {
-        if self.is_local(session) { &mut self.local } else { &mut self.global }
+        if self.is_local(session) {
+            &mut self.local
+        } else {
+            &mut self.global
+        }
     }
 
     pub(super) fn touch(&mut self, session: SessionId, now: Millis) {
@@ -161,16 +177,31 @@ impl Sessions {
 
     /// Associates a connection with a session whose creation has yet to commit.
     pub(super) fn reserve(&mut self, conn: ConnId, session: SessionId) {
-        self.connections.insert(conn, Connection::new(session, Zxid::ZERO));
+        self.connections
+            .insert(conn, Connection::new(session, Zxid::ZERO));
     }
 
-    pub(super) fn open_local(&mut self, conn: ConnId, session: SessionId, timeout: Millis, now: Millis) {
-        self.connections.insert(conn, Connection::new(session, Zxid::ZERO));
-        self.local.track(session, timeout, Some(Speaker::Conn(conn)), now);
+    pub(super) fn open_local(
+        &mut self,
+        conn: ConnId,
+        session: SessionId,
+        timeout: Millis,
+        now: Millis,
+    ) {
+        self.connections
+            .insert(conn, Connection::new(session, Zxid::ZERO));
+        self.local
+            .track(session, timeout, Some(Speaker::Conn(conn)), now);
     }
 
     /// Starts tracking a global session, or changes its owner.
-    pub fn assign(&mut self, session: SessionId, timeout: Millis, owner: Option<Speaker>, now: Millis) {
+    pub fn assign(
+        &mut self,
+        session: SessionId,
+        timeout: Millis,
+        owner: Option<Speaker>,
+        now: Millis,
+    ) {
         self.global.track(session, timeout, owner, now);
         if let Some(Speaker::Learner(link)) = owner {
             self.long_leases.hold(link, session);
@@ -187,12 +218,18 @@ impl Sessions {
         is_gone: impl Fn(LinkId) -> bool,
     ) {
         for &(session, timeout) in listed {
-            let Some(&live) = self.open(session) else { continue };
+            let Some(&live) = self.open(session) else {
+                continue;
+            };
             self.long_leases.hold(link, session);
             match live.speaker {
                 Some(Speaker::Learner(owner)) if !is_gone(owner) => {}
-                None | Some(Speaker::Learner(_)) if live.timeout == timeout => self.global.set_owner(session, link),
-                None | Some(Speaker::Learner(_)) => self.assign(session, timeout, Some(Speaker::Learner(link)), now),
+                None | Some(Speaker::Learner(_)) if live.timeout == timeout => {
+                    self.global.set_owner(session, link)
+                }
+                None | Some(Speaker::Learner(_)) => {
+                    self.assign(session, timeout, Some(Speaker::Learner(link)), now)
+                }
                 _ => {}
             }
         }
@@ -211,8 +248,12 @@ impl Sessions {
 
     /// The time that each connected global session has left, as far as this server knows.
     pub fn remaining(&self, now: Millis) -> Vec<(SessionId, Millis)> {
-        let remaining =
-            |c: Connected| Some((c.session, (self.global.get(c.session)?.deadline - now).clamp(Millis(0), c.timeout)));
+        let remaining = |c: Connected| {
+            Some((
+                c.session,
+                (self.global.get(c.session)?.deadline - now).clamp(Millis(0), c.timeout),
+            ))
+        };
         self.connected().into_iter().filter_map(remaining).collect()
     }
 
@@ -228,7 +269,11 @@ impl Sessions {
     /// Makes `conn` the session's owner, and closes the previous connection.
     pub(super) fn attach(
         &mut self,
-        Connected { session, conn, timeout }: Connected,
+        Connected {
+            session,
+            conn,
+            timeout,
+        }: Connected,
         resumed_at: Zxid,
         now: Millis,
         out: &mut Outputs,
@@ -237,13 +282,20 @@ impl Sessions {
             self.record_activity(session, now);
         }
         self.supersede(session, conn, out);
-        self.connections.insert(conn, Connection::new(session, resumed_at));
-        self.tracker_of(session).track(session, timeout, Some(Speaker::Conn(conn)), now);
+        self.connections
+            .insert(conn, Connection::new(session, resumed_at));
+        self.tracker_of(session)
+            .track(session, timeout, Some(Speaker::Conn(conn)), now);
     }
 
     /// Closes the session's connection unless it is `conn` (ZooKeeper's `DisconnectReason.CLIENT_RECONNECT`).
     pub(super) fn supersede(&mut self, session: SessionId, conn: ConnId, out: &mut Outputs) {
-        if let Some(old) = self.tracker_of(session).get(session).and_then(Live::conn).filter(|old| *old != conn) {
+        if let Some(old) = self
+            .tracker_of(session)
+            .get(session)
+            .and_then(Live::conn)
+            .filter(|old| *old != conn)
+        {
             self.evict(session, old, out);
         }
     }
@@ -260,19 +312,30 @@ impl Sessions {
     /// Sees the move record `zxid`. Returns true if it makes a connection stale.
     pub(super) fn on_move_record(&mut self, session: SessionId, zxid: Zxid) -> bool {
         let conn = self.global.get(session).and_then(Live::conn);
-        let older = conn.and_then(|conn| self.connections.get_mut(&conn)).filter(|old| old.resumed_at < zxid);
+        let older = conn
+            .and_then(|conn| self.connections.get_mut(&conn))
+            .filter(|old| old.resumed_at < zxid);
         older.map(|old| old.is_stale = true).is_some()
     }
 
     pub(super) fn set_stale(&mut self, conn: ConnId) {
-        self.connections.entry(conn).and_modify(|connection| connection.is_stale = true);
+        self.connections
+            .entry(conn)
+            .and_modify(|connection| connection.is_stale = true);
     }
 
     pub(super) fn close_stale(&mut self, out: &mut Outputs) {
-        let stale = self.connections.iter().filter(|(_, connection)| connection.is_stale);
-        let mut stale: Vec<_> = stale.map(|(conn, connection)| (*conn, connection.session)).collect();
+        let stale = self
+            .connections
+            .iter()
+            .filter(|(_, connection)| connection.is_stale);
+        let mut stale: Vec<_> = stale
+            .map(|(conn, connection)| (*conn, connection.session))
+            .collect();
         stale.sort_unstable();
-        stale.into_iter().for_each(|(conn, session)| self.evict(session, conn, out));
+        stale
+            .into_iter()
+            .for_each(|(conn, session)| self.evict(session, conn, out));
     }
 
     fn evict(&mut self, session: SessionId, conn: ConnId, out: &mut Outputs) {
@@ -309,7 +372,13 @@ impl Sessions {
     /// Forgets the session and closes its connection.
     pub(super) fn end(&mut self, session: SessionId, reason: CloseReason, out: &mut Outputs) {
         self.long_leases.forget(session);
-        let Some(conn) = self.tracker_of(session).remove(session).and_then(|live| live.conn()) else { return };
+        let Some(conn) = self
+            .tracker_of(session)
+            .remove(session)
+            .and_then(|live| live.conn())
+        else {
+            return;
+        };
         self.connections.remove(&conn);
         out.close(conn, reason);
     }
@@ -343,7 +412,14 @@ impl Sessions {
     /// Forgets the connection's oldest request, which has its response.
     #[inline]
     pub(super) fn pop_unanswered(&mut self, conn: ConnId) {
-        let Some(Connection { unanswered, replays, .. }) = self.connections.get_mut(&conn) else { return };
+        let Some(Connection {
+            unanswered,
+            replays,
+            ..
+        }) = self.connections.get_mut(&conn)
+        else {
+            return;
+        };
         *replays = 0;
         unanswered.pop_front();
         if unanswered.is_empty() {
@@ -354,7 +430,9 @@ impl Sessions {
     /// How many of the connection's unanswered requests precede the write `xid`.
     pub(super) fn unanswered_before(&self, conn: ConnId, xid: Xid) -> Option<usize> {
         let unanswered = &self.connections.get(&conn)?.unanswered;
-        unanswered.iter().position(|write| !write.is_sync && write.request.xid == xid)
+        unanswered
+            .iter()
+            .position(|write| !write.is_sync && write.request.xid == xid)
     }
 
     /// Removes the connection's oldest request if it is a sync.
@@ -367,7 +445,11 @@ impl Sessions {
     /// Counts a replay for each connection with an unanswered request. Returns those that have had more than `max`.
     pub(super) fn count_replays(&mut self, max: u8) -> Vec<ConnId> {
         let exceeds = |(conn, connection): (&ConnId, &mut Connection)| {
-            connection.replays = if connection.unanswered.is_empty() { 0 } else { connection.replays + 1 };
+            connection.replays = if connection.unanswered.is_empty() {
+                0
+            } else {
+                connection.replays + 1
+            };
             (connection.replays > max).then_some(*conn)
         };
         let mut exceeded = Vec::from_iter(self.connections.iter_mut().filter_map(exceeds));
@@ -377,39 +459,67 @@ impl Sessions {
 
     /// By connection, and oldest first within each.
     pub(super) fn take_unanswered(&mut self) -> Vec<Submitted> {
-        let all = self.connections.values_mut().flat_map(|connection| connection.unanswered.drain(..));
+        let all = self
+            .connections
+            .values_mut()
+            .flat_map(|connection| connection.unanswered.drain(..));
         let mut requests: Vec<_> = all.map(|unanswered| unanswered.request).collect();
         requests.sort_by_key(|request| request.conn);
         requests
     }
 
     pub(super) fn unanswered_bytes(&self) -> usize {
-        let all = self.connections.values().flat_map(|connection| &connection.unanswered);
+        let all = self
+            .connections
+            .values()
+            .flat_map(|connection| &connection.unanswered);
         all.map(|unanswered| unanswered.request.body.len()).sum()
     }
 
     /// Undoes the closes and upgrades of local sessions that were in flight, because their requests are replayed.
     pub(super) fn rewind_local(&mut self, tree: &Tree, now: Millis) {
-        for (&conn, &Connection { session, .. }) in self.connections.iter().filter(|_| self.has_local) {
+        for (&conn, &Connection { session, .. }) in
+            self.connections.iter().filter(|_| self.has_local)
+        {
             let is_lost_upgrade = !tree.sessions().contains(session);
-            let upgraded = is_lost_upgrade.then(|| self.global.remove(session)).flatten();
-            if let Some(live) = upgraded.or_else(|| self.local.get(session).filter(|live| live.closing).copied()) {
-                self.local.track(session, live.timeout, Some(Speaker::Conn(conn)), now);
+            let upgraded = is_lost_upgrade
+                .then(|| self.global.remove(session))
+                .flatten();
+            if let Some(live) =
+                upgraded.or_else(|| self.local.get(session).filter(|live| live.closing).copied())
+            {
+                self.local
+                    .track(session, live.timeout, Some(Speaker::Conn(conn)), now);
             }
         }
     }
 
     /// The session timeout of each established connection.
     pub(super) fn timeouts(&self) -> impl Iterator<Item = (ConnId, Millis)> {
-        self.connections.iter().filter_map(|(&conn, &Connection { session, .. })| {
-            Some((conn, self.global.get(session).or_else(|| self.local.get(session))?.timeout))
-        })
+        self.connections
+            .iter()
+            .filter_map(|(&conn, &Connection { session, .. })| {
+                Some((
+                    conn,
+                    self.global
+                        .get(session)
+                        .or_else(|| self.local.get(session))?
+                        .timeout,
+                ))
+            })
     }
 
     pub fn connected(&self) -> Vec<Connected> {
         let connected = |(&conn, &Connection { session, .. })| {
-            let live = self.global.get(session).filter(|live| live.conn() == Some(conn))?;
-            Some(Connected { session, conn, timeout: live.timeout })
+            let live = self
+                .global
+                .get(session)
+                .filter(|live| live.conn() == Some(conn))?;
+            Some(Connected {
+                session,
+                conn,
+                timeout: live.timeout,
+            })
         };
         self.connections.iter().filter_map(connected).collect()
     }
@@ -419,8 +529,14 @@ impl Sessions {
     pub fn restart(&mut self, known: impl Iterator<Item = (SessionId, Millis)>, now: Millis) {
         let connected = self.connected();
         self.global = Tracker::new(self.tick, known, now);
-        for Connected { session, conn, timeout } in connected {
-            self.global.track(session, timeout, Some(Speaker::Conn(conn)), now);
+        for Connected {
+            session,
+            conn,
+            timeout,
+        } in connected
+        {
+            self.global
+                .track(session, timeout, Some(Speaker::Conn(conn)), now);
         }
     }
 

@@ -53,23 +53,44 @@ impl Clients {
     pub fn suspend<'a>(&mut self, cx: &mut Step, in_flight: impl Iterator<Item = &'a Proposed>) {
         let now = cx.now.monotonic;
         self.sessions.close_stale(cx.out);
-        self.close_responded(self.forwarded.revalidations().map(|(_, handshake)| handshake).collect(), cx.out);
+        self.close_responded(
+            self.forwarded
+                .revalidations()
+                .map(|(_, handshake)| handshake)
+                .collect(),
+            cx.out,
+        );
         if self.is_primary() {
             // From here on, a former leader finds its clients' transactions as a learner does.
             for Proposed { prepared, origin } in in_flight {
                 if matches!(origin, Origin::Client { .. } | Origin::Handshake { .. })
                     && !is_move_record(&prepared.entry)
                 {
-                    self.forwarded.push_write(prepared.entry.header.session, origin.clone());
+                    self.forwarded
+                        .push_write(prepared.entry.header.session, origin.clone());
                 }
             }
             self.sessions.restart(std::iter::empty(), now);
         }
-        self.held.push_front(self.local.take_unsent().into_iter().map(Input::Submit).collect());
-        let deadline = |(conn, timeout): (ConnId, Millis)| (now + Millis(timeout.0 / TIMEOUT_DIVISOR), conn, false);
+        self.held.push_front(
+            self.local
+                .take_unsent()
+                .into_iter()
+                .map(Input::Submit)
+                .collect(),
+        );
+        let deadline = |(conn, timeout): (ConnId, Millis)| {
+            (now + Millis(timeout.0 / TIMEOUT_DIVISOR), conn, false)
+        };
         let deadlines = self.sessions.timeouts().map(deadline).collect();
         let (visible, bytes) = (cx.tree.last_processed(), self.sessions.unanswered_bytes());
-        self.suspension = Some(Suspension { visible, deferred: Vec::new(), deadlines, timed_out: 0, bytes });
+        self.suspension = Some(Suspension {
+            visible,
+            deferred: Vec::new(),
+            deadlines,
+            timed_out: 0,
+            bytes,
+        });
         for (_, Handshake { conn, timeout, .. }) in self.handshakes(&self.forwarded) {
             self.limit_wait(conn, timeout, cx.now);
         }
@@ -78,20 +99,34 @@ impl Clients {
 
     /// The handshakes that wait for the leader, each with the session that it resumes, if any.
     pub(super) fn handshakes(&self, forwarded: &Forwarded) -> Vec<(SessionId, Handshake)> {
-        let creations = forwarded.creations().into_iter().filter(|new| self.sessions.session_of(new.conn).is_some());
-        creations.map(|handshake| (SessionId::NONE, handshake)).chain(forwarded.revalidations()).collect()
+        let creations = forwarded
+            .creations()
+            .into_iter()
+            .filter(|new| self.sessions.session_of(new.conn).is_some());
+        creations
+            .map(|handshake| (SessionId::NONE, handshake))
+            .chain(forwarded.revalidations())
+            .collect()
     }
 
     /// Sets the deadline of a connection that waits for its handshake.
     pub(super) fn limit_wait(&mut self, conn: ConnId, timeout: Millis, now: Now) {
         if let Some(suspension) = &mut self.suspension {
-            suspension.deadlines.insert((now.monotonic + Millis(timeout.0 / TIMEOUT_DIVISOR), conn, true));
+            suspension.deadlines.insert((
+                now.monotonic + Millis(timeout.0 / TIMEOUT_DIVISOR),
+                conn,
+                true,
+            ));
         }
     }
 
     /// Keeps a transaction for [`Clients::take_deferred`].
     pub fn defer(&mut self, deferred: Deferred) {
-        self.suspension.as_mut().expect("only a suspension defers").deferred.push(deferred);
+        self.suspension
+            .as_mut()
+            .expect("only a suspension defers")
+            .deferred
+            .push(deferred);
     }
 
     /// Accounts for a transaction of this encoded size, which will be deferred.
@@ -102,27 +137,46 @@ impl Clients {
     }
 
     pub fn suspended_bytes(&self) -> usize {
-        self.suspension.as_ref().map_or(0, |suspension| suspension.bytes)
+        self.suspension
+            .as_ref()
+            .map_or(0, |suspension| suspension.bytes)
     }
 
     /// The history now ends at `last`. Returns false if clients may have seen more.
     pub fn truncate(&mut self, last: Zxid) -> bool {
-        let Some(Suspension { visible, deferred, .. }) = &mut self.suspension else { return true };
+        let Some(Suspension {
+            visible, deferred, ..
+        }) = &mut self.suspension
+        else {
+            return true;
+        };
         deferred.retain(|deferred| deferred.proposed.prepared.entry.header.zxid <= last);
         self.reads.truncate(last);
         *visible <= last
     }
 
     pub(super) fn next_suspension_deadline(&self) -> Option<Millis> {
-        self.suspension.as_ref()?.deadlines.first().map(|(deadline, ..)| *deadline)
+        self.suspension
+            .as_ref()?
+            .deadlines
+            .first()
+            .map(|(deadline, ..)| *deadline)
     }
 
     /// Closes the connections that cannot wait any longer.
     pub(super) fn close_overdue(&mut self, now: Now, out: &mut Outputs) {
-        let Some(suspension) = &mut self.suspension else { return };
-        while let Some(&(_, conn, is_handshake)) = suspension.deadlines.first().filter(|due| due.0 <= now.monotonic) {
+        let Some(suspension) = &mut self.suspension else {
+            return;
+        };
+        while let Some(&(_, conn, is_handshake)) = suspension
+            .deadlines
+            .first()
+            .filter(|due| due.0 <= now.monotonic)
+        {
             suspension.deadlines.pop_first();
-            if (is_handshake || self.sessions.session_of(conn).is_some()) && self.held.cancel_handshake(conn) {
+            if (is_handshake || self.sessions.session_of(conn).is_some())
+                && self.held.cancel_handshake(conn)
+            {
                 self.sessions.disconnected(conn);
                 out.close(conn, CloseReason::NotServing);
                 suspension.timed_out += 1;
@@ -132,27 +186,46 @@ impl Clients {
 
     /// The number of connections that this suspension has closed at their deadline.
     pub fn timed_out(&self) -> usize {
-        self.suspension.as_ref().map_or(0, |suspension| suspension.timed_out)
+        self.suspension
+            .as_ref()
+            .map_or(0, |suspension| suspension.timed_out)
     }
 
     /// Whether the transaction `zxid` is deferred.
     pub fn has_deferred(&self, zxid: Zxid) -> bool {
-        let mut deferred = self.suspension.iter().flat_map(|suspension| &suspension.deferred);
+        let mut deferred = self
+            .suspension
+            .iter()
+            .flat_map(|suspension| &suspension.deferred);
         deferred.any(|deferred| deferred.proposed.prepared.entry.header.zxid == zxid)
     }
 
     /// Sends a sync of this server's own. Its response follows the commit of everything that the leader has proposed.
     pub fn send_barrier(&mut self, upstream: Upstream, out: &mut Outputs) {
-        self.forward_own(upstream, OwnWrite::new(SessionId::NONE, OpCode::Sync, super::SYNC_BODY), out);
+        self.forward_own(
+            upstream,
+            OwnWrite::new(SessionId::NONE, OpCode::Sync, super::SYNC_BODY),
+            out,
+        );
     }
 
     /// Ends the suspension. For each transaction, the owner calls [`Clients::respond_before`], fires the watches and calls
     /// [`Clients::respond_deferred`]. Then it calls [`Clients::resume`].
     pub fn take_deferred(&mut self) -> Vec<Deferred> {
-        self.suspension.take().map(|suspension| suspension.deferred).unwrap_or_default()
+        self.suspension
+            .take()
+            .map(|suspension| suspension.deferred)
+            .unwrap_or_default()
     }
 
-    pub fn respond_deferred(&mut self, now: Now, Deferred { proposed, applied, .. }: Deferred, out: &mut Outputs) {
+    pub fn respond_deferred(
+        &mut self,
+        now: Now,
+        Deferred {
+            proposed, applied, ..
+        }: Deferred,
+        out: &mut Outputs,
+    ) {
         let entry = &proposed.prepared.entry;
         let origin = self.forwarded.claim(entry);
         let refused = super::requests::refusal_of(&applied);
@@ -168,7 +241,15 @@ impl Clients {
             cx.out.close(conn, CloseReason::NotServing);
         }
         let (forwarded, mut inputs) = (std::mem::take(&mut self.forwarded), Vec::new());
-        for (session, Handshake { conn, timeout, read_only }) in self.handshakes(&forwarded) {
+        for (
+            session,
+            Handshake {
+                conn,
+                timeout,
+                read_only,
+            },
+        ) in self.handshakes(&forwarded)
+        {
             let request = ConnectRequest {
                 protocol_version: 0,
                 last_zxid_seen: Zxid::ZERO,
@@ -179,7 +260,12 @@ impl Clients {
             };
             inputs.push(Input::Connect { conn, request });
         }
-        inputs.extend(self.sessions.take_unanswered().into_iter().map(Input::Submit));
+        inputs.extend(
+            self.sessions
+                .take_unanswered()
+                .into_iter()
+                .map(Input::Submit),
+        );
         self.held.push_front(inputs);
         self.sessions.rewind_local(cx.tree, cx.now.monotonic);
         self.end_all_waits(cx.now, cx.out);

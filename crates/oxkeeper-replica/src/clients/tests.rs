@@ -13,8 +13,14 @@ use oxkeeper_tree::TreeOptions;
 use oxkeeper_types::{Epoch, ServerId, Xid, Zxid};
 
 const SESSION: SessionId = SessionId(7);
-const UPSTREAM: Option<Upstream> = Some(Upstream { link: LinkId(1), is_shared: false });
-const FOLLOWING: RoleChange = RoleChange::Following { leader: ServerId(2), serving: true };
+const UPSTREAM: Option<Upstream> = Some(Upstream {
+    link: LinkId(1),
+    is_shared: false,
+});
+const FOLLOWING: RoleChange = RoleChange::Following {
+    leader: ServerId(2),
+    serving: true,
+};
 
 struct Follower {
     clients: Clients,
@@ -26,7 +32,13 @@ impl Follower {
     /// Serves `SESSION` on connection 1.
     fn new() -> Follower {
         let (tree, now) = (Tree::new(TreeOptions::default()), Now::default());
-        let mut clients = Clients::new(&Options::default(), SessionPasswords::default(), false, &tree, now);
+        let mut clients = Clients::new(
+            &Options::default(),
+            SessionPasswords::default(),
+            false,
+            &tree,
+            now,
+        );
         clients.keep_connections();
         let mut follower = Follower { clients, tree, now };
         follower.enter(FOLLOWING);
@@ -38,8 +50,15 @@ impl Follower {
     /// Returns the outputs as text: responses, then controls, then packets.
     fn run<T>(&mut self, run: impl FnOnce(&mut Clients, &mut Step) -> T) -> Vec<String> {
         let mut effects = Effects::default();
-        run(&mut self.clients, &mut Step::new(&self.tree, self.now, &mut effects));
-        let responses = effects.io.deliveries.iter().map(|delivery| format!("respond {}", delivery.conn.0));
+        run(
+            &mut self.clients,
+            &mut Step::new(&self.tree, self.now, &mut effects),
+        );
+        let responses = effects
+            .io
+            .deliveries
+            .iter()
+            .map(|delivery| format!("respond {}", delivery.conn.0));
         let controls = effects.io.controls.iter().map(|control| match control {
             Control::Established { conn, .. } => format!("establish {}", conn.0),
             Control::Close { conn, reason } => format!("close {} {reason:?}", conn.0),
@@ -47,8 +66,14 @@ impl Follower {
             other => panic!("{other:?}"),
         });
         let packets = effects.io.peers.iter().map(|output| match output {
-            PeerOutput::Send { packet: Packet::Request { request, .. }, .. } => format!("forward {}", request.xid.0),
-            PeerOutput::Send { packet: Packet::Revalidate(_), .. } => "revalidate".to_owned(),
+            PeerOutput::Send {
+                packet: Packet::Request { request, .. },
+                ..
+            } => format!("forward {}", request.xid.0),
+            PeerOutput::Send {
+                packet: Packet::Revalidate(_),
+                ..
+            } => "revalidate".to_owned(),
             other => panic!("{other:?}"),
         });
         responses.chain(controls).chain(packets).collect()
@@ -72,7 +97,12 @@ impl Follower {
 
     fn revalidated(&mut self, is_valid: bool) -> Vec<String> {
         self.run(|clients, cx| {
-            clients.on_revalidated(cx, SESSION, is_valid, &mut Flight::new(cx.tree.last_processed()))
+            clients.on_revalidated(
+                cx,
+                SESSION,
+                is_valid,
+                &mut Flight::new(cx.tree.last_processed()),
+            )
         })
     }
 
@@ -82,9 +112,21 @@ impl Follower {
 
     /// Commits an error transaction for the session's request `cxid`.
     fn commit(&mut self, cxid: i32) -> Vec<String> {
-        let header = TxnHeader { session: SESSION, cxid, zxid: Zxid(self.tree.last_processed().0 + 1), time: 0 };
-        let code = if cxid == MOVE_XID.0 { ErrorCode::SessionMoved } else { ErrorCode::NoNode };
-        let mut proposed = Proposed { prepared: Prepared::refusal(header, code), origin: Origin::Elsewhere };
+        let header = TxnHeader {
+            session: SESSION,
+            cxid,
+            zxid: Zxid(self.tree.last_processed().0 + 1),
+            time: 0,
+        };
+        let code = if cxid == MOVE_XID.0 {
+            ErrorCode::SessionMoved
+        } else {
+            ErrorCode::NoNode
+        };
+        let mut proposed = Proposed {
+            prepared: Prepared::refusal(header, code),
+            origin: Origin::Elsewhere,
+        };
         let mut applied = self.tree.apply(&proposed.prepared.entry, &mut Vec::new());
         self.run(|clients, cx| {
             clients.on_applied(&proposed.prepared.entry, &mut applied, cx.now, cx.out);
@@ -111,7 +153,9 @@ impl Follower {
         self.run(|clients, cx| {
             for deferred in clients.take_deferred() {
                 let step = &mut ReadStep {
-                    state: &crate::State { tree: Tree::new(TreeOptions::default()) },
+                    state: &crate::State {
+                        tree: Tree::new(TreeOptions::default()),
+                    },
                     options: &Options::default(),
                     watches: &mut crate::WatchTable::default(),
                     out: cx.out,
@@ -131,7 +175,11 @@ impl Follower {
             Input::Disconnected { conn } => format!("disconnected {}", conn.0),
             other => panic!("{other:?}"),
         };
-        self.clients.take_released().into_iter().map(describe).collect()
+        self.clients
+            .take_released()
+            .into_iter()
+            .map(describe)
+            .collect()
     }
 
     fn is_held(&mut self, input: Input) -> bool {
@@ -140,7 +188,10 @@ impl Follower {
 }
 
 fn resume() -> ConnectRequest {
-    let (last_zxid_seen, password) = (Zxid::ZERO, SessionPasswords::default().issue(SESSION).to_vec());
+    let (last_zxid_seen, password) = (
+        Zxid::ZERO,
+        SessionPasswords::default().issue(SESSION).to_vec(),
+    );
     ConnectRequest {
         protocol_version: 0,
         last_zxid_seen,
@@ -153,7 +204,14 @@ fn resume() -> ConnectRequest {
 
 fn write(conn: u64, xid: i32) -> Submitted {
     let (conn, xid) = (ConnId(conn), Xid(xid));
-    Submitted { conn, session: SESSION, xid, op: OpCode::Delete, body: Bytes::new(), auth: [].into() }
+    Submitted {
+        conn,
+        session: SESSION,
+        xid,
+        op: OpCode::Delete,
+        body: Bytes::new(),
+        auth: [].into(),
+    }
 }
 
 #[test]
@@ -181,14 +239,20 @@ fn revalidation_of_closed_connection_keeps_its_place() {
     follower.connect(3);
     follower.clients.on_disconnected(ConnId(2));
     assert!(follower.revalidated(true).is_empty());
-    assert_eq!(follower.revalidated(false), ["respond 3", "close 3 ConnectRefused"]);
+    assert_eq!(
+        follower.revalidated(false),
+        ["respond 3", "close 3 ConnectRefused"]
+    );
 }
 
 #[test]
 fn election_closes_connections_and_forgets_forwarded_requests() {
     let mut follower = Follower::new();
     follower.submit(1, 1);
-    assert_eq!(follower.enter(RoleChange::Looking), ["close 1 NotServing", "serve Looking"]);
+    assert_eq!(
+        follower.enter(RoleChange::Looking),
+        ["close 1 NotServing", "serve Looking"]
+    );
     assert!(!follower.clients.awaits_leader());
     assert_eq!(follower.connect(2), ["close 2 NotServing"]);
 }
@@ -200,7 +264,10 @@ fn pause_releases_inputs_in_order() {
     assert!(follower.is_held(Input::Submit(write(1, 1))) && !follower.is_held(Input::Tick));
     assert!(follower.clients.take_released().is_empty());
     follower.clients.set_paused(false);
-    assert!(follower.is_held(Input::Disconnected { conn: ConnId(1) }), "it must not overtake the held write");
+    assert!(
+        follower.is_held(Input::Disconnected { conn: ConnId(1) }),
+        "it must not overtake the held write"
+    );
     assert_eq!(follower.released(), ["submit 1", "disconnected 1"]);
 }
 
@@ -229,12 +296,25 @@ fn request_whose_processing_ended_the_role_is_replayed() {
 fn sync_before_a_committed_write_gets_its_response_first() {
     let mut follower = Follower::new();
     for (xid, op) in [(1, OpCode::Sync), (2, OpCode::Delete), (3, OpCode::Sync)] {
-        follower.run(|clients, cx| clients.on_request(cx, Submitted { op, ..write(1, xid) }, false, UPSTREAM));
+        follower.run(|clients, cx| {
+            clients.on_request(
+                cx,
+                Submitted {
+                    op,
+                    ..write(1, xid)
+                },
+                false,
+                UPSTREAM,
+            )
+        });
     }
     follower.suspend();
     follower.commit(2);
     follower.enter(FOLLOWING);
-    assert_eq!(follower.resume(), ["respond 1", "respond 1", "serve Follower"]);
+    assert_eq!(
+        follower.resume(),
+        ["respond 1", "respond 1", "serve Follower"]
+    );
     assert_eq!(follower.released(), ["submit 3"]);
 }
 
@@ -261,7 +341,10 @@ fn moved_session_loses_its_connection_and_its_write_in_a_suspension() {
             true => [follower.commit(MOVE_XID.0), follower.suspend()].concat(),
             false => [follower.suspend(), follower.commit(MOVE_XID.0)].concat(),
         };
-        assert!(outputs.contains(&"close 1 SessionMoved".to_owned()), "{outputs:?}");
+        assert!(
+            outputs.contains(&"close 1 SessionMoved".to_owned()),
+            "{outputs:?}"
+        );
         follower.enter(FOLLOWING);
         follower.resume();
         assert!(follower.released().is_empty());
@@ -272,7 +355,8 @@ fn moved_session_loses_its_connection_and_its_write_in_a_suspension() {
 fn own_move_record_does_not_make_a_connection_stale() {
     let mut follower = Follower::new();
     follower.connect(2);
-    follower.run(|clients, cx| clients.on_revalidated(cx, SESSION, true, &mut Flight::new(Zxid(1))));
+    follower
+        .run(|clients, cx| clients.on_revalidated(cx, SESSION, true, &mut Flight::new(Zxid(1))));
     follower.commit(MOVE_XID.0);
     assert_eq!(follower.suspend(), ["serve Looking"]);
 }
@@ -287,9 +371,15 @@ fn handshake_in_flight_is_replayed_or_closed() {
     assert_eq!(follower.released(), ["connect 2"]);
     follower.connect(2);
     follower.suspend();
-    assert!(follower.is_held(Input::Connect { conn: ConnId(3), request: resume() }));
+    assert!(follower.is_held(Input::Connect {
+        conn: ConnId(3),
+        request: resume()
+    }));
     let outputs = follower.run(|clients, cx| clients.disconnect_all(cx.out));
-    assert_eq!(outputs, ["close 2 NotServing", "close 3 NotServing", "serve Looking"]);
+    assert_eq!(
+        outputs,
+        ["close 2 NotServing", "close 3 NotServing", "serve Looking"]
+    );
     assert!(follower.released().is_empty());
 }
 
@@ -298,10 +388,16 @@ fn abandoned_or_overdue_handshake_is_not_replayed() {
     let mut follower = Follower::new();
     follower.connect(2);
     follower.suspend();
-    assert!(follower.is_held(Input::Connect { conn: ConnId(3), request: resume() }));
+    assert!(follower.is_held(Input::Connect {
+        conn: ConnId(3),
+        request: resume()
+    }));
     assert!(follower.is_held(Input::Disconnected { conn: ConnId(3) }));
     follower.now.monotonic = Millis(2250);
-    assert!(follower.is_held(Input::Connect { conn: ConnId(4), request: resume() }));
+    assert!(follower.is_held(Input::Connect {
+        conn: ConnId(4),
+        request: resume()
+    }));
     assert_eq!(follower.run(Clients::expire), ["close 2 NotServing"]);
     follower.enter(FOLLOWING);
     follower.resume();
@@ -339,9 +435,17 @@ fn new_leader_keeps_held_sessions_and_expires_them_only_after_the_pause() {
     follower.suspend();
     follower.enter(RoleChange::Leading { epoch: Epoch(2) });
     assert_eq!(follower.resume(), ["serve Leader"]);
-    assert_eq!(follower.clients.sessions_mut().check(SESSION, ConnId(1)), Ok(()));
+    assert_eq!(
+        follower.clients.sessions_mut().check(SESSION, ConnId(1)),
+        Ok(())
+    );
     follower.now.monotonic = Millis(60_000);
-    follower.run(|clients, cx| assert_eq!((clients.next_deadline(), clients.expire(cx)), (None, vec![])));
+    follower.run(|clients, cx| {
+        assert_eq!(
+            (clients.next_deadline(), clients.expire(cx)),
+            (None, vec![])
+        )
+    });
     follower.clients.set_paused(false);
     follower.run(|clients, cx| assert_eq!(clients.expire(cx), [SESSION]));
 }

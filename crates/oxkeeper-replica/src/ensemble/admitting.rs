@@ -9,21 +9,37 @@ use crate::step::Step;
 use oxkeeper_zab::{Input, LinkEnd};
 
 impl Ensemble {
-    pub fn on_admission_event(&mut self, cx: &mut Step, service: &mut Service, event: AdmissionEvent) {
-        let Some(admission) = &mut self.admission else { return };
+    pub fn on_admission_event(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        event: AdmissionEvent,
+    ) {
+        let Some(admission) = &mut self.admission else {
+            return;
+        };
         let result = admission.on_event(cx, self.consensus.zab(), event);
         self.obey(cx, service, result);
     }
 
     pub fn on_digest_mismatch(&mut self, cx: &mut Step, service: &mut Service) {
-        self.admission.iter_mut().for_each(|admission| admission.on_digest_mismatch());
+        self.admission
+            .iter_mut()
+            .for_each(|admission| admission.on_digest_mismatch());
         self.advance_admission(cx, service);
     }
 
     /// Whether Zab may see this input from a peer.
     #[inline]
-    pub(super) fn is_admitted(&mut self, cx: &mut Step, service: &mut Service, input: &mut Input) -> bool {
-        let Some(admission) = &mut self.admission else { return true };
+    pub(super) fn is_admitted(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        input: &mut Input,
+    ) -> bool {
+        let Some(admission) = &mut self.admission else {
+            return true;
+        };
         let result = admission.admit(cx, self.consensus.zab(), input);
         self.obey(cx, service, result)
     }
@@ -32,8 +48,13 @@ impl Ensemble {
     fn obey(&mut self, cx: &mut Step, service: &mut Service, result: Result<(), Refusal>) -> bool {
         self.advance_admission(cx, service);
         if let Err(Refusal::Close(link, why)) = result {
-            cx.signals.admission.actions.push(Action::Info(format!("refused a connection on the quorum port: {why}")));
-            cx.out.peers.push(PeerOutput::CloseLink { link, why: LinkEnd::RoleOver });
+            cx.signals.admission.actions.push(Action::Info(format!(
+                "refused a connection on the quorum port: {why}"
+            )));
+            cx.out.peers.push(PeerOutput::CloseLink {
+                link,
+                why: LinkEnd::RoleOver,
+            });
             self.drive(cx, service, Input::LinkClosed { link });
         }
         result.is_ok()
@@ -41,7 +62,11 @@ impl Ensemble {
 
     #[inline]
     pub(super) fn advance_admission(&mut self, cx: &mut Step, service: &mut Service) {
-        if let Some(admission) = self.admission.as_mut().filter(|admission| admission.has_work()) {
+        if let Some(admission) = self
+            .admission
+            .as_mut()
+            .filter(|admission| admission.has_work())
+        {
             admission
                 .take_events(cx, self.consensus.zab())
                 .into_iter()

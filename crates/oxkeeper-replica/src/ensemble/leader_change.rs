@@ -16,11 +16,19 @@ use oxkeeper_zab::{Event, Input, LinkId};
 
 impl Ensemble {
     /// Returns false if the peer is in no position to send the message.
-    pub(super) fn on_message(&mut self, cx: &mut Step, service: &mut Service, link: LinkId, message: Message) -> bool {
+    pub(super) fn on_message(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        link: LinkId,
+        message: Message,
+    ) -> bool {
         let zab = self.consensus.zab();
         match (message, zab.leader_link()) {
             (Message::LogsMoves { after }, Some(leader)) if leader == link => {
-                let Some(epoch) = zab.report().epoch.filter(|_| !self.is_synced()) else { return false };
+                let Some(epoch) = zab.report().epoch.filter(|_| !self.is_synced()) else {
+                    return false;
+                };
                 self.failover.on_announcement(epoch, after);
             }
             (Message::Claim(listed), Some(leader)) if zab.serves_observer(link) => {
@@ -28,30 +36,61 @@ impl Ensemble {
                 Message::Claim(listed).send(leader, cx.out);
             }
             (Message::Claim(listed), None) if self.consensus.serves_learner(link) => {
-                service.clients.sessions_mut().claim(link, &listed, cx.now.monotonic, |owner| !zab.has_link(owner));
+                service
+                    .clients
+                    .sessions_mut()
+                    .claim(link, &listed, cx.now.monotonic, |owner| {
+                        !zab.has_link(owner)
+                    });
             }
-            (Message::Lease(message), _) => self.on_session_lease_message(cx, service, link, message),
-            (message, _) if message.needs_leases() => return self.on_lease_message(cx, service, link, message),
+            (Message::Lease(message), _) => {
+                self.on_session_lease_message(cx, service, link, message)
+            }
+            (message, _) if message.needs_leases() => {
+                return self.on_lease_message(cx, service, link, message);
+            }
             (message, _) => {
-                let Service { clients, flight, .. } = service;
-                let Ok(action) = self.transfer.on_message(cx, &self.consensus, clients, flight, link, message) else {
+                let Service {
+                    clients, flight, ..
+                } = service;
+                let Ok(action) =
+                    self.transfer
+                        .on_message(cx, &self.consensus, clients, flight, link, message)
+                else {
                     return false;
                 };
-                action.into_iter().for_each(|action| self.perform(cx, service, action));
+                action
+                    .into_iter()
+                    .for_each(|action| self.perform(cx, service, action));
             }
         }
         true
     }
 
     /// Closes the connections that a hold has kept open.
-    pub(super) fn disconnect(&mut self, cx: &mut Step, service: &mut Service, reason: DisconnectReason) {
+    pub(super) fn disconnect(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        reason: DisconnectReason,
+    ) {
         self.failover.disconnect(cx, &mut service.clients, reason);
         self.transfer.on_disconnect(cx, &mut service.clients);
     }
 
     /// Runs under the write lock, so that the deferred watch events precede every read of the new state.
-    pub fn advance_failover(&mut self, cx: &mut Step, service: &mut Service, state: &State, watches: &mut WatchTable) {
-        if !service.flight.has_due() && self.failover.advance(cx, &self.consensus, &mut service.clients) {
+    pub fn advance_failover(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        state: &State,
+        watches: &mut WatchTable,
+    ) {
+        if !service.flight.has_due()
+            && self
+                .failover
+                .advance(cx, &self.consensus, &mut service.clients)
+        {
             service.resume(cx, state, watches);
             // Other servers may still hold their connections, which a snapshot would close.
             let until = cx.now.monotonic + hold_max(&service.options);
@@ -62,7 +101,12 @@ impl Ensemble {
 
     /// Returns the input unless it has to wait for a change of leader.
     #[inline]
-    pub fn admit(&mut self, now: Now, service: &mut Service, input: input::Input) -> Option<input::Input> {
+    pub fn admit(
+        &mut self,
+        now: Now,
+        service: &mut Service,
+        input: input::Input,
+    ) -> Option<input::Input> {
         if !self.transfer.is_active(&service.clients) {
             return Some(input);
         }
@@ -70,12 +114,15 @@ impl Ensemble {
         if self.is_from_non_learner(&input) {
             return Some(input);
         }
-        self.transfer.admit(now, self.consensus.zab(), &mut service.clients, input)
+        self.transfer
+            .admit(now, self.consensus.zab(), &mut service.clients, input)
     }
 
     /// Only a synchronised learner's packets are held, and they are dropped if it has left before the replay.
     pub fn is_from_non_learner(&self, input: &input::Input) -> bool {
-        let &input::Input::Peer(Input::Packet { link, .. }) = input else { return false };
+        let &input::Input::Peer(Input::Packet { link, .. }) = input else {
+            return false;
+        };
         self.zab().learner_of(link).is_none() && !self.zab().serves_observer(link)
     }
 
@@ -87,7 +134,8 @@ impl Ensemble {
         command: Option<&Submitted>,
         out: &mut Outputs,
     ) -> Option<TransferResult> {
-        self.transfer.request(now, &self.consensus, goal, command, out)
+        self.transfer
+            .request(now, &self.consensus, goal, command, out)
     }
 
     pub(super) fn perform(&mut self, cx: &mut Step, service: &mut Service, action: Action) {
@@ -116,11 +164,14 @@ impl Ensemble {
 
     /// Exchanges space reports, and moves the leadership away from a full disk or full memory.
     pub fn review_space(&mut self, cx: &mut Step, service: &mut Service) {
-        let Some(candidates) = service.space.review(cx, &self.consensus) else { return };
+        let Some(candidates) = service.space.review(cx, &self.consensus) else {
+            return;
+        };
         let consensus = &self.consensus;
-        candidates
-            .into_iter()
-            .rev()
-            .any(|to| self.transfer.begin(cx.now, consensus, TransferGoal::Server(to), None, cx.out).is_ok());
+        candidates.into_iter().rev().any(|to| {
+            self.transfer
+                .begin(cx.now, consensus, TransferGoal::Server(to), None, cx.out)
+                .is_ok()
+        });
     }
 }

@@ -22,13 +22,31 @@ const RESIGNATION_MIN: Millis = Millis(10_000);
 
 impl Ensemble {
     /// On a learner: its leader or observer master has sent LEADERINFO.
-    pub(super) fn begin_reporting(&mut self, cx: &Step, service: &Service, link: LinkId, epoch: Epoch) {
+    pub(super) fn begin_reporting(
+        &mut self,
+        cx: &Step,
+        service: &Service,
+        link: LinkId,
+        epoch: Epoch,
+    ) {
         let report = self.zab().report();
         let is_joining = self.zab().leader_link() == Some(link) && !self.is_synced();
 
-        if let Some(leader) = report.leader.filter(|_| is_joining && self.consensus.supports(link, SESSION_LEASES)) {
+        if let Some(leader) = report
+            .leader
+            .filter(|_| is_joining && self.consensus.supports(link, SESSION_LEASES))
+        {
             let timing = Timing::new(service.options.tick);
-            self.lease_role = LeaseRole::Reporter(Reporter::new(cx, timing, report.me, Route { leader, epoch, link }));
+            self.lease_role = LeaseRole::Reporter(Reporter::new(
+                cx,
+                timing,
+                report.me,
+                Route {
+                    leader,
+                    epoch,
+                    link,
+                },
+            ));
         }
     }
 
@@ -40,7 +58,9 @@ impl Ensemble {
 
         match &mut self.lease_role {
             _ if !self.consensus.is_synced() => self.lease_role = LeaseRole::None,
-            LeaseRole::Reporter(reporter) => reporter.on_synced(cx, clients, self.long_lease.is_in_use()),
+            LeaseRole::Reporter(reporter) => {
+                reporter.on_synced(cx, clients, self.long_lease.is_in_use())
+            }
             _ if self.consensus.is_leading() => {
                 clients.sessions_mut().unconfirmed = None;
                 let mut grantor = Grantor::new(cx.now.monotonic, service.options.tick, clients);
@@ -65,13 +85,18 @@ impl Ensemble {
     pub(super) fn on_lease_tick(&mut self, cx: &mut Step, service: &mut Service) {
         let clients = &mut service.clients;
         self.long_lease.review(cx, &self.consensus, clients);
-        if self.next_lease_deadline().is_none_or(|due| cx.now.monotonic < due) {
+        if self
+            .next_lease_deadline()
+            .is_none_or(|due| cx.now.monotonic < due)
+        {
             return;
         }
 
         match &mut self.lease_role {
             LeaseRole::None => {}
-            LeaseRole::Reporter(reporter) => reporter.report(cx, clients, self.long_lease.is_in_use()),
+            LeaseRole::Reporter(reporter) => {
+                reporter.report(cx, clients, self.long_lease.is_in_use())
+            }
             LeaseRole::Grantor(grantor) => grantor.on_timer(cx, &self.consensus, clients),
         }
         if self.is_unconfirmed(cx, service) {
@@ -85,7 +110,9 @@ impl Ensemble {
     }
 
     fn on_unconfirmed(&mut self, cx: &mut Step, service: &mut Service) {
-        let Service { options, clients, .. } = service;
+        let Service {
+            options, clients, ..
+        } = service;
         let silence = cx.now.monotonic - clients.lease().base;
         if !clients.is_suspended() {
             clients.evict_unleased(cx);
@@ -98,20 +125,33 @@ impl Ensemble {
 
         // The next leader must be there before the shortest session's client gives up. A server
         // that would close its connections for the election waits until it has to close one anyway.
-        let shortest =
-            cx.tree.sessions().iter().map(|(_, timeout)| timeout).fold(options.session_timeout_max, Millis::min);
+        let shortest = cx
+            .tree
+            .sessions()
+            .iter()
+            .map(|(_, timeout)| timeout)
+            .fold(options.session_timeout_max, Millis::min);
         let limit = if self.failover.would_hold() {
             Millis(shortest.0 / 3)
         } else {
             eviction_time(shortest) + Timing::new(options.tick).grace
         };
-        self.consensus.zab_mut().limit_suspicion_time(Some(limit.max(SUSPICION_MIN)));
+        self.consensus
+            .zab_mut()
+            .limit_suspicion_time(Some(limit.max(SUSPICION_MIN)));
 
         // After an outage, TCP's backoff hides a change of leader for up to as long again.
         let report = self.zab().report();
         let Some(epoch) = report.epoch else { return };
-        for &voter in report.voters.iter().filter(|voter| **voter != report.me && Some(**voter) != report.leader) {
-            cx.signals.leases.requests.insert(voter, vec![LeaseMessage::Inquiry(epoch)]);
+        for &voter in report
+            .voters
+            .iter()
+            .filter(|voter| **voter != report.me && Some(**voter) != report.leader)
+        {
+            cx.signals
+                .leases
+                .requests
+                .insert(voter, vec![LeaseMessage::Inquiry(epoch)]);
         }
     }
 
@@ -123,14 +163,19 @@ impl Ensemble {
                     reporter.on_wanted();
                 }
             }
-            LeaseEvent::Request { connection, messages } => {
+            LeaseEvent::Request {
+                connection,
+                messages,
+            } => {
                 let mut response = None;
                 for message in messages {
                     response = self.serve_lease_request(cx, service, message);
                 }
                 cx.signals.leases.responses.push((connection, response));
             }
-            LeaseEvent::Response(LeaseMessage::Grant(grant)) => self.on_session_grant(cx, service, &grant),
+            LeaseEvent::Response(LeaseMessage::Grant(grant)) => {
+                self.on_session_grant(cx, service, &grant)
+            }
             LeaseEvent::Response(LeaseMessage::Superseded(epoch)) => {
                 if self.is_unconfirmed(cx, service) && self.zab().report().epoch < Some(epoch) {
                     cx.signals.leases.redial_elections = true;
@@ -139,7 +184,9 @@ impl Ensemble {
             }
             LeaseEvent::Response(_) => {}
             LeaseEvent::Stopping => {
-                if let LeaseRole::Reporter(reporter) = std::mem::replace(&mut self.lease_role, LeaseRole::None) {
+                if let LeaseRole::Reporter(reporter) =
+                    std::mem::replace(&mut self.lease_role, LeaseRole::None)
+                {
                     reporter.release(cx, &mut service.clients);
                 }
             }
@@ -157,14 +204,18 @@ impl Ensemble {
         let zab = self.consensus.zab();
 
         match (zab.leader_link(), message) {
-            (Some(leader), LeaseMessage::Grant(grant)) if leader == link => match &mut self.lease_role {
-                LeaseRole::Reporter(reporter) if reporter.id() == grant.holder => {
-                    reporter.on_link_response(grant.number);
-                    self.on_session_grant(cx, service, &grant);
+            (Some(leader), LeaseMessage::Grant(grant)) if leader == link => {
+                match &mut self.lease_role {
+                    LeaseRole::Reporter(reporter) if reporter.id() == grant.holder => {
+                        reporter.on_link_response(grant.number);
+                        self.on_session_grant(cx, service, &grant);
+                    }
+                    _ => self.relay_grant(cx, grant),
                 }
-                _ => self.relay_grant(cx, grant),
-            },
-            (Some(leader), message) if zab.has_observer_link(link) => Message::Lease(message).send(leader, cx.out),
+            }
+            (Some(leader), message) if zab.has_observer_link(link) => {
+                Message::Lease(message).send(leader, cx.out)
+            }
             (None, message) if zab.has_link(link) => {
                 if let Some(response) = self.serve_lease_request(cx, service, message) {
                     Message::Lease(response).send(link, cx.out);
@@ -176,17 +227,28 @@ impl Ensemble {
 
     fn relay_grant(&self, cx: &mut Step, grant: Grant) {
         for observer in self.zab().report().learners {
-            if observer.server == grant.holder.server && self.consensus.supports(observer.link, SESSION_LEASES) {
+            if observer.server == grant.holder.server
+                && self.consensus.supports(observer.link, SESSION_LEASES)
+            {
                 Message::Lease(LeaseMessage::Grant(grant)).send(observer.link, cx.out);
             }
         }
     }
 
     fn on_session_grant(&mut self, cx: &mut Step, service: &mut Service, grant: &Grant) {
-        let LeaseRole::Reporter(reporter) = &mut self.lease_role else { return };
-        let Some(confirmed_at) = reporter.on_grant(cx, &mut service.clients, grant) else { return };
+        let LeaseRole::Reporter(reporter) = &mut self.lease_role else {
+            return;
+        };
+        let Some(confirmed_at) = reporter.on_grant(cx, &mut service.clients, grant) else {
+            return;
+        };
 
-        self.long_lease.on_session_grant(cx, &mut service.clients, confirmed_at, grant.knows_long_leases);
+        self.long_lease.on_session_grant(
+            cx,
+            &mut service.clients,
+            confirmed_at,
+            grant.knows_long_leases,
+        );
         self.failover.on_leader_packet(cx.now.monotonic);
 
         // Where leases are not enforced, a deposed leader's side serves until `syncLimit`. An
@@ -207,13 +269,22 @@ impl Ensemble {
         let sessions = service.clients.sessions_mut();
 
         match message {
-            LeaseMessage::Activity { holder, sessions: active } => {
-                sessions.on_activity(holder, &active, cx.now.monotonic)
-            }
+            LeaseMessage::Activity {
+                holder,
+                sessions: active,
+            } => sessions.on_activity(holder, &active, cx.now.monotonic),
             LeaseMessage::Release(holder) => sessions.release_holder(holder),
-            LeaseMessage::Report(report) => return self.confirm_report(cx, service, &report).map(LeaseMessage::Grant),
+            LeaseMessage::Report(report) => {
+                return self
+                    .confirm_report(cx, service, &report)
+                    .map(LeaseMessage::Grant);
+            }
             LeaseMessage::Inquiry(theirs) => {
-                let ours = self.zab().report().epoch.filter(|ours| self.is_synced() && *ours > theirs);
+                let ours = self
+                    .zab()
+                    .report()
+                    .epoch
+                    .filter(|ours| self.is_synced() && *ours > theirs);
                 return ours.map(LeaseMessage::Superseded);
             }
             _ => {}
@@ -222,7 +293,12 @@ impl Ensemble {
     }
 
     /// A leader that is still synchronising responds too, so that its followers learn its clock.
-    fn confirm_report(&mut self, cx: &mut Step, service: &mut Service, report: &Report) -> Option<Grant> {
+    fn confirm_report(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        report: &Report,
+    ) -> Option<Grant> {
         let now = cx.now.monotonic;
         let own = self.zab().report();
         if !matches!(own.standing, Standing::Leading(_)) || own.epoch != Some(report.epoch) {
@@ -231,7 +307,14 @@ impl Ensemble {
 
         let Report { holder, number, .. } = *report;
         let followed_at = report.followed_at.min(now);
-        self.drive(cx, service, Event::Followed { server: holder.server, at: followed_at });
+        self.drive(
+            cx,
+            service,
+            Event::Followed {
+                server: holder.server,
+                at: followed_at,
+            },
+        );
 
         let clients = &mut service.clients;
         let mut is_enforced = true;
@@ -245,6 +328,13 @@ impl Ensemble {
         let led_at = grantor::confirmed_at(&self.consensus, now, Some(holder.server));
         let confirmed_at = led_at.map_or(LONG_AGO, |led_at| report.sent_at - at_most(now - led_at));
         let knows_long_leases = !clients.long_leases().is_empty();
-        Some(Grant { holder, number, confirmed_at, sent_at: now, is_enforced, knows_long_leases })
+        Some(Grant {
+            holder,
+            number,
+            confirmed_at,
+            sent_at: now,
+            is_enforced,
+            knows_long_leases,
+        })
     }
 }

@@ -39,17 +39,28 @@ impl Ensemble {
     ) {
         let valid = service.clients.sessions().open(session).is_some();
         if valid {
-            service.clients.sessions_mut().assign(session, timeout, Some(Speaker::Learner(link)), cx.now.monotonic);
+            service.clients.sessions_mut().assign(
+                session,
+                timeout,
+                Some(Speaker::Learner(link)),
+                cx.now.monotonic,
+            );
         }
         let response = Revalidate::Answer { session, valid };
         let round = if self.failover.logs_moves() && valid {
-            self.record_move(cx, service, session, Origin::Elsewhere).then_some(0)
+            self.record_move(cx, service, session, Origin::Elsewhere)
+                .then_some(0)
         } else if self.failover.logs_moves() {
             self.next_zxid(cx, service).map(|_| 0)
         } else if self.consensus.supports(link, LEASES) {
             // An observer does not know which of the session's writes are proposed, and a later leader may have some.
-            let (round, last) = (self.confirm_leadership(cx, service), service.flight.last_prepared());
-            round.inspect(|round| self.note_waiting_handshake(cx.now.monotonic, session, last, *round))
+            let (round, last) = (
+                self.confirm_leadership(cx, service),
+                service.flight.last_prepared(),
+            );
+            round.inspect(|round| {
+                self.note_waiting_handshake(cx.now.monotonic, session, last, *round)
+            })
         } else {
             return cx.out.send_packet(link, Packet::Revalidate(response));
         };
@@ -72,23 +83,48 @@ impl Ensemble {
             return cx.out.close(handshake.conn, CloseReason::NotServing);
         };
         let round = Some(round).filter(|round| !service.flight.is_confirmed(*round));
-        service.clients.establish_in_order(session, handshake, service.flight.last_write_of(session), round, cx.out);
+        service.clients.establish_in_order(
+            session,
+            handshake,
+            service.flight.last_write_of(session),
+            round,
+            cx.out,
+        );
     }
 
-    pub(super) fn note_waiting_handshake(&mut self, now: Millis, session: SessionId, zxid: Zxid, round: u64) {
-        self.handshakes.push_back(WaitingHandshake { due: now + HANDSHAKE_WAIT, session, zxid, round });
+    pub(super) fn note_waiting_handshake(
+        &mut self,
+        now: Millis,
+        session: SessionId,
+        zxid: Zxid,
+        round: u64,
+    ) {
+        self.handshakes.push_back(WaitingHandshake {
+            due: now + HANDSHAKE_WAIT,
+            session,
+            zxid,
+            round,
+        });
     }
 
     /// While the disks stall, resuming clients must neither time out nor lose their sessions.
     pub(super) fn respond_to_waiting_handshakes(&mut self, cx: &mut Step, service: &mut Service) {
         let (now, clients) = (cx.now.monotonic, &mut service.clients);
         let mut done = BTreeSet::new();
-        while let Some(&WaitingHandshake { session, zxid, round, .. }) =
-            self.handshakes.front().filter(|first| first.due <= now)
+        while let Some(&WaitingHandshake {
+            session,
+            zxid,
+            round,
+            ..
+        }) = self.handshakes.front().filter(|first| first.due <= now)
         {
             self.handshakes.pop_front();
-            let Some(live) = clients.sessions().open(session).copied() else { continue };
-            if (zxid <= service.flight.released() && service.flight.is_confirmed(round)) || !done.insert(session) {
+            let Some(live) = clients.sessions().open(session).copied() else {
+                continue;
+            };
+            if (zxid <= service.flight.released() && service.flight.is_confirmed(round))
+                || !done.insert(session)
+            {
                 continue;
             }
             clients.touch(session, cx.now);
@@ -96,7 +132,8 @@ impl Ensemble {
                 // The client would trust a response for longer than a later leader keeps its session.
                 _ if !clients.lease().covers(now, live.timeout) => {}
                 Some(Speaker::Learner(link))
-                    if self.consensus.serves_learner(link) && self.consensus.supports(link, LEASES) =>
+                    if self.consensus.serves_learner(link)
+                        && self.consensus.supports(link, LEASES) =>
                 {
                     let count = service.flight.revalidations(link, session);
                     Message::SessionAlive { session, count }.send(link, cx.out);
@@ -125,14 +162,26 @@ impl Ensemble {
         let (zab, clients) = (self.consensus.zab(), &mut service.clients);
         let from_leader = zab.leader_link() == Some(link);
         match message {
-            Message::Renew { sent, reported } if self.consensus.serves_learner(link) || zab.serves_observer(link) => {
-                if let Some(leader) = zab.leader_link().filter(|_| !clients.long_leases().has_holder(link)) {
+            Message::Renew { sent, reported }
+                if self.consensus.serves_learner(link) || zab.serves_observer(link) =>
+            {
+                if let Some(leader) = zab
+                    .leader_link()
+                    .filter(|_| !clients.long_leases().has_holder(link))
+                {
                     self.long_lease.begin_renewing(cx, leader);
-                    let observer = zab.report().learners.into_iter().find(|observer| observer.link == link);
-                    observer.into_iter().for_each(|observer| Message::Joined(observer.server).send(leader, cx.out));
+                    let observer = zab
+                        .report()
+                        .learners
+                        .into_iter()
+                        .find(|observer| observer.link == link);
+                    observer
+                        .into_iter()
+                        .for_each(|observer| Message::Joined(observer.server).send(leader, cx.out));
                 }
                 self.long_lease.review(cx, &self.consensus, clients);
-                self.long_lease.grant(cx, clients, link, zab.learner_of(link), (sent, reported));
+                self.long_lease
+                    .grant(cx, clients, link, zab.learner_of(link), (sent, reported));
                 // Such a learner requests a long lease only for its observers.
                 if self.consensus.supports(link, SESSION_LEASES) {
                     clients.long_leases_mut().on_observer_joined(link);
@@ -142,17 +191,27 @@ impl Ensemble {
                 clients.long_leases_mut().on_observer_joined(link);
                 self.long_lease.on_joined(observer);
             }
-            Message::Grant { end, sent } if from_leader => self.long_lease.on_grant(cx, clients, end, sent),
-            Message::Remaining(listed) if self.consensus.serves_learner(link) => {
-                clients.sessions_mut().take_over(link, &listed, cx.now.monotonic);
+            Message::Grant { end, sent } if from_leader => {
+                self.long_lease.on_grant(cx, clients, end, sent)
             }
-            Message::SessionAlive { .. } if from_leader && clients.relays_mixed_revalidations() => {}
-            Message::SessionAlive { session, count } if from_leader => match clients.observer_of(session) {
-                Some(observer) if zab.serves_observer(observer) && self.consensus.supports(observer, LEASES) => {
-                    message.send(observer, cx.out);
+            Message::Remaining(listed) if self.consensus.serves_learner(link) => {
+                clients
+                    .sessions_mut()
+                    .take_over(link, &listed, cx.now.monotonic);
+            }
+            Message::SessionAlive { .. } if from_leader && clients.relays_mixed_revalidations() => {
+            }
+            Message::SessionAlive { session, count } if from_leader => {
+                match clients.observer_of(session) {
+                    Some(observer)
+                        if zab.serves_observer(observer)
+                            && self.consensus.supports(observer, LEASES) =>
+                    {
+                        message.send(observer, cx.out);
+                    }
+                    _ => clients.on_session_alive(session, count, cx.out),
                 }
-                _ => clients.on_session_alive(session, count, cx.out),
-            },
+            }
             Message::StillFollowing(after) if zab.has_link(link) && !from_leader => {
                 self.drive(cx, service, Event::StillFollows { link, after });
             }

@@ -1,9 +1,13 @@
 //! Filtered list, list-with-data, and multiRead with Keeper's parts and error form.
 
-use crate::read::{ITEM_WORK, PATH_WORK, ReadContext, ReadDone, ReadRequest, Reading, Refusal, ResponseLimits};
+use crate::read::{
+    ITEM_WORK, PATH_WORK, ReadContext, ReadDone, ReadRequest, Reading, Refusal, ResponseLimits,
+};
 use crate::state::{State, WatchAccess};
 use crate::watch::WatchKind;
-use oxkeeper_proto::client::keeper::{ChildFilter, Extension, Read, write_part_header, write_parts_end};
+use oxkeeper_proto::client::keeper::{
+    ChildFilter, Extension, Read, write_part_header, write_parts_end,
+};
 use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_proto::splice::Splices;
 use oxkeeper_tree::{ListCursor, ViewNode};
@@ -27,9 +31,8 @@ impl KeeperRead {
         let list = Extension::from_number(op);
         let is_extended = match list {
             // Without a filter, it is a getChildren2 with a trailing byte.
-            Some(Extension::FilteredList) => {
-                !Read::read(op, &mut Reader::unbounded(body)).is_ok_and(|read| read.filter == ChildFilter::All)
-            }
+            Some(Extension::FilteredList) => !Read::read(op, &mut Reader::unbounded(body))
+                .is_ok_and(|read| read.filter == ChildFilter::All),
             Some(extension) => !extension.is_write(),
             None => op == OpCode::MultiRead.number(),
         };
@@ -63,7 +66,9 @@ impl KeeperRead {
             if !job.run(&reading, request.body, w, &mut completed)? {
                 return Err(Refusal::TooLarge);
             }
-            completed.iter().for_each(|(path, bytes)| reading.count(path, *bytes));
+            completed
+                .iter()
+                .for_each(|(path, bytes)| reading.count(path, *bytes));
             job.watch(&reading, request.body)
         })
     }
@@ -81,11 +86,20 @@ pub(crate) struct Job {
 
 impl Job {
     fn new(read: KeeperRead) -> Job {
-        Job { lone: read.list, offset: 0, list: None, limits: ResponseLimits::default() }
+        Job {
+            lone: read.list,
+            offset: 0,
+            list: None,
+            limits: ResponseLimits::default(),
+        }
     }
 
     /// Begins a sliced read. Its watch must be as old as its view, so it stays even if a child proves unreadable.
-    pub fn begin(read: KeeperRead, reading: &Reading<impl WatchAccess>, body: &[u8]) -> Result<Job, Refusal> {
+    pub fn begin(
+        read: KeeperRead,
+        reading: &Reading<impl WatchAccess>,
+        body: &[u8],
+    ) -> Result<Job, Refusal> {
         let job = Job::new(read);
         job.watch(reading, body)?;
         Ok(job)
@@ -100,7 +114,9 @@ impl Job {
     ) -> Result<bool, Refusal> {
         let mut completed = Vec::new();
         let is_complete = self.run(reading, body, w, &mut completed)?;
-        completed.iter().for_each(|(path, bytes)| reading.count(path, *bytes));
+        completed
+            .iter()
+            .for_each(|(path, bytes)| reading.count(path, *bytes));
         Ok(is_complete)
     }
 
@@ -159,7 +175,10 @@ impl Job {
             (Some(list), _) => list,
             (None, Some(op @ (OpCode::Exists | OpCode::GetData))) => {
                 let node = reading.readable(&read.path)?;
-                let bytes = node.data().filter(|_| op == OpCode::GetData).map_or(0, <[u8]>::len);
+                let bytes = node
+                    .data()
+                    .filter(|_| op == OpCode::GetData)
+                    .map_or(0, <[u8]>::len);
                 if !self.limits.is_repeated(read.op, node) {
                     self.limits.allow(bytes + STAT_BYTES);
                 }
@@ -212,7 +231,15 @@ struct List {
 impl List {
     fn new(node: ViewNode, is_repeated: bool) -> List {
         let first = node.children();
-        List { pass: Pass::Check, first, cursor: first, parent: node.stat(), is_repeated, count: 0, bytes: 0 }
+        List {
+            pass: Pass::Check,
+            first,
+            cursor: first,
+            parent: node.stat(),
+            is_repeated,
+            count: 0,
+            bytes: 0,
+        }
     }
 
     /// Returns whether the list is complete.
@@ -226,7 +253,8 @@ impl List {
         loop {
             while let Some(child) = reading.view.next(&mut self.cursor) {
                 let start = w.out.len();
-                let is_listed = read.filter == ChildFilter::All || read.filter.admits(&child.stat());
+                let is_listed =
+                    read.filter == ChildFilter::All || read.filter.admits(&child.stat());
                 match self.pass {
                     Pass::Check => self.check(reading, read, limits, child, is_listed)?,
                     _ if !is_listed => {}
@@ -279,12 +307,19 @@ impl List {
             reading.check_acl(child.acl(), Perms::READ)?;
         }
         if is_listed {
-            let data = child.data().filter(|_| read.with_data).map_or(0, <[u8]>::len);
+            let data = child
+                .data()
+                .filter(|_| read.with_data)
+                .map_or(0, <[u8]>::len);
             self.count += 1;
             self.bytes += child.name().len() + data;
             bytes += data + if read.with_stats { STAT_BYTES } else { 0 };
         }
         limits.allow(if self.is_repeated { 0 } else { bytes });
-        if limits.add(reading.options, bytes, self.is_repeated) { Ok(()) } else { Err(OVER_LIMIT) }
+        if limits.add(reading.options, bytes, self.is_repeated) {
+            Ok(())
+        } else {
+            Err(OVER_LIMIT)
+        }
     }
 }

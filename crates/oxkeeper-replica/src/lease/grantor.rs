@@ -54,7 +54,11 @@ impl Grantor {
 
         // Learners outside the membership, such as a backup, have no clients to protect.
         let zab = consensus.zab();
-        let mut members = zab.report().learners.into_iter().filter(|l| zab.ensemble().member(l.server).is_some());
+        let mut members = zab
+            .report()
+            .learners
+            .into_iter()
+            .filter(|l| zab.ensemble().member(l.server).is_some());
         self.is_enforced = members.all(|member| consensus.supports(member.link, LEASES));
 
         if now >= self.next_prune_at {
@@ -67,11 +71,24 @@ impl Grantor {
     /// Applies the newest evidence of a quorum.
     pub fn review(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         let now = cx.now.monotonic;
-        let Some(confirmed_at) = confirmed_at(consensus, now, None) else { return };
-        let lease = ServerLease { base: confirmed_at + self.timing.grace };
-        clients.set_lease(cx, if self.is_enforced { lease } else { ServerLease::UNLIMITED });
+        let Some(confirmed_at) = confirmed_at(consensus, now, None) else {
+            return;
+        };
+        let lease = ServerLease {
+            base: confirmed_at + self.timing.grace,
+        };
+        clients.set_lease(
+            cx,
+            if self.is_enforced {
+                lease
+            } else {
+                ServerLease::UNLIMITED
+            },
+        );
 
-        let Some(led_at) = consensus.zab().led_at_presuming(now, |_, _| false) else { return };
+        let Some(led_at) = consensus.zab().led_at_presuming(now, |_, _| false) else {
+            return;
+        };
         if led_at - self.led_at > self.gap_max {
             self.paused_until.get_or_insert(now + self.timing.grace);
         }
@@ -79,7 +96,9 @@ impl Grantor {
 
         self.paused_until.take_if(|until| now >= *until);
         if self.paused_until.is_none() {
-            clients.sessions_mut().set_expiry_horizon(self.led_at + self.timing.grace);
+            clients
+                .sessions_mut()
+                .set_expiry_horizon(self.led_at + self.timing.grace);
         }
     }
 }
@@ -89,7 +108,12 @@ impl Grantor {
 /// The reporter counts as current, because its lease starts no later than its report. So do voters
 /// of release 0.1.2, whose responses wait behind proposals: a leader whose quorum includes one of
 /// them waits for a long lease.
-pub(crate) fn confirmed_at(consensus: &Consensus, now: Millis, reporter: Option<ServerId>) -> Option<Millis> {
-    let is_current = |server, link| Some(server) == reporter || !consensus.supports(link, SESSION_LEASES);
+pub(crate) fn confirmed_at(
+    consensus: &Consensus,
+    now: Millis,
+    reporter: Option<ServerId>,
+) -> Option<Millis> {
+    let is_current =
+        |server, link| Some(server) == reporter || !consensus.supports(link, SESSION_LEASES);
     consensus.zab().led_at_presuming(now, is_current)
 }

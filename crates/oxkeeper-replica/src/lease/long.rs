@@ -71,7 +71,11 @@ impl LongLease {
     /// When a hold must end at the latest: `syncLimit` after the leader's last evidence of a quorum. What a learner has been
     /// granted may be one PING older than that.
     pub fn hold_limit(&self) -> Millis {
-        let slack = if self.is_leading { self.tick } else { Millis(self.tick.0 / 2) };
+        let slack = if self.is_leading {
+            self.tick
+        } else {
+            Millis(self.tick.0 / 2)
+        };
         self.end.map_or(UNLIMITED, |end| end - slack)
     }
 
@@ -93,7 +97,8 @@ impl LongLease {
     /// The leader may need this follower for its own lease, however long the synchronisation takes.
     pub fn on_leader_info(&mut self, now: Millis, consensus: &Consensus, link: LinkId) {
         let zab = consensus.zab();
-        let is_voter = zab.leader_link() == Some(link) && matches!(zab.report().standing, Standing::Following(_));
+        let is_voter = zab.leader_link() == Some(link)
+            && matches!(zab.report().standing, Standing::Following(_));
         if is_voter && !consensus.is_synced() && consensus.has_only_long_leases(link) {
             (self.joining, self.next_renewal) = (Some((link, now)), now + Millis(self.tick.0 / 2));
         }
@@ -102,7 +107,13 @@ impl LongLease {
     /// Sees each role change after the clients, and before the I/O layer does.
     pub fn on_role(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         let (zab, now) = (consensus.zab(), cx.now.monotonic);
-        (self.end, self.clock_offset, self.absent, self.pending, self.joining) = Default::default();
+        (
+            self.end,
+            self.clock_offset,
+            self.absent,
+            self.pending,
+            self.joining,
+        ) = Default::default();
         self.inherited_end = None;
         self.is_renewing = false;
         self.next_renewal = now;
@@ -114,21 +125,34 @@ impl LongLease {
         self.is_leading = consensus.is_leading();
         if self.is_leading {
             self.inherited_end = Some(now + at_most(self.length));
-            self.absent = self.members_settled_at.is_none_or(|at| at <= now).then(|| self.other_members(consensus));
-            if self.is_in_use || zab.report().learners.iter().any(|l| consensus.has_only_long_leases(l.link)) {
+            self.absent = self
+                .members_settled_at
+                .is_none_or(|at| at <= now)
+                .then(|| self.other_members(consensus));
+            if self.is_in_use
+                || zab
+                    .report()
+                    .learners
+                    .iter()
+                    .any(|l| consensus.has_only_long_leases(l.link))
+            {
                 self.inherit(cx, clients);
             }
             return self.review(cx, consensus, clients);
         }
 
-        let Some(link) = zab.leader_link().filter(|link| consensus.supports(*link, LEASES)) else {
+        let Some(link) = zab
+            .leader_link()
+            .filter(|link| consensus.supports(*link, LEASES))
+        else {
             self.is_in_use = false;
             return;
         };
         // The first grant replaces this. It precedes the response to any handshake or barrier.
         self.set_end(cx, clients, now + self.length);
         if consensus.has_only_long_leases(link) {
-            self.pending = matches!(zab.report().standing, Standing::Observing(_)).then(|| VecDeque::from([now]));
+            self.pending = matches!(zab.report().standing, Standing::Observing(_))
+                .then(|| VecDeque::from([now]));
             self.begin_renewing(cx, link);
         }
     }
@@ -137,13 +161,21 @@ impl LongLease {
     pub fn begin_renewing(&mut self, cx: &mut Step, link: LinkId) {
         self.is_in_use = true;
         if !std::mem::replace(&mut self.is_renewing, true) {
-            Message::Renew { sent: cx.now.monotonic, reported: Millis(i64::MIN) }.send(link, cx.out);
+            Message::Renew {
+                sent: cx.now.monotonic,
+                reported: Millis(i64::MIN),
+            }
+            .send(link, cx.out);
         }
     }
 
     /// On a new leader: a missing member may hold a long lease of an earlier one.
     fn inherit(&mut self, cx: &Step, clients: &mut Clients) {
-        if let Some(end) = self.inherited_end.take().filter(|end| cx.now.monotonic < *end) {
+        if let Some(end) = self
+            .inherited_end
+            .take()
+            .filter(|end| cx.now.monotonic < *end)
+        {
             clients.inherit_sessions(cx.tree, end);
         }
     }
@@ -151,14 +183,22 @@ impl LongLease {
     /// On the leader: a learner has requested a session lease.
     pub fn on_report(&mut self, cx: &Step, clients: &mut Clients, report: &Report) {
         self.on_joined(report.holder.server);
-        clients.long_leases_mut().on_upgraded(report.holder.server, cx.now.monotonic);
+        clients
+            .long_leases_mut()
+            .on_upgraded(report.holder.server, cx.now.monotonic);
         if report.knows_long_leases {
             self.inherit(cx, clients);
         }
     }
 
     /// On a learner: the leader has granted a session lease as of `confirmed_at`.
-    pub fn on_session_grant(&mut self, cx: &mut Step, clients: &mut Clients, confirmed_at: Millis, is_in_use: bool) {
+    pub fn on_session_grant(
+        &mut self,
+        cx: &mut Step,
+        clients: &mut Clients,
+        confirmed_at: Millis,
+        is_in_use: bool,
+    ) {
         if !self.is_renewing {
             self.is_in_use = is_in_use;
             self.set_end(cx, clients, confirmed_at + self.length);
@@ -168,9 +208,15 @@ impl LongLease {
     fn other_members(&self, consensus: &Consensus) -> BTreeSet<ServerId> {
         let (zab, report) = (consensus.zab(), consensus.zab().report());
         let memberships = [zab.ensemble()].into_iter().chain(zab.proposed_ensemble());
-        let has_transferred = |id| report.epoch.is_some_and(|ours| self.predecessor == Some((id, Epoch(ours.0 - 1))));
+        let has_transferred = |id| {
+            report
+                .epoch
+                .is_some_and(|ours| self.predecessor == Some((id, Epoch(ours.0 - 1))))
+        };
         let members = memberships.flat_map(|membership| membership.members().keys().copied());
-        members.filter(|id| *id != report.me && !has_transferred(*id)).collect()
+        members
+            .filter(|id| *id != report.me && !has_transferred(*id))
+            .collect()
     }
 
     /// An observer has joined through a master, so the leader does not see it.
@@ -192,7 +238,11 @@ impl LongLease {
         }
         if let Some(absent) = &mut self.absent {
             let learners = zab.report().learners;
-            absent.retain(|member| !learners.iter().any(|learner| learner.synced && learner.server == *member));
+            absent.retain(|member| {
+                !learners
+                    .iter()
+                    .any(|learner| learner.synced && learner.server == *member)
+            });
         }
         if self.absent.take_if(|absent| absent.is_empty()).is_some() {
             self.inherited_end = None;
@@ -206,7 +256,11 @@ impl LongLease {
     /// Whether grants are queued behind a backlog while PINGs still arrive. Such an observer serves as in ZooKeeper, since its
     /// clients would lose their sessions otherwise. A follower that lags so much is disconnected.
     fn is_lagging(&self, now: Millis) -> bool {
-        let Some((&first, &last)) = self.pending.as_ref().and_then(|sent| sent.front().zip(sent.back())) else {
+        let Some((&first, &last)) = self
+            .pending
+            .as_ref()
+            .and_then(|sent| sent.front().zip(sent.back()))
+        else {
             return false;
         };
         now - first >= Millis(self.length.0 / 2) && last - first >= Millis(self.tick.0 / 2)
@@ -214,7 +268,11 @@ impl LongLease {
 
     fn set_end(&mut self, cx: &mut Step, clients: &mut Clients, end: Millis) {
         let now = cx.now.monotonic;
-        let end = if end <= now && self.is_lagging(now) { now + self.tick } else { end };
+        let end = if end <= now && self.is_lagging(now) {
+            now + self.tick
+        } else {
+            end
+        };
         if self.end.replace(end) != Some(end) {
             cx.signals.lease_end = Some(end);
         }
@@ -230,7 +288,9 @@ impl LongLease {
     }
 
     pub fn next_deadline(&self, clients: &Clients) -> Option<Millis> {
-        self.end.filter(|_| clients.has_long_lease()).or(self.joining.map(|_| self.next_renewal))
+        self.end
+            .filter(|_| clients.has_long_lease())
+            .or(self.joining.map(|_| self.next_renewal))
     }
 
     /// On a learner: follows its response to a PING, which has reported the active sessions.
@@ -240,10 +300,21 @@ impl LongLease {
             return;
         }
         self.next_renewal = now + Millis(self.tick.0 / 8);
-        let reported = clients.long_leases().reported().min(now - Millis(TOUCH_DELAY_MS_MAX));
-        let reported = self.clock_offset.map_or(Millis(i64::MIN), |offset| Millis(reported.0.saturating_add(offset.0)));
-        self.pending.iter_mut().for_each(|pending| pending.push_back(now));
-        Message::Renew { sent: now, reported }.send(link, cx.out);
+        let reported = clients
+            .long_leases()
+            .reported()
+            .min(now - Millis(TOUCH_DELAY_MS_MAX));
+        let reported = self.clock_offset.map_or(Millis(i64::MIN), |offset| {
+            Millis(reported.0.saturating_add(offset.0))
+        });
+        self.pending
+            .iter_mut()
+            .for_each(|pending| pending.push_back(now));
+        Message::Renew {
+            sent: now,
+            reported,
+        }
+        .send(link, cx.out);
     }
 
     /// On a leader or an observer master: responds to the learner's [`Message::Renew`].
@@ -255,16 +326,26 @@ impl LongLease {
         server: Option<ServerId>,
         (sent, reported): (Millis, Millis),
     ) {
-        let (Some(end), now) = (self.end, cx.now.monotonic) else { return };
+        let (Some(end), now) = (self.end, cx.now.monotonic) else {
+            return;
+        };
         let drift = at_most(self.length) - self.length;
         self.inherit(cx, clients);
-        clients.long_leases_mut().renew(link, server, now, end + drift, reported);
-        Message::Grant { end: Millis(sent.0.saturating_add((end - now).0)), sent: now }.send(link, cx.out);
+        clients
+            .long_leases_mut()
+            .renew(link, server, now, end + drift, reported);
+        Message::Grant {
+            end: Millis(sent.0.saturating_add((end - now).0)),
+            sent: now,
+        }
+        .send(link, cx.out);
     }
 
     /// On a learner. `end` is on this server's clock, and `sent` on the grantor's.
     pub fn on_grant(&mut self, cx: &mut Step, clients: &mut Clients, end: Millis, sent: Millis) {
-        let (Some(previous), now) = (self.end, cx.now.monotonic) else { return };
+        let (Some(previous), now) = (self.end, cx.now.monotonic) else {
+            return;
+        };
         // If the previous lease has ended, the grantor may have forgotten its sessions.
         self.set_end(cx, clients, previous);
         self.set_end(cx, clients, end.clamp(now, now + self.length));

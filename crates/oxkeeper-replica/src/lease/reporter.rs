@@ -73,7 +73,12 @@ impl Reporter {
         self.on_link.clear();
 
         clients.begin_reporting(cx);
-        clients.set_lease(cx, ServerLease { base: cx.now.monotonic + self.timing.grace });
+        clients.set_lease(
+            cx,
+            ServerLease {
+                base: cx.now.monotonic + self.timing.grace,
+            },
+        );
         self.report(cx, clients, knows_long_leases);
     }
 
@@ -93,9 +98,17 @@ impl Reporter {
     pub fn report(&mut self, cx: &mut Step, clients: &mut Clients, knows_long_leases: bool) {
         let now = cx.now.monotonic;
         let number = self.next_number;
-        let followed_at = self.last_grant.map_or(LONG_AGO, |(sent, arrived)| sent + at_least(now - arrived));
-        let report =
-            Report { holder: self.id, epoch: self.route.epoch, number, sent_at: now, followed_at, knows_long_leases };
+        let followed_at = self
+            .last_grant
+            .map_or(LONG_AGO, |(sent, arrived)| sent + at_least(now - arrived));
+        let report = Report {
+            holder: self.id,
+            epoch: self.route.epoch,
+            number,
+            sent_at: now,
+            followed_at,
+            knows_long_leases,
+        };
 
         let mut messages = self.list_activity(now, clients);
         messages.push(LeaseMessage::Report(report));
@@ -103,9 +116,15 @@ impl Reporter {
         self.next_report_at = now + self.timing.interval;
         self.is_wanted = false;
 
-        let is_link_slow = self.on_link.front().is_some_and(|(_, sent)| now >= *sent + self.timing.interval);
+        let is_link_slow = self
+            .on_link
+            .front()
+            .is_some_and(|(_, sent)| now >= *sent + self.timing.interval);
         if is_link_slow {
-            cx.signals.leases.requests.insert(self.route.leader, messages.clone());
+            cx.signals
+                .leases
+                .requests
+                .insert(self.route.leader, messages.clone());
         }
         if self.on_link.len() < REPORTS_ON_LINK_MAX {
             self.on_link.push_back((number, now));
@@ -121,10 +140,19 @@ impl Reporter {
     }
 
     fn list_activity(&self, now: Millis, clients: &mut Clients) -> Vec<LeaseMessage> {
-        let unconfirmed = clients.sessions_mut().unconfirmed.as_mut().filter(|_| self.is_synced);
-        let sessions = unconfirmed.map(|activity| activity.list(self.next_number, now)).unwrap_or_default();
+        let unconfirmed = clients
+            .sessions_mut()
+            .unconfirmed
+            .as_mut()
+            .filter(|_| self.is_synced);
+        let sessions = unconfirmed
+            .map(|activity| activity.list(self.next_number, now))
+            .unwrap_or_default();
 
-        let message = |chunk: &[_]| LeaseMessage::Activity { holder: self.id, sessions: chunk.to_vec() };
+        let message = |chunk: &[_]| LeaseMessage::Activity {
+            holder: self.id,
+            sessions: chunk.to_vec(),
+        };
         sessions.chunks(SESSIONS_PER_MESSAGE).map(message).collect()
     }
 
@@ -140,9 +168,16 @@ impl Reporter {
     }
 
     /// Returns the confirmed time if the grant has renewed the lease.
-    pub fn on_grant(&mut self, cx: &mut Step, clients: &mut Clients, grant: &Grant) -> Option<Millis> {
+    pub fn on_grant(
+        &mut self,
+        cx: &mut Step,
+        clients: &mut Clients,
+        grant: &Grant,
+    ) -> Option<Millis> {
         let now = cx.now.monotonic;
-        if grant.holder != self.id || !(self.awaited_number..self.next_number).contains(&grant.number) {
+        if grant.holder != self.id
+            || !(self.awaited_number..self.next_number).contains(&grant.number)
+        {
             return None;
         }
 
@@ -153,9 +188,18 @@ impl Reporter {
         }
 
         let confirmed_at = grant.confirmed_at.min(now);
-        let lease = ServerLease { base: confirmed_at + self.timing.grace };
+        let lease = ServerLease {
+            base: confirmed_at + self.timing.grace,
+        };
         clients.confirm_activity(cx, grant.number, self.timing);
-        clients.set_lease(cx, if grant.is_enforced { lease } else { ServerLease::UNLIMITED });
+        clients.set_lease(
+            cx,
+            if grant.is_enforced {
+                lease
+            } else {
+                ServerLease::UNLIMITED
+            },
+        );
 
         Some(confirmed_at)
     }

@@ -20,16 +20,29 @@ pub(crate) const MOVE_XID: Xid = Xid(-1);
 /// Whether the transaction records that a client has resumed its session on a new connection.
 #[inline]
 pub fn is_move_record(entry: &TxnEntry) -> bool {
-    entry.header.cxid == MOVE_XID.0 && entry.txn == Txn::Error { code: ErrorCode::SessionMoved.number() }
+    entry.header.cxid == MOVE_XID.0
+        && entry.txn
+            == Txn::Error {
+                code: ErrorCode::SessionMoved.number(),
+            }
 }
 
 /// The recipient of a transaction's result.
 #[derive(Clone, Debug)]
 pub enum Origin {
     /// A client's request. `asked` is set if auditing is enabled.
-    Client { conn: ConnId, xid: Xid, asked: Option<Box<Asked>> },
+    Client {
+        conn: ConnId,
+        xid: Xid,
+        asked: Option<Box<Asked>>,
+    },
     /// The connect request of a new session.
-    Handshake { conn: ConnId, session: SessionId, timeout: Millis, read_only: Option<bool> },
+    Handshake {
+        conn: ConnId,
+        session: SessionId,
+        timeout: Millis,
+        read_only: Option<bool>,
+    },
     /// A client of the learner on this link, which sends the response.
     Learner(LinkId),
     /// No client of this server: session expiry, the reaper or, on a learner, another server's client.
@@ -132,23 +145,39 @@ impl Flight {
     #[inline]
     pub fn push(&mut self, proposed: Proposed) {
         let zxid = proposed.prepared.entry.header.zxid;
-        assert!(zxid.follows(self.last_prepared), "{zxid} does not follow {}", self.last_prepared);
+        assert!(
+            zxid.follows(self.last_prepared),
+            "{zxid} does not follow {}",
+            self.last_prepared
+        );
         self.last_prepared = zxid;
         self.txns.push_back(proposed);
     }
     /// Queues a client's sync after all transactions in flight and confirmation round `confirm`.
     pub fn push_sync(&mut self, sync: ClientSync, confirm: u64) {
-        self.syncs.push_back(WaitingSync { origin: sync, after: self.last_prepared, confirm });
+        self.syncs.push_back(WaitingSync {
+            origin: sync,
+            after: self.last_prepared,
+            confirm,
+        });
     }
     /// Queues a client's sync after the committed transactions, once the leader has responded to it.
     pub fn push_answered_sync(&mut self, request: Submitted) {
         let sync = ClientSync::answered(request);
-        self.syncs.push_back(WaitingSync { origin: sync, after: self.released, confirm: 0 });
+        self.syncs.push_back(WaitingSync {
+            origin: sync,
+            after: self.released,
+            confirm: 0,
+        });
     }
     /// Queues a learner's sync after all transactions in flight and confirmation round `confirm`.
     pub fn push_learner_sync(&mut self, link: LinkId, confirm: u64) {
         let origin = (link, Packet::Sync { zxid: Zxid::ZERO });
-        self.learner_syncs.push_back(WaitingSync { origin, after: self.last_prepared, confirm });
+        self.learner_syncs.push_back(WaitingSync {
+            origin,
+            after: self.last_prepared,
+            confirm,
+        });
     }
     /// Queues the response to a REVALIDATE like a sync, after all transactions in flight and confirmation round `confirm`.
     pub(crate) fn push_revalidation(&mut self, link: LinkId, response: Revalidate, confirm: u64) {
@@ -157,7 +186,11 @@ impl Flight {
         }
 
         let origin = (link, Packet::Revalidate(response));
-        self.learner_syncs.push_back(WaitingSync { origin, after: self.last_prepared, confirm });
+        self.learner_syncs.push_back(WaitingSync {
+            origin,
+            after: self.last_prepared,
+            confirm,
+        });
     }
     /// The next SYNC or REVALIDATE that is due. `reached` is the zxid of the next or the last COMMIT sent. A SYNC follows
     /// the COMMITs of all earlier proposals and precedes those of later ones, because ZooKeeper's learners match both
@@ -165,7 +198,8 @@ impl Flight {
     pub(crate) fn pop_learner_response(&mut self, reached: Zxid) -> Option<(LinkId, Packet)> {
         let sync = self.learner_syncs.front()?;
         // A quorum acknowledged a later proposal after the sync arrived, which also confirms the leadership.
-        let is_due = sync.after < reached || (sync.after <= self.released && sync.confirm <= self.confirmed);
+        let is_due =
+            sync.after < reached || (sync.after <= self.released && sync.confirm <= self.confirmed);
         if !is_due {
             return None;
         }
@@ -184,13 +218,16 @@ impl Flight {
     /// The learners whose clients wait for the transactions that a commit through `zxid` newly commits.
     pub fn asked_by(&self, zxid: Zxid) -> impl Iterator<Item = LinkId> {
         let of = |proposed: &Proposed| proposed.prepared.entry.header.zxid;
-        let from = self.txns.partition_point(|proposed| of(proposed) <= self.released);
-        self.txns.range(from..).take_while(move |proposed| of(proposed) <= zxid).filter_map(|proposed| {
-            match proposed.origin {
+        let from = self
+            .txns
+            .partition_point(|proposed| of(proposed) <= self.released);
+        self.txns
+            .range(from..)
+            .take_while(move |proposed| of(proposed) <= zxid)
+            .filter_map(|proposed| match proposed.origin {
                 Origin::Learner(link) => Some(link),
                 _ => None,
-            }
-        })
+            })
     }
     pub(crate) fn transactions(&self) -> impl Iterator<Item = &Proposed> {
         self.txns.iter()
@@ -203,25 +240,42 @@ impl Flight {
             self.indexed = self.applied;
         }
 
-        let from = self.txns.partition_point(|proposed| proposed.prepared.entry.header.zxid <= self.indexed);
-        for entry in self.txns.range(from..).map(|proposed| &proposed.prepared.entry) {
+        let from = self
+            .txns
+            .partition_point(|proposed| proposed.prepared.entry.header.zxid <= self.indexed);
+        for entry in self
+            .txns
+            .range(from..)
+            .map(|proposed| &proposed.prepared.entry)
+        {
             if !is_move_record(entry) {
-                self.last_writes.insert(entry.header.session, entry.header.zxid);
+                self.last_writes
+                    .insert(entry.header.session, entry.header.zxid);
             }
         }
         self.indexed = self.last_prepared;
 
-        self.last_writes.get(&session).copied().filter(|zxid| *zxid > self.applied)
+        self.last_writes
+            .get(&session)
+            .copied()
+            .filter(|zxid| *zxid > self.applied)
     }
 
     /// How many REVALIDATE responses for this link and session wait for a commit.
     pub(crate) fn revalidations(&self, link: LinkId, session: SessionId) -> usize {
-        self.revalidations.get(&(link, session)).copied().unwrap_or(0)
+        self.revalidations
+            .get(&(link, session))
+            .copied()
+            .unwrap_or(0)
     }
 
     /// The disk (or the quorum) has everything through `zxid`.
     pub fn release(&mut self, zxid: Zxid) {
-        assert!(zxid <= self.last_prepared, "commit of {zxid} ahead of {}, the last one in flight", self.last_prepared);
+        assert!(
+            zxid <= self.last_prepared,
+            "commit of {zxid} ahead of {}, the last one in flight",
+            self.last_prepared
+        );
         self.released = self.released.max(zxid);
     }
     /// On entering an election: releases all transactions, since they are logged, and drops their origins and all
@@ -232,7 +286,9 @@ impl Flight {
         self.syncs.clear();
         self.learner_syncs.clear();
         self.revalidations.clear();
-        self.txns.iter_mut().for_each(|proposed| proposed.origin = Origin::Elsewhere);
+        self.txns
+            .iter_mut()
+            .for_each(|proposed| proposed.origin = Origin::Elsewhere);
     }
     /// Records a completed confirmation round.
     pub fn confirm(&mut self, number: u64) {
@@ -243,13 +299,18 @@ impl Flight {
     }
     /// Whether the oldest sync is next. No later transaction is applied before it.
     fn sync_is_due(&self) -> bool {
-        let Some(sync) = self.syncs.front() else { return false };
+        let Some(sync) = self.syncs.front() else {
+            return false;
+        };
         if sync.after > self.applied {
             return false;
         }
         // A later proposal that is committed was acknowledged by a quorum after the sync arrived, which also confirms
         // the leadership.
-        let overtaken = self.txns.front().is_some_and(|next| next.prepared.entry.header.zxid <= self.released);
+        let overtaken = self
+            .txns
+            .front()
+            .is_some_and(|next| next.prepared.entry.header.zxid <= self.released);
         sync.confirm <= self.confirmed || overtaken
     }
     pub fn has_due(&self) -> bool {
@@ -257,11 +318,16 @@ impl Flight {
     }
     /// What [`Flight::pop_due`] returns next, if that is a sync.
     pub(crate) fn due_sync(&self) -> Option<&ClientSync> {
-        self.syncs.front().filter(|_| self.sync_is_due()).map(|sync| &sync.origin)
+        self.syncs
+            .front()
+            .filter(|_| self.sync_is_due())
+            .map(|sync| &sync.origin)
     }
     /// The oldest transaction, if it may be applied.
     pub(crate) fn due_txn(&self) -> Option<&Proposed> {
-        self.txns.front().filter(|next| next.prepared.entry.header.zxid <= self.released)
+        self.txns
+            .front()
+            .filter(|next| next.prepared.entry.header.zxid <= self.released)
     }
     /// The next item that may be applied or responded to.
     #[inline]
@@ -285,10 +351,22 @@ mod tests {
 
     fn push_write(flight: &mut Flight, session: SessionId) -> Zxid {
         let zxid = flight.next_zxid();
-        let header = TxnHeader { session, cxid: 1, zxid, time: 0 };
-        let entry = TxnEntry { header, txn: Txn::Error { code: -1 }, digest: None };
+        let header = TxnHeader {
+            session,
+            cxid: 1,
+            zxid,
+            time: 0,
+        };
+        let entry = TxnEntry {
+            header,
+            txn: Txn::Error { code: -1 },
+            digest: None,
+        };
 
-        flight.push(Proposed { prepared: Prepared::of_leader(entry), origin: Origin::Elsewhere });
+        flight.push(Proposed {
+            prepared: Prepared::of_leader(entry),
+            origin: Origin::Elsewhere,
+        });
         zxid
     }
 
@@ -313,7 +391,14 @@ mod tests {
         let mut flight = Flight::new(Zxid::ZERO);
         let session = SessionId(1);
         for link in [1, 2, 1].map(LinkId) {
-            flight.push_revalidation(link, Revalidate::Answer { session, valid: true }, 0);
+            flight.push_revalidation(
+                link,
+                Revalidate::Answer {
+                    session,
+                    valid: true,
+                },
+                0,
+            );
         }
 
         for expected in [2, 1, 1] {

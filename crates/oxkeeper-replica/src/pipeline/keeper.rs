@@ -3,7 +3,9 @@
 use crate::pipeline::prep::{Context, Prep};
 use crate::pipeline::reply::multi_result;
 use oxkeeper_proto::client::keeper::{Write, Writes, write_part_header, write_parts_end};
-use oxkeeper_proto::client::{CheckVersionRequest, CreateRequest, MultiResult, ReplyHeader, write_multi_result};
+use oxkeeper_proto::client::{
+    CheckVersionRequest, CreateRequest, MultiResult, ReplyHeader, write_multi_result,
+};
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_tree::Applied;
@@ -12,21 +14,35 @@ use oxkeeper_types::{CreateMode, ErrorCode, OpCode, Perms, Stat, Xid};
 /// Decides one part of a multi. An extension that changes nothing becomes a check record, which ZooKeeper applies
 /// without looking at the tree.
 #[inline]
-pub(crate) fn prepare(prep: &mut Prep, cx: &Context<'_>, part: Write<'_>) -> Result<Txn, ErrorCode> {
-    let has_version = |check: &CheckVersionRequest, stat: &Stat| check.version == -1 || check.version == stat.version;
+pub(crate) fn prepare(
+    prep: &mut Prep,
+    cx: &Context<'_>,
+    part: Write<'_>,
+) -> Result<Txn, ErrorCode> {
+    let has_version = |check: &CheckVersionRequest, stat: &Stat| {
+        check.version == -1 || check.version == stat.version
+    };
     let path = match part {
         Write::Standard(op) => return prep.part(cx, op),
         Write::CheckNotExists(check) => {
             // Like the create that it replaces in ClickHouse, a test of mere existence needs no READ.
             let perms = (check.version != -1).then_some(Perms::READ);
-            if prep.pending_stat(cx, &check.path, perms)?.is_some_and(|stat| has_version(&check, &stat)) {
+            if prep
+                .pending_stat(cx, &check.path, perms)?
+                .is_some_and(|stat| has_version(&check, &stat))
+            {
                 return Err(ErrorCode::NodeExists);
             }
             check.path
         }
         Write::CheckStat(check, expected) => {
-            let stat = prep.pending_stat(cx, &check.path, Some(Perms::READ))?.ok_or(ErrorCode::NoNode)?;
-            let is_equal = fields(&expected).into_iter().zip(fields(&stat)).all(|(a, b)| a == -1 || a == b);
+            let stat = prep
+                .pending_stat(cx, &check.path, Some(Perms::READ))?
+                .ok_or(ErrorCode::NoNode)?;
+            let is_equal = fields(&expected)
+                .into_iter()
+                .zip(fields(&stat))
+                .all(|(a, b)| a == -1 || a == b);
             if !has_version(&check, &stat) || !is_equal {
                 return Err(ErrorCode::BadVersion);
             }
@@ -35,10 +51,17 @@ pub(crate) fn prepare(prep: &mut Prep, cx: &Context<'_>, part: Write<'_>) -> Res
         Write::CreateIfNotExists(create) => return create_if_not_exists(prep, cx, create),
         _ => return Err(ErrorCode::Unimplemented),
     };
-    Ok(Txn::Check { path: path.into_owned(), version: -1 })
+    Ok(Txn::Check {
+        path: path.into_owned(),
+        version: -1,
+    })
 }
 
-fn create_if_not_exists(prep: &mut Prep, cx: &Context<'_>, create: CreateRequest<'_>) -> Result<Txn, ErrorCode> {
+fn create_if_not_exists(
+    prep: &mut Prep,
+    cx: &Context<'_>,
+    create: CreateRequest<'_>,
+) -> Result<Txn, ErrorCode> {
     let exists = prep.pending_stat(cx, &create.path, None)?.is_some();
     let op = match CreateMode::from_flag(create.flags) {
         Some(CreateMode::Persistent | CreateMode::Ephemeral) => OpCode::Create,
@@ -50,7 +73,10 @@ fn create_if_not_exists(prep: &mut Prep, cx: &Context<'_>, create: CreateRequest
     }
     // Keeper needs CREATE on the parent even now. But ClickHouse sends this for every ancestor of a path, so a protected root
     // would stop it, although it works there without the extensions.
-    Ok(Txn::Check { path: create.path.into_owned(), version: -1 })
+    Ok(Txn::Check {
+        path: create.path.into_owned(),
+        version: -1,
+    })
 }
 
 fn fields(stat: &Stat) -> [i64; 11] {
@@ -72,8 +98,17 @@ fn fields(stat: &Stat) -> [i64; 11] {
 /// Encodes the response to an envelope whose multi transaction was applied.
 pub(crate) fn write_reply(xid: Xid, request: &Writes, applied: &Applied, out: &mut Vec<u8>) {
     let w = &mut Writer::new(out);
-    let error = if request.is_lone { applied.error } else { ErrorCode::Ok };
-    ReplyHeader { xid, zxid: applied.zxid, error: error.number() }.write(w);
+    let error = if request.is_lone {
+        applied.error
+    } else {
+        ErrorCode::Ok
+    };
+    ReplyHeader {
+        xid,
+        zxid: applied.zxid,
+        error: error.number(),
+    }
+    .write(w);
     if error != ErrorCode::Ok {
         return;
     }

@@ -20,13 +20,17 @@ pub enum Route {
 /// Refuses the ops that only the server may propose (createSession, deleteContainer), which ZooKeeper 3.9.5 executes without
 /// any check (CW052, BG035), and a check outside a multi (ZOOKEEPER-2623).
 pub fn route(number: i32) -> Route {
-    let Some(op) = OpCode::from_number(number) else { return Route::Refuse };
+    let Some(op) = OpCode::from_number(number) else {
+        return Route::Refuse;
+    };
     match op {
         OpCode::Auth => Route::Auth,
         OpCode::Sasl => Route::Sasl,
-        OpCode::CreateSession | OpCode::DeleteContainer | OpCode::Check | OpCode::Notification | OpCode::Error => {
-            Route::Refuse
-        }
+        OpCode::CreateSession
+        | OpCode::DeleteContainer
+        | OpCode::Check
+        | OpCode::Notification
+        | OpCode::Error => Route::Refuse,
         OpCode::Sync => Route::Submit(op),
         op if op.is_write() => Route::Submit(op),
         op => {

@@ -33,7 +33,8 @@ impl SnapshotPolicy {
     pub fn logged(&mut self, bytes: usize) -> bool {
         self.count += 1;
         self.bytes += bytes as u64;
-        let due = self.count > self.count_due || self.bytes_due.is_some_and(|limit| self.bytes > limit);
+        let due =
+            self.count > self.count_due || self.bytes_due.is_some_and(|limit| self.bytes > limit);
         if due {
             self.restart();
         }
@@ -44,7 +45,9 @@ impl SnapshotPolicy {
         self.count = 0;
         self.bytes = 0;
         self.count_due = self.count_limit / 2 + self.below(self.count_limit / 2);
-        self.bytes_due = self.bytes_limit.map(|limit| limit / 2 + self.below(limit / 2));
+        self.bytes_due = self
+            .bytes_limit
+            .map(|limit| limit / 2 + self.below(limit / 2));
     }
 
     /// A number below `n` (xorshift; only spreads servers apart).

@@ -32,7 +32,15 @@ impl Writes {
         let (encoded, transactions, changes, change_count, counters, stats) = Default::default();
         let mut prep = Prep::new(seed);
         prep.session_ephemerals_max = session_ephemerals_max;
-        Writes { prep, encoded, transactions, changes, change_count, counters, stats }
+        Writes {
+            prep,
+            encoded,
+            transactions,
+            changes,
+            change_count,
+            counters,
+            stats,
+        }
     }
 
     pub fn prep(&self) -> &Prep {
@@ -48,8 +56,22 @@ impl Writes {
     }
 
     pub fn count(&self, counters: Counters) -> Counters {
-        let Counters { prepared, refused, applied, watch_events, digest_mismatches, .. } = self.counters;
-        Counters { prepared, refused, applied, watch_events, digest_mismatches, ..counters }
+        let Counters {
+            prepared,
+            refused,
+            applied,
+            watch_events,
+            digest_mismatches,
+            ..
+        } = self.counters;
+        Counters {
+            prepared,
+            refused,
+            applied,
+            watch_events,
+            digest_mismatches,
+            ..counters
+        }
     }
 
     #[inline]
@@ -62,7 +84,9 @@ impl Writes {
         is_local_session: bool,
     ) -> Prepared {
         self.prep.is_local_session = is_local_session;
-        let mut prepared = self.prep.prepare(cx.tree, options, request, zxid, cx.now.wall);
+        let mut prepared = self
+            .prep
+            .prepare(cx.tree, options, request, zxid, cx.now.wall);
         self.counters.prepared += 1;
         self.counters.refused += u64::from(prepared.refused.is_some());
         cx.out.quotas_exceeded.append(&mut prepared.quotas_exceeded);
@@ -94,13 +118,23 @@ impl Writes {
         let (header, ttl_before) = (prepared.entry.header, tree.ttl_turnover());
         self.changes.clear();
         self.change_count = 0;
-        let applied = tree.apply_with(&prepared.entry, &prepared.content_crcs, &mut |kind, path, acl| {
-            self.change_count += 1;
-            self.changes.extend(is_watched(path).then(|| Change::new(kind, path, header.zxid, acl)));
-        });
+        let applied = tree.apply_with(
+            &prepared.entry,
+            &prepared.content_crcs,
+            &mut |kind, path, acl| {
+                self.change_count += 1;
+                self.changes
+                    .extend(is_watched(path).then(|| Change::new(kind, path, header.zxid, acl)));
+            },
+        );
         if let DigestCheck::Mismatch { expected, actual } = applied.digest {
             self.counters.digest_mismatches += 1;
-            out.digest_mismatches.push(DigestMismatch { zxid: header.zxid, op: applied.op, expected, actual });
+            out.digest_mismatches.push(DigestMismatch {
+                zxid: header.zxid,
+                op: applied.op,
+                expected,
+                actual,
+            });
         }
         self.prep.applied(header.zxid);
         self.counters.applied += 1;
@@ -109,7 +143,11 @@ impl Writes {
         self.stats.ttl_nodes_created += ttl_added - ttl_before.0;
         self.stats.ttl_nodes_deleted += ttl_removed - ttl_before.1;
         if options.audit && applied.op == OpCode::CloseSession {
-            audit::session_ended(header.session, &applied.deleted_ephemerals, &mut out.audited);
+            audit::session_ended(
+                header.session,
+                &applied.deleted_ephemerals,
+                &mut out.audited,
+            );
         }
         applied
     }

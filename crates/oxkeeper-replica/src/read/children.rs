@@ -23,7 +23,11 @@ impl Listing {
     pub fn begin(node: ViewNode, with_stat: bool, w: &mut Writer) -> Listing {
         let cursor = node.children();
         w.count(cursor.remaining());
-        Listing { cursor, stat: with_stat.then(|| node.stat()), length: 0 }
+        Listing {
+            cursor,
+            stat: with_stat.then(|| node.stat()),
+            length: 0,
+        }
     }
 
     /// Returns whether the list is complete.
@@ -51,7 +55,12 @@ impl Listing {
 }
 
 impl<W: WatchAccess> Reading<'_, W> {
-    pub(super) fn get_children(&self, r: &mut Reader, w: &mut Writer, with_stat: bool) -> Result<(), Refusal> {
+    pub(super) fn get_children(
+        &self,
+        r: &mut Reader,
+        w: &mut Writer,
+        with_stat: bool,
+    ) -> Result<(), Refusal> {
         let request = PathWatchRequest::read(r)?;
         let mut listing = Listing::begin(self.readable(&request.path)?, with_stat, w);
         if !listing.advance(self, w) {
@@ -63,11 +72,19 @@ impl<W: WatchAccess> Reading<'_, W> {
     }
 
     pub(super) fn watch_children(&self, request: &PathWatchRequest) -> Result<(), ErrorCode> {
-        if request.watch { self.register(&request.path, WatchKind::Child) } else { Ok(()) }
+        if request.watch {
+            self.register(&request.path, WatchKind::Child)
+        } else {
+            Ok(())
+        }
     }
 
     /// All descendants, not only children.
-    pub(super) fn get_all_children_number(&self, r: &mut Reader, w: &mut Writer) -> Result<(), Refusal> {
+    pub(super) fn get_all_children_number(
+        &self,
+        r: &mut Reader,
+        w: &mut Writer,
+    ) -> Result<(), Refusal> {
         let request = PathRequest::read(r)?;
         self.node_with(&request.path, Perms::READ)?;
         // ZooKeeper stores the root under both "" and "/", and counts it when it is queried by the former.

@@ -118,8 +118,16 @@ impl State {
         body: &[u8],
         out: &mut Vec<u8>,
     ) -> ReadDone {
-        let context = ReadContext { options, caller, watches, reads, work_max: usize::MAX };
-        self.read_within(context, ReadRequest { xid, op, body }, out).expect("there is no limit").0
+        let context = ReadContext {
+            options,
+            caller,
+            watches,
+            reads,
+            work_max: usize::MAX,
+        };
+        self.read_within(context, ReadRequest { xid, op, body }, out)
+            .expect("there is no limit")
+            .0
     }
 
     /// Serves one read, and also returns the work that it did on lists. `None` if it must become a [`SlicedRead`].
@@ -144,30 +152,54 @@ impl State {
     ) -> Option<(ReadDone, usize)> {
         let reading = Reading::new(self, self.tree.current_view(), context, splices);
         let restored = match request.op {
-            OpCode::SetWatches | OpCode::SetWatches2 => reading.restore_watches(request.op, request.body, out),
+            OpCode::SetWatches | OpCode::SetWatches2 => {
+                reading.restore_watches(request.op, request.body, out)
+            }
             _ => Ok(()),
         };
         if request.op == OpCode::Ping {
             request.xid = XID_PING;
         }
-        reading.respond(request, out, |w| restored.and_then(|()| reading.answer(request.op, request.body, w)))
+        reading.respond(request, out, |w| {
+            restored.and_then(|()| reading.answer(request.op, request.body, w))
+        })
     }
 }
 
 /// Appends an error response.
-fn write_refusal(request: ReadRequest, zxid: Zxid, refusal: Refusal, out: &mut Vec<u8>) -> ReadDone {
-    let malformed = |why| ReadDone { error: ErrorCode::MarshallingError, malformed: Some(why) };
+fn write_refusal(
+    request: ReadRequest,
+    zxid: Zxid,
+    refusal: Refusal,
+    out: &mut Vec<u8>,
+) -> ReadDone {
+    let malformed = |why| ReadDone {
+        error: ErrorCode::MarshallingError,
+        malformed: Some(why),
+    };
     let (done, empty_results) = match refusal {
-        Refusal::Code(error) => (ReadDone { error, malformed: None }, false),
+        Refusal::Code(error) => (
+            ReadDone {
+                error,
+                malformed: None,
+            },
+            false,
+        ),
         // ZooKeeper has already begun the result list when it finds a null path in a multiRead.
-        Refusal::Malformed(why) => {
-            (malformed(why), request.op == OpCode::MultiRead && matches!(why, DecodeError::Null { .. }))
-        }
+        Refusal::Malformed(why) => (
+            malformed(why),
+            request.op == OpCode::MultiRead && matches!(why, DecodeError::Null { .. }),
+        ),
         Refusal::WritesInMultiRead => (malformed(DecodeError::MixedMulti { at: 0 }), true),
         Refusal::TooLarge => unreachable!("{:?} is sliced instead", request.op),
     };
     frame::append(out, |out| {
-        ReplyHeader { xid: request.xid, zxid, error: done.error.number() }.write(&mut Writer::new(out));
+        ReplyHeader {
+            xid: request.xid,
+            zxid,
+            error: done.error.number(),
+        }
+        .write(&mut Writer::new(out));
         if empty_results {
             write_multi_results(&[], &mut Writer::new(out));
         }
@@ -182,11 +214,29 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
         context: ReadContext<'a, W>,
         splices: Option<&'a mut Splices>,
     ) -> Reading<'a, W> {
-        let ReadContext { options, caller, watches, reads, work_max } = context;
+        let ReadContext {
+            options,
+            caller,
+            watches,
+            reads,
+            work_max,
+        } = context;
         let (reads, acl_memo, work) = (RefCell::new(reads), AclMemo::default(), Cell::new(0));
         let splices = splices.map(RefCell::new);
         let spliced_bytes = Cell::new(0);
-        Reading { state, view, options, caller, watches, reads, acl_memo, splices, spliced_bytes, work, work_max }
+        Reading {
+            state,
+            view,
+            options,
+            caller,
+            watches,
+            reads,
+            acl_memo,
+            splices,
+            spliced_bytes,
+            work,
+            work_max,
+        }
     }
 
     /// Appends the response whose body `answer` writes, or its error. Returns what [`State::read_within`] does.
@@ -200,33 +250,53 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
         let (start, zxid, mut answered) = (out.len(), self.state.tree.last_processed(), Ok(()));
         frame::append(out, |out| {
             let mut w = Writer::new(out);
-            ReplyHeader { xid: request.xid, zxid, error: 0 }.write(&mut w);
+            ReplyHeader {
+                xid: request.xid,
+                zxid,
+                error: 0,
+            }
+            .write(&mut w);
             answered = answer(&mut w);
         });
         if self.spliced_bytes.get() > 0 {
             answered = answered.and_then(|()| self.correct_length(&mut out[start..]));
         }
         let Err(refusal) = answered else {
-            return Some((ReadDone { error: ErrorCode::Ok, malformed: None }, self.work.get()));
+            return Some((
+                ReadDone {
+                    error: ErrorCode::Ok,
+                    malformed: None,
+                },
+                self.work.get(),
+            ));
         };
         out.truncate(start);
         if let Some(splices) = &self.splices {
             splices.borrow_mut().truncate(start);
         }
-        (!matches!(refusal, Refusal::TooLarge)).then(|| (write_refusal(request, zxid, refusal, out), self.work.get()))
+        (!matches!(refusal, Refusal::TooLarge))
+            .then(|| (write_refusal(request, zxid, refusal, out), self.work.get()))
     }
 
     /// Includes the shared buffers in the frame's length.
     fn correct_length(&self, frame: &mut [u8]) -> Result<(), Refusal> {
-        let (word, body) = frame.split_first_chunk_mut().expect("a frame starts with its length");
-        let length = i32::try_from(body.len() + self.spliced_bytes.get()).map_err(|_| ErrorCode::MarshallingError)?;
+        let (word, body) = frame
+            .split_first_chunk_mut()
+            .expect("a frame starts with its length");
+        let length = i32::try_from(body.len() + self.spliced_bytes.get())
+            .map_err(|_| ErrorCode::MarshallingError)?;
         *word = length.to_be_bytes();
         Ok(())
     }
 
     /// Writes a node's data, which it has as `shared` too if it is large. Returns the number of bytes that it copied.
     #[inline]
-    pub fn write_data(&self, data: Option<&[u8]>, shared: Option<SharedBytes>, w: &mut Writer) -> usize {
+    pub fn write_data(
+        &self,
+        data: Option<&[u8]>,
+        shared: Option<SharedBytes>,
+        w: &mut Writer,
+    ) -> usize {
         let Some(shared) = shared else {
             w.buffer(data);
             return data.map_or(0, <[u8]>::len);
@@ -238,13 +308,18 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
 
     /// Returns the number of bytes that it copied.
     fn write_shared(&self, buffer: &SharedBytes, w: &mut Writer) -> usize {
-        let Some(splices) = self.splices.as_ref().filter(|_| buffer.len() >= SPLICED_BYTES_MIN) else {
+        let Some(splices) = self
+            .splices
+            .as_ref()
+            .filter(|_| buffer.len() >= SPLICED_BYTES_MIN)
+        else {
             w.out.extend_from_slice(buffer);
             return buffer.len();
         };
 
         splices.borrow_mut().push(w.out.len(), buffer.clone());
-        self.spliced_bytes.set(self.spliced_bytes.get() + buffer.len());
+        self.spliced_bytes
+            .set(self.spliced_bytes.get() + buffer.len());
         0
     }
 
@@ -262,7 +337,11 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
 
     /// Fails early for a read that is known to need this much work.
     pub fn require_room(&self, work: usize) -> Result<(), Refusal> {
-        if work > self.work_max { Err(Refusal::TooLarge) } else { Ok(()) }
+        if work > self.work_max {
+            Err(Refusal::TooLarge)
+        } else {
+            Ok(())
+        }
     }
 
     fn answer(&self, op: OpCode, body: &[u8], w: &mut Writer) -> Result<(), Refusal> {
@@ -310,6 +389,13 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
 
     pub fn check_acl(&self, acl: Option<&AclList>, perms: Perms) -> Result<(), ErrorCode> {
         let acl = acl.map(|list| &**list);
-        if self.acl_memo.allowed(self.options, acl, perms, self.caller.auth) { Ok(()) } else { Err(ErrorCode::NoAuth) }
+        if self
+            .acl_memo
+            .allowed(self.options, acl, perms, self.caller.auth)
+        {
+            Ok(())
+        } else {
+            Err(ErrorCode::NoAuth)
+        }
     }
 }

@@ -5,7 +5,8 @@ use super::{ITEM_WORK, PATH_WORK, Reading, Refusal};
 use crate::options::Options;
 use crate::state::WatchAccess;
 use oxkeeper_proto::client::{
-    MultiOp, MultiResult, read_multi, read_multi_op, write_multi_result, write_multi_result_header, write_multi_results,
+    MultiOp, MultiResult, read_multi, read_multi_op, write_multi_result, write_multi_result_header,
+    write_multi_results,
 };
 use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_tree::ViewNode;
@@ -141,7 +142,11 @@ impl MultiRead {
         bytes: usize,
         is_repeated: bool,
     ) -> Result<(), ErrorCode> {
-        if self.limits.add(reading.options, bytes, is_repeated) { Ok(()) } else { Err(ErrorCode::MarshallingError) }
+        if self.limits.add(reading.options, bytes, is_repeated) {
+            Ok(())
+        } else {
+            Err(ErrorCode::MarshallingError)
+        }
     }
 }
 
@@ -157,6 +162,8 @@ impl<W: WatchAccess> Reading<'_, W> {
     }
 
     pub(super) fn count_all(&self, completed: Completed) {
-        completed.iter().for_each(|(op, bytes)| self.count(op.path(), *bytes));
+        completed
+            .iter()
+            .for_each(|(op, bytes)| self.count(op.path(), *bytes));
     }
 }

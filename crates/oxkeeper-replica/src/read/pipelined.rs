@@ -39,10 +39,7 @@ pub enum Response {
         splices: Splices,
     },
     /// The I/O layer preserves the view, runs the slices, and withholds the connection's later output meanwhile.
-    Sliced {
-        read: Box<SlicedRead>,
-        view: ViewId,
-    },
+    Sliced { read: Box<SlicedRead>, view: ViewId },
 }
 
 impl Response {
@@ -88,7 +85,11 @@ impl WatchAccess for NotedWatch {
 
 impl PipelinedRead {
     pub fn request(&self) -> ReadRequest<'_> {
-        ReadRequest { xid: self.submitted.xid, op: self.submitted.op, body: &self.submitted.body }
+        ReadRequest {
+            xid: self.submitted.xid,
+            op: self.submitted.op,
+            body: &self.submitted.body,
+        }
     }
 
     /// Calls `read` with the identities that the connection had when the request arrived.
@@ -99,29 +100,66 @@ impl PipelinedRead {
         reads: &mut Namespaces,
         read: impl FnOnce(ReadContext<W>) -> T,
     ) -> T {
-        let Submitted { conn, session, ref auth, .. } = self.submitted;
-        let caller = &Caller { conn, session, auth };
-        read(ReadContext { options, caller, watches, reads, work_max: self.work_max })
+        let Submitted {
+            conn,
+            session,
+            ref auth,
+            ..
+        } = self.submitted;
+        let caller = &Caller {
+            conn,
+            session,
+            auth,
+        };
+        read(ReadContext {
+            options,
+            caller,
+            watches,
+            reads,
+            work_max: self.work_max,
+        })
     }
 
     /// Roughly the size of its response on the current tree. `None` if it is large and only slices could tell.
     pub fn estimate(&self, state: &State, options: &Options) -> Option<usize> {
         let ReadRequest { op, body, .. } = self.request();
-        let node = || state.tree.current_view().node(&Reader::unbounded(body).required_string().ok()?);
+        let node = || {
+            state
+                .tree
+                .current_view()
+                .node(&Reader::unbounded(body).required_string().ok()?)
+        };
 
         match (op, self.keeper) {
-            (OpCode::Exists | OpCode::Ping | OpCode::AddWatch | OpCode::CheckWatches | OpCode::RemoveWatches, _) => {
-                Some(0)
+            (
+                OpCode::Exists
+                | OpCode::Ping
+                | OpCode::AddWatch
+                | OpCode::CheckWatches
+                | OpCode::RemoveWatches,
+                _,
+            ) => Some(0),
+            (OpCode::GetData, _) => {
+                Some(node().and_then(|node| node.data()).map_or(0, <[u8]>::len))
             }
-            (OpCode::GetData, _) => Some(node().and_then(|node| node.data()).map_or(0, <[u8]>::len)),
             (OpCode::GetChildren | OpCode::GetChildren2, None) => {
                 let view = state.tree.current_view();
-                let Some(mut children) = node().map(|node| node.children()) else { return Some(0) };
+                let Some(mut children) = node().map(|node| node.children()) else {
+                    return Some(0);
+                };
                 let count = children.remaining();
-                Some(view.next(&mut children).map_or(0, |first| count * (size_of::<i32>() + first.name().len())))
+                Some(
+                    view.next(&mut children)
+                        .map_or(0, |first| count * (size_of::<i32>() + first.name().len())),
+                )
             }
             _ => {
-                let trial = self.try_serve(state, options, &NotedWatch::default(), &mut Namespaces::default());
+                let trial = self.try_serve(
+                    state,
+                    options,
+                    &NotedWatch::default(),
+                    &mut Namespaces::default(),
+                );
                 trial.map(|(response, _)| response.bytes())
             }
         }
@@ -137,13 +175,27 @@ impl PipelinedRead {
     ) -> Option<(Response, usize)> {
         let mut frame = Vec::with_capacity(FRAME_BYTES_TYPICAL);
         let mut splices = Splices::default();
-        let (done, work) = self.with_context(options, watches, reads, |context| match self.keeper {
-            Some(keeper) => keeper.serve_shared(state, context, self.request(), &mut frame, Some(&mut splices)),
-            None => state.read_shared(context, self.request(), &mut frame, Some(&mut splices)),
-        })?;
+        let (done, work) =
+            self.with_context(options, watches, reads, |context| match self.keeper {
+                Some(keeper) => keeper.serve_shared(
+                    state,
+                    context,
+                    self.request(),
+                    &mut frame,
+                    Some(&mut splices),
+                ),
+                None => state.read_shared(context, self.request(), &mut frame, Some(&mut splices)),
+            })?;
 
         let work = work.max(frame.len());
-        Some((Response::Complete { done, frame, splices }, work))
+        Some((
+            Response::Complete {
+                done,
+                frame,
+                splices,
+            },
+            work,
+        ))
     }
 
     /// Serves the read from the current tree, and also returns its work. That of a sliced read exceeds any limit, because the
@@ -156,16 +208,35 @@ impl PipelinedRead {
         effects: &mut ReadEffects,
     ) -> (ServedRead, usize) {
         let complete = self.try_serve(state, options, watches, &mut effects.namespaces);
-        let (response, work) = complete.unwrap_or_else(|| {
-            let read = self.with_context(options, watches, &mut effects.namespaces, |context| match self.keeper {
-                Some(keeper) => SlicedRead::begin_keeper(state, context, self.request(), keeper),
-                None => SlicedRead::begin(state, context, self.request()),
+        let (response, work) =
+            complete.unwrap_or_else(|| {
+                let read =
+                    self.with_context(options, watches, &mut effects.namespaces, |context| {
+                        match self.keeper {
+                            Some(keeper) => {
+                                SlicedRead::begin_keeper(state, context, self.request(), keeper)
+                            }
+                            None => SlicedRead::begin(state, context, self.request()),
+                        }
+                    });
+                let view = state.tree.view_id();
+                (
+                    Response::Sliced {
+                        read: Box::new(read),
+                        view,
+                    },
+                    usize::MAX,
+                )
             });
-            let view = state.tree.view_id();
-            (Response::Sliced { read: Box::new(read), view }, usize::MAX)
-        });
 
-        (ServedRead { read: self, zxid: state.tree.last_processed(), response }, work)
+        (
+            ServedRead {
+                read: self,
+                zxid: state.tree.last_processed(),
+                response,
+            },
+            work,
+        )
     }
 }
 
@@ -180,18 +251,29 @@ impl ServedRead {
     ) {
         let request = self.read.request();
         let status = if matches!(request.op, OpCode::CheckWatches | OpCode::RemoveWatches) {
-            match self.read.try_serve(state, options, watches, &mut Namespaces::default()) {
+            match self
+                .read
+                .try_serve(state, options, watches, &mut Namespaces::default())
+            {
                 Some((Response::Complete { done, .. }, _)) => Some(done.error),
                 _ => unreachable!("{:?} always fits in one slice", request.op),
             }
         } else {
-            noted.and_then(|(path, kind)| watches.register(self.read.submitted.conn, &path, kind).err())
+            noted.and_then(|(path, kind)| {
+                watches
+                    .register(self.read.submitted.conn, &path, kind)
+                    .err()
+            })
         };
 
         if let Some(code) = status {
             let mut frame = Vec::new();
             let done = write_refusal(request, self.zxid, code.into(), &mut frame);
-            self.response = Response::Complete { done, frame, splices: Splices::default() };
+            self.response = Response::Complete {
+                done,
+                frame,
+                splices: Splices::default(),
+            };
         }
     }
 }

@@ -17,13 +17,23 @@ pub(super) struct Ephemerals {
 
 impl Ephemerals {
     /// Leaves room for [`Ephemerals::write_count`].
-    pub fn begin(reading: &Reading<impl WatchAccess>, body: &[u8], w: &mut Writer) -> Result<Ephemerals, Refusal> {
+    pub fn begin(
+        reading: &Reading<impl WatchAccess>,
+        body: &[u8],
+        w: &mut Writer,
+    ) -> Result<Ephemerals, Refusal> {
         let request = GetEphemeralsRequest::read(&mut Reader::unbounded(body))?;
         // A blank prefix means all. Java's `trim` removes all characters up to U+0020.
-        let prefix = request.prefix.filter(|prefix| !matches!(prefix.trim_matches(|c| c <= ' '), "" | "/"));
+        let prefix = request
+            .prefix
+            .filter(|prefix| !matches!(prefix.trim_matches(|c| c <= ' '), "" | "/"));
         let cursor = reading.state.tree.ephemerals_cursor(reading.caller.session);
         w.count(0);
-        Ok(Ephemerals { cursor, prefix: prefix.unwrap_or_default().into_owned(), count: 0 })
+        Ok(Ephemerals {
+            cursor,
+            prefix: prefix.unwrap_or_default().into_owned(),
+            count: 0,
+        })
     }
 
     /// Returns whether the list is complete.

@@ -56,8 +56,15 @@ pub enum Slice {
 }
 
 impl SlicedRead {
-    pub fn begin(state: &State, context: ReadContext<impl WatchAccess>, request: ReadRequest) -> SlicedRead {
-        let (reading, mut first) = (Reading::new(state, state.tree.current_view(), context, None), Vec::new());
+    pub fn begin(
+        state: &State,
+        context: ReadContext<impl WatchAccess>,
+        request: ReadRequest,
+    ) -> SlicedRead {
+        let (reading, mut first) = (
+            Reading::new(state, state.tree.current_view(), context, None),
+            Vec::new(),
+        );
         let job = Job::begin(&reading, request, &mut Writer::new(&mut first));
         SlicedRead::new(state, request, job, first)
     }
@@ -70,14 +77,34 @@ impl SlicedRead {
         read: KeeperRead,
     ) -> SlicedRead {
         let reading = Reading::new(state, state.tree.current_view(), context, None);
-        SlicedRead::new(state, request, keeper::Job::begin(read, &reading, request.body).map(Job::Keeper), Vec::new())
+        SlicedRead::new(
+            state,
+            request,
+            keeper::Job::begin(read, &reading, request.body).map(Job::Keeper),
+            Vec::new(),
+        )
     }
 
-    fn new(State { tree }: &State, request: ReadRequest, job: Result<Job, Refusal>, first: Vec<u8>) -> SlicedRead {
+    fn new(
+        State { tree }: &State,
+        request: ReadRequest,
+        job: Result<Job, Refusal>,
+        first: Vec<u8>,
+    ) -> SlicedRead {
         let ReadRequest { xid, op, body } = request;
         let (view, zxid, body) = (tree.view_id(), tree.last_processed(), body.to_vec());
         let splices = vec![Splices::default()];
-        SlicedRead { view, zxid, xid, op, body, job, bytes: first.len(), chunks: vec![first], splices }
+        SlicedRead {
+            view,
+            zxid,
+            xid,
+            op,
+            body,
+            job,
+            bytes: first.len(),
+            chunks: vec![first],
+            splices,
+        }
     }
 
     /// Whether each slice reads the current tree instead of the view. It must then wait while the server has no leader.
@@ -96,7 +123,11 @@ impl SlicedRead {
     }
 
     pub fn request(&self) -> ReadRequest<'_> {
-        ReadRequest { xid: self.xid, op: self.op, body: &self.body }
+        ReadRequest {
+            xid: self.xid,
+            op: self.op,
+            body: &self.body,
+        }
     }
 
     /// Does about [`ReadContext::work_max`] of work. Must not be called again once it has returned anything but `More`.
@@ -105,7 +136,11 @@ impl SlicedRead {
     }
 
     /// Like [`SlicedRead::advance`], but the chunks leave out large values and listings; see [`SlicedRead::take_splices`].
-    pub fn advance_shared(&mut self, state: &State, context: ReadContext<impl WatchAccess>) -> Slice {
+    pub fn advance_shared(
+        &mut self,
+        state: &State,
+        context: ReadContext<impl WatchAccess>,
+    ) -> Slice {
         self.run_slice(state, context, true)
     }
 
@@ -114,14 +149,26 @@ impl SlicedRead {
         std::mem::take(&mut self.splices)
     }
 
-    fn run_slice(&mut self, state: &State, context: ReadContext<impl WatchAccess>, shares: bool) -> Slice {
-        let view = if self.reads_current_tree() { Some(state.tree.current_view()) } else { state.tree.view(self.view) };
-        let Some(view) = view.filter(|_| !state.tree.is_outline()) else { return Slice::ViewLost };
+    fn run_slice(
+        &mut self,
+        state: &State,
+        context: ReadContext<impl WatchAccess>,
+        shares: bool,
+    ) -> Slice {
+        let view = if self.reads_current_tree() {
+            Some(state.tree.current_view())
+        } else {
+            state.tree.view(self.view)
+        };
+        let Some(view) = view.filter(|_| !state.tree.is_outline()) else {
+            return Slice::ViewLost;
+        };
         let mut chunk = Vec::new();
         let mut splices = Splices::default();
         let reading = Reading::new(state, view, context, shares.then_some(&mut splices));
         let job = self.job.as_mut().map_err(|refusal| *refusal);
-        let advanced = job.and_then(|job| job.advance(&reading, &self.body, &mut Writer::new(&mut chunk)));
+        let advanced =
+            job.and_then(|job| job.advance(&reading, &self.body, &mut Writer::new(&mut chunk)));
         self.bytes += chunk.len() + splices.bytes();
         self.chunks.push(chunk);
         self.splices.push(splices);
@@ -136,7 +183,10 @@ impl SlicedRead {
     fn refuse(&mut self, refusal: Refusal) -> Slice {
         self.splices = vec![Splices::default()];
         let mut out = Vec::new();
-        Slice::Done(write_refusal(self.request(), self.zxid, refusal, &mut out), vec![out])
+        Slice::Done(
+            write_refusal(self.request(), self.zxid, refusal, &mut out),
+            vec![out],
+        )
     }
 
     fn finish(&mut self, mut length: i32) -> Slice {
@@ -148,15 +198,30 @@ impl SlicedRead {
             _ => {}
         }
         let mut header = length.to_be_bytes().to_vec();
-        ReplyHeader { xid: self.xid, zxid: self.zxid, error: 0 }.write(&mut Writer::new(&mut header));
+        ReplyHeader {
+            xid: self.xid,
+            zxid: self.zxid,
+            error: 0,
+        }
+        .write(&mut Writer::new(&mut header));
         chunks.insert(header_at, header);
         self.splices.insert(header_at, Splices::default());
-        Slice::Done(ReadDone { error: ErrorCode::Ok, malformed: None }, chunks)
+        Slice::Done(
+            ReadDone {
+                error: ErrorCode::Ok,
+                malformed: None,
+            },
+            chunks,
+        )
     }
 }
 
 impl Job {
-    fn begin(reading: &Reading<impl WatchAccess>, request: ReadRequest, w: &mut Writer) -> Result<Job, Refusal> {
+    fn begin(
+        reading: &Reading<impl WatchAccess>,
+        request: ReadRequest,
+        w: &mut Writer,
+    ) -> Result<Job, Refusal> {
         let ReadRequest { op, body, .. } = request;
         Ok(match op {
             OpCode::GetChildren | OpCode::GetChildren2 => {
@@ -167,18 +232,28 @@ impl Job {
             }
             OpCode::GetEphemerals => Job::Ephemerals(Ephemerals::begin(reading, body, w)?),
             OpCode::MultiRead => Job::Multi(MultiRead::default()),
-            OpCode::SetWatches | OpCode::SetWatches2 => Job::Watches(Restore::begin(reading, op, body)?),
+            OpCode::SetWatches | OpCode::SetWatches2 => {
+                Job::Watches(Restore::begin(reading, op, body)?)
+            }
             op => unreachable!("{op:?} always fits in one slice"),
         })
     }
 
     /// Returns whether the output is complete.
-    fn advance(&mut self, reading: &Reading<impl WatchAccess>, body: &[u8], w: &mut Writer) -> Result<bool, Refusal> {
+    fn advance(
+        &mut self,
+        reading: &Reading<impl WatchAccess>,
+        body: &[u8],
+        w: &mut Writer,
+    ) -> Result<bool, Refusal> {
         match self {
             Job::Children(listing) => {
                 let is_complete = listing.advance(reading, w);
                 if is_complete {
-                    reading.count(&PathWatchRequest::read(&mut Reader::unbounded(body))?.path, listing.length);
+                    reading.count(
+                        &PathWatchRequest::read(&mut Reader::unbounded(body))?.path,
+                        listing.length,
+                    );
                 }
                 Ok(is_complete)
             }

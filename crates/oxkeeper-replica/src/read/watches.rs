@@ -3,7 +3,9 @@
 use super::{PATH_WORK, Reading, Refusal};
 use crate::state::WatchAccess;
 use crate::watch::{self, WatchKind, WatcherType};
-use oxkeeper_proto::client::{AddWatchRequest, SetWatches2Request, SetWatchesRequest, WatchesRequest};
+use oxkeeper_proto::client::{
+    AddWatchRequest, SetWatches2Request, SetWatchesRequest, WatchesRequest,
+};
 use oxkeeper_proto::jute::{DecodeError, Reader, Strings, Writer};
 use oxkeeper_types::{Acl, ErrorCode, Id, OpCode, Perms, Zxid};
 
@@ -23,11 +25,20 @@ pub(super) struct Restore {
 }
 
 impl Restore {
-    pub fn begin(reading: &Reading<impl WatchAccess>, op: OpCode, body: &[u8]) -> Result<Restore, Refusal> {
+    pub fn begin(
+        reading: &Reading<impl WatchAccess>,
+        op: OpCode,
+        body: &[u8],
+    ) -> Result<Restore, Refusal> {
         let mut request = reading.admit_restore(op, body)?;
         let left = lists(&mut request).map(|list| list.len()).into();
         // The first path follows the zxid and a count.
-        Ok(Restore { relative_zxid: request.relative_zxid, left, list: 0, offset: 12 })
+        Ok(Restore {
+            relative_zxid: request.relative_zxid,
+            left,
+            list: 0,
+            offset: 12,
+        })
     }
 
     /// Appends missed events. Returns whether all watches are restored.
@@ -38,8 +49,14 @@ impl Restore {
         out: &mut Vec<u8>,
     ) -> Result<bool, DecodeError> {
         let [data, exist, child, persistent, recursive] = Default::default();
-        let mut part =
-            SetWatches2Request { relative_zxid: self.relative_zxid, data, exist, child, persistent, recursive };
+        let mut part = SetWatches2Request {
+            relative_zxid: self.relative_zxid,
+            data,
+            exist,
+            child,
+            persistent,
+            recursive,
+        };
         while let Some(left) = self.left.get_mut(self.list) {
             if *left == 0 {
                 (self.list, self.offset) = (self.list + 1, self.offset + 4);
@@ -59,7 +76,14 @@ impl Restore {
 
 /// In wire order.
 fn lists<'r, 'a>(request: &'r mut SetWatches2Request<'a>) -> [&'r mut Strings<'a>; 5] {
-    let SetWatches2Request { data, exist, child, persistent, recursive, .. } = request;
+    let SetWatches2Request {
+        data,
+        exist,
+        child,
+        persistent,
+        recursive,
+        ..
+    } = request;
     [data, exist, child, persistent, recursive]
 }
 
@@ -68,8 +92,20 @@ fn read_set_watches(op: OpCode, body: &[u8]) -> Result<SetWatches2Request<'_>, D
     if op == OpCode::SetWatches2 {
         return SetWatches2Request::read(r);
     }
-    let SetWatchesRequest { relative_zxid, data, exist, child } = SetWatchesRequest::read(r)?;
-    Ok(SetWatches2Request { relative_zxid, data, exist, child, persistent: Vec::new(), recursive: Vec::new() })
+    let SetWatchesRequest {
+        relative_zxid,
+        data,
+        exist,
+        child,
+    } = SetWatchesRequest::read(r)?;
+    Ok(SetWatches2Request {
+        relative_zxid,
+        data,
+        exist,
+        child,
+        persistent: Vec::new(),
+        recursive: Vec::new(),
+    })
 }
 
 impl<W: WatchAccess> Reading<'_, W> {
@@ -80,7 +116,12 @@ impl<W: WatchAccess> Reading<'_, W> {
             0 => WatchKind::Persistent,
             1 => WatchKind::PersistentRecursive,
             mode => {
-                return Err(DecodeError::Unknown { at: r.position(), what: "watch mode", value: mode.into() }.into());
+                return Err(DecodeError::Unknown {
+                    at: r.position(),
+                    what: "watch mode",
+                    value: mode.into(),
+                }
+                .into());
             }
         };
         // ZooKeeper accepts a null path. No event can match it, so nothing is stored.
@@ -93,20 +134,37 @@ impl<W: WatchAccess> Reading<'_, W> {
 
     pub(super) fn check_watches(&self, r: &mut Reader) -> Result<(), Refusal> {
         let (request, kind) = read_watches_request(r)?;
-        let found =
-            request.path.is_some_and(|path| self.watches.with(|table| table.contains(self.caller.conn, &path, kind)));
-        if found { Ok(()) } else { Err(ErrorCode::NoWatcher.into()) }
+        let found = request.path.is_some_and(|path| {
+            self.watches
+                .with(|table| table.contains(self.caller.conn, &path, kind))
+        });
+        if found {
+            Ok(())
+        } else {
+            Err(ErrorCode::NoWatcher.into())
+        }
     }
 
     pub(super) fn remove_watches(&self, r: &mut Reader) -> Result<(), Refusal> {
         let (request, kind) = read_watches_request(r)?;
-        let found =
-            request.path.is_some_and(|path| self.watches.with(|table| table.remove(self.caller.conn, &path, kind)));
-        if found { Ok(()) } else { Err(ErrorCode::NoWatcher.into()) }
+        let found = request.path.is_some_and(|path| {
+            self.watches
+                .with(|table| table.remove(self.caller.conn, &path, kind))
+        });
+        if found {
+            Ok(())
+        } else {
+            Err(ErrorCode::NoWatcher.into())
+        }
     }
 
     /// Registers what a client had before it reconnected, and appends an event for each thing it missed.
-    pub(super) fn restore_watches(&self, op: OpCode, body: &[u8], out: &mut Vec<u8>) -> Result<(), Refusal> {
+    pub(super) fn restore_watches(
+        &self,
+        op: OpCode,
+        body: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
         self.require_room(RESTORE_WORK * body.len())?;
         self.spend(RESTORE_WORK * body.len());
         self.restore(&self.admit_restore(op, body)?, out);
@@ -114,23 +172,42 @@ impl<W: WatchAccess> Reading<'_, W> {
     }
 
     /// A client ignores the error of a setWatches, so the I/O layer must close its connection instead of responding.
-    fn admit_restore<'b>(&self, op: OpCode, body: &'b [u8]) -> Result<SetWatches2Request<'b>, Refusal> {
+    fn admit_restore<'b>(
+        &self,
+        op: OpCode,
+        body: &'b [u8],
+    ) -> Result<SetWatches2Request<'b>, Refusal> {
         let mut request = read_set_watches(op, body)?;
         let paths = lists(&mut request).iter().map(|list| list.len()).sum();
-        self.watches.with(|table| table.admit_restored(paths, body.len()))?;
+        self.watches
+            .with(|table| table.admit_restored(paths, body.len()))?;
         Ok(request)
     }
 
     fn restore(&self, request: &SetWatches2Request, out: &mut Vec<u8>) {
-        let Reading { state, options, caller, watches, acl_memo, .. } = self;
-        let may_read = |acl: Option<&[Acl]>, ids: &[Id]| acl_memo.allowed(options, acl, Perms::READ, ids);
+        let Reading {
+            state,
+            options,
+            caller,
+            watches,
+            acl_memo,
+            ..
+        } = self;
+        let may_read =
+            |acl: Option<&[Acl]>, ids: &[Id]| acl_memo.allowed(options, acl, Perms::READ, ids);
         watches.with(|table| watch::restore(&state.tree, table, caller, request, &may_read, out));
     }
 }
 
-fn read_watches_request<'a>(r: &mut Reader<'a>) -> Result<(WatchesRequest<'a>, WatcherType), DecodeError> {
+fn read_watches_request<'a>(
+    r: &mut Reader<'a>,
+) -> Result<(WatchesRequest<'a>, WatcherType), DecodeError> {
     let request = WatchesRequest::read(r)?;
     let value = request.watcher_type;
-    let unknown = DecodeError::Unknown { at: r.position(), what: "watcher type", value: value.into() };
+    let unknown = DecodeError::Unknown {
+        at: r.position(),
+        what: "watcher type",
+        value: value.into(),
+    };
     Ok((request, WatcherType::from_number(value).ok_or(unknown)?))
 }

@@ -22,7 +22,10 @@ impl Service {
         self.clients.sessions().session_of(request.conn)?;
 
         let write = &prep_request(request);
-        match self.space.ration(cx, self.shortage(), write, self.flight.last_prepared()) {
+        match self
+            .space
+            .ration(cx, self.shortage(), write, self.flight.last_prepared())
+        {
             Verdict::Accept => Some(false),
             // At once, so that no later write of the connection takes effect.
             Verdict::Retry if self.ordinary_error(cx.tree, write).is_none() => {
@@ -37,7 +40,9 @@ impl Service {
     #[cold]
     pub fn refusal_of_forwarded(&mut self, cx: &Step, request: &PrepRequest) -> Option<ErrorCode> {
         let shortage = self.shortage();
-        let verdict = self.space.ration(cx, shortage, request, self.flight.last_prepared());
+        let verdict = self
+            .space
+            .ration(cx, shortage, request, self.flight.last_prepared());
         if verdict == Verdict::Accept {
             return None;
         }
@@ -49,7 +54,9 @@ impl Service {
 
         let prep = self.writes.prep_mut();
         prep.is_local_session = self.clients.sessions().is_presumed_local(request.session);
-        prep.dry_run(cx.tree, &self.options, request).is_ok().then(|| self.space.error_for(cx.tree, request))
+        prep.dry_run(cx.tree, &self.options, request)
+            .is_ok()
+            .then(|| self.space.error_for(cx.tree, request))
     }
 
     /// Call this before applying a transaction for which [`is_denial`] holds. The leader cannot close a learner's connection,
@@ -75,7 +82,9 @@ impl Service {
     pub fn respond_to_sync(&mut self, cx: &mut Step, sync: &ClientSync) {
         let request = &sync.request;
         if request.op == OpCode::Sync {
-            return self.clients.respond_to_sync(sync, cx.tree.last_processed(), cx.out);
+            return self
+                .clients
+                .respond_to_sync(sync, cx.tree.last_processed(), cx.out);
         }
 
         let write = &prep_request(request);
@@ -89,7 +98,8 @@ impl Service {
             self.close_denied(cx, request.conn);
         }
 
-        self.clients.respond_with_failure(request, failure, cx.tree.last_processed(), cx.out);
+        self.clients
+            .respond_with_failure(request, failure, cx.tree.last_processed(), cx.out);
     }
 
     /// Ignores the writes in flight.

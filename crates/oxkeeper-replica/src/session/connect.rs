@@ -27,12 +27,22 @@ pub enum Verdict {
 }
 
 /// Validates a connect request. The server has everything through `last`.
-pub(crate) fn decide(passwords: &SessionPasswords, options: &Options, request: &ConnectRequest, last: Zxid) -> Verdict {
+pub(crate) fn decide(
+    passwords: &SessionPasswords,
+    options: &Options,
+    request: &ConnectRequest,
+    last: Zxid,
+) -> Verdict {
     if request.last_zxid_seen > last {
-        return Verdict::ClientAhead { client: request.last_zxid_seen, server: last };
+        return Verdict::ClientAhead {
+            client: request.last_zxid_seen,
+            server: last,
+        };
     }
     let wanted = Millis(i64::from(request.timeout_ms));
-    let timeout = wanted.max(options.session_timeout_min).min(options.session_timeout_max);
+    let timeout = wanted
+        .max(options.session_timeout_min)
+        .min(options.session_timeout_max);
     if request.session == SessionId::NONE {
         return Verdict::New { timeout };
     }
@@ -44,7 +54,12 @@ pub(crate) fn decide(passwords: &SessionPasswords, options: &Options, request: &
 }
 
 /// The response to a successful handshake. `read_only` is the request's flag, and `is_read_only` the server's mode.
-pub fn accepted(session: SessionId, timeout: Millis, read_only: Option<bool>, is_read_only: bool) -> ConnectResponse {
+pub fn accepted(
+    session: SessionId,
+    timeout: Millis,
+    read_only: Option<bool>,
+    is_read_only: bool,
+) -> ConnectResponse {
     ConnectResponse {
         protocol_version: 0,
         timeout_ms: timeout_ms(timeout),
@@ -76,20 +91,36 @@ mod tests {
     }
 
     fn check(request: ConnectRequest, expected: Verdict) {
-        assert_eq!(decide(&SessionPasswords::default(), &Options::default(), &request, Zxid(5)), expected);
+        assert_eq!(
+            decide(
+                &SessionPasswords::default(),
+                &Options::default(),
+                &request,
+                Zxid(5)
+            ),
+            expected
+        );
     }
 
     #[test]
     fn timeouts_are_clamped() {
         for (asked, got) in [(-1, 6000), (0, 6000), (10_000, 10_000), (i32::MAX, 60_000)] {
-            check(request(SessionId::NONE, b"", asked), Verdict::New { timeout: Millis(got) });
+            check(
+                request(SessionId::NONE, b"", asked),
+                Verdict::New {
+                    timeout: Millis(got),
+                },
+            );
         }
     }
 
     #[test]
     fn a_wrong_password_is_refused() {
         check(request(S, &[0; 16], 6000), Verdict::Refuse);
-        let resume = Verdict::Resume { session: S, timeout: Millis(6000) };
+        let resume = Verdict::Resume {
+            session: S,
+            timeout: Millis(6000),
+        };
         check(request(S, &session_password(S), 6000), resume);
     }
 
@@ -97,13 +128,23 @@ mod tests {
     fn client_ahead_of_the_server_is_rejected() {
         let mut ahead = request(SessionId::NONE, b"", 6000);
         ahead.last_zxid_seen = Zxid(6);
-        check(ahead, Verdict::ClientAhead { client: Zxid(6), server: Zxid(5) });
+        check(
+            ahead,
+            Verdict::ClientAhead {
+                client: Zxid(6),
+                server: Zxid(5),
+            },
+        );
     }
 
     #[test]
     fn read_only_flag_goes_only_to_clients_that_sent_it() {
-        let flag = |sent, only_reads| accepted(SessionId(1), Millis(5000), sent, only_reads).read_only;
-        assert_eq!([flag(Some(true), true), flag(Some(false), false)], [Some(true), Some(false)]);
+        let flag =
+            |sent, only_reads| accepted(SessionId(1), Millis(5000), sent, only_reads).read_only;
+        assert_eq!(
+            [flag(Some(true), true), flag(Some(false), false)],
+            [Some(true), Some(false)]
+        );
         assert_eq!([flag(None, true), flag(None, false)], [None, None]);
     }
 }

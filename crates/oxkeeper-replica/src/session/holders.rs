@@ -31,9 +31,11 @@ impl Holder {
     /// The time as of which the session counts as renewed, if it may have been served unreported.
     fn renewal(&self, session: SessionId, timeout: Millis, timing: Timing) -> Option<Millis> {
         let active_at = *self.sessions.get(&session)?;
-        let served_until = active_at + at_most(timing.idle_time(timeout) + Millis(TOUCH_DELAY_MS_MAX));
+        let served_until =
+            active_at + at_most(timing.idle_time(timeout) + Millis(TOUCH_DELAY_MS_MAX));
 
-        (self.reported_at < served_until).then(|| self.heard_at.min(active_at + renewal_max(timeout)))
+        (self.reported_at < served_until)
+            .then(|| self.heard_at.min(active_at + renewal_max(timeout)))
     }
 }
 
@@ -49,12 +51,33 @@ pub(crate) struct Holders {
 
 impl Holders {
     pub fn new(timing: Timing, elected_at: Millis) -> Holders {
-        Holders { timing, holders: BTreeMap::new(), elected_at, horizon: elected_at }
+        Holders {
+            timing,
+            holders: BTreeMap::new(),
+            elected_at,
+            horizon: elected_at,
+        }
     }
 
-    pub fn on_activity(&mut self, id: HolderId, session: SessionId, active_at: Millis, now: Millis) {
-        let new = || Holder { heard_at: now, reported_at: LONG_AGO, sessions: HashMap::default() };
-        let known = self.holders.entry(id).or_insert_with(new).sessions.entry(session).or_insert(active_at);
+    pub fn on_activity(
+        &mut self,
+        id: HolderId,
+        session: SessionId,
+        active_at: Millis,
+        now: Millis,
+    ) {
+        let new = || Holder {
+            heard_at: now,
+            reported_at: LONG_AGO,
+            sessions: HashMap::default(),
+        };
+        let known = self
+            .holders
+            .entry(id)
+            .or_insert_with(new)
+            .sessions
+            .entry(session)
+            .or_insert(active_at);
 
         *known = active_at.max(*known);
     }
@@ -72,10 +95,14 @@ impl Holders {
 
     /// The time by which the session's client has given up on every server that may have served it.
     pub fn expiry_time(&self, session: SessionId, live: &Live) -> Millis {
-        let renewals = self.holders.values().filter_map(|holder| holder.renewal(session, live.timeout, self.timing));
+        let renewals = self
+            .holders
+            .values()
+            .filter_map(|holder| holder.renewal(session, live.timeout, self.timing));
         let renewed_at = renewals.fold(self.elected_at, Millis::max);
 
-        live.deadline.max(renewed_at + at_most(self.timing.grace) + live.timeout)
+        live.deadline
+            .max(renewed_at + at_most(self.timing.grace) + live.timeout)
     }
 
     /// Forgets activity that is too old to delay an expiry.
@@ -98,9 +125,18 @@ mod tests {
     use oxkeeper_types::ServerId;
 
     const SESSION: SessionId = SessionId(1);
-    const HOLDER: HolderId = HolderId { server: ServerId(1), token: 1 };
+    const HOLDER: HolderId = HolderId {
+        server: ServerId(1),
+        token: 1,
+    };
     const TIMEOUT: Millis = Millis(12_000);
-    const LIVE: Live = Live { timeout: TIMEOUT, deadline: TIMEOUT, speaker: None, former: None, closing: false };
+    const LIVE: Live = Live {
+        timeout: TIMEOUT,
+        deadline: TIMEOUT,
+        speaker: None,
+        former: None,
+        closing: false,
+    };
 
     fn after_report(sent_at: i64, arrived_at: i64) -> Holders {
         let mut holders = Holders::new(Timing::new(Millis(2000)), LONG_AGO);
@@ -112,13 +148,19 @@ mod tests {
     #[test]
     fn a_silent_learner_renews_only_a_session_that_it_may_have_served() {
         for (last_report, expiry) in [(1000, 14_062), (4000, 15_062), (6000, 12_000)] {
-            assert_eq!(after_report(last_report, last_report).expiry_time(SESSION, &LIVE), Millis(expiry));
+            assert_eq!(
+                after_report(last_report, last_report).expiry_time(SESSION, &LIVE),
+                Millis(expiry)
+            );
         }
     }
 
     #[test]
     fn a_delayed_report_says_nothing_about_its_time_on_the_network() {
-        assert_eq!(after_report(4000, 9000).expiry_time(SESSION, &LIVE), Millis(15_062));
+        assert_eq!(
+            after_report(4000, 9000).expiry_time(SESSION, &LIVE),
+            Millis(15_062)
+        );
     }
 
     #[test]

@@ -43,22 +43,43 @@ impl LongLeases {
 
     /// Every member has left the earlier leaders.
     pub fn end_inherited(&mut self, now: Millis) {
-        self.holders.entry(None).and_modify(|holder| holder.end = now);
+        self.holders
+            .entry(None)
+            .and_modify(|holder| holder.end = now);
     }
 
-    pub fn renew(&mut self, link: LinkId, server: Option<ServerId>, now: Millis, end: Millis, reported: Millis) {
-        let new = || Holder { server, end, has_observers: false, reported: now, sessions: HashSet::default() };
+    pub fn renew(
+        &mut self,
+        link: LinkId,
+        server: Option<ServerId>,
+        now: Millis,
+        end: Millis,
+        reported: Millis,
+    ) {
+        let new = || Holder {
+            server,
+            end,
+            has_observers: false,
+            reported: now,
+            sessions: HashSet::default(),
+        };
         let holder = self.holders.entry(Some(link)).or_insert_with(new);
-        (holder.end, holder.reported) = (holder.end.max(end), holder.reported.max(reported.min(now)));
+        (holder.end, holder.reported) =
+            (holder.end.max(end), holder.reported.max(reported.min(now)));
     }
 
     pub fn on_observer_joined(&mut self, master: LinkId) {
-        self.holders.entry(Some(master)).and_modify(|holder| holder.has_observers = true);
+        self.holders
+            .entry(Some(master))
+            .and_modify(|holder| holder.has_observers = true);
     }
 
     /// `server` runs a later release now, so the process that held its long leases has ended.
     pub fn on_upgraded(&mut self, server: ServerId, now: Millis) {
-        for holder in self.holders.values_mut().filter(|holder| holder.server == Some(server) && !holder.has_observers)
+        for holder in self
+            .holders
+            .values_mut()
+            .filter(|holder| holder.server == Some(server) && !holder.has_observers)
         {
             holder.end = holder.end.min(now);
         }
@@ -81,8 +102,18 @@ impl LongLeases {
 
     /// The learner has reconnected, and has reported what its earlier links did not. So these no longer hold the session.
     pub fn take_over(&mut self, link: LinkId, session: SessionId) {
-        let Some(server) = self.holders.get(&Some(link)).and_then(|holder| holder.server) else { return };
-        for holder in self.holders.values_mut().filter(|holder| holder.server == Some(server)) {
+        let Some(server) = self
+            .holders
+            .get(&Some(link))
+            .and_then(|holder| holder.server)
+        else {
+            return;
+        };
+        for holder in self
+            .holders
+            .values_mut()
+            .filter(|holder| holder.server == Some(server))
+        {
             holder.sessions.remove(&session);
         }
         self.hold(link, session);
@@ -98,12 +129,18 @@ impl LongLeases {
     /// timeout and a response may take a quarter, so only the last twelfth needs no report.
     pub fn protects(&self, session: SessionId, deadline: Millis, timeout: Millis) -> bool {
         let needed = deadline - Millis(timeout.0 / 12);
-        self.holders.values().any(|holder| holder.reported < needed && holder.sessions.contains(&session))
+        self.holders
+            .values()
+            .any(|holder| holder.reported < needed && holder.sessions.contains(&session))
     }
 
     /// The time before which all holders have reported their activity.
     pub fn reported(&self) -> Millis {
-        self.holders.values().map(|holder| holder.reported).min().unwrap_or(Millis(i64::MAX))
+        self.holders
+            .values()
+            .map(|holder| holder.reported)
+            .min()
+            .unwrap_or(Millis(i64::MAX))
     }
 
     pub fn next_end(&self) -> Option<Millis> {

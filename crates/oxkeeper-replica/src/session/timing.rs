@@ -19,7 +19,10 @@ pub(crate) struct Timing {
 impl Timing {
     pub fn new(tick: Millis) -> Timing {
         let grace = Millis(tick.0 / 2).clamp(Millis(4), GRACE_MAX);
-        Timing { grace, interval: Millis(grace.0 / 4) }
+        Timing {
+            grace,
+            interval: Millis(grace.0 / 4),
+        }
     }
 
     /// How long a learner serves a session after its last confirmed activity. That includes the next

@@ -67,10 +67,18 @@ pub struct Tracker {
 
 impl Tracker {
     /// Gives every known session its full timeout, as a server does when it starts or becomes the leader.
-    pub fn new(tick: Millis, known: impl Iterator<Item = (SessionId, Millis)>, now: Millis) -> Tracker {
+    pub fn new(
+        tick: Millis,
+        known: impl Iterator<Item = (SessionId, Millis)>,
+        now: Millis,
+    ) -> Tracker {
         assert!(tick.0 > 0, "tick of {} ms", tick.0);
-        let mut tracker =
-            Tracker { tick, sessions: HashMap::default(), buckets: BTreeMap::new(), postponed_through: None };
+        let mut tracker = Tracker {
+            tick,
+            sessions: HashMap::default(),
+            buckets: BTreeMap::new(),
+            postponed_through: None,
+        };
         for (session, timeout) in known {
             tracker.track(session, timeout, None, now);
         }
@@ -88,11 +96,27 @@ impl Tracker {
     }
 
     /// Starts tracking a session, or gives a known one a new owner and timeout.
-    pub fn track(&mut self, session: SessionId, timeout: Millis, speaker: Option<Speaker>, now: Millis) {
+    pub fn track(
+        &mut self,
+        session: SessionId,
+        timeout: Millis,
+        speaker: Option<Speaker>,
+        now: Millis,
+    ) {
         let deadline = self.bucket(now + timeout);
         let moved = matches!(speaker, Some(Speaker::Learner(_)));
-        let former = self.sessions.get(&session).filter(|_| moved).and_then(Live::conn);
-        let live = Live { timeout, deadline, speaker, former, closing: false };
+        let former = self
+            .sessions
+            .get(&session)
+            .filter(|_| moved)
+            .and_then(Live::conn);
+        let live = Live {
+            timeout,
+            deadline,
+            speaker,
+            former,
+            closing: false,
+        };
         if let Some(before) = self.sessions.insert(session, live) {
             self.leave_bucket(session, before.deadline);
         }
@@ -101,13 +125,25 @@ impl Tracker {
 
     /// Renews a session, unless it is unknown or closing.
     pub fn touch(&mut self, session: SessionId, now: Millis) {
-        let Some(live) = self.sessions.get(&session).filter(|live| !live.closing).copied() else { return };
+        let Some(live) = self
+            .sessions
+            .get(&session)
+            .filter(|live| !live.closing)
+            .copied()
+        else {
+            return;
+        };
         self.move_deadline(session, live.deadline, self.bucket(now + live.timeout));
     }
 
     /// Keeps a session alive for at least `remaining`, or for its timeout if that is shorter.
     pub(crate) fn extend(&mut self, session: SessionId, remaining: Millis, now: Millis) {
-        let Some(live) = self.sessions.get(&session).filter(|live| !live.closing && remaining.0 > 0).copied() else {
+        let Some(live) = self
+            .sessions
+            .get(&session)
+            .filter(|live| !live.closing && remaining.0 > 0)
+            .copied()
+        else {
             return;
         };
         let deadline = self.bucket(now + remaining.min(live.timeout));
@@ -125,7 +161,10 @@ impl Tracker {
         if deadline != from {
             self.leave_bucket(session, from);
             self.buckets.entry(deadline).or_default().insert(session);
-            self.sessions.get_mut(&session).expect("the session is known").deadline = deadline;
+            self.sessions
+                .get_mut(&session)
+                .expect("the session is known")
+                .deadline = deadline;
         }
     }
 
@@ -137,7 +176,9 @@ impl Tracker {
 
     /// The connection is gone; its session waits for another one or for its deadline.
     pub fn disconnected(&mut self, session: SessionId, conn: ConnId) {
-        let Some(live) = self.sessions.get_mut(&session) else { return };
+        let Some(live) = self.sessions.get_mut(&session) else {
+            return;
+        };
         if live.speaker == Some(Speaker::Conn(conn)) {
             live.speaker = Some(Speaker::Ended);
         }
@@ -159,7 +200,11 @@ impl Tracker {
         if live.speaker.is_none() && matches!(speaker, Speaker::Learner(_)) {
             live.speaker = Some(speaker);
         }
-        if live.speaker == Some(speaker) { Ok(()) } else { Err(ErrorCode::SessionMoved) }
+        if live.speaker == Some(speaker) {
+            Ok(())
+        } else {
+            Err(ErrorCode::SessionMoved)
+        }
     }
 
     /// Marks the expired sessions as closing and returns each of them once, by deadline and ID.
@@ -174,9 +219,17 @@ impl Tracker {
         mut is_protected: impl FnMut(SessionId, &Live) -> bool,
     ) -> Vec<SessionId> {
         let mut due = Vec::new();
-        while let Some(deadline) = self.next_bucket().filter(|deadline| *deadline + Millis(TOUCH_DELAY_MS_MAX) <= now) {
-            let (start, bucket) = (due.len(), self.buckets.get_mut(&deadline).expect("found above"));
-            due.extend(bucket.extract_if(|session| !is_protected(*session, &self.sessions[session])));
+        while let Some(deadline) = self
+            .next_bucket()
+            .filter(|deadline| *deadline + Millis(TOUCH_DELAY_MS_MAX) <= now)
+        {
+            let (start, bucket) = (
+                due.len(),
+                self.buckets.get_mut(&deadline).expect("found above"),
+            );
+            due.extend(
+                bucket.extract_if(|session| !is_protected(*session, &self.sessions[session])),
+            );
             due[start..].sort_unstable();
             if bucket.is_empty() {
                 self.buckets.remove(&deadline);
@@ -184,7 +237,10 @@ impl Tracker {
             self.postponed_through = Some(deadline);
         }
         due.retain(|session| {
-            let live = self.sessions.get_mut(session).expect("a session in a bucket is known");
+            let live = self
+                .sessions
+                .get_mut(session)
+                .expect("a session in a bucket is known");
             let first = !live.closing;
             live.closing = true;
             first
@@ -194,7 +250,8 @@ impl Tracker {
 
     /// When [`Tracker::expire`] has something to do next.
     pub fn next_deadline(&self) -> Option<Millis> {
-        self.next_bucket().map(|deadline| deadline + Millis(TOUCH_DELAY_MS_MAX))
+        self.next_bucket()
+            .map(|deadline| deadline + Millis(TOUCH_DELAY_MS_MAX))
     }
 
     /// Makes the postponed sessions due again.
@@ -203,8 +260,13 @@ impl Tracker {
     }
 
     fn next_bucket(&self) -> Option<Millis> {
-        let after = self.postponed_through.map_or(Bound::Unbounded, Bound::Excluded);
-        self.buckets.range((after, Bound::Unbounded)).next().map(|(deadline, _)| *deadline)
+        let after = self
+            .postponed_through
+            .map_or(Bound::Unbounded, Bound::Excluded);
+        self.buckets
+            .range((after, Bound::Unbounded))
+            .next()
+            .map(|(deadline, _)| *deadline)
     }
 
     /// Deadlines with their sessions in order, for `dump`.
@@ -287,7 +349,11 @@ mod tests {
     fn unowned_session_goes_to_the_first_learner() {
         let mut t = Tracker::new(Millis(1000), [(S, Millis(3000))].into_iter(), Millis(0));
         let (first, second) = (Speaker::Learner(LinkId(1)), Speaker::Learner(LinkId(2)));
-        assert_eq!(t.check(S, CONN), Err(ErrorCode::SessionMoved), "a connection has to resume it");
+        assert_eq!(
+            t.check(S, CONN),
+            Err(ErrorCode::SessionMoved),
+            "a connection has to resume it"
+        );
         assert_eq!(t.check(S, first), Ok(()));
         assert_eq!(t.check(S, second), Err(ErrorCode::SessionMoved));
     }
@@ -300,12 +366,20 @@ mod tests {
         assert_eq!(t.get(S).unwrap().conn(), None);
         assert_eq!(t.check(S, learner), Err(ErrorCode::SessionMoved));
         t.track(S, Millis(3000), Some(learner), Millis(500));
-        assert_eq!(t.check(S, learner), Ok(()), "the client has come back there");
+        assert_eq!(
+            t.check(S, learner),
+            Ok(()),
+            "the client has come back there"
+        );
     }
 
     #[test]
     fn sessions_known_at_the_start_get_their_full_timeout() {
-        let t = Tracker::new(Millis(1000), [(S, Millis(2500))].into_iter(), Millis(10_000));
+        let t = Tracker::new(
+            Millis(1000),
+            [(S, Millis(2500))].into_iter(),
+            Millis(10_000),
+        );
         assert_eq!(t.get(S).unwrap().deadline, Millis(13_000));
     }
 }

@@ -38,8 +38,14 @@ impl Unconfirmed {
 
     #[inline]
     pub fn record(&mut self, session: SessionId, now: Millis) {
-        let activity = Activity { at: now, report: self.next_report };
-        let span = self.sessions.entry(session).or_insert(Span { oldest: activity, newest: activity });
+        let activity = Activity {
+            at: now,
+            report: self.next_report,
+        };
+        let span = self.sessions.entry(session).or_insert(Span {
+            oldest: activity,
+            newest: activity,
+        });
 
         span.newest = activity;
         if span.oldest.report == activity.report {
@@ -50,7 +56,10 @@ impl Unconfirmed {
     /// Lists each session with its idle time, for the report `number`. Numbers must be consecutive.
     pub fn list(&mut self, number: i64, now: Millis) -> Vec<(SessionId, Millis)> {
         self.next_report = number + 1;
-        self.sessions.iter().map(|(session, span)| (*session, at_least(now - span.newest.at))).collect()
+        self.sessions
+            .iter()
+            .map(|(session, span)| (*session, at_least(now - span.newest.at)))
+            .collect()
     }
 
     /// Returns the activity that the leader knows once it has the report `number`.

@@ -3,7 +3,9 @@
 use super::Shortage;
 use crate::auth::is_auth;
 use oxkeeper_proto::client::keeper::{Write, Writes};
-use oxkeeper_proto::client::{CreateRequest, CreateTtlRequest, DeleteRequest, MultiOp, SetAclRequest, SetDataRequest};
+use oxkeeper_proto::client::{
+    CreateRequest, CreateTtlRequest, DeleteRequest, MultiOp, SetAclRequest, SetDataRequest,
+};
 use oxkeeper_proto::jute::{DecodeError, Reader};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{Acl, CreateMode, OpCode};
@@ -49,7 +51,10 @@ impl Growth {
         // A malformed request adds only its error to the log.
         match growth.add_request(tree, op, body) {
             Ok(()) => growth,
-            Err(_) => Growth { updates: true, ..growth },
+            Err(_) => Growth {
+                updates: true,
+                ..growth
+            },
         }
     }
 
@@ -71,7 +76,10 @@ impl Growth {
                 self.updates = true;
                 self.add_acl(tree, SetAclRequest::read(r)?.acl.as_deref());
             }
-            OpCode::Multi => Writes::of_multi(body)?.parts.into_iter().for_each(|part| self.add_part(tree, part)),
+            OpCode::Multi => Writes::of_multi(body)?
+                .parts
+                .into_iter()
+                .for_each(|part| self.add_part(tree, part)),
             _ => {}
         }
         Ok(())
@@ -79,11 +87,26 @@ impl Growth {
 
     fn add_part(&mut self, tree: &Tree, part: Write) {
         match part {
-            Write::Standard(MultiOp::Create { request, .. }) | Write::CreateIfNotExists(request) => {
+            Write::Standard(MultiOp::Create { request, .. })
+            | Write::CreateIfNotExists(request) => {
                 self.add_create(tree, &request);
             }
-            Write::Standard(MultiOp::CreateTtl(CreateTtlRequest { path, data, acl, flags, .. })) => {
-                self.add_create(tree, &CreateRequest { path, data, acl, flags });
+            Write::Standard(MultiOp::CreateTtl(CreateTtlRequest {
+                path,
+                data,
+                acl,
+                flags,
+                ..
+            })) => {
+                self.add_create(
+                    tree,
+                    &CreateRequest {
+                        path,
+                        data,
+                        acl,
+                        flags,
+                    },
+                );
             }
             Write::Standard(MultiOp::SetData(request)) => self.add_update(tree, &request),
             Write::Standard(MultiOp::Delete(request)) => self.add_delete(tree, &request),
@@ -107,13 +130,21 @@ impl Growth {
             self.added_bytes += node_bytes(&request.path, request.data);
 
             // The tree holds `auth` expanded, so it would look new each time, and a delete refunds no ACL.
-            self.add_acl(tree, request.acl.as_deref().filter(|acl| !acl.iter().any(is_auth)));
+            self.add_acl(
+                tree,
+                request
+                    .acl
+                    .as_deref()
+                    .filter(|acl| !acl.iter().any(is_auth)),
+            );
         }
     }
 
     fn add_update(&mut self, tree: &Tree, request: &SetDataRequest) {
         // The node's create may be in flight.
-        let old = tree.node(&request.path).map_or(0, |node| length(node.data()));
+        let old = tree
+            .node(&request.path)
+            .map_or(0, |node| length(node.data()));
         let new = length(request.data);
 
         self.updates = true;
@@ -122,12 +153,17 @@ impl Growth {
     }
 
     fn add_delete(&mut self, tree: &Tree, request: &DeleteRequest) {
-        self.freed_bytes += tree.node(&request.path).map_or(0, |node| node_bytes(&request.path, node.data()));
+        self.freed_bytes += tree
+            .node(&request.path)
+            .map_or(0, |node| node_bytes(&request.path, node.data()));
     }
 
     fn add_acl(&mut self, tree: &Tree, acl: Option<&[Acl]>) {
         let entries = acl.filter(|acl| !tree.shares_acl(acl)).unwrap_or_default();
-        self.added_bytes += entries.iter().map(|entry| (ACL_ENTRY_BYTES + entry.id.id.len()) as u64).sum::<u64>();
+        self.added_bytes += entries
+            .iter()
+            .map(|entry| (ACL_ENTRY_BYTES + entry.id.id.len()) as u64)
+            .sum::<u64>();
     }
 }
 

@@ -32,7 +32,13 @@ pub(super) enum Baseline {
 
 impl Space {
     /// Charges an accepted write to the reserves. `last_prepared` is the newest transaction in flight.
-    pub fn ration(&mut self, cx: &Step, shortage: Shortage, request: &PrepRequest, last_prepared: Zxid) -> Verdict {
+    pub fn ration(
+        &mut self,
+        cx: &Step,
+        shortage: Shortage,
+        request: &PrepRequest,
+        last_prepared: Zxid,
+    ) -> Verdict {
         let session = request.session;
         if request.op == OpCode::CloseSession {
             self.memory_reserve.close(session);
@@ -40,21 +46,30 @@ impl Space {
         }
 
         let growth = Growth::of(cx.tree, request.op, request.body);
-        let needs_memory = (shortage == Shortage::Memory || self.is_memory_full) && growth.needs_more(Shortage::Memory);
+        let needs_memory = (shortage == Shortage::Memory || self.is_memory_full)
+            && growth.needs_more(Shortage::Memory);
         let needs_disk = shortage == Shortage::Disk && growth.needs_more(Shortage::Disk);
         if (needs_memory || needs_disk) && !growth.is_small {
             return Verdict::Refuse;
         }
 
         let now = cx.now.monotonic;
-        if needs_disk && !self.disk_reserve.take(session, growth.log_bytes, growth.priority, self.logged, now) {
+        if needs_disk
+            && !self
+                .disk_reserve
+                .take(session, growth.log_bytes, growth.priority, self.logged, now)
+        {
             return self.denial(cx.tree, request, &growth);
         }
 
         if needs_memory {
             let used = self.memory_reserve_used(cx.tree, last_prepared);
-            if !self.memory_reserve.take(session, growth.added_bytes, growth.priority, used, now) {
-                self.disk_reserve.refund(session, if needs_disk { growth.log_bytes } else { 0 });
+            if !self
+                .memory_reserve
+                .take(session, growth.added_bytes, growth.priority, used, now)
+            {
+                self.disk_reserve
+                    .refund(session, if needs_disk { growth.log_bytes } else { 0 });
                 return self.denial(cx.tree, request, &growth);
             }
         }
@@ -74,8 +89,10 @@ impl Space {
 
     fn denial(&self, tree: &Tree, request: &PrepRequest, growth: &Growth) -> Verdict {
         let session = request.session;
-        let charged =
-            self.memory_reserve.charged_for_parents(session).max(self.disk_reserve.charged_for_parents(session));
+        let charged = self
+            .memory_reserve
+            .charged_for_parents(session)
+            .max(self.disk_reserve.charged_for_parents(session));
 
         let coordinates = match growth.priority {
             Priority::Ephemeral => true,
@@ -86,7 +103,11 @@ impl Space {
             // An elected leader such as Kafka's controller.
             _ => tree.ephemerals_count_of(session) > 0,
         };
-        if growth.is_small && coordinates { Verdict::Retry } else { Verdict::Refuse }
+        if growth.is_small && coordinates {
+            Verdict::Retry
+        } else {
+            Verdict::Refuse
+        }
     }
 
     fn memory_reserve_used(&mut self, tree: &Tree, last_prepared: Zxid) -> u64 {
@@ -97,8 +118,11 @@ impl Space {
             Baseline::Unset => last_prepared,
         };
 
-        self.baseline =
-            if tree.last_processed() >= earlier { Baseline::Bytes(needed) } else { Baseline::After(earlier) };
+        self.baseline = if tree.last_processed() >= earlier {
+            Baseline::Bytes(needed)
+        } else {
+            Baseline::After(earlier)
+        };
         0
     }
 }

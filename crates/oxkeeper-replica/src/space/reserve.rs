@@ -27,27 +27,44 @@ struct Account {
 
 impl Reserve {
     pub fn new(size: u64) -> Reserve {
-        Reserve { size, ..Reserve::default() }
+        Reserve {
+            size,
+            ..Reserve::default()
+        }
     }
 
     pub fn charged_for_parents(&self, session: SessionId) -> u64 {
-        self.accounts.get(&session).map_or(0, |account| account.parent_bytes)
+        self.accounts
+            .get(&session)
+            .map_or(0, |account| account.parent_bytes)
     }
 
     fn charged_to(&self, session: SessionId) -> u64 {
-        self.accounts.get(&session).map_or(0, |account| account.bytes)
+        self.accounts
+            .get(&session)
+            .map_or(0, |account| account.bytes)
     }
 
     /// Charges the session if its share allows it. `used` is what all members' clients have taken so far.
-    pub fn take(&mut self, session: SessionId, bytes: u64, priority: Priority, used: u64, now: Millis) -> bool {
+    pub fn take(
+        &mut self,
+        session: SessionId,
+        bytes: u64,
+        priority: Priority,
+        used: u64,
+        now: Millis,
+    ) -> bool {
         if now >= self.period_end {
             let has_just_ended = now < self.period_end + PERIOD;
-            self.accounts.retain(|_, account| has_just_ended && std::mem::take(&mut account.was_denied));
+            self.accounts
+                .retain(|_, account| has_just_ended && std::mem::take(&mut account.was_denied));
             self.period_end = now + PERIOD;
         }
 
         if priority == Priority::Ephemeral {
-            self.accounts.entry(session).and_modify(|account| account.parent_bytes = 0);
+            self.accounts
+                .entry(session)
+                .and_modify(|account| account.parent_bytes = 0);
         }
 
         // Shares do not stop a writer that keeps opening sessions.
@@ -59,7 +76,9 @@ impl Reserve {
         let free = self.size.saturating_sub(used + withheld);
 
         if self.charged_to(session) + bytes >= free / SHARE_DIVISOR {
-            self.accounts.entry(session).and_modify(|account| account.was_denied = true);
+            self.accounts
+                .entry(session)
+                .and_modify(|account| account.was_denied = true);
             return false;
         }
 
@@ -72,7 +91,9 @@ impl Reserve {
     }
 
     pub fn refund(&mut self, session: SessionId, bytes: u64) {
-        self.accounts.entry(session).and_modify(|account| account.bytes = account.bytes.saturating_sub(bytes));
+        self.accounts
+            .entry(session)
+            .and_modify(|account| account.bytes = account.bytes.saturating_sub(bytes));
     }
 
     pub fn close(&mut self, session: SessionId) {
@@ -97,7 +118,9 @@ mod tests {
     #[test]
     fn any_number_of_sessions_leave_room_for_higher_priorities() {
         let mut reserve = Reserve::new(SIZE);
-        let used = (0..1000).fold(0, |used, session| drain(&mut reserve, session, Priority::Data, used));
+        let used = (0..1000).fold(0, |used, session| {
+            drain(&mut reserve, session, Priority::Data, used)
+        });
 
         assert!(used <= SIZE / 4 * 3);
         assert!(drain(&mut reserve, 1000, Priority::Parent, used) > used);
@@ -110,7 +133,19 @@ mod tests {
         assert_eq!(used, SIZE / 5);
 
         assert!(!reserve.take(SessionId(1), 100, Priority::Ephemeral, used, PERIOD));
-        assert!(reserve.take(SessionId(2), 100, Priority::Ephemeral, used, Millis(2 * PERIOD.0)));
-        assert!(reserve.take(SessionId(1), 100, Priority::Ephemeral, used, Millis(3 * PERIOD.0)));
+        assert!(reserve.take(
+            SessionId(2),
+            100,
+            Priority::Ephemeral,
+            used,
+            Millis(2 * PERIOD.0)
+        ));
+        assert!(reserve.take(
+            SessionId(1),
+            100,
+            Priority::Ephemeral,
+            used,
+            Millis(3 * PERIOD.0)
+        ));
     }
 }

@@ -45,17 +45,39 @@ impl Attempt {
         consensus: &Consensus,
         out: &mut Outputs,
     ) -> Result<Attempt, TransferError> {
-        let target = if let TransferGoal::Server(target) = goal { Some(target) } else { None };
+        let target = if let TransferGoal::Server(target) = goal {
+            Some(target)
+        } else {
+            None
+        };
         let zab = consensus.zab();
-        let synced = zab.report().learners.into_iter().filter(|learner| zab.learner_of(learner.link).is_some());
-        let capable = synced.map(|learner| learner.link).filter(|link| consensus.supports(*link, TRANSFER));
+        let synced = zab
+            .report()
+            .learners
+            .into_iter()
+            .filter(|learner| zab.learner_of(learner.link).is_some());
+        let capable = synced
+            .map(|learner| learner.link)
+            .filter(|link| consensus.supports(*link, TRANSFER));
         let learners = capable.map(|link| (link, Progress::default())).collect();
-        let attempt = Attempt { number, goal, target, requester, probed_at: zab.last_logged(), learners, deadline };
+        let attempt = Attempt {
+            number,
+            goal,
+            target,
+            requester,
+            probed_at: zab.last_logged(),
+            learners,
+            deadline,
+        };
         let (me, capable) = attempt.validate(zab)?;
-        if !capable.iter().any(|learner| attempt.can_lead(zab, learner)) || !attempt.has_quorum(zab, me, &capable) {
+        if !capable.iter().any(|learner| attempt.can_lead(zab, learner))
+            || !attempt.has_quorum(zab, me, &capable)
+        {
             return Err(TransferError::Unsupported);
         }
-        capable.iter().for_each(|learner| Message::Probe { attempt: number }.send(learner.link, out));
+        capable
+            .iter()
+            .for_each(|learner| Message::Probe { attempt: number }.send(learner.link, out));
         Ok(attempt)
     }
 
@@ -70,13 +92,20 @@ impl Attempt {
     /// Whether the leader holds this learner's requests during the drain. Learners that take no part keep forwarding
     /// requests, and so do observer masters that are at their limit or run an older release.
     pub fn holds(&self, link: LinkId) -> bool {
-        self.learners.get(&link).is_none_or(|progress| progress.drained.is_some())
+        self.learners
+            .get(&link)
+            .is_none_or(|progress| progress.drained.is_some())
     }
 
     fn has_quorum(&self, zab: &Zab, me: ServerId, learners: &[LearnerReport]) -> bool {
         let stays = |server| server == me && self.goal != TransferGoal::Shutdown;
-        let follows = |server| learners.iter().any(|learner| learner.server == server && !learner.observer);
-        zab.quorum_rules().contains_where(|server| stays(server) || follows(server))
+        let follows = |server| {
+            learners
+                .iter()
+                .any(|learner| learner.server == server && !learner.observer)
+        };
+        zab.quorum_rules()
+            .contains_where(|server| stays(server) || follows(server))
     }
 
     /// This server and the learners that take part, or the reason why the transfer cannot succeed.
@@ -86,15 +115,24 @@ impl Attempt {
         let mut learners = report.learners;
         require(!zab.is_reconfiguring(), TransferError::Reconfiguring)?;
         if let Some(target) = self.target {
-            require(zab.ensemble().member(target).is_some(), TransferError::UnknownServer)?;
+            require(
+                zab.ensemble().member(target).is_some(),
+                TransferError::UnknownServer,
+            )?;
             require(zab.quorum_rules().is_voter(target), TransferError::Observer)?;
             require(zab.quorum_rules().counts(target), TransferError::ZeroWeight)?;
-            let learner = learners.iter().find(|learner| learner.server == target).ok_or(TransferError::Down)?;
+            let learner = learners
+                .iter()
+                .find(|learner| learner.server == target)
+                .ok_or(TransferError::Down)?;
             require(!learner.observer, TransferError::Observer)?;
             require(learner.synced, TransferError::Lagging)?;
         }
         learners.retain(|learner| learner.synced);
-        require(self.has_quorum(zab, report.me, &learners), TransferError::NoQuorum)?;
+        require(
+            self.has_quorum(zab, report.me, &learners),
+            TransferError::NoQuorum,
+        )?;
         learners.retain(|learner| self.learners.contains_key(&learner.link));
         Ok((report.me, learners))
     }
@@ -105,7 +143,11 @@ impl Attempt {
     }
 
     pub fn on_response(&mut self, link: LinkId, number: i64, drained: Option<Zxid>) {
-        if let Some(progress) = self.learners.get_mut(&link).filter(|_| self.number == number) {
+        if let Some(progress) = self
+            .learners
+            .get_mut(&link)
+            .filter(|_| self.number == number)
+        {
             (progress.is_alive, progress.drained) = (true, drained);
         }
     }
@@ -125,13 +167,23 @@ impl Attempt {
         is_draining: bool,
         is_flight_empty: bool,
     ) -> Result<Option<(ServerId, Vec<LinkId>)>, TransferError> {
-        let last = if is_draining { zab.last_logged() } else { self.probed_at };
+        let last = if is_draining {
+            zab.last_logged()
+        } else {
+            self.probed_at
+        };
         let (me, learners) = self.validate(zab)?;
         let (ready, late): (Vec<_>, Vec<_>) = learners.into_iter().partition(|learner| {
             let progress = &self.learners[&learner.link];
-            if is_draining { progress.drained.is_some_and(|applied| applied >= last) } else { progress.is_alive }
+            if is_draining {
+                progress.drained.is_some_and(|applied| applied >= last)
+            } else {
+                progress.is_alive
+            }
         });
-        let candidates = ready.iter().filter(|l| self.can_lead(zab, l) && zab.has_acknowledged(l.link, last));
+        let candidates = ready
+            .iter()
+            .filter(|l| self.can_lead(zab, l) && zab.has_acknowledged(l.link, last));
         let is_drained = !is_draining || is_flight_empty;
         // Rolling restarts usually begin with the highest ID, so that server is the least likely to stop next.
         let target = match candidates.map(|learner| learner.server).max() {
@@ -142,23 +194,40 @@ impl Attempt {
         if now < self.deadline && (target.is_err() || !late.is_empty()) {
             return Ok(None);
         }
-        let (target, ready): (_, Vec<_>) = (target?, ready.iter().map(|learner| learner.link).collect());
+        let (target, ready): (_, Vec<_>) =
+            (target?, ready.iter().map(|learner| learner.link).collect());
         self.learners.retain(|link, _| ready.contains(link));
         Ok(Some((target, ready)))
     }
 
-    pub fn pause(&mut self, target: ServerId, ready: &[LinkId], deadline: Millis, out: &mut Outputs) {
-        ready.iter().for_each(|link| Message::Pause { attempt: self.number, target }.send(*link, out));
+    pub fn pause(
+        &mut self,
+        target: ServerId,
+        ready: &[LinkId],
+        deadline: Millis,
+        out: &mut Outputs,
+    ) {
+        ready.iter().for_each(|link| {
+            Message::Pause {
+                attempt: self.number,
+                target,
+            }
+            .send(*link, out)
+        });
         (self.target, self.deadline) = (Some(target), deadline);
     }
 
     pub fn resume(&self, out: &mut Outputs) {
-        self.learners.keys().for_each(|link| Message::Resume.send(*link, out));
+        self.learners
+            .keys()
+            .for_each(|link| Message::Resume.send(*link, out));
     }
 
     /// Reports the failure to the learner that requested the transfer. Returns false if it was requested here.
     pub fn refuse(&self, error: TransferError, out: &mut Outputs) -> bool {
-        let Some((link, target)) = self.requester.zip(self.target) else { return false };
+        let Some((link, target)) = self.requester.zip(self.target) else {
+            return false;
+        };
         Message::Refused { target, error }.send(link, out);
         true
     }
@@ -167,16 +236,27 @@ impl Attempt {
     pub fn order_switch(&self, target: ServerId, clients: &mut Clients, out: &mut Outputs) {
         let sessions = clients.sessions_mut();
         let is_elsewhere = |session: SessionId, here: Speaker| {
-            sessions.global().get(session).and_then(|live| live.speaker).is_some_and(|owner| owner != here)
+            sessions
+                .global()
+                .get(session)
+                .and_then(|live| live.speaker)
+                .is_some_and(|owner| owner != here)
         };
         for (&link, progress) in &self.learners {
             let connected = progress.sessions.iter().copied();
-            let moved: Vec<_> = connected.filter(|session| is_elsewhere(*session, Speaker::Learner(link))).collect();
-            moved.chunks(SESSIONS_PER_MESSAGE).for_each(|chunk| Message::Moved(chunk.to_vec()).send(link, out));
+            let moved: Vec<_> = connected
+                .filter(|session| is_elsewhere(*session, Speaker::Learner(link)))
+                .collect();
+            moved
+                .chunks(SESSIONS_PER_MESSAGE)
+                .for_each(|chunk| Message::Moved(chunk.to_vec()).send(link, out));
             Message::Switch { target }.send(link, out);
         }
         let own = sessions.connected().into_iter();
-        let moved: Vec<_> = own.filter(|c| is_elsewhere(c.session, Speaker::Conn(c.conn))).map(|c| c.session).collect();
+        let moved: Vec<_> = own
+            .filter(|c| is_elsewhere(c.session, Speaker::Conn(c.conn)))
+            .map(|c| c.session)
+            .collect();
         sessions.close_moved(&moved, out);
     }
 }

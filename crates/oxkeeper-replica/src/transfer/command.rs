@@ -17,19 +17,45 @@ pub(crate) fn authorise(
     clients: &Clients,
     command: &Submitted,
 ) -> Result<(), TransferError> {
-    clients.sessions().session_of(command.conn).ok_or(TransferError::Interrupted)?;
+    clients
+        .sessions()
+        .session_of(command.conn)
+        .ok_or(TransferError::Interrupted)?;
     let grants = |permission| {
-        tree.node("/").is_some_and(|root| auth::allowed(options, Some(root.acl()), permission, &command.auth))
+        tree.node("/")
+            .is_some_and(|root| auth::allowed(options, Some(root.acl()), permission, &command.auth))
     };
-    let is_authorised = [Perms::READ, Perms::WRITE, Perms::CREATE, Perms::DELETE, Perms::ADMIN].into_iter().all(grants);
-    if is_authorised { Ok(()) } else { Err(TransferError::NotAuthorised) }
+    let is_authorised = [
+        Perms::READ,
+        Perms::WRITE,
+        Perms::CREATE,
+        Perms::DELETE,
+        Perms::ADMIN,
+    ]
+    .into_iter()
+    .all(grants);
+    if is_authorised {
+        Ok(())
+    } else {
+        Err(TransferError::NotAuthorised)
+    }
 }
 
 /// Turns the command into an ordinary `sync`, whose response echoes the result in request order.
-pub(crate) fn set_result(command: &mut Submitted, target: ServerId, result: TransferResult, signals: &mut Signals) {
+pub(crate) fn set_result(
+    command: &mut Submitted,
+    target: ServerId,
+    result: TransferResult,
+    signals: &mut Signals,
+) {
     let (mut body, result) = (Vec::new(), result.map(drop));
     Writer::new(&mut body).string(&MoveLeader::result_text(result));
     command.body = body.into();
     let (session, auth) = (command.session, command.auth.clone());
-    signals.finished_commands.push(FinishedCommand { session, auth, target, result });
+    signals.finished_commands.push(FinishedCommand {
+        session,
+        auth,
+        target,
+        result,
+    });
 }

@@ -46,9 +46,15 @@ enum Phase {
     /// The leader waits until nothing is in flight.
     Draining(Attempt),
     /// A learner holds writes. `reported` is the zxid of its last `Drained` message.
-    Paused { attempt: i64, reported: Option<Zxid> },
+    Paused {
+        attempt: i64,
+        reported: Option<Zxid>,
+    },
     /// The old role is over, and the connections are held. `outcome` is reported if they survive.
-    Switching { abandon_at: Option<Millis>, outcome: TransferEvent },
+    Switching {
+        abandon_at: Option<Millis>,
+        outcome: TransferEvent,
+    },
 }
 
 /// A request to this server that waits for the transfer's result.
@@ -75,7 +81,10 @@ pub(crate) struct Transfer {
 impl Transfer {
     pub fn new(options: &ZabOptions) -> Transfer {
         let sync_time = options.tick.0 * i64::from(options.sync_limit);
-        Transfer { phase_time: PHASE_TIME_MAX.min(Millis(sync_time / 2)), ..Transfer::default() }
+        Transfer {
+            phase_time: PHASE_TIME_MAX.min(Millis(sync_time / 2)),
+            ..Transfer::default()
+        }
     }
 
     fn is_paused(&self) -> bool {
@@ -108,19 +117,34 @@ impl Transfer {
             Phase::Switching { abandon_at, .. } => *abandon_at,
             Phase::Idle | Phase::Paused { .. } => None,
         };
-        [self.due, phase, self.waiter.as_ref().map(|waiter| waiter.deadline)].into_iter().flatten().min()
+        [
+            self.due,
+            phase,
+            self.waiter.as_ref().map(|waiter| waiter.deadline),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Returns the input unless it has to wait.
     #[cold]
-    pub fn admit(&mut self, now: Now, zab: &Zab, clients: &mut Clients, input: Input) -> Option<Input> {
+    pub fn admit(
+        &mut self,
+        now: Now,
+        zab: &Zab,
+        clients: &mut Clients,
+        input: Input,
+    ) -> Option<Input> {
         if self.holds(&input, zab, clients) {
             clients.hold(input);
             return None;
         }
         match (input, &mut self.waiter) {
             (Input::Submit(request), Some(Waiter { requests, .. }))
-                if requests.first().is_some_and(|command| command.conn == request.conn) =>
+                if requests
+                    .first()
+                    .is_some_and(|command| command.conn == request.conn) =>
             {
                 clients.touch(request.session, now);
                 requests.push(request);
@@ -132,7 +156,9 @@ impl Transfer {
 
     /// Whether this is a learner's packet that the leader or an observer master holds.
     fn holds(&self, input: &Input, zab: &Zab, clients: &Clients) -> bool {
-        let Input::Peer(oxkeeper_zab::Input::Packet { link, packet }) = input else { return false };
+        let Input::Peer(oxkeeper_zab::Input::Packet { link, packet }) = input else {
+            return false;
+        };
         let is_holding = match &self.phase {
             Phase::Draining(attempt) => attempt.holds(*link),
             Phase::Paused { .. } => true,
@@ -140,7 +166,9 @@ impl Transfer {
             Phase::Idle => zab.is_observer_master() && clients.held().has_learner_packets(),
             Phase::Probing(_) | Phase::Switching { .. } => false,
         };
-        is_holding && matches!(packet, Packet::Request { .. } | Packet::Revalidate(_)) && !is_transfer_packet(packet)
+        is_holding
+            && matches!(packet, Packet::Request { .. } | Packet::Revalidate(_))
+            && !is_transfer_packet(packet)
     }
 
     // Requests and results
@@ -158,7 +186,9 @@ impl Transfer {
         let started = match (goal, zab.leader_link()) {
             _ if self.waiter.is_some() || self.is_paused() => Err(TransferError::InProgress),
             _ if !consensus.is_synced() => Err(TransferError::NoLeader),
-            (TransferGoal::Server(target), _) if zab.report().leader == Some(target) => return Some(Ok(target)),
+            (TransferGoal::Server(target), _) if zab.report().leader == Some(target) => {
+                return Some(Ok(target));
+            }
             (_, None) => self.begin(now, consensus, goal, None, out),
             (TransferGoal::Server(target), Some(link)) if consensus.supports(link, TRANSFER) => {
                 Message::Request { target }.send(link, out);
@@ -168,19 +198,43 @@ impl Transfer {
             (TransferGoal::Shutdown, Some(_)) => Err(TransferError::Interrupted),
         };
         if started.is_ok() {
-            let (deadline, requests) = (now.monotonic + WAIT_MAX, command.into_iter().cloned().collect());
-            self.waiter = Some(Waiter { goal, deadline, has_role_changed: false, requests });
+            let (deadline, requests) = (
+                now.monotonic + WAIT_MAX,
+                command.into_iter().cloned().collect(),
+            );
+            self.waiter = Some(Waiter {
+                goal,
+                deadline,
+                has_role_changed: false,
+                requests,
+            });
         }
         started.err().map(Err)
     }
 
-    fn finish(&mut self, cx: &mut Step, clients: &mut Clients, goal: TransferGoal, result: TransferResult) {
-        let Some(mut waiter) = self.waiter.take_if(|waiter| waiter.goal == goal) else { return };
+    fn finish(
+        &mut self,
+        cx: &mut Step,
+        clients: &mut Clients,
+        goal: TransferGoal,
+        result: TransferResult,
+    ) {
+        let Some(mut waiter) = self.waiter.take_if(|waiter| waiter.goal == goal) else {
+            return;
+        };
         match (waiter.requests.first_mut(), goal) {
-            (Some(request), TransferGoal::Server(target)) => command::set_result(request, target, result, cx.signals),
-            _ => cx.signals.transfer_events.push(TransferEvent::Finished(result)),
+            (Some(request), TransferGoal::Server(target)) => {
+                command::set_result(request, target, result, cx.signals)
+            }
+            _ => cx
+                .signals
+                .transfer_events
+                .push(TransferEvent::Finished(result)),
         }
-        waiter.requests.into_iter().for_each(|request| clients.hold(Input::Submit(request)));
+        waiter
+            .requests
+            .into_iter()
+            .for_each(|request| clients.hold(Input::Submit(request)));
     }
 
     // Ticks
@@ -193,14 +247,18 @@ impl Transfer {
         flight: &Flight,
     ) -> Option<Action> {
         match self.phase {
-            Phase::Probing(_) | Phase::Draining(_) => self.coordinate(cx, consensus.zab(), clients, flight),
+            Phase::Probing(_) | Phase::Draining(_) => {
+                self.coordinate(cx, consensus.zab(), clients, flight)
+            }
             Phase::Paused { .. } => {
                 self.report_drained(cx, consensus.zab(), clients, flight);
                 clients.held().is_overloaded().then_some(Action::RelayHeld)
             }
-            Phase::Switching { ref mut abandon_at, .. } => {
-                abandon_at.take_if(|at| cx.now.monotonic >= *at).map(|_| Action::AbandonSwitch)
-            }
+            Phase::Switching {
+                ref mut abandon_at, ..
+            } => abandon_at
+                .take_if(|at| cx.now.monotonic >= *at)
+                .map(|_| Action::AbandonSwitch),
             Phase::Idle => None,
         }
     }
@@ -208,11 +266,20 @@ impl Transfer {
     /// Runs after the tick's action. A transfer has succeeded once this server is in sync under the target.
     pub fn end_tick(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         self.due = None;
-        let Some(Waiter { goal, deadline, has_role_changed, .. }) = self.waiter else { return };
+        let Some(Waiter {
+            goal,
+            deadline,
+            has_role_changed,
+            ..
+        }) = self.waiter
+        else {
+            return;
+        };
         let has_new_leader = has_role_changed && consensus.is_synced();
         if has_new_leader || cx.now.monotonic >= deadline {
             let leader = consensus.zab().report().leader;
-            let target = leader.filter(|leader| has_new_leader && goal == TransferGoal::Server(*leader));
+            let target =
+                leader.filter(|leader| has_new_leader && goal == TransferGoal::Server(*leader));
             self.finish(cx, clients, goal, target.ok_or(TransferError::Interrupted));
         }
     }
@@ -229,7 +296,10 @@ impl Transfer {
         message: Message,
     ) -> Result<Option<Action>, Unexpected> {
         let zab = consensus.zab();
-        let (from_learner, from_leader) = (consensus.serves_learner(link), zab.leader_link() == Some(link));
+        let (from_learner, from_leader) = (
+            consensus.serves_learner(link),
+            zab.leader_link() == Some(link),
+        );
         // The link is closed already, or a new membership is about to end this role.
         if !zab.has_link(link) || (from_leader && !consensus.is_synced()) {
             return Ok(None);
@@ -237,26 +307,50 @@ impl Transfer {
         let is_paused = from_leader && matches!(self.phase, Phase::Paused { .. });
         match message {
             Message::Request { target } if from_learner => {
-                if let Err(error) = self.begin(cx.now, consensus, TransferGoal::Server(target), Some(link), cx.out) {
+                if let Err(error) = self.begin(
+                    cx.now,
+                    consensus,
+                    TransferGoal::Server(target),
+                    Some(link),
+                    cx.out,
+                ) {
                     Message::Refused { target, error }.send(link, cx.out);
                 }
             }
             Message::Alive { attempt } if from_learner => self.on_response(link, attempt, None),
-            Message::Drained { attempt, applied } if from_learner => self.on_response(link, attempt, Some(applied)),
-            Message::Connected(sessions) if from_learner => self.on_connected(cx.now, clients, link, &sessions),
+            Message::Drained { attempt, applied } if from_learner => {
+                self.on_response(link, attempt, Some(applied))
+            }
+            Message::Connected(sessions) if from_learner => {
+                self.on_connected(cx.now, clients, link, &sessions)
+            }
             Message::Refused { target, error } if from_leader => {
                 self.finish(cx, clients, TransferGoal::Server(target), Err(error));
             }
             // A degraded server counts for no quorum.
             Message::Probe { .. } if from_leader && zab.is_degraded() => {}
-            Message::Probe { attempt } if from_leader => Message::Alive { attempt }.send(link, cx.out),
+            Message::Probe { attempt } if from_leader => {
+                Message::Alive { attempt }.send(link, cx.out)
+            }
             Message::Pause { attempt, target } if from_leader && !is_paused => {
-                self.set_phase(Phase::Paused { attempt, reported: None }, clients);
-                cx.signals.transfer_events.push(TransferEvent::Paused { target });
+                self.set_phase(
+                    Phase::Paused {
+                        attempt,
+                        reported: None,
+                    },
+                    clients,
+                );
+                cx.signals
+                    .transfer_events
+                    .push(TransferEvent::Paused { target });
             }
             Message::Resume if is_paused => self.resume(cx, clients, TransferEvent::Cancelled),
-            Message::Moved(sessions) if is_paused => clients.sessions_mut().close_moved(&sessions, cx.out),
-            Message::Switch { target } if is_paused => return Ok(Some(self.switch(cx, clients, flight, target))),
+            Message::Moved(sessions) if is_paused => {
+                clients.sessions_mut().close_moved(&sessions, cx.out)
+            }
+            Message::Switch { target } if is_paused => {
+                return Ok(Some(self.switch(cx, clients, flight, target)));
+            }
             _ => return Err(Unexpected),
         }
         Ok(None)
@@ -290,22 +384,44 @@ impl Transfer {
 
     /// Before the switch, the list serves to find stale connections. After it, a leader that logs no moves learns the
     /// sessions' owners and timeouts from it.
-    fn on_connected(&mut self, now: Now, clients: &mut Clients, link: LinkId, connected: &[(SessionId, Millis)]) {
-        clients.sessions_mut().claim(link, connected, now.monotonic, |_| false);
+    fn on_connected(
+        &mut self,
+        now: Now,
+        clients: &mut Clients,
+        link: LinkId,
+        connected: &[(SessionId, Millis)],
+    ) {
+        clients
+            .sessions_mut()
+            .claim(link, connected, now.monotonic, |_| false);
         if let Phase::Draining(attempt) = &mut self.phase {
-            connected.iter().for_each(|(session, _)| attempt.on_connected(link, *session));
+            connected
+                .iter()
+                .for_each(|(session, _)| attempt.on_connected(link, *session));
         }
     }
 
     /// Moves on from probing or draining, if the attempt is ready or has failed.
-    fn coordinate(&mut self, cx: &mut Step, zab: &Zab, clients: &mut Clients, flight: &Flight) -> Option<Action> {
+    fn coordinate(
+        &mut self,
+        cx: &mut Step,
+        zab: &Zab,
+        clients: &mut Clients,
+        flight: &Flight,
+    ) -> Option<Action> {
         let is_draining = self.is_paused();
-        let (Phase::Probing(attempt) | Phase::Draining(attempt)) = &mut self.phase else { return None };
+        let (Phase::Probing(attempt) | Phase::Draining(attempt)) = &mut self.phase else {
+            return None;
+        };
         let decision = match clients.held().is_overloaded() {
             true => Err(TransferError::Overloaded),
-            false => attempt.decide(zab, cx.now.monotonic, is_draining, flight.is_empty()).transpose()?,
+            false => attempt
+                .decide(zab, cx.now.monotonic, is_draining, flight.is_empty())
+                .transpose()?,
         };
-        let (Phase::Probing(mut attempt) | Phase::Draining(mut attempt)) = self.set_phase(Phase::Idle, clients) else {
+        let (Phase::Probing(mut attempt) | Phase::Draining(mut attempt)) =
+            self.set_phase(Phase::Idle, clients)
+        else {
             unreachable!("matched above")
         };
         match decision {
@@ -321,7 +437,9 @@ impl Transfer {
             Ok((target, ready)) if !is_draining => {
                 attempt.pause(target, &ready, cx.now.monotonic + self.phase_time, cx.out);
                 self.set_phase(Phase::Draining(attempt), clients);
-                cx.signals.transfer_events.push(TransferEvent::Paused { target });
+                cx.signals
+                    .transfer_events
+                    .push(TransferEvent::Paused { target });
             }
             Ok((target, _)) => {
                 attempt.order_switch(target, clients, cx.out);
@@ -339,7 +457,9 @@ impl Transfer {
 
     /// Repeats the report whenever other learners' last writes have moved the zxid.
     fn report_drained(&mut self, cx: &mut Step, zab: &Zab, clients: &Clients, flight: &Flight) {
-        let Phase::Paused { attempt, reported } = &mut self.phase else { return };
+        let Phase::Paused { attempt, reported } = &mut self.phase else {
+            return;
+        };
         let applied = cx.tree.last_processed();
         if !is_drained(clients, flight) || *reported == Some(applied) {
             return;
@@ -348,27 +468,59 @@ impl Transfer {
         if reported.replace(applied).is_none() {
             send_sessions(Message::Connected, clients, link, cx.out);
         }
-        Message::Drained { attempt: *attempt, applied }.send(link, cx.out);
+        Message::Drained {
+            attempt: *attempt,
+            applied,
+        }
+        .send(link, cx.out);
     }
 
-    fn switch(&mut self, cx: &mut Step, clients: &mut Clients, flight: &Flight, leader: ServerId) -> Action {
-        let (abandon_at, outcome) = (Some(cx.now.monotonic + self.phase_time), TransferEvent::Completed);
-        self.set_phase(Phase::Switching { abandon_at, outcome }, clients);
-        Action::Switch { leader, is_drained: is_drained(clients, flight) }
+    fn switch(
+        &mut self,
+        cx: &mut Step,
+        clients: &mut Clients,
+        flight: &Flight,
+        leader: ServerId,
+    ) -> Action {
+        let (abandon_at, outcome) = (
+            Some(cx.now.monotonic + self.phase_time),
+            TransferEvent::Completed,
+        );
+        self.set_phase(
+            Phase::Switching {
+                abandon_at,
+                outcome,
+            },
+            clients,
+        );
+        Action::Switch {
+            leader,
+            is_drained: is_drained(clients, flight),
+        }
     }
 
     /// Sees each role change after `failover` has decided whether the connections stay open.
     pub fn on_role(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
-        self.finish(cx, clients, TransferGoal::Shutdown, Err(TransferError::Interrupted));
+        self.finish(
+            cx,
+            clients,
+            TransferGoal::Shutdown,
+            Err(TransferError::Interrupted),
+        );
         if let Some(waiter) = &mut self.waiter {
             waiter.has_role_changed = true;
         }
         match self.phase {
             Phase::Idle | Phase::Probing(_) => self.phase = Phase::Idle,
             Phase::Draining(_) | Phase::Paused { .. } => {
-                self.phase = Phase::Switching { abandon_at: None, outcome: TransferEvent::Cancelled };
+                self.phase = Phase::Switching {
+                    abandon_at: None,
+                    outcome: TransferEvent::Cancelled,
+                };
             }
-            Phase::Switching { outcome, .. } if consensus.is_synced() => self.resume(cx, clients, outcome),
+            Phase::Switching { outcome, .. } if consensus.is_synced() => {
+                self.resume(cx, clients, outcome)
+            }
             Phase::Switching { .. } => {}
         }
         if !clients.is_suspended() {
@@ -378,7 +530,9 @@ impl Transfer {
 
     fn resume(&mut self, cx: &mut Step, clients: &mut Clients, outcome: TransferEvent) {
         self.set_phase(Phase::Idle, clients);
-        cx.signals.transfer_events.extend([outcome, TransferEvent::Resumed]);
+        cx.signals
+            .transfer_events
+            .extend([outcome, TransferEvent::Resumed]);
     }
 
     /// The connections are closed after all.

@@ -29,7 +29,9 @@ fn cost(paths: usize, text_bytes: usize) -> u64 {
 impl WatchTable {
     /// An estimate in bytes, in constant time.
     pub fn memory(&self) -> u64 {
-        (self.count() * WATCH_BYTES + self.paths.len() * PATH_BYTES + self.paths.text_bytes() * TEXT_FACTOR) as u64
+        (self.count() * WATCH_BYTES
+            + self.paths.len() * PATH_BYTES
+            + self.paths.text_bytes() * TEXT_FACTOR) as u64
     }
 
     pub fn limits_mut(&mut self) -> &mut WatchLimits {
@@ -37,7 +39,9 @@ impl WatchTable {
     }
 
     fn room(&self) -> u64 {
-        self.limits.bytes_max.map_or(u64::MAX, |max| max.saturating_sub(self.memory()))
+        self.limits
+            .bytes_max
+            .map_or(u64::MAX, |max| max.saturating_sub(self.memory()))
     }
 
     /// Whether the connection may watch `path`. One that leaks watches leaves room for the others.
@@ -47,17 +51,27 @@ impl WatchTable {
         let text_bytes = ((paths - 1) * path.len()).min(self.paths.text_bytes()) + path.len();
         let code = match () {
             () if self.limits.paths_max.is_some_and(|max| paths > max) => ErrorCode::QuotaExceeded,
-            () if (cost(paths, text_bytes) / SHARE_FACTOR).max(cost(1, path.len())) > self.room() => {
+            () if (cost(paths, text_bytes) / SHARE_FACTOR).max(cost(1, path.len()))
+                > self.room() =>
+            {
                 ErrorCode::NotReadOnly
             }
             () => return Ok(()),
         };
-        if self.find(conn, path).is_some() { Ok(()) } else { Err(code) }
+        if self.find(conn, path).is_some() {
+            Ok(())
+        } else {
+            Err(code)
+        }
     }
 
     /// The same for watches that a client had before it reconnected, which only a lack of memory refuses.
     pub(crate) fn admit_restored(&self, paths: usize, text_bytes: usize) -> Result<(), ErrorCode> {
-        if cost(paths, text_bytes) > self.room() { Err(ErrorCode::NotReadOnly) } else { Ok(()) }
+        if cost(paths, text_bytes) > self.room() {
+            Err(ErrorCode::NotReadOnly)
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -71,9 +85,13 @@ mod tests {
     fn fill(table: &mut WatchTable, conn: u64) -> (usize, ErrorCode) {
         table.open(ConnId(conn), SessionId(conn as i64), [].into());
         let mut add = |path: &str| {
-            table.admit(ConnId(conn), path).map(|()| assert!(table.add(ConnId(conn), path, WatchKind::Data)))
+            table
+                .admit(ConnId(conn), path)
+                .map(|()| assert!(table.add(ConnId(conn), path, WatchKind::Data)))
         };
-        (0..100_000).find_map(|n| Some((n, add(&format!("/{conn}/{n:06}")).err()?))).unwrap()
+        (0..100_000)
+            .find_map(|n| Some((n, add(&format!("/{conn}/{n:06}")).err()?)))
+            .unwrap()
     }
 
     #[test]
@@ -81,11 +99,24 @@ mod tests {
         let mut table = WatchTable::new();
         table.limits_mut().bytes_max = Some(1 << 20);
         let [(first, code), (second, _)] = [1, 2].map(|conn| fill(&mut table, conn));
-        assert_eq!((code, (first + second / 2) / second), (ErrorCode::NotReadOnly, 4));
-        assert!((93..=94).contains(&((table.memory() * 100) >> 20)), "{}", table.memory());
-        assert_eq!(table.admit(ConnId(1), "/1/000000"), Ok(()), "it already watches this path");
+        assert_eq!(
+            (code, (first + second / 2) / second),
+            (ErrorCode::NotReadOnly, 4)
+        );
+        assert!(
+            (93..=94).contains(&((table.memory() * 100) >> 20)),
+            "{}",
+            table.memory()
+        );
+        assert_eq!(
+            table.admit(ConnId(1), "/1/000000"),
+            Ok(()),
+            "it already watches this path"
+        );
         assert!(table.admit_restored(10, 100).is_ok() && table.admit_restored(first, 0).is_err());
-        [1, 2].into_iter().for_each(|conn| table.close(ConnId(conn)));
+        [1, 2]
+            .into_iter()
+            .for_each(|conn| table.close(ConnId(conn)));
         assert_eq!(table.memory(), 0);
     }
 
@@ -94,7 +125,10 @@ mod tests {
         let mut table = WatchTable::new();
         table.limits_mut().paths_max = Some(1000);
         fill(&mut table, 1);
-        *table.limits_mut() = WatchLimits { bytes_max: Some(1 << 20), paths_max: None };
+        *table.limits_mut() = WatchLimits {
+            bytes_max: Some(1 << 20),
+            paths_max: None,
+        };
         assert_eq!(table.admit(ConnId(1), &"x".repeat(2000)), Ok(()));
     }
 
@@ -102,6 +136,9 @@ mod tests {
     fn the_limit_of_a_session_counts_its_own_paths() {
         let mut table = WatchTable::new();
         table.limits_mut().paths_max = Some(3);
-        assert_eq!([1, 2].map(|conn| fill(&mut table, conn)), [(3, ErrorCode::QuotaExceeded); 2]);
+        assert_eq!(
+            [1, 2].map(|conn| fill(&mut table, conn)),
+            [(3, ErrorCode::QuotaExceeded); 2]
+        );
     }
 }

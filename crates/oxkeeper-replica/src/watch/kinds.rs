@@ -116,9 +116,22 @@ impl Effect {
         let (event, triggers, removes) = match kind {
             ChangeKind::Created => (EventType::NodeCreated, Modes::DATA, Modes::DATA_ONCE),
             ChangeKind::DataChanged => (EventType::NodeDataChanged, Modes::DATA, Modes::DATA_ONCE),
-            ChangeKind::Deleted => (EventType::NodeDeleted, Modes::ALL, Modes::DATA_ONCE.with(Modes::CHILD_ONCE)),
-            ChangeKind::ChildrenChanged => (EventType::NodeChildrenChanged, Modes::CHILD, Modes::CHILD_ONCE),
+            ChangeKind::Deleted => (
+                EventType::NodeDeleted,
+                Modes::ALL,
+                Modes::DATA_ONCE.with(Modes::CHILD_ONCE),
+            ),
+            ChangeKind::ChildrenChanged => (
+                EventType::NodeChildrenChanged,
+                Modes::CHILD,
+                Modes::CHILD_ONCE,
+            ),
         };
-        Effect { event, triggers, removes, reaches_ancestors: kind != ChangeKind::ChildrenChanged }
+        Effect {
+            event,
+            triggers,
+            removes,
+            reaches_ancestors: kind != ChangeKind::ChildrenChanged,
+        }
     }
 }

@@ -36,7 +36,9 @@ impl PathSet {
     /// In no particular order.
     pub fn iter(&self) -> impl Iterator<Item = PathId> + '_ {
         self.blocks.iter().flat_map(|&Block { number, bits }| {
-            let rests = std::iter::successors(Some(bits), |bits| Some(bits & (bits - 1)).filter(|rest| *rest != 0));
+            let rests = std::iter::successors(Some(bits), |bits| {
+                Some(bits & (bits - 1)).filter(|rest| *rest != 0)
+            });
             rests.map(move |rest| PathId(number * u32::BITS + rest.trailing_zeros()))
         })
     }
@@ -44,7 +46,9 @@ impl PathSet {
     /// The path must not be in the set.
     pub fn insert(&mut self, path: PathId) {
         let (number, bit) = locate(path);
-        let entry = self.blocks.entry(spread(number), |block| block.number == number, hash);
+        let entry = self
+            .blocks
+            .entry(spread(number), |block| block.number == number, hash);
         let block = entry.or_insert(Block { number, bits: 0 }).into_mut();
         assert_eq!(block.bits & bit, 0, "{path:?} is in the set");
         block.bits |= bit;
@@ -54,7 +58,9 @@ impl PathSet {
     /// The path must be in the set.
     pub fn remove(&mut self, path: PathId) {
         let (number, bit) = locate(path);
-        let found = self.blocks.find_entry(spread(number), |block| block.number == number && block.bits & bit != 0);
+        let found = self.blocks.find_entry(spread(number), |block| {
+            block.number == number && block.bits & bit != 0
+        });
         let mut entry = found.unwrap_or_else(|_| panic!("{path:?} is not in the set"));
         self.len -= 1;
         entry.get_mut().bits &= !bit;

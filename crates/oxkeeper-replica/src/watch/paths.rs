@@ -82,7 +82,11 @@ impl Paths {
         PathHash((hash ^ (hash >> 32)) as u32)
     }
     pub fn find(&self, hash: PathHash, path: &str) -> Option<PathId> {
-        self.table.find(hash.spread(), |key| key.hash == hash && self.text(key.id) == path).map(|key| key.id)
+        self.table
+            .find(hash.spread(), |key| {
+                key.hash == hash && self.text(key.id) == path
+            })
+            .map(|key| key.id)
     }
     pub fn text(&self, id: PathId) -> &str {
         let entry = &self.entries[id.0 as usize];
@@ -105,14 +109,27 @@ impl Paths {
     /// Adds a path, which must not be present.
     pub fn insert(&mut self, hash: PathHash, path: &str, word: Word) -> PathId {
         let length = u32::try_from(path.len()).ok().filter(|&n| n != FREE);
-        let length = length.unwrap_or_else(|| panic!("a path of {} bytes in one request", path.len()));
+        let length =
+            length.unwrap_or_else(|| panic!("a path of {} bytes in one request", path.len()));
         // Store the empty path (an alias of the root) at offset 0, because the end of the string may be truncated.
-        let start = if path.is_empty() { 0 } else { self.bytes.len() as u64 };
-        let entry = Entry { start, length, word: word.0 };
+        let start = if path.is_empty() {
+            0
+        } else {
+            self.bytes.len() as u64
+        };
+        let entry = Entry {
+            start,
+            length,
+            word: word.0,
+        };
         self.bytes.push_str(path);
         let id = match self.first_free {
             FREE => {
-                assert!(self.entries.len() < FREE as usize, "more than {} watched paths", FREE);
+                assert!(
+                    self.entries.len() < FREE as usize,
+                    "more than {} watched paths",
+                    FREE
+                );
                 self.entries.push(entry);
                 PathId(self.entries.len() as u32 - 1)
             }
@@ -122,14 +139,17 @@ impl Paths {
                 PathId(free)
             }
         };
-        self.table.insert_unique(hash.spread(), Key { hash, id }, |key| key.hash.spread());
+        self.table
+            .insert_unique(hash.spread(), Key { hash, id }, |key| key.hash.spread());
         id
     }
 
     pub fn remove(&mut self, id: PathId) {
         let hash = self.hash(self.text(id));
         let found = self.table.find_entry(hash.spread(), |key| key.id == id);
-        found.unwrap_or_else(|_| panic!("path {id:?} is not in the table")).remove();
+        found
+            .unwrap_or_else(|_| panic!("path {id:?} is not in the table"))
+            .remove();
         let entry = self.entries[id.0 as usize];
         let end = entry.start as usize + entry.length as usize;
         if end == self.bytes.len() {
@@ -137,7 +157,11 @@ impl Paths {
         } else {
             self.hole_bytes += entry.length as usize;
         }
-        self.entries[id.0 as usize] = Entry { start: 0, length: FREE, word: self.first_free };
+        self.entries[id.0 as usize] = Entry {
+            start: 0,
+            length: FREE,
+            word: self.first_free,
+        };
         self.first_free = id.0;
         self.shrink();
     }
@@ -156,14 +180,19 @@ impl Paths {
             return;
         }
         if self.table.capacity() > 4096 && self.table.len() * 8 < self.table.capacity() {
-            self.table.shrink_to(self.table.len() * 2, |key| key.hash.spread());
+            self.table
+                .shrink_to(self.table.len() * 2, |key| key.hash.spread());
         }
         // Compaction visits free entries too, so the holes must pay for those as well.
-        if self.hole_bytes > HOLE_BYTES_MIN.max(self.entries.len()) && self.hole_bytes > self.bytes.len() / 4 {
+        if self.hole_bytes > HOLE_BYTES_MIN.max(self.entries.len())
+            && self.hole_bytes > self.bytes.len() / 4
+        {
             let mut bytes = String::with_capacity(self.bytes.len() - self.hole_bytes);
             for entry in self.entries.iter_mut().filter(|entry| entry.length != FREE) {
                 let start = bytes.len() as u64;
-                bytes.push_str(&self.bytes[entry.start as usize..entry.start as usize + entry.length as usize]);
+                bytes.push_str(
+                    &self.bytes[entry.start as usize..entry.start as usize + entry.length as usize],
+                );
                 entry.start = start;
             }
             (self.bytes, self.hole_bytes) = (bytes, 0);

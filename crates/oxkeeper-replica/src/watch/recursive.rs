@@ -25,17 +25,29 @@ impl Recursive {
         self.roots.is_empty()
     }
     pub fn at(&self, paths: &Paths, path: &str) -> Option<&Watchers> {
-        self.lengths.range((path.len(), 0)..=(path.len(), u32::MAX)).next()?;
+        self.lengths
+            .range((path.len(), 0)..=(path.len(), u32::MAX))
+            .next()?;
         let hash = paths.hash(path);
-        let root = self.roots.find(hash.spread(), |root| root.hash == hash && paths.text(root.id) == path);
+        let root = self.roots.find(hash.spread(), |root| {
+            root.hash == hash && paths.text(root.id) == path
+        });
         root.map(|root| &root.watchers)
     }
     pub fn add(&mut self, paths: &Paths, id: PathId, slot: Slot) {
         let hash = paths.hash(paths.text(id));
         let root = self
             .roots
-            .entry(hash.spread(), |root| root.id == id, |root| root.hash.spread())
-            .or_insert_with(|| Root { hash, id, watchers: Watchers::default() });
+            .entry(
+                hash.spread(),
+                |root| root.id == id,
+                |root| root.hash.spread(),
+            )
+            .or_insert_with(|| Root {
+                hash,
+                id,
+                watchers: Watchers::default(),
+            });
         root.into_mut().watchers.set(slot, Modes::RECURSIVE);
         self.lengths.insert((paths.text(id).len(), id.0));
     }
@@ -43,7 +55,10 @@ impl Recursive {
     pub fn remove(&mut self, paths: &Paths, id: PathId, slot: Slot) {
         let hash = paths.hash(paths.text(id));
         let Ok(mut root) = self.roots.find_entry(hash.spread(), |root| root.id == id) else {
-            panic!("no recursive watch on {:?} to remove for slot {slot:?}", paths.text(id));
+            panic!(
+                "no recursive watch on {:?} to remove for slot {slot:?}",
+                paths.text(id)
+            );
         };
         root.get_mut().watchers.set(slot, Modes::NONE);
         if root.get().watchers.len() == 0 {

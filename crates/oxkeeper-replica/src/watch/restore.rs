@@ -23,7 +23,8 @@ pub fn restore(
     let seen = request.relative_zxid;
     let is_readable = |node: &Node| may_read(tree.acl_of(node).map(|acl| &**acl), caller.auth);
     let mut fired = Fired::default();
-    let mut fire_or_register = |path: &str, missed: Option<EventType>, kind: WatchKind| match missed {
+    let mut fire_or_register = |path: &str, missed: Option<EventType>, kind: WatchKind| match missed
+    {
         Some(event) => {
             fired.events += 1;
             fired.bytes += write_event(event, path, Zxid::NONE, out) as u64;
@@ -35,13 +36,18 @@ pub fn restore(
     for path in &request.data {
         let missed = match tree.node(path) {
             None => Some(EventType::NodeDeleted),
-            Some(node) if node.stat_persisted().mzxid > seen && is_readable(&node) => Some(EventType::NodeDataChanged),
+            Some(node) if node.stat_persisted().mzxid > seen && is_readable(&node) => {
+                Some(EventType::NodeDataChanged)
+            }
             Some(_) => None,
         };
         fire_or_register(path, missed, WatchKind::Data);
     }
     for path in &request.exist {
-        let missed = tree.node(path).filter(is_readable).map(|_| EventType::NodeCreated);
+        let missed = tree
+            .node(path)
+            .filter(is_readable)
+            .map(|_| EventType::NodeCreated);
         fire_or_register(path, missed, WatchKind::Data);
     }
     for path in &request.child {

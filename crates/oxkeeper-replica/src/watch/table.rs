@@ -68,7 +68,9 @@ impl Conn {
         let change = |part: Modes| after.any(part) as isize - before.any(part) as isize;
         counts.data = counts.data.wrapping_add_signed(change(Modes::DATA));
         counts.child = counts.child.wrapping_add_signed(change(Modes::CHILD));
-        self.data_paths = self.data_paths.wrapping_add_signed(change(Modes::DATA) as i32);
+        self.data_paths = self
+            .data_paths
+            .wrapping_add_signed(change(Modes::DATA) as i32);
         match (before == Modes::NONE, after == Modes::NONE) {
             (true, false) => self.paths.insert(path),
             (false, true) => self.paths.remove(path),
@@ -80,7 +82,10 @@ impl Conn {
 impl fmt::Debug for WatchTable {
     /// Prints only counts, because there may be millions of watches.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WatchTable").field("connections", &self.slots.len()).field("counts", &self.counts).finish()
+        f.debug_struct("WatchTable")
+            .field("connections", &self.slots.len())
+            .field("counts", &self.counts)
+            .finish()
     }
 }
 
@@ -115,13 +120,28 @@ impl WatchTable {
     pub fn open(&mut self, conn: ConnId, session: SessionId, auth: Arc<[Id]>) {
         let slot = self.free_slots.pop().unwrap_or_else(|| {
             self.conns.push(None);
-            assert!(self.conns.len() <= Slot::COUNT_MAX, "{} open connections are too many", self.conns.len());
+            assert!(
+                self.conns.len() <= Slot::COUNT_MAX,
+                "{} open connections are too many",
+                self.conns.len()
+            );
             Slot(self.conns.len() as u32 - 1)
         });
         let before = self.slots.insert(conn, slot);
-        assert_eq!(before, None, "{conn:?} of session {session} is opened twice");
+        assert_eq!(
+            before, None,
+            "{conn:?} of session {session} is opened twice"
+        );
         let paths = PathSet::default();
-        let new = Conn { id: conn, session, auth, paths, data_paths: 0, is_listed: false, seen: 0 };
+        let new = Conn {
+            id: conn,
+            session,
+            auth,
+            paths,
+            data_paths: 0,
+            is_listed: false,
+            seen: 0,
+        };
         self.conns[slot.0 as usize] = Some(new);
     }
 
@@ -134,7 +154,9 @@ impl WatchTable {
 
     /// Removes a connection and all of its watches. Ignored if it is not open.
     pub fn close(&mut self, conn: ConnId) {
-        let Some(slot) = self.slots.remove(&conn) else { return };
+        let Some(slot) = self.slots.remove(&conn) else {
+            return;
+        };
         let mut paths: Vec<PathId> = std::mem::take(&mut self.conn(slot).paths).iter().collect();
         // Memory order saves most cache misses.
         paths.sort_unstable_by_key(|path| path.0);
@@ -152,8 +174,11 @@ impl WatchTable {
     /// Like [`WatchTable::close`] for a connection with at most `paths_max` watched paths. Otherwise it removes that many
     /// and returns false.
     pub fn close_within(&mut self, conn: ConnId, paths_max: usize) -> bool {
-        let is_large =
-            |slot: &Slot| self.conns[slot.0 as usize].as_ref().is_some_and(|conn| conn.paths.len() > paths_max);
+        let is_large = |slot: &Slot| {
+            self.conns[slot.0 as usize]
+                .as_ref()
+                .is_some_and(|conn| conn.paths.len() > paths_max)
+        };
         let Some(slot) = self.slots.get(&conn).copied().filter(is_large) else {
             self.close(conn);
             return true;
@@ -162,7 +187,12 @@ impl WatchTable {
         for path in paths {
             let before = self.modes(slot, path);
             self.update_path(slot, path, before, Modes::NONE);
-            open_conn(&mut self.conns, slot).update_modes(path, before, Modes::NONE, &mut self.counts);
+            open_conn(&mut self.conns, slot).update_modes(
+                path,
+                before,
+                Modes::NONE,
+                &mut self.counts,
+            );
         }
         false
     }
@@ -170,7 +200,9 @@ impl WatchTable {
     /// Registers a watch, idempotently. Returns false if the connection is not open, since a request may complete after
     /// its connection has closed (`WatchManager.addWatch` on a stale connection).
     pub fn add(&mut self, conn: ConnId, path: &str, kind: WatchKind) -> bool {
-        let Some(&slot) = self.slots.get(&conn) else { return false };
+        let Some(&slot) = self.slots.get(&conn) else {
+            return false;
+        };
         let hash = self.paths.hash(path);
         let (id, before, after) = match self.paths.find(hash, path) {
             None => {
@@ -203,13 +235,16 @@ impl WatchTable {
 
     /// Whether the connection has a watch of this type on `path` (`DataTree.containsWatcher`).
     pub fn contains(&self, conn: ConnId, path: &str, kind: WatcherType) -> bool {
-        self.find(conn, path).is_some_and(|(_, _, modes)| modes.any(kind.modes()))
+        self.find(conn, path)
+            .is_some_and(|(_, _, modes)| modes.any(kind.modes()))
     }
 
     /// Removes the watches that [`WatchTable::contains`] matches, and returns whether there were any
     /// (`DataTree.removeWatch`).
     pub fn remove(&mut self, conn: ConnId, path: &str, kind: WatcherType) -> bool {
-        let Some((slot, id, before)) = self.find(conn, path) else { return false };
+        let Some((slot, id, before)) = self.find(conn, path) else {
+            return false;
+        };
         let after = before.without(kind.modes());
         if after == before {
             return false;

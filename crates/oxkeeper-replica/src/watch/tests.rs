@@ -87,7 +87,12 @@ impl World {
         for (conn, name) in [(ANN, "10.0.0.1"), (BOB, "10.0.0.2"), (CYN, "10.0.0.3")] {
             table.open(conn, session(conn), ids(&[name]));
         }
-        World { tree: Tree::new(TreeOptions::default()), table, options: Options::default(), fired: Fired::default() }
+        World {
+            tree: Tree::new(TreeOptions::default()),
+            table,
+            options: Options::default(),
+            fired: Fired::default(),
+        }
     }
 
     /// The same with these nodes.
@@ -101,9 +106,21 @@ impl World {
 
     fn apply(&mut self, session: SessionId, txn: Txn) -> Vec<Received> {
         let zxid = Zxid(self.tree.last_processed().0 + 1);
-        let header = TxnHeader { session, cxid: 0, zxid, time: 0 };
+        let header = TxnHeader {
+            session,
+            cxid: 0,
+            zxid,
+            time: 0,
+        };
         let mut changes: Vec<Change> = Vec::new();
-        let applied = self.tree.apply(&TxnEntry { header, txn, digest: None }, &mut changes);
+        let applied = self.tree.apply(
+            &TxnEntry {
+                header,
+                txn,
+                digest: None,
+            },
+            &mut changes,
+        );
         assert!(!applied.is_refused(), "{applied:?}");
         let mut out = Outputs::default();
         self.fired = self.table.trigger(&self.options, &changes, &mut out);
@@ -135,26 +152,60 @@ impl World {
     /// Runs setWatches2 for `ANN` and returns the events that precede the response.
     fn restore(&mut self, request: SetWatches2Request) -> Vec<(EventType, String, Zxid)> {
         let auth = ids(&["10.0.0.1"]);
-        let caller = Caller { conn: ANN, session: session(ANN), auth: &auth };
+        let caller = Caller {
+            conn: ANN,
+            session: session(ANN),
+            auth: &auth,
+        };
         let options = &self.options;
-        let may_read = |acl: Option<&[Acl]>, ids: &[Id]| auth::allowed(options, acl, Perms::READ, ids);
+        let may_read =
+            |acl: Option<&[Acl]>, ids: &[Id]| auth::allowed(options, acl, Perms::READ, ids);
         let mut out = Vec::new();
-        let fired = restore(&self.tree, &mut self.table, &caller, &request, &may_read, &mut out);
+        let fired = restore(
+            &self.tree,
+            &mut self.table,
+            &caller,
+            &request,
+            &may_read,
+            &mut out,
+        );
         let events = events(&out);
-        assert_eq!((fired.events, fired.bytes), (events.len() as u64, (out.len() - 4 * events.len()) as u64));
+        assert_eq!(
+            (fired.events, fired.bytes),
+            (events.len() as u64, (out.len() - 4 * events.len()) as u64)
+        );
         events
     }
 }
 
 fn create(path: &str, acl: Vec<Acl>, ephemeral: bool) -> Txn {
-    Txn::Create { op: OpCode::Create, path: path.into(), data: None, acl, ephemeral, parent_cversion: -1 }
+    Txn::Create {
+        op: OpCode::Create,
+        path: path.into(),
+        data: None,
+        acl,
+        ephemeral,
+        parent_cversion: -1,
+    }
 }
 fn set(path: &str) -> Txn {
-    Txn::SetData { op: OpCode::SetData, path: path.into(), data: None, version: 1 }
+    Txn::SetData {
+        op: OpCode::SetData,
+        path: path.into(),
+        data: None,
+        version: 1,
+    }
 }
 fn delete(path: &str) -> Txn {
-    Txn::Delete { op: OpCode::Delete, path: path.into() }
+    Txn::Delete {
+        op: OpCode::Delete,
+        path: path.into(),
+    }
 }
 fn set_acl(path: &str, acl: Vec<Acl>) -> Txn {
-    Txn::SetAcl { path: path.into(), acl, version: 1 }
+    Txn::SetAcl {
+        path: path.into(),
+        acl,
+        version: 1,
+    }
 }

@@ -51,7 +51,12 @@ impl Woken {
         if watchers == 0 {
             return Woken::default();
         }
-        Woken { times: 1, watchers, watchers_max: watchers, watchers_min: watchers }
+        Woken {
+            times: 1,
+            watchers,
+            watchers_max: watchers,
+            watchers_min: watchers,
+        }
     }
 }
 impl AddAssign for Woken {
@@ -82,7 +87,12 @@ pub(super) fn write_event(event: EventType, path: &str, zxid: Zxid, frames: &mut
     let start = frames.len();
     frame::append(frames, |out| {
         let w = &mut Writer::new(out);
-        ReplyHeader { xid: XID_EVENT, zxid, error: 0 }.write(w);
+        ReplyHeader {
+            xid: XID_EVENT,
+            zxid,
+            error: 0,
+        }
+        .write(w);
         WatcherEvent::write(event, path, w);
     });
     frames.len() - start - 4
@@ -92,11 +102,17 @@ impl WatchTable {
     /// Queues events for the triggered watchers that may read the changed node. `changes` must be in apply order.
     pub fn trigger(&mut self, options: &Options, changes: &[Change], out: &mut Outputs) -> Fired {
         let acl_memo = AclMemo::default();
-        let may_read = |acl: Option<&[Acl]>, ids: &[Id]| acl_memo.allowed(options, acl, Perms::READ, ids);
+        let may_read =
+            |acl: Option<&[Acl]>, ids: &[Id]| acl_memo.allowed(options, acl, Perms::READ, ids);
         self.trigger_with(&may_read, changes, out)
     }
 
-    pub(super) fn trigger_with(&mut self, may_read: MayRead, changes: &[Change], out: &mut Outputs) -> Fired {
+    pub(super) fn trigger_with(
+        &mut self,
+        may_read: MayRead,
+        changes: &[Change],
+        out: &mut Outputs,
+    ) -> Fired {
         let mut fired = Fired::default();
         for change in changes {
             self.fire(may_read, change, out, &mut fired);
@@ -106,7 +122,9 @@ impl WatchTable {
 
     /// False if no change of `path` can trigger a watch.
     pub(crate) fn may_fire(&self, path: &str) -> bool {
-        self.paths.len() > 0 && (!self.recursive.is_empty() || self.paths.find(self.paths.hash(path), path).is_some())
+        self.paths.len() > 0
+            && (!self.recursive.is_empty()
+                || self.paths.find(self.paths.hash(path), path).is_some())
     }
 
     fn fire(&mut self, may_read: MayRead, change: &Change, out: &mut Outputs, fired: &mut Fired) {
@@ -122,16 +140,28 @@ impl WatchTable {
             self.fire_at(path, &mut event);
         }
         if reaches_ancestors {
-            let WatchTable { conns, paths, recursive, .. } = self;
+            let WatchTable {
+                conns,
+                paths,
+                recursive,
+                ..
+            } = self;
             let mut at: &str = &change.path;
             while let Some(up) = path::parent(at) {
-                for word in recursive.at(paths, up).into_iter().flat_map(|watchers| watchers.iter()) {
+                for word in recursive
+                    .at(paths, up)
+                    .into_iter()
+                    .flat_map(|watchers| watchers.iter())
+                {
                     event.notify_recursive(open_conn(conns, word.slot()));
                 }
                 at = up;
             }
         }
-        for watchers in [event.data_watchers, event.child_watchers].into_iter().filter(|count| *count > 0) {
+        for watchers in [event.data_watchers, event.child_watchers]
+            .into_iter()
+            .filter(|count| *count > 0)
+        {
             self.fan_out[change.kind as usize].add(watchers);
         }
         event.count(change.kind, fired);
@@ -147,7 +177,13 @@ impl WatchTable {
         let had_data = self.has_data(path);
         let effect = event.effect;
         let word = self.paths.word(path);
-        let WatchTable { conns, paths, lists, counts, .. } = self;
+        let WatchTable {
+            conns,
+            paths,
+            lists,
+            counts,
+            ..
+        } = self;
         let has_data = match word.as_list() {
             None => {
                 if !word.modes().any(effect.triggers) {
@@ -204,7 +240,13 @@ struct Event<'a> {
 }
 
 impl<'a> Event<'a> {
-    fn new(may_read: MayRead<'a>, change: &'a Change, effect: Effect, round: u64, out: &'a mut Outputs) -> Event<'a> {
+    fn new(
+        may_read: MayRead<'a>,
+        change: &'a Change,
+        effect: Effect,
+        round: u64,
+        out: &'a mut Outputs,
+    ) -> Event<'a> {
         let (frame, verdict) = (None, None);
         Event {
             may_read,
@@ -254,13 +296,22 @@ impl<'a> Event<'a> {
         if !may_read {
             return;
         }
-        let Event { change, effect, out, .. } = self;
+        let Event {
+            change,
+            effect,
+            out,
+            ..
+        } = self;
         let range = self.frame.get_or_insert_with(|| {
             let start = out.frames.len();
             write_event(effect.event, &change.path, change.zxid, &mut out.frames);
             start..out.frames.len()
         });
-        self.out.deliveries.push(Delivery { conn: conn.id, range: range.clone(), is_reply: false });
+        self.out.deliveries.push(Delivery {
+            conn: conn.id,
+            range: range.clone(),
+            is_reply: false,
+        });
         self.delivered += 1;
     }
 

@@ -28,7 +28,10 @@ impl Word {
         Word(slot.0 << MODE_BITS | modes.0)
     }
     pub fn list(number: u32) -> Word {
-        assert!((number as usize) < Slot::COUNT_MAX, "{number} watcher lists are too many");
+        assert!(
+            (number as usize) < Slot::COUNT_MAX,
+            "{number} watcher lists are too many"
+        );
         Word(number << MODE_BITS)
     }
     pub fn slot(self) -> Slot {
@@ -70,7 +73,8 @@ impl Watchers {
         self.words.iter().copied().filter(|&word| word != Word::GAP)
     }
     pub fn modes(&self, slot: Slot) -> Modes {
-        self.position(slot).map_or(Modes::NONE, |at| self.words[at].modes())
+        self.position(slot)
+            .map_or(Modes::NONE, |at| self.words[at].modes())
     }
 
     /// Sets the modes of `slot`, appending it if it is new and removing it if `modes` is empty.
@@ -134,7 +138,9 @@ impl Watchers {
         match &mut self.index {
             Some(index) => {
                 let words = &self.words;
-                index.insert_unique(spread(word.slot().0), at, |&at| spread(words[at as usize].slot().0));
+                index.insert_unique(spread(word.slot().0), at, |&at| {
+                    spread(words[at as usize].slot().0)
+                });
             }
             None if self.words.len() >= INDEXED_WORDS_MIN => self.rebuild(),
             None => {}
@@ -145,7 +151,9 @@ impl Watchers {
         let is_it = |word: Word| word != Word::GAP && word.slot() == slot;
         match &self.index {
             None => self.words.iter().position(|&word| is_it(word)),
-            Some(index) => index.find(spread(slot.0), |&at| is_it(self.words[at as usize])).map(|&at| at as usize),
+            Some(index) => index
+                .find(spread(slot.0), |&at| is_it(self.words[at as usize]))
+                .map(|&at| at as usize),
         }
     }
 
@@ -176,7 +184,9 @@ impl Watchers {
         }
         let mut index = HashTable::with_capacity(self.words.len());
         for (at, word) in self.words.iter().enumerate() {
-            index.insert_unique(spread(word.slot().0), at as u32, |&at| spread(self.words[at as usize].slot().0));
+            index.insert_unique(spread(word.slot().0), at as u32, |&at| {
+                spread(self.words[at as usize].slot().0)
+            });
         }
         self.index = Some(Box::new(index));
     }
@@ -197,8 +207,15 @@ mod tests {
                 list.set(Slot(slot), Modes::DATA_ONCE);
             }
             list.sweep(Modes::DATA, Modes::DATA_ONCE, |_, _| ());
-            assert_eq!((list.len(), list.modes(Slot(0))), (1, Modes::DATA_PERSISTENT));
-            assert!(list.words.len() <= 2, "{} words in round {round}", list.words.len());
+            assert_eq!(
+                (list.len(), list.modes(Slot(0))),
+                (1, Modes::DATA_PERSISTENT)
+            );
+            assert!(
+                list.words.len() <= 2,
+                "{} words in round {round}",
+                list.words.len()
+            );
             assert!(list.index.is_none(), "one watcher needs no index");
         }
     }

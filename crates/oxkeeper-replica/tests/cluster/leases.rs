@@ -12,7 +12,14 @@ impl Cluster {
         known.connections.extend(effects.connections);
 
         for (to, messages) in effects.requests {
-            self.send_lease_event(id, to.0, LeaseEvent::Request { connection: id as u64, messages });
+            self.send_lease_event(
+                id,
+                to.0,
+                LeaseEvent::Request {
+                    connection: id as u64,
+                    messages,
+                },
+            );
         }
         for (to, response) in effects.responses {
             if let Some(response) = response {
@@ -22,7 +29,8 @@ impl Cluster {
     }
 
     fn send_lease_event(&mut self, from: i64, to: i64, event: LeaseEvent) {
-        let is_lost = self.partitioned.contains(&(from, to)) || [self.frozen, self.isolated].contains(&Some(to));
+        let is_lost = self.partitioned.contains(&(from, to))
+            || [self.frozen, self.isolated].contains(&Some(to));
         if !is_lost {
             self.events.push_back((to, Event::Lease(event)));
         }
@@ -31,7 +39,12 @@ impl Cluster {
     pub fn lease_event(&mut self, id: i64, event: LeaseEvent) {
         let mut out = Effects::default();
         let server = self.servers.get_mut(&id).expect("it runs");
-        server.replica.handle(&server.state, self.now, oxkeeper_replica::Event::Lease(event), &mut out);
+        server.replica.handle(
+            &server.state,
+            self.now,
+            oxkeeper_replica::Event::Lease(event),
+            &mut out,
+        );
         self.carry_out(id, out);
     }
 
@@ -43,10 +56,24 @@ impl Cluster {
         }
 
         let session = server.conns[&conn].session;
-        let lease = server.signals.leases.server.unwrap_or(ServerLease::UNLIMITED);
-        let own_end = server.signals.leases.connections.get(&conn).copied().unwrap_or(UNLIMITED);
-        let permit =
-            lease.permit(self.now.monotonic, server.mode == Mode::Leader, self.options.session_timeout_max, own_end);
+        let lease = server
+            .signals
+            .leases
+            .server
+            .unwrap_or(ServerLease::UNLIMITED);
+        let own_end = server
+            .signals
+            .leases
+            .connections
+            .get(&conn)
+            .copied()
+            .unwrap_or(UNLIMITED);
+        let permit = lease.permit(
+            self.now.monotonic,
+            server.mode == Mode::Leader,
+            self.options.session_timeout_max,
+            own_end,
+        );
 
         self.input(id, Input::Touched(vec![session]));
         if permit == Permit::AfterReport {

@@ -14,7 +14,8 @@ use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::state::Caller;
 use oxkeeper_replica::transfer::is_transfer_packet;
 use oxkeeper_replica::{
-    Control, Effects, Input, Mode, Now, Options, PeerOutput, Replica, Setup, Signals, State, Submitted, WatchTable,
+    Control, Effects, Input, Mode, Now, Options, PeerOutput, Replica, Setup, Signals, State,
+    Submitted, WatchTable,
 };
 use oxkeeper_tree::{ImageId, ImageLoader, ImageProgress, Tree, TreeOptions};
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
@@ -28,8 +29,16 @@ use std::sync::Arc;
 /// What a client got, in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Got {
-    Connected { session: SessionId, password: [u8; 16] },
-    Frame { xid: i32, zxid: i64, error: i32, body: Vec<u8> },
+    Connected {
+        session: SessionId,
+        password: [u8; 16],
+    },
+    Frame {
+        xid: i32,
+        zxid: i64,
+        error: i32,
+        body: Vec<u8>,
+    },
     Closed,
 }
 
@@ -112,7 +121,12 @@ pub struct Cluster {
 pub fn ensemble(voters: i64, observers: i64) -> Ensemble {
     let members = (1..=voters + observers).map(|id| {
         let role = if id > voters { ":observer" } else { "" };
-        let text = format!("127.0.0.1:{}:{}{role};127.0.0.1:{}", 2000 + id, 3000 + id, 4000 + id);
+        let text = format!(
+            "127.0.0.1:{}:{}{role};127.0.0.1:{}",
+            2000 + id,
+            3000 + id,
+            4000 + id
+        );
         Member::parse(ServerId(id), &text, MemberRules::default()).expect("a good line")
     });
     Ensemble::of_majority(members, Zxid::ZERO)
@@ -120,7 +134,11 @@ pub fn ensemble(voters: i64, observers: i64) -> Ensemble {
 
 impl Cluster {
     pub fn new(voters: i64, observers: i64) -> Cluster {
-        let options = Options { tick: Millis(1000), session_timeout_min: Millis(2000), ..Options::default() };
+        let options = Options {
+            tick: Millis(1000),
+            session_timeout_min: Millis(2000),
+            ..Options::default()
+        };
         Cluster {
             servers: BTreeMap::new(),
             options,
@@ -134,7 +152,10 @@ impl Cluster {
             told: Vec::new(),
             next_id: 1,
             last_zxid_seen: Zxid::ZERO,
-            now: Now { monotonic: Millis(1_000_000), wall: Millis(1_700_000_000_000) },
+            now: Now {
+                monotonic: Millis(1_000_000),
+                wall: Millis(1_700_000_000_000),
+            },
             sent: Vec::new(),
             behind: None,
             links_closed: 0,
@@ -157,10 +178,18 @@ impl Cluster {
     }
     /// Optionally starts it degraded.
     pub fn start_as(&mut self, id: i64, is_wounded: bool) {
-        let options = Options { server: ServerId(id), ..self.options.clone() };
-        let tree =
-            TreeOptions { digest_enabled: options.digest_enabled, owner_rules: options.owner_rules, hash_seed: 0 };
-        let mut state = State { tree: Tree::new(tree) };
+        let options = Options {
+            server: ServerId(id),
+            ..self.options.clone()
+        };
+        let tree = TreeOptions {
+            digest_enabled: options.digest_enabled,
+            owner_rules: options.owner_rules,
+            hash_seed: 0,
+        };
+        let mut state = State {
+            tree: Tree::new(tree),
+        };
         let last_logged = if is_wounded { Zxid::NONE } else { Zxid::ZERO };
         state.tree.set_last_processed(last_logged);
         let mut zab = ZabOptions::new(ServerId(id), self.ensemble.clone());
@@ -176,8 +205,10 @@ impl Cluster {
         };
         let mut setup = Setup::new(options);
         setup.ensemble = Some((zab, durable));
-        (setup.local_sessions, setup.local_session_upgrading) =
-            (self.local_sessions.is_some(), self.local_sessions == Some(true));
+        (setup.local_sessions, setup.local_session_upgrading) = (
+            self.local_sessions.is_some(),
+            self.local_sessions == Some(true),
+        );
         setup.keep_connections = self.keep_connections;
         setup.zab_features.observer_master_bytes = self.observer_masters.then_some(0);
         let mut server = Server {
@@ -192,11 +223,19 @@ impl Cluster {
             announced: None,
         };
         let mut out = Effects::default();
-        server.replica.handle(&server.state, self.now, oxkeeper_replica::Event::Start, &mut out);
+        server.replica.handle(
+            &server.state,
+            self.now,
+            oxkeeper_replica::Event::Start,
+            &mut out,
+        );
         self.servers.insert(id, server);
         for other in self.up_servers().into_iter().filter(|other| *other != id) {
             for (at, peer) in [(id, other), (other, id)] {
-                let link = ZabInput::ElectionLink { peer: ServerId(peer), up: true };
+                let link = ZabInput::ElectionLink {
+                    peer: ServerId(peer),
+                    up: true,
+                };
                 self.events.push_back((at, Event::Input(Input::Peer(link))));
             }
         }
@@ -204,17 +243,30 @@ impl Cluster {
     }
 
     fn up_servers(&self) -> Vec<i64> {
-        self.servers.iter().filter(|(_, s)| s.up).map(|(id, _)| *id).collect()
+        self.servers
+            .iter()
+            .filter(|(_, s)| s.up)
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// Like `kill -9`: its links break and it receives nothing more.
     pub fn kill(&mut self, id: i64) {
         self.servers.get_mut(&id).expect("it runs").up = false;
         for other in self.up_servers() {
-            let link = ZabInput::ElectionLink { peer: ServerId(id), up: false };
-            self.events.push_back((other, Event::Input(Input::Peer(link))));
+            let link = ZabInput::ElectionLink {
+                peer: ServerId(id),
+                up: false,
+            };
+            self.events
+                .push_back((other, Event::Input(Input::Peer(link))));
         }
-        let broken: Vec<LinkId> = self.owners.iter().filter(|(_, owner)| **owner == id).map(|(l, _)| *l).collect();
+        let broken: Vec<LinkId> = self
+            .owners
+            .iter()
+            .filter(|(_, owner)| **owner == id)
+            .map(|(l, _)| *l)
+            .collect();
         broken.into_iter().for_each(|link| self.break_link(link));
     }
 
@@ -222,24 +274,39 @@ impl Cluster {
     pub fn cut(&mut self, at: i64, peer: i64) {
         let link = self.link(at, peer);
         self.break_link(link);
-        self.events.push_back((at, Event::Input(Input::Peer(ZabInput::LinkClosed { link }))));
+        self.events
+            .push_back((at, Event::Input(Input::Peer(ZabInput::LinkClosed { link }))));
     }
 
     /// Silently separates two groups of servers.
     pub fn partition(&mut self, some: &[i64], others: &[i64]) {
-        self.partitioned.extend(some.iter().flat_map(|a| others.iter().flat_map(move |b| [(*a, *b), (*b, *a)])));
+        self.partitioned.extend(
+            some.iter()
+                .flat_map(|a| others.iter().flat_map(move |b| [(*a, *b), (*b, *a)])),
+        );
     }
 
     /// Returns false if the backlog is empty.
     pub fn deliver_backlog(&mut self) -> bool {
-        self.backlog.pop_front().map(|input| self.input(self.lagging.expect("a server lags"), input)).is_some()
+        self.backlog
+            .pop_front()
+            .map(|input| self.input(self.lagging.expect("a server lags"), input))
+            .is_some()
     }
 
     /// Saves the tree for a later truncation to its zxid, because there is no log to rebuild it from.
     pub fn checkpoint(&mut self, id: i64) {
-        let Server { state: State { tree }, received, .. } = self.servers.get_mut(&id).expect("it runs");
+        let Server {
+            state: State { tree },
+            received,
+            ..
+        } = self.servers.get_mut(&id).expect("it runs");
         let image = tree.freeze();
-        *received = Some(deserialize(tree.options(), &serialize(tree, image), tree.last_processed()));
+        *received = Some(deserialize(
+            tree.options(),
+            &serialize(tree, image),
+            tree.last_processed(),
+        ));
         tree.thaw(image);
     }
 
@@ -248,7 +315,8 @@ impl Cluster {
     }
 
     pub fn resume_disks(&mut self) {
-        self.events.extend(self.stalled.take().expect("the disks are stalled"));
+        self.events
+            .extend(self.stalled.take().expect("the disks are stalled"));
     }
 
     fn break_link(&mut self, link: LinkId) {
@@ -279,7 +347,11 @@ impl Cluster {
     /// What `at` calls its link to this peer.
     pub fn link(&self, at: i64, peer: i64) -> LinkId {
         let is_it = |link: &LinkId| self.owners[link] == at && self.links[link].0 == peer;
-        self.links.keys().copied().rfind(is_it).expect("they are connected")
+        self.links
+            .keys()
+            .copied()
+            .rfind(is_it)
+            .expect("they are connected")
     }
 
     /// Delivers one event, or advances the clock.
@@ -307,7 +379,11 @@ impl Cluster {
         }
         match event {
             Event::Input(input) => {
-                if let Input::Peer(ZabInput::Packet { packet: Packet::Snap { zxid }, .. }) = &input {
+                if let Input::Peer(ZabInput::Packet {
+                    packet: Packet::Snap { zxid },
+                    ..
+                }) = &input
+                {
                     self.servers.get_mut(&id).expect("up").announced = Some(*zxid);
                 }
                 self.input(id, input);
@@ -315,7 +391,10 @@ impl Cluster {
             Event::Lease(event) => self.lease_event(id, event),
             Event::Image(link, bytes) => {
                 let server = self.servers.get_mut(&id).expect("up");
-                let zxid = server.announced.take().expect("an image follows its packet");
+                let zxid = server
+                    .announced
+                    .take()
+                    .expect("an image follows its packet");
                 server.received = Some(deserialize(server.state.tree.options(), &bytes, zxid));
                 self.input(id, Input::Peer(ZabInput::SnapshotReceived { link }));
             }
@@ -323,12 +402,15 @@ impl Cluster {
     }
 
     pub fn input(&mut self, id: i64, input: Input) {
-        if self.frozen == Some(id) || (self.isolated == Some(id) && matches!(input, Input::Peer(_))) {
+        if self.frozen == Some(id) || (self.isolated == Some(id) && matches!(input, Input::Peer(_)))
+        {
             return;
         }
         let mut out = Effects::default();
         let server = self.servers.get_mut(&id).expect("it runs");
-        server.replica.handle(&server.state, self.now, input, &mut out);
+        server
+            .replica
+            .handle(&server.state, self.now, input, &mut out);
         self.carry_out(id, out);
     }
 
@@ -347,18 +429,40 @@ impl Cluster {
                 break;
             }
             let mut out = Effects::default();
-            let Server { replica, state, watches, .. } = server;
+            let Server {
+                replica,
+                state,
+                watches,
+                ..
+            } = server;
             replica.apply(state, &mut watches.borrow_mut(), self.now, &mut out);
             self.dispatch(id, out);
         }
     }
 
-    fn dispatch(&mut self, id: i64, Effects { io: mut out, signals, .. }: Effects) {
+    fn dispatch(
+        &mut self,
+        id: i64,
+        Effects {
+            io: mut out,
+            signals,
+            ..
+        }: Effects,
+    ) {
         self.dispatch_leases(id, signals.leases);
         let server = self.servers.get_mut(&id).expect("it runs");
-        server.signals.transfer_events.extend(signals.transfer_events);
-        server.signals.failover_events.extend(signals.failover_events);
-        server.signals.finished_commands.extend(signals.finished_commands);
+        server
+            .signals
+            .transfer_events
+            .extend(signals.transfer_events);
+        server
+            .signals
+            .failover_events
+            .extend(signals.failover_events);
+        server
+            .signals
+            .finished_commands
+            .extend(signals.finished_commands);
         for delivery in &out.deliveries {
             if let Some(conn) = server.conns.get_mut(&delivery.conn) {
                 conn.receive(&out.frames[delivery.range.clone()]);
@@ -373,9 +477,13 @@ impl Cluster {
                 }
                 Persist::RollLog => continue,
                 Persist::TruncateLog { zxid } | Persist::InstallSnapshot { zxid } => {
-                    let tree = server.received.take().expect("a received snapshot, or a checkpoint");
+                    let tree = server
+                        .received
+                        .take()
+                        .expect("a received snapshot, or a checkpoint");
                     assert_eq!(tree.last_processed(), zxid);
-                    self.events.push_back((id, Event::Input(Input::StateReplaced { tree })));
+                    self.events
+                        .push_back((id, Event::Input(Input::StateReplaced { tree })));
                     continue;
                 }
                 Persist::AcceptedEpoch(epoch) => Persisted::AcceptedEpoch(epoch),
@@ -383,18 +491,27 @@ impl Cluster {
                 Persist::Healed => Persisted::Healed,
             };
             if let Some(through) = through.take() {
-                self.events.push_back((id, Event::Input(Input::Persisted(Persisted::Log { through }))));
+                self.events.push_back((
+                    id,
+                    Event::Input(Input::Persisted(Persisted::Log { through })),
+                ));
             }
-            self.events.push_back((id, Event::Input(Input::Persisted(done))));
+            self.events
+                .push_back((id, Event::Input(Input::Persisted(done))));
         }
         if let Some(through) = through {
-            self.events.push_back((id, Event::Input(Input::Persisted(Persisted::Log { through }))));
+            self.events.push_back((
+                id,
+                Event::Input(Input::Persisted(Persisted::Log { through })),
+            ));
         }
         for control in out.controls {
             self.control(id, control);
         }
         // As the I/O layer does.
-        out.peers.sort_by_key(|peer| matches!(peer, PeerOutput::Send { link, .. } if out.last.contains(link)));
+        out.peers.sort_by_key(
+            |peer| matches!(peer, PeerOutput::Send { link, .. } if out.last.contains(link)),
+        );
         for peer in out.peers {
             self.peer(id, peer);
         }
@@ -408,15 +525,19 @@ impl Cluster {
                 server.watches.borrow_mut().open(conn, session, auth());
             }
             Control::Close { conn, .. } => {
-                let Some(c) = server.conns.get_mut(&conn).filter(|c| !c.closed) else { return };
+                let Some(c) = server.conns.get_mut(&conn).filter(|c| !c.closed) else {
+                    return;
+                };
                 c.closed = true;
                 c.got.push(Got::Closed);
                 server.watches.borrow_mut().close(conn);
-                self.events.push_back((id, Event::Input(Input::Disconnected { conn })));
+                self.events
+                    .push_back((id, Event::Input(Input::Disconnected { conn })));
             }
             Control::Serve { mode } => server.mode = mode,
             Control::Snapshot { zxid, .. } => {
-                self.events.push_back((id, Event::Input(Input::SnapshotDone { zxid: Some(zxid) })));
+                self.events
+                    .push_back((id, Event::Input(Input::SnapshotDone { zxid: Some(zxid) })));
             }
         }
     }
@@ -424,9 +545,9 @@ impl Cluster {
     fn peer(&mut self, id: i64, output: PeerOutput) {
         let me = ServerId(id);
         let recipient = match &output {
-            PeerOutput::Notify { to, .. } | PeerOutput::Ask { to, .. } | PeerOutput::DialLeader { leader: to } => {
-                Some(to.0)
-            }
+            PeerOutput::Notify { to, .. }
+            | PeerOutput::Ask { to, .. }
+            | PeerOutput::DialLeader { leader: to } => Some(to.0),
             PeerOutput::Send { link, .. } => self.links.get(link).map(|(other, _)| *other),
             _ => None,
         };
@@ -436,10 +557,15 @@ impl Cluster {
                 // The I/O layer is still retrying.
             }
             PeerOutput::Notify { to, notification } | PeerOutput::Ask { to, notification } => {
-                let input = Input::Peer(ZabInput::Notification { from: me, notification });
+                let input = Input::Peer(ZabInput::Notification {
+                    from: me,
+                    notification,
+                });
                 self.events.push_back((to.0, Event::Input(input)));
             }
-            PeerOutput::DialLeader { leader } if self.servers.get(&leader.0).is_some_and(|s| s.up) => {
+            PeerOutput::DialLeader { leader }
+                if self.servers.get(&leader.0).is_some_and(|s| s.up) =>
+            {
                 let (here, there) = (LinkId(self.next_id), LinkId(self.next_id + 1));
                 self.next_id += 2;
                 self.links.insert(here, (leader.0, there));
@@ -452,19 +578,40 @@ impl Cluster {
                 self.events.push_back((id, Event::Input(connected)));
             }
             PeerOutput::DialLeader { leader } => {
-                self.events.push_back((id, Event::Input(Input::Peer(ZabInput::LeaderUnreachable { leader }))));
+                self.events.push_back((
+                    id,
+                    Event::Input(Input::Peer(ZabInput::LeaderUnreachable { leader })),
+                ));
             }
             PeerOutput::Send { link, mut packet } => {
-                if let Packet::FollowerInfo { info: LearnerInfo { protocol_version, .. }, .. }
-                | Packet::ObserverInfo { info: LearnerInfo { protocol_version, .. }, .. }
-                | Packet::LeaderInfo { protocol_version, .. } = &mut packet
+                if let Packet::FollowerInfo {
+                    info:
+                        LearnerInfo {
+                            protocol_version, ..
+                        },
+                    ..
+                }
+                | Packet::ObserverInfo {
+                    info:
+                        LearnerInfo {
+                            protocol_version, ..
+                        },
+                    ..
+                }
+                | Packet::LeaderInfo {
+                    protocol_version, ..
+                } = &mut packet
                 {
                     *protocol_version &= match () {
                         () if self.legacy.contains(&id) => LEARNER_PROTOCOL,
                         () if recipient.is_some_and(|to| self.legacy.contains(&to)) => {
                             !(LEASES | SESSION_LEASES.bits())
                         }
-                        () if self.previous_release.iter().any(|old| *old == id || Some(*old) == recipient) => {
+                        () if self
+                            .previous_release
+                            .iter()
+                            .any(|old| *old == id || Some(*old) == recipient) =>
+                        {
                             !SESSION_LEASES.bits()
                         }
                         () => !0,
@@ -476,7 +623,10 @@ impl Cluster {
                     if matches!(packet, Packet::Commit { .. } | Packet::Inform { .. }) {
                         self.told.push(*other);
                     }
-                    let input = Input::Peer(ZabInput::Packet { link: *there, packet });
+                    let input = Input::Peer(ZabInput::Packet {
+                        link: *there,
+                        packet,
+                    });
                     match self.lagging == Some(*other) {
                         true => self.backlog.push_back(input),
                         false => self.events.push_back((*other, Event::Input(input))),
@@ -492,10 +642,15 @@ impl Cluster {
                 if let Some((other, there)) = self.links.get(&link) {
                     self.events.push_back((*other, Event::Image(*there, bytes)));
                 }
-                self.events.push_back((id, Event::Input(Input::ImageSent { image })));
+                self.events
+                    .push_back((id, Event::Input(Input::ImageSent { image })));
             }
             PeerOutput::ReadHistory { link, after } => {
-                let read = ZabInput::HistoryRead { link, after, txns: None };
+                let read = ZabInput::HistoryRead {
+                    link,
+                    after,
+                    txns: None,
+                };
                 self.events.push_back((id, Event::Input(Input::Peer(read))));
             }
             PeerOutput::Role { .. } | PeerOutput::Tell(_) => {}
@@ -508,11 +663,25 @@ impl Cluster {
         self.open_for(id, session, password, false)
     }
 
-    pub fn open_for(&mut self, id: i64, session: SessionId, password: [u8; 16], read_only: bool) -> ConnId {
+    pub fn open_for(
+        &mut self,
+        id: i64,
+        session: SessionId,
+        password: [u8; 16],
+        read_only: bool,
+    ) -> ConnId {
         let conn = ConnId(self.next_id);
         self.next_id += 1;
-        let client = Conn { session: SessionId::NONE, got: Vec::new(), closed: false };
-        self.servers.get_mut(&id).expect("it runs").conns.insert(conn, client);
+        let client = Conn {
+            session: SessionId::NONE,
+            got: Vec::new(),
+            closed: false,
+        };
+        self.servers
+            .get_mut(&id)
+            .expect("it runs")
+            .conns
+            .insert(conn, client);
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: self.last_zxid_seen,
@@ -534,26 +703,55 @@ impl Cluster {
     pub fn session(&mut self, id: i64) -> (ConnId, SessionId, [u8; 16]) {
         let conn = self.open(id, SessionId::NONE, [0; 16]);
         self.run_until("a session", |c| !c.got(id, conn).is_empty());
-        let [Got::Connected { session, password }] = self.take(id, conn)[..] else { panic!("a session was asked for") };
+        let [Got::Connected { session, password }] = self.take(id, conn)[..] else {
+            panic!("a session was asked for")
+        };
         (conn, session, password)
     }
 
-    pub fn send(&mut self, id: i64, conn: ConnId, xid: i32, op: i32, body: impl FnOnce(&mut Writer)) {
+    pub fn send(
+        &mut self,
+        id: i64,
+        conn: ConnId,
+        xid: i32,
+        op: i32,
+        body: impl FnOnce(&mut Writer),
+    ) {
         let mut bytes = Vec::new();
         body(&mut Writer::new(&mut bytes));
         let server = self.servers.get_mut(&id).expect("it runs");
         let session = server.conns[&conn].session;
         match route(op) {
             Route::Submit(op) => {
-                let request = Submitted { conn, session, xid: Xid(xid), op, body: Bytes::from(bytes), auth: auth() };
+                let request = Submitted {
+                    conn,
+                    session,
+                    xid: Xid(xid),
+                    op,
+                    body: Bytes::from(bytes),
+                    auth: auth(),
+                };
                 self.input(id, Input::Submit(request));
             }
             Route::Read(op) => {
                 let (ids, mut out) = (auth(), Vec::new());
-                let caller = Caller { conn, session, auth: &ids };
+                let caller = Caller {
+                    conn,
+                    session,
+                    auth: &ids,
+                };
                 let Server { state, watches, .. } = server;
                 let mut reads = oxkeeper_replica::namespaces::Namespaces::default();
-                state.read(&self.options, &caller, &*watches, &mut reads, Xid(xid), op, &bytes, &mut out);
+                state.read(
+                    &self.options,
+                    &caller,
+                    &*watches,
+                    &mut reads,
+                    Xid(xid),
+                    op,
+                    &bytes,
+                    &mut out,
+                );
                 server.conns.get_mut(&conn).expect("known").receive(&out);
             }
             other => panic!("{other:?} is the edge's"),
@@ -561,13 +759,21 @@ impl Cluster {
     }
 
     /// Sends one request and takes its reply.
-    pub fn call(&mut self, id: i64, conn: ConnId, op: i32, body: impl FnOnce(&mut Writer)) -> (i32, i64, Vec<u8>) {
+    pub fn call(
+        &mut self,
+        id: i64,
+        conn: ConnId,
+        op: i32,
+        body: impl FnOnce(&mut Writer),
+    ) -> (i32, i64, Vec<u8>) {
         self.take(id, conn);
         self.send(id, conn, 77, op, body);
         let answered = |got: &Got| matches!(got, Got::Frame { xid: 77, .. } | Got::Closed);
         self.run_until("a reply", |c| c.got(id, conn).iter().any(answered));
         match self.take(id, conn).pop() {
-            Some(Got::Frame { zxid, error, body, .. }) => (error, zxid, body),
+            Some(Got::Frame {
+                zxid, error, body, ..
+            }) => (error, zxid, body),
             other => panic!("no reply but {other:?}"),
         }
     }
@@ -576,13 +782,24 @@ impl Cluster {
         &self.servers[&id].conns[&conn].got
     }
     pub fn take(&mut self, id: i64, conn: ConnId) -> Vec<Got> {
-        std::mem::take(&mut self.servers.get_mut(&id).expect("it runs").conns.get_mut(&conn).expect("known").got)
+        std::mem::take(
+            &mut self
+                .servers
+                .get_mut(&id)
+                .expect("it runs")
+                .conns
+                .get_mut(&conn)
+                .expect("known")
+                .got,
+        )
     }
     pub fn mode(&self, id: i64) -> Mode {
         self.servers[&id].mode
     }
     pub fn leader(&self) -> Option<i64> {
-        self.up_servers().into_iter().find(|id| self.mode(*id) == Mode::Leader)
+        self.up_servers()
+            .into_iter()
+            .find(|id| self.mode(*id) == Mode::Leader)
     }
 }
 
@@ -610,12 +827,20 @@ impl Conn {
             let mut r = Reader::unbounded(body);
             if self.session == SessionId::NONE && self.got.is_empty() {
                 let response = ConnectResponse::read(&mut r).expect("a connect response");
-                self.got.push(Got::Connected { session: response.session, password: response.password });
+                self.got.push(Got::Connected {
+                    session: response.session,
+                    password: response.password,
+                });
                 continue;
             }
             let header = ReplyHeader::read(&mut r).expect("a reply");
             let body = r.remaining().to_vec();
-            self.got.push(Got::Frame { xid: header.xid.0, zxid: header.zxid.0, error: header.error, body });
+            self.got.push(Got::Frame {
+                xid: header.xid.0,
+                zxid: header.zxid.0,
+                error: header.error,
+                body,
+            });
         }
         assert!(frames.is_empty(), "half a frame was delivered");
     }

@@ -3,13 +3,17 @@
 #![allow(dead_code)]
 
 use bytes::Bytes;
-use oxkeeper_proto::client::{ConnectRequest, ConnectResponse, EventType, ReplyHeader, WatcherEvent};
+use oxkeeper_proto::client::{
+    ConnectRequest, ConnectResponse, EventType, ReplyHeader, WatcherEvent,
+};
 use oxkeeper_proto::frame::{self, Frame};
 use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::state::Caller;
-use oxkeeper_replica::{Control, Effects, Input, Now, Options, Replica, Setup, State, Submitted, WatchTable};
+use oxkeeper_replica::{
+    Control, Effects, Input, Now, Options, Replica, Setup, State, Submitted, WatchTable,
+};
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{ConnId, Id, Millis, SessionId, Xid, Zxid};
@@ -20,9 +24,22 @@ use std::sync::Arc;
 /// What a client got, in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Got {
-    Reply { xid: i32, zxid: i64, error: i32, body: Vec<u8> },
-    Event { zxid: i64, kind: EventType, path: String },
-    Connected { session: SessionId, timeout_ms: i32, password: [u8; 16] },
+    Reply {
+        xid: i32,
+        zxid: i64,
+        error: i32,
+        body: Vec<u8>,
+    },
+    Event {
+        zxid: i64,
+        kind: EventType,
+        path: String,
+    },
+    Connected {
+        session: SessionId,
+        timeout_ms: i32,
+        password: [u8; 16],
+    },
     Closed,
 }
 
@@ -57,7 +74,10 @@ impl Server {
             hash_seed: 0,
         });
         let state = State { tree };
-        let now = Now { monotonic: Millis(1_000_000), wall: Millis(1_700_000_000_000) };
+        let now = Now {
+            monotonic: Millis(1_000_000),
+            wall: Millis(1_700_000_000_000),
+        };
         Server {
             replica: Replica::with_setup(Setup::new(options.clone()), &state, now),
             options,
@@ -86,7 +106,12 @@ impl Server {
     fn apply(&mut self) {
         while self.replica.has_committed() {
             let mut out = Effects::default();
-            self.replica.apply(&mut self.state, &mut self.watches.borrow_mut(), self.now, &mut out);
+            self.replica.apply(
+                &mut self.state,
+                &mut self.watches.borrow_mut(),
+                self.now,
+                &mut out,
+            );
             self.carry_out(out);
         }
     }
@@ -94,14 +119,20 @@ impl Server {
     pub fn sync_disk(&mut self) {
         if let Some(through) = self.unsynced.take() {
             let mut out = Effects::default();
-            self.replica.handle(&self.state, self.now, Input::Persisted(Persisted::Log { through }), &mut out);
+            self.replica.handle(
+                &self.state,
+                self.now,
+                Input::Persisted(Persisted::Log { through }),
+                &mut out,
+            );
             assert!(out.io.is_empty());
             self.apply();
         }
     }
 
     fn carry_out(&mut self, Effects { io: out, .. }: Effects) {
-        self.quotas_exceeded.extend(out.quotas_exceeded.iter().map(ToString::to_string));
+        self.quotas_exceeded
+            .extend(out.quotas_exceeded.iter().map(ToString::to_string));
         for persist in out.persist {
             if let Persist::Append { zxid, .. } = persist {
                 self.unsynced = Some(zxid);
@@ -115,13 +146,20 @@ impl Server {
         for control in out.controls {
             match control {
                 Control::Established { conn, session, .. } => {
-                    let c = self.conns.get_mut(&conn).expect("an established connection is known");
+                    let c = self
+                        .conns
+                        .get_mut(&conn)
+                        .expect("an established connection is known");
                     (c.session, c.established) = (session, true);
-                    self.watches.borrow_mut().open(conn, session, c.auth.clone());
+                    self.watches
+                        .borrow_mut()
+                        .open(conn, session, c.auth.clone());
                 }
                 Control::Close { conn, .. } => self.close(conn),
                 Control::Serve { .. } => unreachable!("a standalone server always serves"),
-                Control::Snapshot { zxid, .. } => self.input(Input::SnapshotDone { zxid: Some(zxid) }),
+                Control::Snapshot { zxid, .. } => {
+                    self.input(Input::SnapshotDone { zxid: Some(zxid) })
+                }
             }
         }
     }
@@ -134,7 +172,12 @@ impl Server {
             c.got.push(Got::Closed);
             self.watches.borrow_mut().close(conn);
             let mut out = Effects::default();
-            self.replica.handle(&self.state, self.now, Input::Disconnected { conn }, &mut out);
+            self.replica.handle(
+                &self.state,
+                self.now,
+                Input::Disconnected { conn },
+                &mut out,
+            );
             assert!(out.io.is_empty());
         }
     }
@@ -143,7 +186,15 @@ impl Server {
         let conn = ConnId(self.next_conn);
         self.next_conn += 1;
         let auth: Arc<[Id]> = Arc::new([Id::new("ip", "127.0.0.1")]);
-        self.conns.insert(conn, Conn { session: SessionId::NONE, auth, established: false, got: Vec::new() });
+        self.conns.insert(
+            conn,
+            Conn {
+                session: SessionId::NONE,
+                auth,
+                established: false,
+                got: Vec::new(),
+            },
+        );
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid::ZERO,
@@ -191,12 +242,32 @@ impl Server {
             Route::Submit(op) => {
                 let (session, auth) = (c.session, c.auth.clone());
                 let body = Bytes::from(bytes);
-                self.input(Input::Submit(Submitted { conn, session, xid: Xid(xid), op, body, auth }));
+                self.input(Input::Submit(Submitted {
+                    conn,
+                    session,
+                    xid: Xid(xid),
+                    op,
+                    body,
+                    auth,
+                }));
             }
             Route::Read(op) => {
-                let caller = Caller { conn, session: c.session, auth: &c.auth };
+                let caller = Caller {
+                    conn,
+                    session: c.session,
+                    auth: &c.auth,
+                };
                 let mut out = Vec::new();
-                self.state.read(&self.options, &caller, &self.watches, &mut self.reads, Xid(xid), op, &bytes, &mut out);
+                self.state.read(
+                    &self.options,
+                    &caller,
+                    &self.watches,
+                    &mut self.reads,
+                    Xid(xid),
+                    op,
+                    &bytes,
+                    &mut out,
+                );
                 self.conns.get_mut(&conn).unwrap().receive(&out);
             }
             other => panic!("{other:?} is the edge's"),
@@ -204,11 +275,21 @@ impl Server {
     }
 
     /// Sends one request and takes its reply, which must be the last thing that came.
-    pub fn call(&mut self, conn: ConnId, op: i32, body: impl FnOnce(&mut Writer)) -> (i32, i64, Vec<u8>) {
+    pub fn call(
+        &mut self,
+        conn: ConnId,
+        op: i32,
+        body: impl FnOnce(&mut Writer),
+    ) -> (i32, i64, Vec<u8>) {
         self.got(conn);
         self.send(conn, 77, op, body);
         match self.got(conn).pop() {
-            Some(Got::Reply { xid: 77, zxid, error, body }) => (error, zxid, body),
+            Some(Got::Reply {
+                xid: 77,
+                zxid,
+                error,
+                body,
+            }) => (error, zxid, body),
             other => panic!("no reply but {other:?}"),
         }
     }
@@ -242,10 +323,19 @@ impl Conn {
             let header = ReplyHeader::read(&mut r).unwrap();
             self.got.push(if header.xid == Xid(-1) {
                 let event = WatcherEvent::read(&mut r).unwrap();
-                Got::Event { zxid: header.zxid.0, kind: event.kind, path: event.path }
+                Got::Event {
+                    zxid: header.zxid.0,
+                    kind: event.kind,
+                    path: event.path,
+                }
             } else {
                 let body = r.remaining().to_vec();
-                Got::Reply { xid: header.xid.0, zxid: header.zxid.0, error: header.error, body }
+                Got::Reply {
+                    xid: header.xid.0,
+                    zxid: header.zxid.0,
+                    error: header.error,
+                    body,
+                }
             });
         }
         assert!(frames.is_empty(), "half a frame was delivered");

@@ -7,7 +7,9 @@
 use bytes::Bytes;
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_proto::election::{Notification, PeerState};
-use oxkeeper_proto::quorum::{AckEpoch, Forwarded, LEARNER_PROTOCOL, LearnerInfo, Packet, Revalidate, SessionTouch};
+use oxkeeper_proto::quorum::{
+    AckEpoch, Forwarded, LEARNER_PROTOCOL, LearnerInfo, Packet, Revalidate, SessionTouch,
+};
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_replica::{
     Control, Effects, Input, Now, Options, PeerOutput, Replica, Setup, State, Submitted, WatchTable,
@@ -15,7 +17,9 @@ use oxkeeper_replica::{
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
 use oxkeeper_types::persist::{Persist, Persisted};
-use oxkeeper_types::{ConnId, Epoch, Id, Millis, OpCode, ServerId, SessionId, Xid, Zxid, acl::open_acl};
+use oxkeeper_types::{
+    ConnId, Epoch, Id, Millis, OpCode, ServerId, SessionId, Xid, Zxid, acl::open_acl,
+};
 use oxkeeper_zab::{Durable, Input as ZabInput, LinkId, ZabOptions};
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -26,7 +30,9 @@ struct Script<'a>(&'a [u8]);
 
 impl Script<'_> {
     fn byte(&mut self) -> u8 {
-        let Some((first, rest)) = self.0.split_first() else { return 0 };
+        let Some((first, rest)) = self.0.split_first() else {
+            return 0;
+        };
         self.0 = rest;
         *first
     }
@@ -112,22 +118,39 @@ pub fn play(bytes: &[u8]) {
 fn members() -> Ensemble {
     let members = (1..=4).map(|id| {
         let role = if id > 3 { ":observer" } else { "" };
-        let text = format!("127.0.0.1:{}:{}{role};127.0.0.1:{}", 2000 + id, 3000 + id, 4000 + id);
+        let text = format!(
+            "127.0.0.1:{}:{}{role};127.0.0.1:{}",
+            2000 + id,
+            3000 + id,
+            4000 + id
+        );
         Member::parse(ServerId(id), &text, MemberRules::default()).expect("a good line")
     });
     Ensemble::of_majority(members, Zxid::ZERO)
 }
 
 fn tree(options: &Options) -> Tree {
-    let tree = TreeOptions { digest_enabled: options.digest_enabled, owner_rules: options.owner_rules, hash_seed: 0 };
+    let tree = TreeOptions {
+        digest_enabled: options.digest_enabled,
+        owner_rules: options.owner_rules,
+        hash_seed: 0,
+    };
     Tree::new(tree)
 }
 
 impl World {
     fn new(script: &mut Script) -> World {
-        let me = if script.below(4) == 0 { ServerId(4) } else { ServerId(1) };
-        let options =
-            Options { server: me, tick: Millis(1000), session_timeout_min: Millis(2000), ..Options::default() };
+        let me = if script.below(4) == 0 {
+            ServerId(4)
+        } else {
+            ServerId(1)
+        };
+        let options = Options {
+            server: me,
+            tick: Millis(1000),
+            session_timeout_min: Millis(2000),
+            ..Options::default()
+        };
         let mut zab = ZabOptions::new(me, members());
         zab.tick = options.tick;
         zab.commit_log_count = usize::from(script.below(4));
@@ -140,8 +163,13 @@ impl World {
             recent: Vec::new(),
             recent_after: Zxid::ZERO,
         };
-        let now = Now { monotonic: Millis(1_000_000), wall: Millis(1_700_000_000_000) };
-        let state = State { tree: tree(&options) };
+        let now = Now {
+            monotonic: Millis(1_000_000),
+            wall: Millis(1_700_000_000_000),
+        };
+        let state = State {
+            tree: tree(&options),
+        };
         let mut setup = Setup::new(options);
         setup.ensemble = Some((zab, durable));
         let replica = Replica::with_setup(setup, &state, now);
@@ -163,7 +191,9 @@ impl World {
             xid: 0,
         };
         let mut out = Effects::default();
-        world.replica.handle(&world.state, now, oxkeeper_replica::Event::Start, &mut out);
+        world
+            .replica
+            .handle(&world.state, now, oxkeeper_replica::Event::Start, &mut out);
         world.carry_out(out);
         world
     }
@@ -180,7 +210,12 @@ impl World {
         self.carry_out(out);
         while self.replica.has_committed() {
             let mut out = Effects::default();
-            self.replica.apply(&mut self.state, &mut self.watches.borrow_mut(), self.now, &mut out);
+            self.replica.apply(
+                &mut self.state,
+                &mut self.watches.borrow_mut(),
+                self.now,
+                &mut out,
+            );
             self.carry_out(out);
         }
     }
@@ -203,20 +238,30 @@ impl World {
     fn carry_out(&mut self, Effects { io: out, .. }: Effects) {
         for request in out.persist {
             let installs = matches!(request, Persist::InstallSnapshot { .. });
-            let tree = installs.then(|| self.received.take().expect("a snapshot is installed after it was received").1);
+            let tree = installs.then(|| {
+                self.received
+                    .take()
+                    .expect("a snapshot is installed after it was received")
+                    .1
+            });
             self.disk.push_back((request, tree));
         }
         for control in out.controls {
             match control {
                 Control::Established { conn, session, .. } => {
-                    self.clients.iter_mut().filter(|(c, _)| *c == conn).for_each(|client| client.1 = session);
+                    self.clients
+                        .iter_mut()
+                        .filter(|(c, _)| *c == conn)
+                        .for_each(|client| client.1 = session);
                     self.watches.borrow_mut().open(conn, session, auth());
                 }
                 Control::Close { conn, .. } => {
                     self.watches.borrow_mut().close(conn);
                     self.clients.retain(|(c, _)| *c != conn);
                 }
-                Control::Snapshot { zxid, .. } => self.input(Input::SnapshotDone { zxid: Some(zxid) }),
+                Control::Snapshot { zxid, .. } => {
+                    self.input(Input::SnapshotDone { zxid: Some(zxid) })
+                }
                 Control::Serve { .. } => {}
             }
         }
@@ -227,7 +272,10 @@ impl World {
                 PeerOutput::SendImage { image, .. } => self.frozen.push(image),
                 PeerOutput::ReadHistory { link, after } => self.history_wanted.push((link, after)),
                 PeerOutput::Role { .. } => self.dialled = None,
-                PeerOutput::Notify { .. } | PeerOutput::Ask { .. } | PeerOutput::Send { .. } | PeerOutput::Tell(_) => {}
+                PeerOutput::Notify { .. }
+                | PeerOutput::Ask { .. }
+                | PeerOutput::Send { .. }
+                | PeerOutput::Tell(_) => {}
             }
         }
     }
@@ -241,11 +289,19 @@ impl World {
     /// Completes up to `n` disk requests.
     fn work(&mut self, n: usize) {
         for _ in 0..n {
-            let Some((request, tree_of_leader)) = self.disk.pop_front() else { return };
+            let Some((request, tree_of_leader)) = self.disk.pop_front() else {
+                return;
+            };
             match request {
-                Persist::Append { zxid, .. } => self.input(Input::Persisted(Persisted::Log { through: zxid })),
-                Persist::AcceptedEpoch(epoch) => self.input(Input::Persisted(Persisted::AcceptedEpoch(epoch))),
-                Persist::CurrentEpoch(epoch) => self.input(Input::Persisted(Persisted::CurrentEpoch(epoch))),
+                Persist::Append { zxid, .. } => {
+                    self.input(Input::Persisted(Persisted::Log { through: zxid }))
+                }
+                Persist::AcceptedEpoch(epoch) => {
+                    self.input(Input::Persisted(Persisted::AcceptedEpoch(epoch)))
+                }
+                Persist::CurrentEpoch(epoch) => {
+                    self.input(Input::Persisted(Persisted::CurrentEpoch(epoch)))
+                }
                 Persist::Healed => self.input(Input::Persisted(Persisted::Healed)),
                 Persist::RollLog => {}
                 Persist::InstallSnapshot { .. } => {
@@ -261,7 +317,9 @@ impl World {
                 Persist::TruncateLog { zxid } => {
                     let mut tree = tree(self.replica.options());
                     tree.set_last_processed(zxid);
-                    self.input(Input::StateReplaced { tree: Box::new(tree) });
+                    self.input(Input::StateReplaced {
+                        tree: Box::new(tree),
+                    });
                 }
             }
         }
@@ -293,7 +351,12 @@ impl World {
     fn notification(&mut self, script: &mut Script) {
         let zab = self.zab();
         let notification = Notification {
-            state: script.choose(&[PeerState::Looking, PeerState::Following, PeerState::Leading, PeerState::Observing]),
+            state: script.choose(&[
+                PeerState::Looking,
+                PeerState::Following,
+                PeerState::Leading,
+                PeerState::Observing,
+            ]),
             leader: script.server(),
             zxid: script.zxid(zab.last_logged),
             round: script.number(zab.election_round),
@@ -320,16 +383,30 @@ impl World {
                 (false, true) => PeerState::Leading,
                 (false, false) => PeerState::Following,
             };
-            let (zxid, peer_epoch) = if us { (zab.last_logged, zab.current_epoch) } else { (Zxid::ZERO, Epoch(1)) };
+            let (zxid, peer_epoch) = if us {
+                (zab.last_logged, zab.current_epoch)
+            } else {
+                (Zxid::ZERO, Epoch(1))
+            };
             let (round, version) = (zab.election_round, 2);
-            let notification = Notification { state, leader, zxid, round, peer_epoch, version, config: None };
+            let notification = Notification {
+                state,
+                leader,
+                zxid,
+                round,
+                peer_epoch,
+                version,
+                config: None,
+            };
             self.peer(ZabInput::Notification { from, notification });
         }
         self.pass(200);
     }
 
     fn dial(&mut self, script: &mut Script) {
-        let Some(leader) = self.dialled.take() else { return };
+        let Some(leader) = self.dialled.take() else {
+            return;
+        };
         if script.below(8) == 0 {
             return self.peer(ZabInput::LeaderUnreachable { leader });
         }
@@ -348,22 +425,44 @@ impl World {
     fn lead(&mut self, script: &mut Script) {
         let Some(link) = self.to_leader else { return };
         let epoch = self.next_epoch();
-        self.packet(link, Packet::LeaderInfo { epoch, protocol_version: LEARNER_PROTOCOL });
+        self.packet(
+            link,
+            Packet::LeaderInfo {
+                epoch,
+                protocol_version: LEARNER_PROTOCOL,
+            },
+        );
         self.work(usize::MAX);
         let last = self.zab().last_logged;
         match script.below(4) {
             0 => {
-                self.packet(link, Packet::Snap { zxid: script.zxid(last) });
+                self.packet(
+                    link,
+                    Packet::Snap {
+                        zxid: script.zxid(last),
+                    },
+                );
                 self.stream();
             }
-            1 => self.packet(link, Packet::Trunc { zxid: script.zxid(last) }),
+            1 => self.packet(
+                link,
+                Packet::Trunc {
+                    zxid: script.zxid(last),
+                },
+            ),
             _ => self.packet(link, Packet::Diff { zxid: last }),
         }
         if script.below(3) == 0 {
             return;
         }
         self.work(usize::MAX);
-        self.packet(link, Packet::NewLeader { epoch, config: None });
+        self.packet(
+            link,
+            Packet::NewLeader {
+                epoch,
+                config: None,
+            },
+        );
         self.work(usize::MAX);
         if script.below(3) != 0 {
             self.packet(link, Packet::UpToDate { zxid: Zxid::NONE });
@@ -393,38 +492,80 @@ impl World {
         let accepted_epoch = script.epoch(self.zab().accepted_epoch);
         let observes = info.server.is_some_and(|id| id.0 > 3);
         let hello = if observes {
-            Packet::ObserverInfo { accepted_epoch, info }
+            Packet::ObserverInfo {
+                accepted_epoch,
+                info,
+            }
         } else {
-            Packet::FollowerInfo { accepted_epoch, info }
+            Packet::FollowerInfo {
+                accepted_epoch,
+                info,
+            }
         };
         self.packet(link, hello);
     }
 
     /// As a learner: the whole way to broadcast.
     fn follow(&mut self, script: &mut Script) {
-        let Some(link) = self.some_link(script) else { return };
+        let Some(link) = self.some_link(script) else {
+            return;
+        };
         self.work(usize::MAX);
         let zab = self.zab();
         let current_epoch = (script.below(8) != 0).then(|| script.epoch(zab.current_epoch));
         let kept = (script.below(8) == 0).then(|| script.zxid(zab.last_logged));
-        let last_zxid = if kept.is_some() { Zxid::NONE } else { script.zxid(zab.last_logged) };
-        self.packet(link, Packet::AckEpoch(AckEpoch { current_epoch, last_zxid, kept }));
+        let last_zxid = if kept.is_some() {
+            Zxid::NONE
+        } else {
+            script.zxid(zab.last_logged)
+        };
+        self.packet(
+            link,
+            Packet::AckEpoch(AckEpoch {
+                current_epoch,
+                last_zxid,
+                kept,
+            }),
+        );
         self.work(usize::MAX);
         let epoch = self.next_epoch();
         if script.below(8) == 0 {
-            self.packet(link, Packet::Ack { zxid: script.zxid(self.zab().last_logged) });
+            self.packet(
+                link,
+                Packet::Ack {
+                    zxid: script.zxid(self.zab().last_logged),
+                },
+            );
         }
-        self.packet(link, Packet::Ack { zxid: Zxid::new(script.epoch(epoch), 0) });
-        self.packet(link, Packet::Ack { zxid: Zxid::new(epoch, 0) });
+        self.packet(
+            link,
+            Packet::Ack {
+                zxid: Zxid::new(script.epoch(epoch), 0),
+            },
+        );
+        self.packet(
+            link,
+            Packet::Ack {
+                zxid: Zxid::new(epoch, 0),
+            },
+        );
     }
     fn some_link(&self, script: &mut Script) -> Option<LinkId> {
         let n = self.links.len();
-        if n == 0 { None } else { self.links.get(usize::from(script.byte()) % n).copied() }
+        if n == 0 {
+            None
+        } else {
+            self.links.get(usize::from(script.byte()) % n).copied()
+        }
     }
 
     /// Any packet over any link.
     fn says(&mut self, script: &mut Script) {
-        let link = if script.below(2) == 0 { self.to_leader } else { self.some_link(script) };
+        let link = if script.below(2) == 0 {
+            self.to_leader
+        } else {
+            self.some_link(script)
+        };
         let Some(link) = link else { return };
         let packet = self.any_packet(script);
         self.packet(link, packet);
@@ -433,47 +574,95 @@ impl World {
     fn any_packet(&mut self, script: &mut Script) -> Packet {
         let (zab, epoch) = (self.zab(), self.next_epoch());
         let last = zab.last_logged;
-        let next = if last.epoch() == epoch { Zxid(last.0 + 1) } else { Zxid::new(epoch, 1) };
+        let next = if last.epoch() == epoch {
+            Zxid(last.0 + 1)
+        } else {
+            Zxid::new(epoch, 1)
+        };
         match script.below(22) {
             0..=3 => {
                 let zxid = script.zxid(next);
-                Packet::Proposal { zxid, txn: self.txn(script, zxid) }
+                Packet::Proposal {
+                    zxid,
+                    txn: self.txn(script, zxid),
+                }
             }
-            4 | 5 => Packet::Commit { zxid: script.zxid(last) },
-            6 => Packet::Ack { zxid: script.zxid(last) },
-            7 => Packet::Ack { zxid: script.zxid(Zxid::new(epoch, 0)) },
+            4 | 5 => Packet::Commit {
+                zxid: script.zxid(last),
+            },
+            6 => Packet::Ack {
+                zxid: script.zxid(last),
+            },
+            7 => Packet::Ack {
+                zxid: script.zxid(Zxid::new(epoch, 0)),
+            },
             8 => {
                 let zxid = script.zxid(next);
-                Packet::Inform { zxid, txn: self.txn(script, zxid) }
+                Packet::Inform {
+                    zxid,
+                    txn: self.txn(script, zxid),
+                }
             }
-            9 => Packet::NewLeader { epoch: script.epoch(epoch), config: None },
+            9 => Packet::NewLeader {
+                epoch: script.epoch(epoch),
+                config: None,
+            },
             10 => Packet::UpToDate { zxid: Zxid::NONE },
-            11 => Packet::LeaderInfo { epoch: script.epoch(epoch), protocol_version: LEARNER_PROTOCOL },
-            12 => Packet::Diff { zxid: script.zxid(last) },
-            13 => Packet::Trunc { zxid: script.zxid(last) },
-            14 => Packet::Snap { zxid: script.zxid(last) },
+            11 => Packet::LeaderInfo {
+                epoch: script.epoch(epoch),
+                protocol_version: LEARNER_PROTOCOL,
+            },
+            12 => Packet::Diff {
+                zxid: script.zxid(last),
+            },
+            13 => Packet::Trunc {
+                zxid: script.zxid(last),
+            },
+            14 => Packet::Snap {
+                zxid: script.zxid(last),
+            },
             15 => {
-                let touch = SessionTouch { session: self.session(script), timeout_ms: script.number(4000) as i32 };
-                Packet::Ping { zxid: script.zxid(last), touched: (script.below(2) == 0).then(|| vec![touch]) }
+                let touch = SessionTouch {
+                    session: self.session(script),
+                    timeout_ms: script.number(4000) as i32,
+                };
+                Packet::Ping {
+                    zxid: script.zxid(last),
+                    touched: (script.below(2) == 0).then(|| vec![touch]),
+                }
             }
             16 => Packet::Revalidate(Revalidate::Ask {
                 session: self.session(script),
                 timeout_ms: script.number(4000) as i32,
             }),
-            17 => Packet::Revalidate(Revalidate::Answer { session: self.session(script), valid: script.below(2) == 0 }),
-            18 => Packet::Sync { zxid: script.zxid(last) },
+            17 => Packet::Revalidate(Revalidate::Answer {
+                session: self.session(script),
+                valid: script.below(2) == 0,
+            }),
+            18 => Packet::Sync {
+                zxid: script.zxid(last),
+            },
             19 => {
                 let config = members();
-                Packet::NewLeader { epoch, config: Some(config.to_string()) }
+                Packet::NewLeader {
+                    epoch,
+                    config: Some(config.to_string()),
+                }
             }
-            20 => Packet::CommitAndActivate { zxid: script.zxid(last), leader: ServerId(script.number(2)) },
+            20 => Packet::CommitAndActivate {
+                zxid: script.zxid(last),
+                leader: ServerId(script.number(2)),
+            },
             _ => self.request(script),
         }
     }
     fn session(&self, script: &mut Script) -> SessionId {
         match script.below(4) {
             0 => SessionId(script.number(1)),
-            n => self.clients.get(usize::from(n)).map_or(SessionId(77), |(_, session)| *session),
+            n => self
+                .clients
+                .get(usize::from(n))
+                .map_or(SessionId(77), |(_, session)| *session),
         }
     }
 
@@ -488,15 +677,29 @@ impl World {
         };
         let session = self.session(script);
         let xid = Xid(script.number(i64::from(self.xid)) as i32);
-        Packet::Request { request: Forwarded { session, xid, op, body: body.into() }, auth: auth() }
+        Packet::Request {
+            request: Forwarded {
+                session,
+                xid,
+                op,
+                body: body.into(),
+            },
+            auth: auth(),
+        }
     }
 
     /// A leader's transaction: valid, inconsistent with our tree, or random bytes.
     fn txn(&mut self, script: &mut Script, zxid: Zxid) -> Bytes {
         let session = self.session(script);
-        let header =
-            TxnHeader { session, cxid: script.number(i64::from(self.xid)) as i32, zxid, time: script.number(5) };
-        let path = script.choose(&["/a", "/b", "/a/b", "/", "", "a", "/zookeeper"]).to_string();
+        let header = TxnHeader {
+            session,
+            cxid: script.number(i64::from(self.xid)) as i32,
+            zxid,
+            time: script.number(5),
+        };
+        let path = script
+            .choose(&["/a", "/b", "/a/b", "/", "", "a", "/zookeeper"])
+            .to_string();
         let data = Some(Bytes::from_static(b"x"));
         let txn = match script.below(8) {
             0 | 1 => Txn::Create {
@@ -507,18 +710,40 @@ impl World {
                 ephemeral: script.below(2) == 0,
                 parent_cversion: script.number(1) as i32,
             },
-            2 => Txn::Delete { op: script.choose(&[OpCode::Delete, OpCode::DeleteContainer]), path },
-            3 => Txn::SetData { op: OpCode::SetData, path, data, version: script.number(1) as i32 },
-            4 => Txn::CreateSession { timeout_ms: script.number(4000) as i32 },
-            5 => Txn::CloseSession { paths: (script.below(2) == 0).then(|| vec![path]) },
-            6 => Txn::Error { code: script.number(-101) as i32 },
+            2 => Txn::Delete {
+                op: script.choose(&[OpCode::Delete, OpCode::DeleteContainer]),
+                path,
+            },
+            3 => Txn::SetData {
+                op: OpCode::SetData,
+                path,
+                data,
+                version: script.number(1) as i32,
+            },
+            4 => Txn::CreateSession {
+                timeout_ms: script.number(4000) as i32,
+            },
+            5 => Txn::CloseSession {
+                paths: (script.below(2) == 0).then(|| vec![path]),
+            },
+            6 => Txn::Error {
+                code: script.number(-101) as i32,
+            },
             _ => {
                 let length = script.below(60);
-                return (0..length).map(|_| script.byte()).collect::<Vec<u8>>().into();
+                return (0..length)
+                    .map(|_| script.byte())
+                    .collect::<Vec<u8>>()
+                    .into();
             }
         };
         let mut bytes = Vec::new();
-        TxnEntry { header, txn, digest: None }.write(&mut bytes);
+        TxnEntry {
+            header,
+            txn,
+            digest: None,
+        }
+        .write(&mut bytes);
         if script.below(32) == 0 {
             bytes.truncate(usize::from(script.byte()));
         }
@@ -545,7 +770,14 @@ impl World {
                 self.xid += 1;
                 let op = script.choose(&[OpCode::Sync, OpCode::Delete, OpCode::CloseSession]);
                 let body = path_body("/a").into();
-                let request = Submitted { conn, session, xid: Xid(self.xid), op, body, auth: auth() };
+                let request = Submitted {
+                    conn,
+                    session,
+                    xid: Xid(self.xid),
+                    op,
+                    body,
+                    auth: auth(),
+                };
                 self.input(Input::Submit(request));
             }
         }
@@ -568,12 +800,19 @@ impl World {
             }
             4 => {
                 if let Some((link, after)) = self.history_wanted.pop() {
-                    self.peer(ZabInput::HistoryRead { link, after, txns: None });
+                    self.peer(ZabInput::HistoryRead {
+                        link,
+                        after,
+                        txns: None,
+                    });
                 }
             }
             _ => {
                 let peer = ServerId(i64::from(2 + script.below(2)));
-                self.peer(ZabInput::ElectionLink { peer, up: script.below(2) == 0 });
+                self.peer(ZabInput::ElectionLink {
+                    peer,
+                    up: script.below(2) == 0,
+                });
             }
         }
     }

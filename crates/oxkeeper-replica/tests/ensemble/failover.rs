@@ -6,7 +6,11 @@ use oxkeeper_proto::jute::Writer;
 use oxkeeper_replica::{DisconnectReason, FailoverEvent};
 use std::cell::Cell;
 
-pub fn keeping(voters: i64, observers: i64, configure: impl Fn(&mut Cluster, i64)) -> (Cluster, i64) {
+pub fn keeping(
+    voters: i64,
+    observers: i64,
+    configure: impl Fn(&mut Cluster, i64),
+) -> (Cluster, i64) {
     let mut c = Cluster::new(voters, observers);
     for id in 1..=voters + observers {
         c.keep_connections = true;
@@ -23,12 +27,21 @@ pub fn keeping(voters: i64, observers: i64, configure: impl Fn(&mut Cluster, i64
 }
 
 pub fn write(c: &mut Cluster, id: i64, conn: ConnId, xid: i32) {
-    c.send(id, conn, xid, SET, |w| SetDataRequest { path: "/".into(), data: None, version: -1 }.write(w));
+    c.send(id, conn, xid, SET, |w| {
+        SetDataRequest {
+            path: "/".into(),
+            data: None,
+            version: -1,
+        }
+        .write(w)
+    });
 }
 
 /// Waits for `count` frames, which must report success, and returns their xids.
 fn xids(c: &mut Cluster, id: i64, conn: ConnId, count: usize) -> Vec<i32> {
-    c.run_until("the responses", |c| c.got(id, conn).len() >= count || c.got(id, conn).contains(&Got::Closed));
+    c.run_until("the responses", |c| {
+        c.got(id, conn).len() >= count || c.got(id, conn).contains(&Got::Closed)
+    });
     let events = c.servers[&id].signals.failover_events.clone();
     let xid = |got| match got {
         Got::Frame { xid, error: 0, .. } => xid,
@@ -46,7 +59,9 @@ fn writes(c: &mut Cluster, id: i64) -> i32 {
 
 fn deliver(c: &mut Cluster, events: usize) {
     let left = Cell::new(events);
-    c.run_until("the events", |c| c.is_idle() || left.replace(left.get().saturating_sub(1)) == 0);
+    c.run_until("the events", |c| {
+        c.is_idle() || left.replace(left.get().saturating_sub(1)) == 0
+    });
 }
 
 pub fn close_reason(c: &mut Cluster, id: i64, conn: ConnId) -> DisconnectReason {
@@ -61,25 +76,45 @@ pub fn close_reason(c: &mut Cluster, id: i64, conn: ConnId) -> DisconnectReason 
 fn each_write_happens_once_wherever_the_crash_falls() {
     for (local_sessions, observer_masters) in [(None, false), (Some(true), false), (None, true)] {
         for events in 0..70 {
-            let (mut c, leader) =
-                keeping(3, 1, |c, _| (c.local_sessions, c.observer_masters) = (local_sessions, observer_masters));
-            let clients: Vec<_> = followers(&c, leader).into_iter().map(|id| (id, c.client(id))).collect();
+            let (mut c, leader) = keeping(3, 1, |c, _| {
+                (c.local_sessions, c.observer_masters) = (local_sessions, observer_masters)
+            });
+            let clients: Vec<_> = followers(&c, leader)
+                .into_iter()
+                .map(|id| (id, c.client(id)))
+                .collect();
             let watchers: Vec<_> = clients.iter().map(|&(id, _)| (id, c.client(id))).collect();
-            watchers.iter().for_each(|&(id, conn)| assert_eq!(exists(&mut c, id, conn, "/", true), 0));
+            watchers
+                .iter()
+                .for_each(|&(id, conn)| assert_eq!(exists(&mut c, id, conn, "/", true), 0));
             for &(id, conn) in &clients {
                 write(&mut c, id, conn, 1);
                 c.send(id, conn, 2, SYNC, |w| w.string("/"));
                 write(&mut c, id, conn, 3);
                 let (path, acl) = (format!("/{id}").into(), Some(open_acl()));
-                c.send(id, conn, 4, CREATE, |w| CreateRequest { path, data: None, acl, flags: EPHEMERAL }.write(w));
+                c.send(id, conn, 4, CREATE, |w| {
+                    CreateRequest {
+                        path,
+                        data: None,
+                        acl,
+                        flags: EPHEMERAL,
+                    }
+                    .write(w)
+                });
             }
             deliver(&mut c, events);
             c.kill(leader);
             for &(id, conn) in &clients {
                 write(&mut c, id, conn, 5);
-                assert_eq!(xids(&mut c, id, conn, 5), [1, 2, 3, 4, 5], "after {events} events");
+                assert_eq!(
+                    xids(&mut c, id, conn, 5),
+                    [1, 2, 3, 4, 5],
+                    "after {events} events"
+                );
             }
-            watchers.iter().for_each(|&(id, conn)| assert_eq!(xids(&mut c, id, conn, 1), [-1], "one watch event"));
+            watchers.iter().for_each(|&(id, conn)| {
+                assert_eq!(xids(&mut c, id, conn, 1), [-1], "one watch event")
+            });
             assert_eq!(writes(&mut c, clients[0].0), 9, "after {events} events");
         }
     }
@@ -92,7 +127,10 @@ fn handshakes_and_closes_in_flight_complete() {
             let (mut c, leader) = keeping(3, 0, |c, _| c.local_sessions = local_sessions);
             let id = followers(&c, leader)[events % 2];
             let ((_, session, password), closing) = (c.session(id), c.client(id));
-            let (resumed, new) = (c.open(id, session, password), c.open(id, SessionId::NONE, [0; 16]));
+            let (resumed, new) = (
+                c.open(id, session, password),
+                c.open(id, SessionId::NONE, [0; 16]),
+            );
             write(&mut c, id, closing, 1);
             c.send(id, closing, 2, CLOSE, |_| {});
             deliver(&mut c, events / 2);
@@ -100,7 +138,22 @@ fn handshakes_and_closes_in_flight_complete() {
             c.run_until("the close", |c| c.got(id, closing).contains(&Got::Closed));
             let got = c.got(id, closing);
             assert!(
-                matches!(got, [Got::Frame { xid: 1, error: 0, .. }, Got::Frame { xid: 2, error: 0, .. }, _]),
+                matches!(
+                    got,
+                    [
+                        Got::Frame {
+                            xid: 1,
+                            error: 0,
+                            ..
+                        },
+                        Got::Frame {
+                            xid: 2,
+                            error: 0,
+                            ..
+                        },
+                        _
+                    ]
+                ),
                 "{got:?}"
             );
             assert_eq!(writes(&mut c, id), 1);
@@ -115,13 +168,17 @@ fn handshakes_and_closes_in_flight_complete() {
 fn write_on_an_abandoned_connection_is_not_replayed() {
     for moves_to_leader in [false, true] {
         let (mut c, leader) = keeping(3, 0, |_, _| {});
-        let [old, other] = followers(&c, leader)[..] else { unreachable!() };
+        let [old, other] = followers(&c, leader)[..] else {
+            unreachable!()
+        };
         let new = if moves_to_leader { leader } else { other };
         let (stale, session, password) = c.session(old);
         c.run_until("delivery", Cluster::is_idle);
         c.frozen = Some(old);
         let current = c.open(new, session, password);
-        c.run_until("the handshake", |c| !c.got(new, current).is_empty() && c.is_idle());
+        c.run_until("the handshake", |c| {
+            !c.got(new, current).is_empty() && c.is_idle()
+        });
         c.frozen = None;
         c.kill(leader);
         write(&mut c, old, stale, 1);
@@ -142,7 +199,9 @@ fn master_fences_a_session_that_its_observer_kept() {
     // Server 2 leads now, so server 1 is the master.
     let current = c.open(1, session, password);
     write(&mut c, 4, stale, 1);
-    c.run_until("the handshake", |c| !c.got(1, current).is_empty() && c.is_idle());
+    c.run_until("the handshake", |c| {
+        !c.got(1, current).is_empty() && c.is_idle()
+    });
     assert_eq!(writes(&mut c, 1), 0);
 }
 
@@ -153,10 +212,22 @@ fn connections_survive_the_loss_of_the_next_leader() {
         let conn = c.client(1);
         write(&mut c, 1, conn, 1);
         c.kill(leader);
-        let is_chosen =
-            |c: &Cluster| c.servers[&1].replica.zab_report().unwrap().leader.is_some_and(|id| id.0 != leader);
+        let is_chosen = |c: &Cluster| {
+            c.servers[&1]
+                .replica
+                .zab_report()
+                .unwrap()
+                .leader
+                .is_some_and(|id| id.0 != leader)
+        };
         c.run_until("a candidate", is_chosen);
-        let candidate = c.servers[&1].replica.zab_report().unwrap().leader.unwrap().0;
+        let candidate = c.servers[&1]
+            .replica
+            .zab_report()
+            .unwrap()
+            .leader
+            .unwrap()
+            .0;
         deliver(&mut c, events);
         c.kill(candidate);
         assert_eq!(xids(&mut c, 1, conn, 1), [1], "after {events} events");
@@ -189,9 +260,15 @@ fn follower_resumes_under_the_same_leader_but_an_observer_does_not() {
         deliver(&mut c, events);
         c.cut(1, leader);
         write(&mut c, 1, conn, 2);
-        assert_eq!((xids(&mut c, 1, conn, 2), writes(&mut c, 1)), (vec![1, 2], 2));
+        assert_eq!(
+            (xids(&mut c, 1, conn, 2), writes(&mut c, 1)),
+            (vec![1, 2], 2)
+        );
         c.cut(4, leader);
-        assert_eq!(close_reason(&mut c, 4, observed), DisconnectReason::Uncertain);
+        assert_eq!(
+            close_reason(&mut c, 4, observed),
+            DisconnectReason::Uncertain
+        );
     }
 }
 
@@ -203,9 +280,14 @@ fn leader_without_a_quorum_keeps_its_own_clients() {
         write(&mut c, leader, conn, 1);
         c.send(leader, conn, 2, SYNC, |w| w.string("/"));
         deliver(&mut c, events);
-        followers(&c, leader).into_iter().for_each(|id| c.cut(id, leader));
+        followers(&c, leader)
+            .into_iter()
+            .for_each(|id| c.cut(id, leader));
         write(&mut c, leader, conn, 3);
-        assert_eq!((xids(&mut c, leader, conn, 3), writes(&mut c, leader)), (vec![1, 2, 3], 2));
+        assert_eq!(
+            (xids(&mut c, leader, conn, 3), writes(&mut c, leader)),
+            (vec![1, 2, 3], 2)
+        );
     }
 }
 
@@ -219,7 +301,10 @@ fn isolated_server_responds_to_nothing_and_closes_at_the_deadline() {
     c.kill(leader);
     let lost_at = c.now.monotonic;
     assert_eq!(close_reason(&mut c, 1, conn), DisconnectReason::Timeout);
-    assert_eq!((c.got(1, conn), c.now.monotonic - lost_at), (&[Got::Closed][..], Millis(2000)));
+    assert_eq!(
+        (c.got(1, conn), c.now.monotonic - lost_at),
+        (&[Got::Closed][..], Millis(2000))
+    );
 }
 
 #[test]
@@ -252,18 +337,39 @@ fn membership_that_changes_without_a_transaction_closes_connections() {
     let conn = c.client(1);
     c.run_until("delivery", Cluster::is_idle);
     c.kill(leader);
-    c.run_until("the election", |c| c.mode(1) == Mode::Looking && c.mode(2) == Mode::Looking);
+    c.run_until("the election", |c| {
+        c.mode(1) == Mode::Looking && c.mode(2) == Mode::Looking
+    });
     // Server 2 learns of a membership whose transaction no log has.
     let mut next = cluster::ensemble(3, 1);
     next.set_version(Zxid(c.servers[&2].state.tree.last_processed().0 + 1));
     let (zxid, peer_epoch, config) = (Zxid::NONE, oxkeeper_types::Epoch(1), Some(next.to_string()));
     let from = oxkeeper_types::ServerId(leader);
-    let notification =
-        Notification { state: PeerState::Looking, leader: from, zxid, round: 1, peer_epoch, version: 2, config };
-    c.input(2, Input::Peer(ZabInput::Notification { from, notification }));
+    let notification = Notification {
+        state: PeerState::Looking,
+        leader: from,
+        zxid,
+        round: 1,
+        peer_epoch,
+        version: 2,
+        config,
+    };
+    c.input(
+        2,
+        Input::Peer(ZabInput::Notification { from, notification }),
+    );
     assert_eq!(close_reason(&mut c, 1, conn), DisconnectReason::Uncertain);
     c.run_until("the new leader", |c| c.mode(1) == Mode::Follower);
-    assert_eq!(c.servers[&1].state.tree.node("/zookeeper/config").unwrap().stat().mzxid, next.version());
+    assert_eq!(
+        c.servers[&1]
+            .state
+            .tree
+            .node("/zookeeper/config")
+            .unwrap()
+            .stat()
+            .mzxid,
+        next.version()
+    );
 }
 
 #[test]
@@ -291,7 +397,12 @@ fn server_that_is_cut_off_lets_its_clients_go_within_sync_limit() {
         c.run_until("delivery", Cluster::is_idle);
         c.isolated = Some(id);
         assert_eq!(close_reason(&mut c, id, conn), DisconnectReason::Timeout);
-        assert!(!c.servers[&id].signals.failover_events.contains(&FailoverEvent::Began));
+        assert!(
+            !c.servers[&id]
+                .signals
+                .failover_events
+                .contains(&FailoverEvent::Began)
+        );
     }
 }
 
@@ -313,8 +424,15 @@ fn late_observer_gets_a_diff_beyond_commit_log_count() {
 fn connections_close_if_a_leader_logs_no_moves_or_the_key_is_off() {
     use DisconnectReason::{Disabled, Unsupported};
     // Server 3 leads first, and then server 2.
-    for (off, legacy, expected) in [(1, 0, Disabled), (3, 0, Unsupported), (0, 3, Unsupported), (0, 2, Unsupported)] {
-        let (mut c, leader) = keeping(3, 0, |c, id| (c.keep_connections, c.legacy) = (id != off, vec![legacy]));
+    for (off, legacy, expected) in [
+        (1, 0, Disabled),
+        (3, 0, Unsupported),
+        (0, 3, Unsupported),
+        (0, 2, Unsupported),
+    ] {
+        let (mut c, leader) = keeping(3, 0, |c, id| {
+            (c.keep_connections, c.legacy) = (id != off, vec![legacy])
+        });
         let conn = c.client(1);
         c.run_until("delivery", Cluster::is_idle);
         c.kill(leader);
@@ -350,7 +468,14 @@ fn connections_close_if_the_hold_takes_too_much_memory() {
     let conn = c.client(1);
     let data = vec![0; 1_000_000];
     for xid in 1..=68 {
-        c.send(1, conn, xid, SET, |w| SetDataRequest { path: "/".into(), data: Some(&data), version: -1 }.write(w));
+        c.send(1, conn, xid, SET, |w| {
+            SetDataRequest {
+                path: "/".into(),
+                data: Some(&data),
+                version: -1,
+            }
+            .write(w)
+        });
     }
     [2, leader].into_iter().for_each(|id| c.kill(id));
     assert_eq!(close_reason(&mut c, 1, conn), DisconnectReason::Overflow);
@@ -359,8 +484,17 @@ fn connections_close_if_the_hold_takes_too_much_memory() {
 fn create_if_not_exists(c: &mut Cluster, id: i64, conn: ConnId, xid: i32) {
     let mut body = Vec::new();
     let acl = Some(oxkeeper_types::acl::open_acl());
-    CreateRequest { path: "/new".into(), data: None, acl, flags: 0 }.write(&mut Writer::new(&mut body));
-    c.send(id, conn, xid, 14, |w| w.out.extend(oxkeeper_proto::client::keeper::envelope(502, &body)));
+    CreateRequest {
+        path: "/new".into(),
+        data: None,
+        acl,
+        flags: 0,
+    }
+    .write(&mut Writer::new(&mut body));
+    c.send(id, conn, xid, 14, |w| {
+        w.out
+            .extend(oxkeeper_proto::client::keeper::envelope(502, &body))
+    });
 }
 
 #[test]
@@ -373,7 +507,10 @@ fn a_keeper_write_keeps_its_response_format_wherever_the_crash_falls() {
         c.kill(leader);
         c.run_until("the response", |c| !c.got(1, conn).is_empty());
         let got = c.take(1, conn);
-        assert!(matches!(&got[..], [Got::Frame { error: 0, body, .. }] if body == b"\0\0\0\x04/new"), "{got:?}");
+        assert!(
+            matches!(&got[..], [Got::Frame { error: 0, body, .. }] if body == b"\0\0\0\x04/new"),
+            "{got:?}"
+        );
     }
 }
 
@@ -385,14 +522,21 @@ fn a_keeper_write_passes_only_between_servers_with_the_capability() {
     write(&mut c, 1, conn, 2);
     assert_eq!(c.take(1, conn).first(), Some(&Got::Closed));
     assert_eq!(writes(&mut c, 1), 0, "the later write must not overtake it");
-    assert!(!c.sent.iter().any(|(.., packet)| matches!(packet, Packet::Request { request, .. } if request.op == 14)));
+    assert!(
+        !c.sent.iter().any(
+            |(.., packet)| matches!(packet, Packet::Request { request, .. } if request.op == 14)
+        )
+    );
 
     // From a ZooKeeper follower, it can only be a client's imitation.
     let (mut c, _) = keeping(3, 0, |c, _| c.legacy = vec![1]);
     let conn = c.client(1);
     create_if_not_exists(&mut c, 1, conn, 1);
     c.run_until("the response", |c| !c.got(1, conn).is_empty());
-    assert!(matches!(c.take(1, conn)[..], [Got::Frame { error: -5, .. }]));
+    assert!(matches!(
+        c.take(1, conn)[..],
+        [Got::Frame { error: -5, .. }]
+    ));
 }
 
 #[test]
@@ -403,20 +547,36 @@ fn a_leader_that_is_elected_again_has_forgotten_its_truncated_writes() {
     // Applying the write would also retire its prepared change.
     c.behind = Some(leader);
     c.partition(&[leader], &others);
-    let request = CreateRequest { path: "/a".into(), data: None, acl: Some(open_acl()), flags: 0 };
+    let request = CreateRequest {
+        path: "/a".into(),
+        data: None,
+        acl: Some(open_acl()),
+        flags: 0,
+    };
     c.send(leader, conn, 1, CREATE, |w| request.write(w));
     others.iter().for_each(|id| c.cut(*id, leader));
-    c.run_until("a successor", |c| others.iter().any(|id| c.mode(*id) == Mode::Leader));
+    c.run_until("a successor", |c| {
+        others.iter().any(|id| c.mode(*id) == Mode::Leader)
+    });
     c.partitioned.clear();
-    c.run_until("the truncation", |c| c.is_idle() && c.sent.iter().any(|sent| matches!(sent.2, Packet::Trunc { .. })));
+    c.run_until("the truncation", |c| {
+        c.is_idle()
+            && c.sent
+                .iter()
+                .any(|sent| matches!(sent.2, Packet::Trunc { .. }))
+    });
     c.behind = None;
     c.apply(leader);
-    c.run_until("the old leader to follow", |c| c.mode(leader) == Mode::Follower);
+    c.run_until("the old leader to follow", |c| {
+        c.mode(leader) == Mode::Follower
+    });
     c.kill(c.leader().unwrap());
     c.run_until("its second term", |c| c.mode(leader) == Mode::Leader);
     // A new session would be a transaction, which hides the fault.
     let conn = c.open(leader, session, password);
-    c.run_until("the session", |c| c.servers[&leader].conns[&conn].session == session);
+    c.run_until("the session", |c| {
+        c.servers[&leader].conns[&conn].session == session
+    });
     assert_eq!(c.take(leader, conn), [Got::Connected { session, password }]);
     assert_eq!(create(&mut c, leader, conn, "/a", 0).0, 0);
 }

@@ -19,13 +19,19 @@ fn ensemble(voters: i64, observers: i64, timeout: i64) -> Cluster {
 
 /// The same with long leases only.
 fn previous_release(voters: i64, observers: i64, timeout: i64) -> Cluster {
-    ensemble_with(voters, observers, timeout, &Vec::from_iter(1..=voters + observers))
+    ensemble_with(
+        voters,
+        observers,
+        timeout,
+        &Vec::from_iter(1..=voters + observers),
+    )
 }
 
 fn ensemble_with(voters: i64, observers: i64, timeout: i64, previous_release: &[i64]) -> Cluster {
     let (c, leader) = keeping(voters, observers, |c, _| {
         c.previous_release = previous_release.to_vec();
-        (c.options.session_timeout_min, c.options.session_timeout_max) = (Millis(timeout), Millis(timeout));
+        (c.options.session_timeout_min, c.options.session_timeout_max) =
+            (Millis(timeout), Millis(timeout));
         c.observer_masters = observers > 0;
     });
     assert_eq!(leader, voters);
@@ -42,11 +48,22 @@ pub fn is_alive(c: &Cluster, id: i64, session: SessionId) -> bool {
 }
 
 /// Pings until the server closes the connection. The session must be alive on `witness` until then. Returns how long it took.
-fn ping_until_closed(c: &mut Cluster, (id, conn, session): (i64, ConnId, SessionId), witness: i64) -> i64 {
+fn ping_until_closed(
+    c: &mut Cluster,
+    (id, conn, session): (i64, ConnId, SessionId),
+    witness: i64,
+) -> i64 {
     let start = c.now.monotonic;
     while !c.got(id, conn).contains(&Got::Closed) {
-        assert!(is_alive(c, witness, session), "expired after {:?} on a live connection", c.now.monotonic - start);
-        assert!(c.now.monotonic - start < Millis(60_000), "the connection stays open");
+        assert!(
+            is_alive(c, witness, session),
+            "expired after {:?} on a live connection",
+            c.now.monotonic - start
+        );
+        assert!(
+            c.now.monotonic - start < Millis(60_000),
+            "the connection stays open"
+        );
         c.input(id, Input::Touched(vec![session]));
         wait(c, 10);
     }
@@ -62,8 +79,13 @@ pub fn time_to_expiry(c: &mut Cluster, id: i64, session: SessionId) -> i64 {
 #[test]
 fn clients_of_a_minority_have_a_full_timeout_to_move() {
     // The voters, the isolated servers and the client's.
-    let cases: [(i64, &[i64], i64); 5] =
-        [(3, &[3], 3), (3, &[1], 1), (5, &[1, 5], 1), (5, &[1, 5], 5), (5, &[1, 2], 2)];
+    let cases: [(i64, &[i64], i64); 5] = [
+        (3, &[3], 3),
+        (3, &[1], 1),
+        (5, &[1, 5], 1),
+        (5, &[1, 5], 5),
+        (5, &[1, 2], 2),
+    ];
     for (voters, minority, id) in cases {
         for timeout in [2 * TICK, 5 * TICK, 20 * TICK] {
             let mut c = previous_release(voters, 0, timeout);
@@ -72,10 +94,16 @@ fn clients_of_a_minority_have_a_full_timeout_to_move() {
             wait(&mut c, 700);
             c.partition(minority, &majority);
             let told = ping_until_closed(&mut c, (id, conn, session), majority[0]);
-            assert!((4 * TICK..=6 * TICK).contains(&told), "{minority:?}: told after {told} ms");
+            assert!(
+                (4 * TICK..=6 * TICK).contains(&told),
+                "{minority:?}: told after {told} ms"
+            );
             let left = time_to_expiry(&mut c, majority[0], session);
             let max = timeout + 4 * TICK;
-            assert!((timeout..=max).contains(&left), "{minority:?}: {left} ms left of {timeout}");
+            assert!(
+                (timeout..=max).contains(&left),
+                "{minority:?}: {left} ms left of {timeout}"
+            );
         }
     }
 }
@@ -92,7 +120,10 @@ fn follower_of_a_deposed_leader_stops_when_the_leaders_lease_ends() {
     // Alone, it would serve for another `syncLimit`.
     c.partition(&[1], &[5]);
     assert!(ping_until_closed(&mut c, (1, conn, session), 2) <= 2 * TICK);
-    assert_eq!(c.servers[&1].signals.failover_events, [FailoverEvent::LeaseEnded]);
+    assert_eq!(
+        c.servers[&1].signals.failover_events,
+        [FailoverEvent::LeaseEnded]
+    );
     let refused = c.open(1, SessionId::NONE, [0; 16]);
     assert_eq!(c.got(1, refused), [Got::Closed]);
     assert!(time_to_expiry(&mut c, 2, session) >= 2 * TICK);
@@ -115,9 +146,16 @@ fn without_faults_an_expiry_waits_only_for_the_next_report_of_an_observer_master
         let mut c = ensemble(3, 1, 4 * TICK);
         let (_, session, _) = c.session(id);
         let left = time_to_expiry(&mut c, 3, session);
-        assert!((4 * TICK..=4 * TICK + ROUNDING + delay).contains(&left), "server {id}: {left} ms");
+        assert!(
+            (4 * TICK..=4 * TICK + ROUNDING + delay).contains(&left),
+            "server {id}: {left} ms"
+        );
         wait(&mut c, 20 * TICK);
-        assert!(c.servers.values().all(|server| server.signals.failover_events.is_empty()));
+        assert!(
+            c.servers
+                .values()
+                .all(|server| server.signals.failover_events.is_empty())
+        );
     }
 }
 
@@ -133,7 +171,10 @@ fn leader_keeps_its_lease_while_the_follower_that_it_needs_synchronises() {
         wait(&mut c, TICK);
         c.kill(2);
         wait(&mut c, 8 * TICK);
-        assert_eq!((c.mode(1), c.mode(3), c.got(3, conn)), (Mode::Looking, Mode::Leader, &[][..]));
+        assert_eq!(
+            (c.mode(1), c.mode(3), c.got(3, conn)),
+            (Mode::Looking, Mode::Leader, &[][..])
+        );
     }
 }
 
@@ -151,7 +192,10 @@ fn observer_that_lags_by_more_than_a_lease_keeps_its_clients() {
         while c.deliver_backlog() {}
         c.lagging = None;
         wait(&mut c, 2 * TICK);
-        assert!(is_alive(&c, 3, session) && c.got(4, conn).is_empty(), "one packet in {interval} ms");
+        assert!(
+            is_alive(&c, 3, session) && c.got(4, conn).is_empty(),
+            "one packet in {interval} ms"
+        );
     }
 }
 
@@ -174,9 +218,18 @@ fn new_leader_waits_for_earlier_leases_until_every_member_has_joined() {
         if returns {
             c.start(3);
         }
-        let (left, least) =
-            (time_to_expiry(&mut c, 1, session), if returns { 4 * TICK } else { LEASE_WAIT + 4 * TICK });
-        assert!((least..=least + ROUNDING + TICK).contains(&left), "{left} ms");
+        let (left, least) = (
+            time_to_expiry(&mut c, 1, session),
+            if returns {
+                4 * TICK
+            } else {
+                LEASE_WAIT + 4 * TICK
+            },
+        );
+        assert!(
+            (least..=least + ROUNDING + TICK).contains(&left),
+            "{left} ms"
+        );
     }
 }
 
@@ -192,7 +245,10 @@ fn dead_session_expires_although_its_follower_keeps_reconnecting() {
         c.partitioned.clear();
         c.cut(1, 3);
         wait(&mut c, TICK * 9 / 10);
-        assert!(elapsed < 8 || !is_alive(&c, 3, dead), "alive after {elapsed} s");
+        assert!(
+            elapsed < 8 || !is_alive(&c, 3, dead),
+            "alive after {elapsed} s"
+        );
     }
     assert!(is_alive(&c, 3, live) && c.got(1, conn).is_empty());
 }
@@ -213,9 +269,24 @@ fn no_voter_leaves_early_for_an_election_with_zookeeper() {
         version: 2,
         config: None,
     };
-    c.input(1, Input::Peer(ZabInput::Notification { from, notification: vote.clone() }));
+    c.input(
+        1,
+        Input::Peer(ZabInput::Notification {
+            from,
+            notification: vote.clone(),
+        }),
+    );
     assert_eq!(c.mode(1), Mode::Follower);
-    c.input(1, Input::Peer(ZabInput::Notification { from, notification: Notification { zxid: Zxid::NONE, ..vote } }));
+    c.input(
+        1,
+        Input::Peer(ZabInput::Notification {
+            from,
+            notification: Notification {
+                zxid: Zxid::NONE,
+                ..vote
+            },
+        }),
+    );
     assert_eq!(c.mode(1), Mode::Looking);
 }
 
@@ -226,7 +297,10 @@ fn followers_that_probe_at_the_same_time_need_only_one_round() {
         c.partition(&[voters], &Vec::from_iter(1..voters));
         let start = c.now.monotonic;
         c.run_until("the next leader", |c| c.mode(voters - 1) == Mode::Leader);
-        assert!(c.now.monotonic - start < Millis(2 * TICK), "{voters} voters");
+        assert!(
+            c.now.monotonic - start < Millis(2 * TICK),
+            "{voters} voters"
+        );
     }
 }
 
@@ -249,7 +323,13 @@ fn followers_leave_together_although_the_probes_of_one_were_lost() {
         version: 2,
         config: None,
     };
-    c.input(1, Input::Peer(ZabInput::Notification { from, notification: probe }));
+    c.input(
+        1,
+        Input::Peer(ZabInput::Notification {
+            from,
+            notification: probe,
+        }),
+    );
     c.run_until("delivery", Cluster::is_idle);
     assert_eq!((c.mode(1), c.mode(2)), (Mode::Looking, Mode::Looking));
     c.run_until("the next leader", |c| c.mode(1) == Mode::Follower);
@@ -270,7 +350,9 @@ fn follower_leaves_a_silent_leader_early_if_the_other_has_lost_its_link() {
 fn a_paused_leader_is_not_deposed_early_unless_connections_would_be_kept() {
     // The server that has the feature off, and the one that runs ZooKeeper.
     for (off, legacy) in [(1, 0), (3, 0), (0, 3)] {
-        let (mut c, leader) = keeping(3, 0, |c, id| (c.keep_connections, c.legacy) = (id != off, vec![legacy]));
+        let (mut c, leader) = keeping(3, 0, |c, id| {
+            (c.keep_connections, c.legacy) = (id != off, vec![legacy])
+        });
         let conn = c.client(1);
         c.run_until("delivery", Cluster::is_idle);
         c.frozen = Some(leader);

@@ -23,7 +23,12 @@ fn on_each_server(upgrading: bool, test: impl Fn(&mut Cluster, i64)) {
 }
 
 fn node(path: &str, flags: i32) -> CreateRequest<'_> {
-    CreateRequest { path: path.into(), data: None, acl: Some(open_acl()), flags }
+    CreateRequest {
+        path: path.into(),
+        data: None,
+        acl: Some(open_acl()),
+        flags,
+    }
 }
 
 fn is_global(c: &Cluster, session: SessionId) -> bool {
@@ -37,7 +42,10 @@ fn resumes(c: &mut Cluster, id: i64, session: SessionId, password: [u8; 16]) -> 
 }
 
 fn multi_with_ephemeral(c: &mut Cluster, id: i64, conn: ConnId) -> Vec<MultiResult> {
-    let parts = [node("/p", 0), node("/p/e", EPHEMERAL)].map(|request| MultiOp::Create { op: OpCode::Create, request });
+    let parts = [node("/p", 0), node("/p/e", EPHEMERAL)].map(|request| MultiOp::Create {
+        op: OpCode::Create,
+        request,
+    });
     let (_, _, body) = c.call(id, conn, OpCode::Multi.number(), |w| write_multi(&parts, w));
     read_multi_results(&mut Reader::unbounded(&body)).unwrap()
 }
@@ -48,14 +56,31 @@ fn opening_closing_and_expiring_take_no_transaction() {
         let [closed, silent, active] = [(); 3].map(|()| c.session(id));
         let opened = c.now.monotonic;
         c.send(id, closed.0, 1, CLOSE, |_| {});
-        assert!(matches!(c.got(id, closed.0), [Got::Frame { xid: 1, error: 0, .. }, Got::Closed]));
-        c.run_until("the timeout", |c| c.now.monotonic - opened >= Millis(10_000));
+        assert!(matches!(
+            c.got(id, closed.0),
+            [
+                Got::Frame {
+                    xid: 1,
+                    error: 0,
+                    ..
+                },
+                Got::Closed
+            ]
+        ));
+        c.run_until("the timeout", |c| {
+            c.now.monotonic - opened >= Millis(10_000)
+        });
         assert_eq!(c.got(id, silent.0), []);
         c.input(id, Input::Touched(vec![active.1]));
         c.run_until("expiry", |c| c.got(id, silent.0) == [Got::Closed]);
-        let alive = [closed, silent, active].map(|(_, session, password)| resumes(c, id, session, password));
+        let alive = [closed, silent, active]
+            .map(|(_, session, password)| resumes(c, id, session, password));
         assert_eq!(alive, [false, false, true]);
-        assert!(!c.sent.iter().any(|(.., packet)| matches!(packet, Packet::Proposal { .. })));
+        assert!(
+            !c.sent
+                .iter()
+                .any(|(.., packet)| matches!(packet, Packet::Proposal { .. }))
+        );
     });
 }
 
@@ -74,10 +99,17 @@ fn the_first_ephemeral_upgrades_the_session_once() {
     on_each_server(true, |c, id| {
         let (conn, session, password) = c.session(id);
         let (_, before) = create(c, id, conn, "/a", 0);
-        assert_eq!(["/b", "/c"].map(|path| create(c, id, conn, path, EPHEMERAL)), [(0, before + 2), (0, before + 3)]);
+        assert_eq!(
+            ["/b", "/c"].map(|path| create(c, id, conn, path, EPHEMERAL)),
+            [(0, before + 2), (0, before + 3)]
+        );
         assert_eq!(c.servers[&id].replica.local_sessions(), Some(Vec::new()));
         assert!(resumes(c, id % 4 + 1, session, password));
-        c.run_until("expiry", |c| c.servers.values().all(|server| server.state.tree.node("/b").is_none()));
+        c.run_until("expiry", |c| {
+            c.servers
+                .values()
+                .all(|server| server.state.tree.node("/b").is_none())
+        });
     });
 }
 
@@ -85,7 +117,12 @@ fn the_first_ephemeral_upgrades_the_session_once() {
 fn an_ephemeral_in_a_multi_upgrades_the_session() {
     on_each_server(true, |c, id| {
         let (conn, session, _) = c.session(id);
-        assert_eq!(multi_with_ephemeral(c, id, conn)[1], MultiResult::Create { path: "/p/e".into() });
+        assert_eq!(
+            multi_with_ephemeral(c, id, conn)[1],
+            MultiResult::Create {
+                path: "/p/e".into()
+            }
+        );
         assert!(is_global(c, session));
     });
 }
@@ -93,10 +130,17 @@ fn an_ephemeral_in_a_multi_upgrades_the_session() {
 #[test]
 fn without_upgrading_ephemerals_are_rejected() {
     on_each_server(false, |c, id| {
-        let ((conn, session, _), code) = (c.session(id), ErrorCode::EphemeralOnLocalSession.number());
+        let ((conn, session, _), code) =
+            (c.session(id), ErrorCode::EphemeralOnLocalSession.number());
         assert_eq!(create(c, id, conn, "/e", EPHEMERAL).0, code);
-        assert_eq!(multi_with_ephemeral(c, id, conn), [0, code].map(MultiResult::Error));
-        assert_eq!((create(c, id, conn, "/p", 0).0, is_global(c, session)), (0, false));
+        assert_eq!(
+            multi_with_ephemeral(c, id, conn),
+            [0, code].map(MultiResult::Error)
+        );
+        assert_eq!(
+            (create(c, id, conn, "/p", 0).0, is_global(c, session)),
+            (0, false)
+        );
     });
 }
 
@@ -113,7 +157,10 @@ fn pipelined_requests_keep_their_order_through_an_upgrade_or_a_close() {
             c.run_until("idle", Cluster::is_idle);
             let got = c.take(id, conn);
             let succeeded = |(got, n): (&Got, i32)| matches!(got, Got::Frame { xid, error: 0, .. } if *xid == n);
-            assert!(got[..4].iter().zip(1..).all(succeeded) && got.contains(&Got::Closed), "{got:?}");
+            assert!(
+                got[..4].iter().zip(1..).all(succeeded) && got.contains(&Got::Closed),
+                "{got:?}"
+            );
             assert!(c.servers[&id].state.tree.node("/late").is_none());
         });
     }
@@ -128,7 +175,9 @@ fn an_expired_global_session_does_not_pass_as_a_local_one() {
     c.run_until("expiry", |c| !is_global(c, session));
     let expired = c.servers[&LEADER].state.tree.last_processed();
     c.send(1, conn, 1, CREATE, |w| node("/late", 0).write(w));
-    c.run_until("the rejection", |c| c.servers[&LEADER].state.tree.last_processed() > expired);
+    c.run_until("the rejection", |c| {
+        c.servers[&LEADER].state.tree.last_processed() > expired
+    });
     assert!(c.servers[&LEADER].state.tree.node("/late").is_none());
 }
 
@@ -138,7 +187,10 @@ fn under_a_leader_without_local_sessions_the_first_write_upgrades() {
         let mut c = cluster(None, Some(upgrading));
         let (conn, session, _) = c.session(1);
         assert_eq!((sync(&mut c, 1, conn), is_global(&c, session)), (0, false));
-        assert_eq!((create(&mut c, 1, conn, "/a", 0).0, is_global(&c, session)), (0, true));
+        assert_eq!(
+            (create(&mut c, 1, conn, "/a", 0).0, is_global(&c, session)),
+            (0, true)
+        );
     }
 }
 
@@ -147,7 +199,9 @@ fn an_election_ends_local_sessions() {
     let mut c = cluster(Some(true), Some(true));
     let (_, session, password) = c.session(1);
     c.kill(LEADER);
-    c.run_until("a new leader", |c| c.leader().is_some() && c.mode(1) != Mode::Looking);
+    c.run_until("a new leader", |c| {
+        c.leader().is_some() && c.mode(1) != Mode::Looking
+    });
     assert!(!resumes(&mut c, 1, session, password));
 }
 
@@ -165,9 +219,21 @@ fn local_sessions_survive_a_leader_transfer_at_any_point() {
         c.run_until("the new leader", |c| c.leader() == Some(1));
         for (id, (conn, session, _)) in clients {
             c.run_until("the response", |c| !c.got(id, conn).is_empty());
-            assert!(matches!(c.got(id, conn), [Got::Frame { error: 0, .. }]), "server {id} after {packets} packets");
-            assert_eq!((create(&mut c, id, conn, &format!("/{id}/p"), 0).0, is_global(&c, session)), (0, false));
-            assert_eq!(create(&mut c, id, conn, &format!("/{id}/e"), EPHEMERAL).0, 0);
+            assert!(
+                matches!(c.got(id, conn), [Got::Frame { error: 0, .. }]),
+                "server {id} after {packets} packets"
+            );
+            assert_eq!(
+                (
+                    create(&mut c, id, conn, &format!("/{id}/p"), 0).0,
+                    is_global(&c, session)
+                ),
+                (0, false)
+            );
+            assert_eq!(
+                create(&mut c, id, conn, &format!("/{id}/e"), EPHEMERAL).0,
+                0
+            );
         }
     }
 }
@@ -175,11 +241,19 @@ fn local_sessions_survive_a_leader_transfer_at_any_point() {
 #[test]
 fn a_local_session_that_times_out_during_a_transfer_expires_after_it_unless_its_client_is_back() {
     // The frozen observer makes the drain last a second. The frozen target also cancels the transfer.
-    for (id, frozen, leader) in [(1, 4, 1), (2, 4, 1), (LEADER, 4, 1), (2, 1, LEADER), (LEADER, 1, LEADER)] {
+    for (id, frozen, leader) in [
+        (1, 4, 1),
+        (2, 4, 1),
+        (LEADER, 4, 1),
+        (2, 1, LEADER),
+        (LEADER, 1, LEADER),
+    ] {
         let mut c = cluster(Some(true), Some(true));
         let [silent, writing, returning] = [(); 3].map(|()| c.session(id));
         let deadline = c.servers[&id].replica.local_sessions().unwrap()[0].0;
-        c.run_until("the last moment", |c| c.now.monotonic >= deadline - Millis(100));
+        c.run_until("the last moment", |c| {
+            c.now.monotonic >= deadline - Millis(100)
+        });
         let operator = c.client(LEADER);
         transfer::transfer_until(&mut c, LEADER, operator, 1, transfer::PAUSE);
         c.frozen = Some(frozen);
@@ -189,9 +263,15 @@ fn a_local_session_that_times_out_during_a_transfer_expires_after_it_unless_its_
 
         c.send(id, writing.0, 1, CREATE, |w| node("/a", 0).write(w));
         assert!(resumes(&mut c, id, returning.1, returning.2));
-        assert_eq!((c.leader(), c.got(id, silent.0)), (Some(leader), &[Got::Closed][..]));
+        assert_eq!(
+            (c.leader(), c.got(id, silent.0)),
+            (Some(leader), &[Got::Closed][..])
+        );
         assert!(!resumes(&mut c, id, silent.1, silent.2));
         c.run_until("the write", |c| !c.got(id, writing.0).is_empty());
-        assert!(matches!(c.got(id, writing.0), [Got::Frame { error: 0, .. }]));
+        assert!(matches!(
+            c.got(id, writing.0),
+            [Got::Frame { error: 0, .. }]
+        ));
     }
 }

@@ -13,10 +13,21 @@ fn concurrent_syncs_share_quorum_confirmations() {
     for (id, conn) in clients {
         (1..=100).for_each(|xid| c.send(id, conn, xid, SYNC, |w| w.string("/")));
     }
-    c.run_until("all responses", |c| clients.iter().all(|(id, conn)| c.got(*id, *conn).len() == 100));
-    let pings = c.sent.iter().filter(|(.., packet)| matches!(packet, Packet::Ping { touched: None, .. }));
+    c.run_until("all responses", |c| {
+        clients
+            .iter()
+            .all(|(id, conn)| c.got(*id, *conn).len() == 100)
+    });
+    let pings = c
+        .sent
+        .iter()
+        .filter(|(.., packet)| matches!(packet, Packet::Ping { touched: None, .. }));
     assert_eq!(pings.count(), 4, "two rounds with two followers");
-    assert!(!c.sent.iter().any(|(.., packet)| matches!(packet, Packet::Proposal { .. })));
+    assert!(
+        !c.sent
+            .iter()
+            .any(|(.., packet)| matches!(packet, Packet::Proposal { .. }))
+    );
 }
 
 #[test]
@@ -26,7 +37,13 @@ fn a_read_only_server_rejects_sync_and_every_write() {
     c.start(1);
     c.run_until("read-only mode", |c| c.mode(1) == Mode::ReadOnly);
     let conn = c.open_for(1, SessionId::NONE, [0; 16], true);
-    let ops = OpCode::ALL.iter().map(|op| op.number()).filter(|op| matches!(route(*op), Route::Submit(_)));
-    let errors: Vec<_> = ops.filter(|op| *op != CLOSE).map(|op| c.call(1, conn, op, |w| w.string("/")).0).collect();
+    let ops = OpCode::ALL
+        .iter()
+        .map(|op| op.number())
+        .filter(|op| matches!(route(*op), Route::Submit(_)));
+    let errors: Vec<_> = ops
+        .filter(|op| *op != CLOSE)
+        .map(|op| c.call(1, conn, op, |w| w.string("/")).0)
+        .collect();
     assert_eq!(errors, [ErrorCode::NotReadOnly.number(); 10]);
 }

@@ -6,7 +6,11 @@ use super::*;
 #[test]
 fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
     // Whether moves are logged, local sessions, a ZooKeeper leader, and the pairs of old and new server. Server 3 leads.
-    let (any, voters, same) = ([(1, 1), (3, 3), (1, 2), (1, 3), (3, 4)], [(1, 1), (1, 2)], [(1, 1), (3, 3), (4, 4)]);
+    let (any, voters, same) = (
+        [(1, 1), (3, 3), (1, 2), (1, 3), (3, 4)],
+        [(1, 1), (1, 2)],
+        [(1, 1), (3, 3), (4, 4)],
+    );
     let modes = [
         (true, None, false, &any[..]),
         (false, None, false, &any),
@@ -17,8 +21,11 @@ fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
         for &(from, to) in moves {
             let case = format!("{logs_moves} {local_sessions:?} {is_zookeeper}, {from} to {to}");
             let (mut c, _) = keeping(3, 1, |c, _| {
-                (c.keep_connections, c.local_sessions, c.options.session_timeout_max) =
-                    (logs_moves, local_sessions, Millis(2000));
+                (
+                    c.keep_connections,
+                    c.local_sessions,
+                    c.options.session_timeout_max,
+                ) = (logs_moves, local_sessions, Millis(2000));
                 c.legacy = if is_zookeeper { vec![3] } else { Vec::new() };
             });
             let (old, session, password) = c.session(from);
@@ -30,12 +37,26 @@ fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
             let (new, start) = (c.open(to, session, password), c.now.monotonic);
             c.run_until("the response", |c| !c.got(to, new).is_empty());
             assert!(c.now.monotonic - start <= Millis(200), "{case}");
-            c.run_until("two session timeouts", |c| c.now.monotonic - start >= Millis(4000));
-            assert_eq!(c.servers[&to].conns[&new].session, SessionId::NONE, "{case}: established too early");
+            c.run_until("two session timeouts", |c| {
+                c.now.monotonic - start >= Millis(4000)
+            });
+            assert_eq!(
+                c.servers[&to].conns[&new].session,
+                SessionId::NONE,
+                "{case}: established too early"
+            );
             c.resume_disks();
             c.run_until(&case, |c| c.servers[&to].conns[&new].session == session);
-            assert_eq!(c.servers[&to].state.tree.node("/").unwrap().stat().version, 1, "{case}");
-            assert_eq!(c.got(to, new), [Got::Connected { session, password }], "{case}");
+            assert_eq!(
+                c.servers[&to].state.tree.node("/").unwrap().stat().version,
+                1,
+                "{case}"
+            );
+            assert_eq!(
+                c.got(to, new),
+                [Got::Connected { session, password }],
+                "{case}"
+            );
             assert_eq!(create(&mut c, to, new, "/b", 0).0, 0, "{case}");
         }
     }
@@ -51,8 +72,16 @@ fn leader_without_a_quorum_lets_no_resumed_connection_read() {
         c.partitioned.extend([(1, leader), (2, leader)]);
         let conn = c.open(to, session, password);
         c.run_until("the response", |c| !c.got(to, conn).is_empty());
-        assert_eq!(c.got(to, conn), [Got::Connected { session, password }], "{logs_moves}, server {to}");
-        assert_eq!(c.servers[&to].conns[&conn].session, SessionId::NONE, "{logs_moves}, server {to}");
+        assert_eq!(
+            c.got(to, conn),
+            [Got::Connected { session, password }],
+            "{logs_moves}, server {to}"
+        );
+        assert_eq!(
+            c.servers[&to].conns[&conn].session,
+            SessionId::NONE,
+            "{logs_moves}, server {to}"
+        );
     }
 }
 
@@ -72,7 +101,11 @@ fn handshake_that_has_its_response_is_not_replayed_and_yields_to_a_newer_one() {
         }
         c.resume_disks();
         c.run_until("the close", |c| c.got(id, conn).contains(&Got::Closed));
-        assert_eq!(c.servers[&id].conns[&conn].session, SessionId::NONE, "its requests were let in");
+        assert_eq!(
+            c.servers[&id].conns[&conn].session,
+            SessionId::NONE,
+            "its requests were let in"
+        );
     }
 }
 

@@ -23,7 +23,12 @@ fn ensemble(voters: i64, timeout: i64, sync_limit: u32) -> Cluster {
 }
 
 fn isolate(c: &mut Cluster, minority: &[i64]) -> i64 {
-    let others = Vec::from_iter(c.servers.keys().copied().filter(|id| !minority.contains(id)));
+    let others = Vec::from_iter(
+        c.servers
+            .keys()
+            .copied()
+            .filter(|id| !minority.contains(id)),
+    );
     c.partition(minority, &others);
     others[0]
 }
@@ -40,7 +45,13 @@ struct Pinger {
 impl Pinger {
     fn new(c: &mut Cluster, server: i64, pause: i64) -> Pinger {
         let (conn, session, _) = c.session(server);
-        Pinger { server, conn, session, pause, served_at: c.now.monotonic }
+        Pinger {
+            server,
+            conn,
+            session,
+            pause,
+            served_at: c.now.monotonic,
+        }
     }
 
     fn silence(&self, c: &Cluster) -> i64 {
@@ -68,12 +79,22 @@ impl Pinger {
 #[test]
 fn a_client_of_a_minority_gives_up_before_its_expiry_and_has_time_to_move() {
     // The voters, the isolated servers and the client's.
-    let cases: [(i64, &[i64], i64); 5] = [(3, &[3], 3), (3, &[1], 1), (3, &[4], 4), (5, &[1, 5], 1), (5, &[1, 5], 5)];
+    let cases: [(i64, &[i64], i64); 5] = [
+        (3, &[3], 3),
+        (3, &[1], 1),
+        (3, &[4], 4),
+        (5, &[1, 5], 1),
+        (5, &[1, 5], 5),
+    ];
 
     for (voters, minority, server) in cases {
         for timeout in TIMEOUTS {
-            for (sync_limit, pause) in [(2, 0), (LONG_SYNC_LIMIT, 0), (LONG_SYNC_LIMIT, timeout / 3)] {
-                let case = format!("{minority:?}, timeout {timeout}, syncLimit {sync_limit}, pause {pause}");
+            for (sync_limit, pause) in
+                [(2, 0), (LONG_SYNC_LIMIT, 0), (LONG_SYNC_LIMIT, timeout / 3)]
+            {
+                let case = format!(
+                    "{minority:?}, timeout {timeout}, syncLimit {sync_limit}, pause {pause}"
+                );
                 let c = &mut ensemble(voters, timeout, sync_limit);
                 let mut client = Pinger::new(c, server, pause);
                 client.run(c, timeout / 3 - 50);
@@ -81,13 +102,23 @@ fn a_client_of_a_minority_gives_up_before_its_expiry_and_has_time_to_move() {
                 let witness = isolate(c, minority);
                 let cut_at = c.now.monotonic;
                 while !client.is_closed(c) {
-                    assert!((c.now.monotonic - cut_at).0 < timeout / 2 + TICK, "{case}: still connected");
+                    assert!(
+                        (c.now.monotonic - cut_at).0 < timeout / 2 + TICK,
+                        "{case}: still connected"
+                    );
                     client.run(c, 10);
                 }
 
                 let left = time_to_expiry(c, witness, client.session);
-                assert!(client.silence(c) >= timeout * 5 / 6, "{case}: served {} ms before", client.silence(c));
-                assert!((timeout / 4..=timeout + 3 * TICK).contains(&left), "{case}: {left} ms to move");
+                assert!(
+                    client.silence(c) >= timeout * 5 / 6,
+                    "{case}: served {} ms before",
+                    client.silence(c)
+                );
+                assert!(
+                    (timeout / 4..=timeout + 3 * TICK).contains(&left),
+                    "{case}: {left} ms to move"
+                );
             }
         }
     }
@@ -104,7 +135,10 @@ fn a_client_that_dies_with_its_server_expires_after_its_timeout() {
 
             c.kill(server);
             let took = time_to_expiry(c, 2, client.session);
-            assert!(took <= timeout + ROUNDING + TICK / 2, "server {server}: {took} ms for {timeout}");
+            assert!(
+                took <= timeout + ROUNDING + TICK / 2,
+                "server {server}: {took} ms for {timeout}"
+            );
         }
     }
 }
@@ -177,7 +211,10 @@ fn a_leader_without_a_quorum_expires_nothing_and_counts_refused_clients_as_alive
     // The followers must not meet each other first, or they would elect a leader.
     c.partitioned = vec![(1, 2), (2, 1)];
     assert!(time_to_expiry(c, 3, dead) <= TICK);
-    assert!(live.iter().all(|(_, (_, session, _))| is_alive(c, 3, *session)));
+    assert!(
+        live.iter()
+            .all(|(_, (_, session, _))| is_alive(c, 3, *session))
+    );
 }
 
 #[test]
@@ -221,8 +258,13 @@ fn clients_sit_out_a_silent_outage_of_half_their_timeout() {
                 c.partitioned.clear();
                 let longest = during.max(client.run(c, timeout / 2));
 
-                let case = format!("server {isolated} is isolated, the client is on {server}, timeout {timeout}");
-                assert!(longest <= timeout * 2 / 3 && !client.is_closed(c), "{case}: waited {longest} ms");
+                let case = format!(
+                    "server {isolated} is isolated, the client is on {server}, timeout {timeout}"
+                );
+                assert!(
+                    longest <= timeout * 2 / 3 && !client.is_closed(c),
+                    "{case}: waited {longest} ms"
+                );
             }
         }
     }

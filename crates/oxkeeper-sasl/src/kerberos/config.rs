@@ -24,19 +24,32 @@ pub(crate) struct Krb5Config {
 impl Krb5Config {
     /// Reads `path`, or else the files that the library would. Only the default one, or some of a list, may be missing.
     pub fn load(path: Option<&str>) -> Result<Krb5Config, Error> {
-        let named = path.map(Into::into).or_else(|| std::env::var_os("KRB5_CONFIG"));
-        let paths: Vec<PathBuf> = std::env::split_paths(named.as_deref().unwrap_or(DEFAULT_PATH.as_ref())).collect();
+        let named = path
+            .map(Into::into)
+            .or_else(|| std::env::var_os("KRB5_CONFIG"));
+        let paths: Vec<PathBuf> =
+            std::env::split_paths(named.as_deref().unwrap_or(DEFAULT_PATH.as_ref())).collect();
         let is_missing = |path: &PathBuf| matches!(path.try_exists(), Ok(false));
         let needs_one = named.is_some() && paths.iter().all(is_missing);
         let mut config = Krb5Config::default();
         for path in paths.iter().filter(|path| needs_one || !is_missing(path)) {
-            config.include(if path.is_dir() { "includedir" } else { "include" }, path)?;
+            config.include(
+                if path.is_dir() {
+                    "includedir"
+                } else {
+                    "include"
+                },
+                path,
+            )?;
         }
         Ok(config)
     }
 
     pub fn get(&self, key: &str) -> Option<&str> {
-        self.defaults.get(key).map(String::as_str).filter(|value| !value.is_empty())
+        self.defaults
+            .get(key)
+            .map(String::as_str)
+            .filter(|value| !value.is_empty())
     }
 
     /// Fails unless the library will see the same settings.
@@ -50,59 +63,89 @@ impl Krb5Config {
             return error;
         }
         let advice = "MIT Kerberos takes one address from each kdc line, and no comment; put each KDC on its own line";
-        Error::new(format!("{error}. {}: {advice}", self.kdc_lists.join(", "))).transient_if(error.is_transient())
+        Error::new(format!("{error}. {}: {advice}", self.kdc_lists.join(", ")))
+            .transient_if(error.is_transient())
     }
 
     fn read(&mut self, path: &Path) -> Result<(), Error> {
         self.files += 1;
         if self.files > FILES_MAX {
-            return Err(Error::new(format!("krb5.conf includes over {FILES_MAX} files; check for a circular include")));
+            return Err(Error::new(format!(
+                "krb5.conf includes over {FILES_MAX} files; check for a circular include"
+            )));
         }
         let bytes = read_file(path, "Kerberos configuration")?;
         if bytes.contains(&0) {
-            return Err(Error::new(format!("{} is binary or UTF-16; save it as UTF-8", path.display())));
+            return Err(Error::new(format!(
+                "{} is binary or UTF-16; save it as UTF-8",
+                path.display()
+            )));
         }
         let text = String::from_utf8_lossy(&bytes);
-        let lines = text.lines().zip(1..).map(|(raw, number)| (raw, raw.trim_start_matches('\u{feff}').trim(), number));
-        let mut lines = lines.filter(|(_, line, _)| !line.is_empty() && !line.starts_with(['#', ';'])).peekable();
+        let lines = text
+            .lines()
+            .zip(1..)
+            .map(|(raw, number)| (raw, raw.trim_start_matches('\u{feff}').trim(), number));
+        let mut lines = lines
+            .filter(|(_, line, _)| !line.is_empty() && !line.starts_with(['#', ';']))
+            .peekable();
         let (mut section, mut depth) = (None, 0usize);
         while let Some((raw, line, number)) = lines.next() {
             let place = || format!("{} line {number}", path.display());
             let mut problem = None;
-            if let Some((directive @ ("include" | "includedir"), target)) = line.split_once([' ', '\t']) {
-                self.include(directive, target.trim().as_ref()).map_err(|error| {
-                    // A circular include would repeat its place until the message is cut off.
-                    if self.files > FILES_MAX { error } else { error.context(place()) }
-                })?;
+            if let Some((directive @ ("include" | "includedir"), target)) =
+                line.split_once([' ', '\t'])
+            {
+                self.include(directive, target.trim().as_ref())
+                    .map_err(|error| {
+                        // A circular include would repeat its place until the message is cut off.
+                        if self.files > FILES_MAX {
+                            error
+                        } else {
+                            error.context(place())
+                        }
+                    })?;
                 problem = (!raw.starts_with(directive))
                     .then_some("MIT Kerberos cannot read an indented include; unindent it");
             } else if let Some(header) = line.strip_prefix('[') {
                 if section.is_none() && !raw.starts_with('[') {
-                    problem =
-                        Some("MIT Kerberos skips this section; remove the indentation or byte order mark before [");
+                    problem = Some(
+                        "MIT Kerberos skips this section; remove the indentation or byte order mark before [",
+                    );
                 }
                 (section, depth) = (header.split(']').next().map(str::trim), 0);
             } else if line.starts_with('}') {
                 depth = depth.saturating_sub(1);
             } else if let (Some(section), Some((key, value))) = (section, line.split_once('=')) {
                 let value = value.trim();
-                if value == "{" || (value.is_empty() && lines.next_if(|(_, next, _)| next.starts_with('{')).is_some()) {
+                if value == "{"
+                    || (value.is_empty()
+                        && lines
+                            .next_if(|(_, next, _)| next.starts_with('{'))
+                            .is_some())
+                {
                     depth += 1;
                 } else if value.starts_with('{') && value[1..].trim_start().starts_with('#') {
-                    (depth, problem) =
-                        (depth + 1, Some("MIT Kerberos rejects a comment after {; move it to its own line"));
+                    (depth, problem) = (
+                        depth + 1,
+                        Some("MIT Kerberos rejects a comment after {; move it to its own line"),
+                    );
                 } else if value.is_empty() {
-                    problem =
-                        Some("MIT Kerberos rejects a key without a value; remove the line, or write \"\" after =");
+                    problem = Some(
+                        "MIT Kerberos rejects a key without a value; remove the line, or write \"\" after =",
+                    );
                 } else if key.trim() == "kdc" && value.contains([' ', '\t', ',']) {
                     self.kdc_lists.push(place());
                 } else if depth == 0 && section.eq_ignore_ascii_case("libdefaults") {
                     let key = key.trim().trim_end_matches('*');
-                    self.defaults.entry(key.into()).or_insert_with(|| unquote(value).into());
+                    self.defaults
+                        .entry(key.into())
+                        .or_insert_with(|| unquote(value).into());
                 }
             }
             if let Some(problem) = problem {
-                self.incompatibility.get_or_insert_with(|| Error::new(problem).context(place()));
+                self.incompatibility
+                    .get_or_insert_with(|| Error::new(problem).context(place()));
             }
         }
         Ok(())
@@ -112,21 +155,31 @@ impl Krb5Config {
         if directive == "include" {
             return self.read(target);
         }
-        let entries = target.read_dir().and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
-        let mut paths: Vec<PathBuf> =
-            entries.map_err(|error| Error::new(format!("cannot list {}: {error}", target.display())))?;
+        let entries = target
+            .read_dir()
+            .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+        let mut paths: Vec<PathBuf> = entries
+            .map_err(|error| Error::new(format!("cannot list {}: {error}", target.display())))?;
         paths.sort();
-        paths.iter().filter(|path| is_included(path)).try_for_each(|path| self.read(path))
+        paths
+            .iter()
+            .filter(|path| is_included(path))
+            .try_for_each(|path| self.read(path))
     }
 }
 
 /// Leaves out editors' backups and the like.
 fn is_included(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
+    let is_plain = name
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
     (is_plain || (name.ends_with(".conf") && !name.starts_with('.'))) && !path.is_dir()
 }
 
 fn unquote(value: &str) -> &str {
-    ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote)).map_or(value, str::trim)
+    ['"', '\'']
+        .into_iter()
+        .find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote))
+        .map_or(value, str::trim)
 }

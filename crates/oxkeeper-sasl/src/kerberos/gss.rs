@@ -25,11 +25,17 @@ const FAILURE: u32 = 13 << 16;
 const TRANSIENT_CODES: [i32; 4] = [-1765328228, -1765328164, -1765328355, -1765328352];
 
 const fn oid(bytes: &'static [u8]) -> Oid {
-    Oid { length: bytes.len() as u32, elements: bytes.as_ptr() }
+    Oid {
+        length: bytes.len() as u32,
+        elements: bytes.as_ptr(),
+    }
 }
 
 fn input(bytes: &[u8]) -> Buffer {
-    Buffer { length: bytes.len(), value: bytes.as_ptr() }
+    Buffer {
+        length: bytes.len(),
+        value: bytes.as_ptr(),
+    }
 }
 
 pub(super) fn c_string(bytes: impl Into<Vec<u8>>) -> Result<CString, Error> {
@@ -44,7 +50,11 @@ fn call(expected: u32, function: impl FnOnce(&Library, *mut u32) -> u32) -> Resu
         return Ok(());
     }
     // These two major statuses say little, and Kerberos explains them in the minor one.
-    let (status, kind) = if minor != 0 && matches!(major, FAILURE | NO_CREDENTIAL) { (minor, 2) } else { (major, 1) };
+    let (status, kind) = if minor != 0 && matches!(major, FAILURE | NO_CREDENTIAL) {
+        (minor, 2)
+    } else {
+        (major, 1)
+    };
     let mut text = Output::new();
     // SAFETY: the calling convention.
     unsafe { (lib.gss_display_status)(&mut 0, status, kind, NULL, &mut 0, &mut text.0) };
@@ -57,7 +67,10 @@ struct Output(Buffer);
 
 impl Output {
     fn new() -> Output {
-        Output(Buffer { length: 0, value: null() })
+        Output(Buffer {
+            length: 0,
+            value: null(),
+        })
     }
 
     fn to_vec(&self) -> Vec<u8> {
@@ -77,7 +90,12 @@ impl Name {
         let (text, mut name) = (c_string(principal)?, Name(NULL));
         // SAFETY: the calling convention.
         call(COMPLETE, |lib, minor| unsafe {
-            (lib.gss_import_name)(minor, &input(text.as_bytes()), &KRB5_PRINCIPAL_NAME, &mut name.0)
+            (lib.gss_import_name)(
+                minor,
+                &input(text.as_bytes()),
+                &KRB5_PRINCIPAL_NAME,
+                &mut name.0,
+            )
         })?;
         Ok(name)
     }
@@ -85,9 +103,12 @@ impl Name {
     fn text(&self) -> Result<String, Error> {
         let mut text = Output::new();
         // SAFETY: the calling convention.
-        call(COMPLETE, |lib, minor| unsafe { (lib.gss_display_name)(minor, self.0, &mut text.0, NULL) })?;
+        call(COMPLETE, |lib, minor| unsafe {
+            (lib.gss_display_name)(minor, self.0, &mut text.0, NULL)
+        })?;
         // A lossy conversion would give different principals the same ID.
-        String::from_utf8(text.to_vec()).map_err(|_| Error::new("the principal's name is not UTF-8"))
+        String::from_utf8(text.to_vec())
+            .map_err(|_| Error::new("the principal's name is not UTF-8"))
     }
 }
 
@@ -105,17 +126,36 @@ pub(super) struct Credential(Raw);
 
 impl Credential {
     /// The credential is limited to plain Kerberos, which excludes SPNEGO and IAKERB.
-    pub fn acquire(principal: Option<&str>, usage: Usage, store: &Store) -> Result<Credential, Error> {
+    pub fn acquire(
+        principal: Option<&str>,
+        usage: Usage,
+        store: &Store,
+    ) -> Result<Credential, Error> {
         let name = principal.map_or(Ok(Name(NULL)), Name::import)?;
-        let pairs: Vec<_> = store.iter().map(|(key, value)| [key.as_ptr(), value.as_ptr()]).collect();
-        let set = KeyValueSet { count: pairs.len() as u32, elements: pairs.as_ptr() };
-        let store = if pairs.is_empty() { null() } else { &raw const set };
+        let pairs: Vec<_> = store
+            .iter()
+            .map(|(key, value)| [key.as_ptr(), value.as_ptr()])
+            .collect();
+        let set = KeyValueSet {
+            count: pairs.len() as u32,
+            elements: pairs.as_ptr(),
+        };
+        let store = if pairs.is_empty() {
+            null()
+        } else {
+            &raw const set
+        };
         let mechanism = KRB5_MECHANISM;
-        let only = OidSet { count: 1, elements: &mechanism };
+        let only = OidSet {
+            count: 1,
+            elements: &mechanism,
+        };
         let (usage, mut new) = (usage as c_int, Credential(NULL));
         // SAFETY: the calling convention.
         call(COMPLETE, |lib, minor| unsafe {
-            (lib.gss_acquire_cred_from)(minor, name.0, INDEFINITE, &only, usage, store, &mut new.0, NULL, &mut 0)
+            (lib.gss_acquire_cred_from)(
+                minor, name.0, INDEFINITE, &only, usage, store, &mut new.0, NULL, &mut 0,
+            )
         })?;
         Ok(new)
     }
@@ -124,7 +164,9 @@ impl Credential {
     pub fn principal(&self) -> Result<String, Error> {
         let mut name = Name(NULL);
         // SAFETY: the calling convention.
-        call(COMPLETE, |lib, minor| unsafe { (lib.gss_inquire_cred)(minor, self.0, &mut name.0, &mut 0, NULL, NULL) })?;
+        call(COMPLETE, |lib, minor| unsafe {
+            (lib.gss_inquire_cred)(minor, self.0, &mut name.0, &mut 0, NULL, NULL)
+        })?;
         name.text()
     }
 }
@@ -138,31 +180,46 @@ impl Context {
     }
 
     /// Produces the request if `reply` is empty, and otherwise verifies the server's reply.
-    pub fn initiate(&mut self, credential: &Credential, target: &Name, reply: &[u8]) -> Result<Vec<u8>, Error> {
+    pub fn initiate(
+        &mut self,
+        credential: &Credential,
+        target: &Name,
+        reply: &[u8],
+    ) -> Result<Vec<u8>, Error> {
         let mut token = Output::new();
         // SAFETY: the calling convention.
-        call(if reply.is_empty() { CONTINUE_NEEDED } else { COMPLETE }, |lib, minor| unsafe {
-            (lib.gss_init_sec_context)(
-                minor,
-                credential.0,
-                &mut self.0,
-                target.0,
-                &KRB5_MECHANISM,
-                CONTEXT_FLAGS,
-                0,
-                NULL,
-                &input(reply),
-                NULL,
-                &mut token.0,
-                NULL,
-                NULL,
-            )
-        })?;
+        call(
+            if reply.is_empty() {
+                CONTINUE_NEEDED
+            } else {
+                COMPLETE
+            },
+            |lib, minor| unsafe {
+                (lib.gss_init_sec_context)(
+                    minor,
+                    credential.0,
+                    &mut self.0,
+                    target.0,
+                    &KRB5_MECHANISM,
+                    CONTEXT_FLAGS,
+                    0,
+                    NULL,
+                    &input(reply),
+                    NULL,
+                    &mut token.0,
+                    NULL,
+                    NULL,
+                )
+            },
+        )?;
         Ok(token.to_vec())
     }
 
     /// Verifies a request. Returns the context, the client's principal, and the reply if the client asked for one.
-    pub fn accept(credential: &Credential, token: &[u8]) -> Result<(Context, String, Vec<u8>), Error> {
+    pub fn accept(
+        credential: &Credential,
+        token: &[u8],
+    ) -> Result<(Context, String, Vec<u8>), Error> {
         let (mut context, mut client, mut reply) = (Context::new(), Name(NULL), Output::new());
         // SAFETY: the calling convention.
         call(COMPLETE, |lib, minor| unsafe {
@@ -188,7 +245,17 @@ impl Context {
         let mut name = Name(NULL);
         // SAFETY: the calling convention.
         call(COMPLETE, |lib, minor| unsafe {
-            (lib.gss_inquire_context)(minor, self.0, NULL, &mut name.0, NULL, NULL, NULL, NULL, NULL)
+            (lib.gss_inquire_context)(
+                minor,
+                self.0,
+                NULL,
+                &mut name.0,
+                NULL,
+                NULL,
+                NULL,
+                NULL,
+                NULL,
+            )
         })?;
         name.text()
     }
@@ -196,16 +263,23 @@ impl Context {
     pub fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, Error> {
         let mut out = Output::new();
         // SAFETY: the calling convention.
-        call(COMPLETE, |lib, minor| unsafe { (lib.gss_wrap)(minor, self.0, 0, 0, &input(message), NULL, &mut out.0) })?;
+        call(COMPLETE, |lib, minor| unsafe {
+            (lib.gss_wrap)(minor, self.0, 0, 0, &input(message), NULL, &mut out.0)
+        })?;
         Ok(out.to_vec())
     }
 
     pub fn unwrap(&mut self, token: &[u8]) -> Result<Vec<u8>, Error> {
         // Some releases rotate the token in place, so they get a copy.
         let (mut copy, mut out) = (token.to_vec(), Output::new());
-        let token = Buffer { length: copy.len(), value: copy.as_mut_ptr() };
+        let token = Buffer {
+            length: copy.len(),
+            value: copy.as_mut_ptr(),
+        };
         // SAFETY: the calling convention.
-        call(COMPLETE, |lib, minor| unsafe { (lib.gss_unwrap)(minor, self.0, &token, &mut out.0, NULL, NULL) })?;
+        call(COMPLETE, |lib, minor| unsafe {
+            (lib.gss_unwrap)(minor, self.0, &token, &mut out.0, NULL, NULL)
+        })?;
         Ok(out.to_vec())
     }
 }
@@ -219,7 +293,9 @@ impl Krb5 {
         // SAFETY: the calling convention.
         match unsafe { (lib.krb5_init_context)(&mut context) } {
             0 => Ok(Krb5(lib, context)),
-            code => Err(Error::new(format!("cannot load krb5.conf (error {code}); check its syntax and includes"))),
+            code => Err(Error::new(format!(
+                "cannot load krb5.conf (error {code}); check its syntax and includes"
+            ))),
         }
     }
 

@@ -21,7 +21,10 @@ impl Keytab {
     pub fn open(path: Option<&Path>, config: &Krb5Config) -> Result<Keytab, Error> {
         let path = path.map_or_else(|| default_path(config), Path::to_owned);
         let principals = principals(&read_file(&path, "keytab")?);
-        Ok(Keytab { path: std::path::absolute(&path).unwrap_or(path), principals })
+        Ok(Keytab {
+            path: std::path::absolute(&path).unwrap_or(path),
+            principals,
+        })
     }
 
     /// Its name for the library.
@@ -32,7 +35,11 @@ impl Keytab {
     /// The keytab's spelling of `principal`, with a realm only if that has one. Java ignores case here, and the library does not.
     pub fn spelling<'a>(&'a self, principal: &'a str) -> Option<&'a str> {
         // The library decides about escaped names.
-        let Some(principals) = self.principals.as_ref().filter(|_| !principal.contains('\\')) else {
+        let Some(principals) = self
+            .principals
+            .as_ref()
+            .filter(|_| !principal.contains('\\'))
+        else {
             return Some(principal);
         };
         let mut names = principals.iter().map(|name| match name.rsplit_once('@') {
@@ -49,24 +56,43 @@ impl Keytab {
 /// The first candidate that exists, or else the first.
 fn default_path(config: &Krb5Config) -> PathBuf {
     let local = |name: &str| {
-        PathBuf::from(name.trim_start_matches("ANY:").trim_start_matches("WRFILE:").trim_start_matches("FILE:"))
+        PathBuf::from(
+            name.trim_start_matches("ANY:")
+                .trim_start_matches("WRFILE:")
+                .trim_start_matches("FILE:"),
+        )
     };
-    let mut candidates: Vec<_> = match (std::env::var("KRB5_KTNAME"), config.get("default_keytab_name")) {
+    let mut candidates: Vec<_> = match (
+        std::env::var("KRB5_KTNAME"),
+        config.get("default_keytab_name"),
+    ) {
         (Ok(name), _) => vec![local(&name)],
-        (_, Some(names)) => names.split_whitespace().map(local).chain([SYSTEM_KEYTAB.into()]).collect(),
+        (_, Some(names)) => names
+            .split_whitespace()
+            .map(local)
+            .chain([SYSTEM_KEYTAB.into()])
+            .collect(),
         _ => std::env::home_dir()
             .map(|home| home.join("krb5.keytab"))
             .into_iter()
             .chain([SYSTEM_KEYTAB.into()])
             .collect(),
     };
-    candidates.swap_remove(candidates.iter().position(|path| path.exists()).unwrap_or(0))
+    candidates.swap_remove(
+        candidates
+            .iter()
+            .position(|path| path.exists())
+            .unwrap_or(0),
+    )
 }
 
 /// Each entry starts with its length, which is negative for a deleted one and 0 at the end.
 fn principals(bytes: &[u8]) -> Option<Vec<String>> {
     let (mut rest, mut principals) = (bytes.strip_prefix(&VERSION)?, Vec::new());
-    while let Some((length, tail)) = rest.split_first_chunk().filter(|(length, _)| **length != [0; 4]) {
+    while let Some((length, tail)) = rest
+        .split_first_chunk()
+        .filter(|(length, _)| **length != [0; 4])
+    {
         let length = i32::from_be_bytes(*length);
         let entry;
         (entry, rest) = tail.split_at_checked(length.unsigned_abs() as usize)?;
@@ -99,8 +125,12 @@ mod tests {
     fn deleted_entries_are_skipped_and_lengths_are_not_trusted() {
         let bytes = b"\x05\x02\xff\xff\xff\xfe..\0\0\0\x0c\0\x02\0\x01R\0\x01a\0\x01H.\0\0\0\0.";
         assert_eq!(principals(bytes).unwrap(), ["a/H@R"]);
-        for corrupt in [&b"\x05\x02\x7f\xff\xff\xff"[..], b"\x05\x02\x80\0\0\0", b"\x05\x02\0\0\0\x04\xff\xff\0\0", b""]
-        {
+        for corrupt in [
+            &b"\x05\x02\x7f\xff\xff\xff"[..],
+            b"\x05\x02\x80\0\0\0",
+            b"\x05\x02\0\0\0\x04\xff\xff\0\0",
+            b"",
+        ] {
             assert_eq!(principals(corrupt), None, "{corrupt:?}");
         }
     }

@@ -93,7 +93,9 @@ functions! {
 
 #[cfg(not(unix))]
 fn load() -> Result<Library, Error> {
-    Err(Error::new("Kerberos is not supported on this platform; log in with DIGEST-MD5 instead"))
+    Err(Error::new(
+        "Kerberos is not supported on this platform; log in with DIGEST-MD5 instead",
+    ))
 }
 
 pub(super) fn library() -> Result<&'static Library, Error> {
@@ -121,7 +123,11 @@ fn open() -> Result<Raw, Error> {
     }
     // SAFETY: the name is a C string, and the library's initialisers have no preconditions.
     let handle = unsafe { libc::dlopen(FILE_NAME.as_ptr(), libc::RTLD_NOW | libc::RTLD_LOCAL) };
-    if handle.is_null() { Err(loader_error()) } else { Ok(handle) }
+    if handle.is_null() {
+        Err(loader_error())
+    } else {
+        Ok(handle)
+    }
 }
 
 #[cfg(unix)]
@@ -137,5 +143,9 @@ fn loader_error() -> Error {
 /// `text` is null or a valid C string.
 pub(super) unsafe fn copy_string(text: *const c_char) -> Option<String> {
     // SAFETY: by the caller's promise.
-    (!text.is_null()).then(|| unsafe { CStr::from_ptr(text) }.to_string_lossy().into_owned())
+    (!text.is_null()).then(|| {
+        unsafe { CStr::from_ptr(text) }
+            .to_string_lossy()
+            .into_owned()
+    })
 }

@@ -30,7 +30,10 @@ pub fn kerberos_available() -> Result<(), Error> {
 /// # Safety
 /// As for [`std::env::set_var`]: call it before the process starts other threads.
 pub unsafe fn export_krb5_config(properties: &Properties) {
-    if let Some(path) = properties.get("java.security.krb5.conf").filter(|path| !path.contains('\0')) {
+    if let Some(path) = properties
+        .get("java.security.krb5.conf")
+        .filter(|path| !path.contains('\0'))
+    {
         // SAFETY: by the caller's promise.
         unsafe { std::env::set_var("KRB5_CONFIG", path) };
     }
@@ -40,7 +43,9 @@ pub unsafe fn export_krb5_config(properties: &Properties) {
 pub(crate) fn default_realm(path: Option<&str>) -> Result<String, Error> {
     let realm = Krb5Config::load(path)?.get("default_realm").map(Into::into);
     let realm = realm.or_else(|| Krb5::new().ok()?.default_realm());
-    realm.ok_or_else(|| Error::new("krb5.conf sets no default_realm; check the file and java.security.krb5.conf"))
+    realm.ok_or_else(|| {
+        Error::new("krb5.conf sets no default_realm; check the file and java.security.krb5.conf")
+    })
 }
 
 /// Fails unless the library is installed and reads krb5.conf as Java does.
@@ -61,13 +66,21 @@ fn explained(error: Error) -> Error {
 fn replay_cache() -> Option<CString> {
     static NAME: std::sync::OnceLock<Option<CString>> = std::sync::OnceLock::new();
     let create = || {
-        if ["KRB5RCACHENAME", "KRB5RCACHEDIR"].iter().any(|name| std::env::var_os(name).is_some()) {
+        if ["KRB5RCACHENAME", "KRB5RCACHEDIR"]
+            .iter()
+            .any(|name| std::env::var_os(name).is_some())
+        {
             return None;
         }
         // SAFETY: the name is a C string. The descriptor stays open until the process exits.
-        let descriptor = unsafe { libc::memfd_create(c"krb5-replay-cache".as_ptr(), libc::MFD_CLOEXEC) };
+        let descriptor =
+            unsafe { libc::memfd_create(c"krb5-replay-cache".as_ptr(), libc::MFD_CLOEXEC) };
         let path = format!("/proc/self/fd/{descriptor}");
-        std::fs::File::options().read(true).write(true).open(&path).ok()?;
+        std::fs::File::options()
+            .read(true)
+            .write(true)
+            .open(&path)
+            .ok()?;
         c_string(format!("file2:{path}")).ok()
     };
     NAME.get_or_init(create).clone()
@@ -89,19 +102,28 @@ pub(crate) struct ServiceKey {
 impl ServiceKey {
     pub fn open(principal: &str, keytab: Option<&Path>) -> Result<ServiceKey, Error> {
         let keytab = Keytab::open(keytab, &checked_config()?)?;
-        let context = format!("cannot use {principal} from the keytab {} (see klist -k)", keytab.path.display());
+        let context = format!(
+            "cannot use {principal} from the keytab {} (see klist -k)",
+            keytab.path.display()
+        );
         let principal = keytab.spelling(principal).unwrap_or(principal);
         let mut store = vec![(c"keytab", keytab.name()?)];
         store.extend(replay_cache().map(|name| (c"rcache", name)));
-        let credential =
-            Credential::acquire(Some(principal), Usage::Accept, &store).map_err(|error| error.context(context))?;
-        Ok(ServiceKey { principal: credential.principal()?, store, credential })
+        let credential = Credential::acquire(Some(principal), Usage::Accept, &store)
+            .map_err(|error| error.context(context))?;
+        Ok(ServiceKey {
+            principal: credential.principal()?,
+            store,
+            credential,
+        })
     }
 
     /// Verifies a client's first token. The reply is empty unless the client asked for mutual authentication.
     pub fn accept(&self, token: &[u8]) -> Result<(Accepted, Vec<u8>), Error> {
         if token.first() != Some(&TOKEN_TAG) {
-            return Err(Error::new("expected a Kerberos ticket; the client may be configured for DIGEST-MD5"));
+            return Err(Error::new(
+                "expected a Kerberos ticket; the client may be configured for DIGEST-MD5",
+            ));
         }
         let (context, client, reply) = Context::accept(&self.credential, token)
             .or_else(|error| self.accept_any_key_version(token).ok_or(error))
@@ -136,10 +158,13 @@ impl Accepted {
 
     pub fn finish(mut self, token: &[u8]) -> Result<Proof, Error> {
         match self.context.unwrap(token)?.split_first_chunk() {
-            Some(([NO_LAYER, _, _, _], name)) => {
-                Ok(Proof { identity: self.client, authorization_id: (!name.is_empty()).then(|| name.to_vec()) })
-            }
-            _ => Err(Error::new("the client chose a SASL security layer; use qop=auth, and TLS for encryption")),
+            Some(([NO_LAYER, _, _, _], name)) => Ok(Proof {
+                identity: self.client,
+                authorization_id: (!name.is_empty()).then(|| name.to_vec()),
+            }),
+            _ => Err(Error::new(
+                "the client chose a SASL security layer; use qop=auth, and TLS for encryption",
+            )),
         }
     }
 }
@@ -160,17 +185,23 @@ impl Tickets {
     pub fn from_keytab(principal: &str, keytab: Option<&Path>) -> Result<Tickets, Error> {
         static CACHES: AtomicU64 = AtomicU64::new(0);
         let keytab = Keytab::open(keytab, &checked_config()?)?;
-        let unusable = |why: &str| Error::new(format!("the keytab {} has {why}", keytab.path.display()));
+        let unusable =
+            |why: &str| Error::new(format!("the keytab {} has {why}", keytab.path.display()));
         match keytab.spelling(principal) {
             None => return Err(unusable(&format!("no key for {principal} (see klist -k)"))),
             // Adopting its spelling would change the identity in ACLs.
             Some(other) if other != principal => {
-                return Err(unusable(&format!("{other}, not {principal}; spell the principal the same in both")));
+                return Err(unusable(&format!(
+                    "{other}, not {principal}; spell the principal the same in both"
+                )));
             }
             Some(_) => {}
         }
         let cache = c_string(format!("MEMORY:oxkeeper-{}", CACHES.fetch_add(1, Relaxed)))?;
-        let store = vec![(c"client_keytab", keytab.name()?), (c"ccache", cache.clone())];
+        let store = vec![
+            (c"client_keytab", keytab.name()?),
+            (c"ccache", cache.clone()),
+        ];
         Ok(Tickets {
             principal: Some(principal.into()),
             store: Mutex::new(store),
@@ -181,7 +212,12 @@ impl Tickets {
 
     pub fn from_cache(principal: Option<&str>, cache: Option<&str>) -> Result<Tickets, Error> {
         checked_config()?;
-        let store = cache.map(c_string).transpose()?.map(|name| (c"ccache", name)).into_iter().collect();
+        let store = cache
+            .map(c_string)
+            .transpose()?
+            .map(|name| (c"ccache", name))
+            .into_iter()
+            .collect();
         Ok(Tickets {
             principal: principal.map(Into::into),
             store: Mutex::new(store),
@@ -195,30 +231,44 @@ impl Tickets {
         self
     }
 
-    fn with_credential<T>(&self, work: impl FnOnce(Credential) -> Result<T, Error>) -> Result<T, Error> {
+    fn with_credential<T>(
+        &self,
+        work: impl FnOnce(Credential) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let store = self.store.lock().unwrap_or_else(PoisonError::into_inner);
         let credential = Credential::acquire(self.principal.as_deref(), Usage::Initiate, &store);
         work(credential.map_err(|error| self.unusable(error))?)
     }
 
     fn unusable(&self, error: Error) -> Error {
-        explained(error).context(match (&self.principal, &self.own_cache, &self.keytab_error) {
-            (Some(principal), Some(_), _) => format!("cannot log in as {principal} with the keytab"),
-            (.., Some(keytab)) => format!("{keytab}, and there is no usable Kerberos ticket"),
-            _ => "no usable Kerberos ticket (run kinit)".into(),
-        })
+        explained(error).context(
+            match (&self.principal, &self.own_cache, &self.keytab_error) {
+                (Some(principal), Some(_), _) => {
+                    format!("cannot log in as {principal} with the keytab")
+                }
+                (.., Some(keytab)) => format!("{keytab}, and there is no usable Kerberos ticket"),
+                _ => "no usable Kerberos ticket (run kinit)".into(),
+            },
+        )
     }
 
     pub fn login(&self) -> Result<String, Error> {
-        self.with_credential(|credential| credential.principal().map_err(|error| self.unusable(error)))
+        self.with_credential(|credential| {
+            credential.principal().map_err(|error| self.unusable(error))
+        })
     }
 
     pub fn initiate(&self, server: &str) -> Result<(Initiated, Vec<u8>), Error> {
         let server = match Principal::parse(server) {
-            Some(Principal { service, host: Some(host), realm: None }) => {
+            Some(Principal {
+                service,
+                host: Some(host),
+                realm: None,
+            }) => {
                 let host = host.to_ascii_lowercase();
-                let realm =
-                    Krb5::new()?.host_realm(&c_string(host.as_str())?).map_or_else(|| default_realm(None), Ok)?;
+                let realm = Krb5::new()?
+                    .host_realm(&c_string(host.as_str())?)
+                    .map_or_else(|| default_realm(None), Ok)?;
                 format!("{service}/{host}@{realm}")
             }
             _ => server.into(),
@@ -227,8 +277,17 @@ impl Tickets {
             let (mut context, target) = (Context::new(), Name::import(&server)?);
             let token = context
                 .initiate(&credential, &target, &[])
-                .map_err(|error| explained(error).context(format!("cannot get a Kerberos ticket for {server}")))?;
-            Ok((Initiated { context, credential, target }, token))
+                .map_err(|error| {
+                    explained(error).context(format!("cannot get a Kerberos ticket for {server}"))
+                })?;
+            Ok((
+                Initiated {
+                    context,
+                    credential,
+                    target,
+                },
+                token,
+            ))
         })
     }
 }
@@ -254,15 +313,21 @@ pub(crate) struct Initiated {
 impl Initiated {
     pub fn verify_server(&mut self, reply: &[u8]) -> Result<(), Error> {
         if reply.first() != Some(&TOKEN_TAG) {
-            return Err(Error::new("expected a Kerberos reply; the server may be configured for DIGEST-MD5"));
+            return Err(Error::new(
+                "expected a Kerberos reply; the server may be configured for DIGEST-MD5",
+            ));
         }
-        self.context.initiate(&self.credential, &self.target, reply).map(drop)
+        self.context
+            .initiate(&self.credential, &self.target, reply)
+            .map(drop)
     }
 
     pub fn finish(mut self, offer: &[u8]) -> Result<Vec<u8>, Error> {
         match self.context.unwrap(offer)?[..] {
             [layers, _, _, _] if layers & NO_LAYER != 0 => self.context.wrap(&[NO_LAYER, 0, 0, 0]),
-            _ => Err(Error::new("the server requires a SASL security layer, which is not supported")),
+            _ => Err(Error::new(
+                "the server requires a SASL security layer, which is not supported",
+            )),
         }
     }
 }

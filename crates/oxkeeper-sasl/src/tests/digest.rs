@@ -5,13 +5,22 @@ use crate::digest::Inputs;
 use proptest::prelude::*;
 
 fn acceptor(service: Service) -> Acceptor {
-    Acceptor::from_section(&section(&format!("{DIGEST} user_bob=hunter2 user_eve=other")), service).unwrap()
+    Acceptor::from_section(
+        &section(&format!("{DIGEST} user_bob=hunter2 user_eve=other")),
+        service,
+    )
+    .unwrap()
 }
 
 /// Both sides just before the server sees bob's valid response, and that response.
 fn halfway(service: Service) -> (ServerExchange, ClientExchange, String) {
-    let (mut server, mut client) = (acceptor(service).start(), Initiator::digest("bob", "hunter2", service).start(""));
-    let ServerStep::Challenge(challenge) = server.step(&client.initial().unwrap()).unwrap() else { panic!() };
+    let (mut server, mut client) = (
+        acceptor(service).start(),
+        Initiator::digest("bob", "hunter2", service).start(""),
+    );
+    let ServerStep::Challenge(challenge) = server.step(&client.initial().unwrap()).unwrap() else {
+        panic!()
+    };
     let response = String::from_utf8(client.step(&challenge).unwrap().unwrap()).unwrap();
     (server, client, response)
 }
@@ -27,17 +36,34 @@ fn matches_the_example_in_rfc_2831() {
         uri: b"imap/elwood.innosoft.com",
         authzid: None,
     };
-    assert_eq!(inputs.digests(), (*b"d388dad90d4bbd760a152321f2143af7", *b"ea40f60335c427b5527b84dbabcdfffd"));
+    assert_eq!(
+        inputs.digests(),
+        (
+            *b"d388dad90d4bbd760a152321f2143af7",
+            *b"ea40f60335c427b5527b84dbabcdfffd"
+        )
+    );
 }
 
 #[test]
 fn wrong_credentials_are_rejected() {
     let server = acceptor(Service::Client);
-    let login = |user, password, service| run(Initiator::digest(user, password, service).start(""), &server);
+    let login = |user, password, service| {
+        run(
+            Initiator::digest(user, password, service).start(""),
+            &server,
+        )
+    };
     assert_eq!(login("bob", "hunter2", Service::Client).unwrap(), "bob");
     assert_fails(login("eve", "hunter2", Service::Client), "wrong password");
-    assert_fails(login("no\nbody", "", Service::Client), "unknown user \"no\\nbody\"");
-    assert_fails(login("bob", "hunter2", Service::Quorum), "must be zookeeper/zk-sasl-md5");
+    assert_fails(
+        login("no\nbody", "", Service::Client),
+        "unknown user \"no\\nbody\"",
+    );
+    assert_fails(
+        login("bob", "hunter2", Service::Quorum),
+        "must be zookeeper/zk-sasl-md5",
+    );
     assert!(server.verify_password("bob", "hunter2"));
     assert!(!server.verify_password("bob", "hunter") && !server.verify_password("nobody", ""));
 }
@@ -58,33 +84,67 @@ fn altered_and_replayed_responses_are_rejected() {
         assert_fails(server.step(response.replace(from, to).as_bytes()), expected);
         assert_fails(server.step(response.as_bytes()), "already ended");
     }
-    assert_fails(halfway(Service::Client).0.step(halfway(Service::Client).2.as_bytes()), "another exchange");
+    assert_fails(
+        halfway(Service::Client)
+            .0
+            .step(halfway(Service::Client).2.as_bytes()),
+        "another exchange",
+    );
 }
 
 #[test]
 fn the_authorization_id_grants_nothing() {
     let act_as_eve = |service| {
         let (mut server, _, response) = halfway(service);
-        let field = |name: &str| response.split(',').find_map(|it| it.strip_prefix(name)).unwrap().trim_matches('"');
-        let [realm, nonce, cnonce, uri] = ["realm=", "nonce=", "cnonce=", "digest-uri="].map(|n| field(n).as_bytes());
-        let inputs = Inputs { user: "bob", password: "hunter2", realm, nonce, cnonce, uri, authzid: Some(b"eve") };
+        let field = |name: &str| {
+            response
+                .split(',')
+                .find_map(|it| it.strip_prefix(name))
+                .unwrap()
+                .trim_matches('"')
+        };
+        let [realm, nonce, cnonce, uri] =
+            ["realm=", "nonce=", "cnonce=", "digest-uri="].map(|n| field(n).as_bytes());
+        let inputs = Inputs {
+            user: "bob",
+            password: "hunter2",
+            realm,
+            nonce,
+            cnonce,
+            uri,
+            authzid: Some(b"eve"),
+        };
         let signed = format!("{} , authzid = \"eve\"", inputs.digests().0.escape_ascii());
         server.step(response.replace(field("response="), &signed).as_bytes())
     };
-    assert!(matches!(act_as_eve(Service::Client), Ok(ServerStep::Done { identity, .. }) if identity == "bob"));
+    assert!(
+        matches!(act_as_eve(Service::Client), Ok(ServerStep::Done { identity, .. }) if identity == "bob")
+    );
     assert_fails(act_as_eve(Service::Quorum), "may not act as");
 }
 
 #[test]
 fn the_client_verifies_the_server() {
-    assert_fails(halfway(Service::Client).1.step(&[b"rspauth=", &[b'0'; 32][..]].concat()), "did not prove");
+    assert_fails(
+        halfway(Service::Client)
+            .1
+            .step(&[b"rspauth=", &[b'0'; 32][..]].concat()),
+        "did not prove",
+    );
     assert_fails(halfway(Service::Client).1.step(b""), "no SASL token");
 }
 
 #[test]
 fn debug_output_has_no_password() {
     let client = Initiator::digest("bob", "hunter2", Service::Client).start("");
-    let text = format!("{:?}", (halfway(Service::Client), client, section("M required password=hunter2")));
+    let text = format!(
+        "{:?}",
+        (
+            halfway(Service::Client),
+            client,
+            section("M required password=hunter2")
+        )
+    );
     assert!(text.contains("bob") && !text.contains("hunter"), "{text}");
 }
 

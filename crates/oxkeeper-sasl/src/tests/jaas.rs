@@ -16,14 +16,24 @@ fn reads_a_file_shared_with_kafka() {
         KafkaServer { com.example.Custom required; }; Empty {};";
     for line_end in ["\n", "\r\n", "\r"] {
         let jaas = parse(&text.replace('\n', line_end)).unwrap();
-        let server = Acceptor::from_section(jaas.require("Server").unwrap(), Service::Client).unwrap();
+        let server =
+            Acceptor::from_section(jaas.require("Server").unwrap(), Service::Client).unwrap();
         for (user, password) in [("kafka-1.a", "hunter2"), ("a@B", "x//y"), ("c", "")] {
             assert!(server.verify_password(user, password), "{user}");
         }
-        assert_fails(jaas.require("Empty"), "no section Empty (it has: KafkaServer, Server)");
+        assert_fails(
+            jaas.require("Empty"),
+            "no section Empty (it has: KafkaServer, Server)",
+        );
         let custom = Acceptor::from_section(jaas.require("KafkaServer").unwrap(), Service::Client);
-        assert_fails(custom, "f line 9, section KafkaServer: the login module com.example.Custom");
-        assert_fails(Initiator::from_section(jaas.require("Server").unwrap(), Service::Client), "option password");
+        assert_fails(
+            custom,
+            "f line 9, section KafkaServer: the login module com.example.Custom",
+        );
+        assert_fails(
+            Initiator::from_section(jaas.require("Server").unwrap(), Service::Client),
+            "option password",
+        );
     }
 }
 
@@ -43,13 +53,25 @@ fn values_are_unescaped_and_expanded() {
 fn errors_name_the_line_and_no_password() {
     for (rest, expected) in [
         ("a=\"hunter2\"\n};", "line 4: expected an option, or ;"),
-        ("a=\"hunter2\";\n}\n\n", "line 4: expected ; after the section's closing } before the end"),
+        (
+            "a=\"hunter2\";\n}\n\n",
+            "line 4: expected ; after the section's closing } before the end",
+        ),
         ("a=\"hunter2;\n};", "line 3: a double quote is not closed"),
         ("a=my hunter2;};", "line 3: expected = after"),
-        ("a=my;hunter hunter2;};", "line 3: expected a login module followed by"),
-        ("a='hunter2';};", "line 3: expected a value in double quotes"),
+        (
+            "a=my;hunter hunter2;};",
+            "line 3: expected a login module followed by",
+        ),
+        (
+            "a='hunter2';};",
+            "line 3: expected a value in double quotes",
+        ),
         ("a=2hunter;};", "line 3: expected a value in double quotes"),
-        ("keyTab=/etc/k\nb=c;};", "line 3: expected a value in double quotes"),
+        (
+            "keyTab=/etc/k\nb=c;};",
+            "line 3: expected a value in double quotes",
+        ),
         ("# a=hunter2\n;};", "comments start with //"),
         (";};\nS {};", "line 4: section S is defined twice"),
         (";};\n/* T {\n};", "line 4: a comment is not closed"),
@@ -61,12 +83,25 @@ fn errors_name_the_line_and_no_password() {
 #[test]
 fn a_property_that_is_not_set_fails_only_its_own_section() {
     for (option, expected) in [
-        ("user_a=\"${hunter2}\"", "line 2: the system property in ${NAME}"),
+        (
+            "user_a=\"${hunter2}\"",
+            "line 2: the system property in ${NAME}",
+        ),
         ("keyTab=\"${home}\"", "-Dhome=VALUE"),
-        ("user_a=\"${empty}\"", "line 2: a system property expands to an empty value"),
+        (
+            "user_a=\"${empty}\"",
+            "line 2: a system property expands to an empty value",
+        ),
     ] {
-        let text = format!("S {{ {DIGEST}\n{option}; }}; T {{ {DIGEST}; }}; U {{ M required k=\"${{java.home}}\"; }};");
-        let acceptor = |name| Acceptor::from_section(parse(&text).unwrap().require(name).unwrap(), Service::Client);
+        let text = format!(
+            "S {{ {DIGEST}\n{option}; }}; T {{ {DIGEST}; }}; U {{ M required k=\"${{java.home}}\"; }};"
+        );
+        let acceptor = |name| {
+            Acceptor::from_section(
+                parse(&text).unwrap().require(name).unwrap(),
+                Service::Client,
+            )
+        };
         assert_fails(acceptor("S"), expected);
         acceptor("T").unwrap();
     }
@@ -75,18 +110,38 @@ fn a_property_that_is_not_set_fails_only_its_own_section() {
 #[test]
 fn properties_name_the_file_and_override_the_principal() {
     let given = properties(&[("dir", "/no/such"), ("sun.security.krb5.principal", "b@R")]);
-    assert_fails(Jaas::load("${dir}${/}jaas.conf".as_ref(), &given), "file /no/such/jaas.conf:");
-    assert_fails(Jaas::load("${other}/jaas.conf".as_ref(), &given), "-Dother=VALUE");
+    assert_fails(
+        Jaas::load("${dir}${/}jaas.conf".as_ref(), &given),
+        "file /no/such/jaas.conf:",
+    );
+    assert_fails(
+        Jaas::load("${other}/jaas.conf".as_ref(), &given),
+        "-Dother=VALUE",
+    );
     for option in ["", "principal=a"] {
-        let text = format!("S {{ com.sun.security.auth.module.Krb5LoginModule required {option}; }};");
-        assert_eq!(Jaas::parse("f", &text, &given).unwrap().require("S").unwrap().option("principal"), Some("b@R"));
+        let text =
+            format!("S {{ com.sun.security.auth.module.Krb5LoginModule required {option}; }};");
+        assert_eq!(
+            Jaas::parse("f", &text, &given)
+                .unwrap()
+                .require("S")
+                .unwrap()
+                .option("principal"),
+            Some("b@R")
+        );
     }
 }
 
 #[test]
 fn unreadable_and_endless_files_are_refused() {
-    assert_fails(Jaas::load("=file:///no/such%20file".as_ref(), &Properties::new()), "file /no/such file:");
-    assert_fails(Jaas::load("/dev/zero".as_ref(), &Properties::new()), "limited to 4 MiB");
+    assert_fails(
+        Jaas::load("=file:///no/such%20file".as_ref(), &Properties::new()),
+        "file /no/such file:",
+    );
+    assert_fails(
+        Jaas::load("/dev/zero".as_ref(), &Properties::new()),
+        "limited to 4 MiB",
+    );
 }
 
 proptest! {

@@ -11,11 +11,18 @@ use crate::*;
 const DIGEST: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
 
 fn properties(pairs: &[(&str, &str)]) -> Properties {
-    pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
+    pairs
+        .iter()
+        .map(|(key, value)| (key.to_string(), value.to_string()))
+        .collect()
 }
 
 fn section(body: &str) -> Section {
-    Jaas::parse("f", &format!("S {{ {body}; }};"), &Properties::new()).unwrap().require("S").unwrap().clone()
+    Jaas::parse("f", &format!("S {{ {body}; }};"), &Properties::new())
+        .unwrap()
+        .require("S")
+        .unwrap()
+        .clone()
 }
 
 /// Runs an exchange to its end and returns the identity that the server saw.
@@ -24,7 +31,10 @@ fn run(mut client: ClientExchange, acceptor: &Acceptor) -> Result<String, Error>
     loop {
         match server.step(&token)? {
             ServerStep::Challenge(challenge) => token = client.step(&challenge)?.unwrap(),
-            ServerStep::Done { token: last, identity } => {
+            ServerStep::Done {
+                token: last,
+                identity,
+            } => {
                 assert_eq!(client.step(&last.unwrap_or_default())?, None);
                 assert!(client.is_complete());
                 assert!(server.step(&token).is_err());
@@ -37,5 +47,8 @@ fn run(mut client: ClientExchange, acceptor: &Acceptor) -> Result<String, Error>
 #[track_caller]
 fn assert_fails<T: std::fmt::Debug>(result: Result<T, Error>, expected: &str) {
     let text = result.unwrap_err().to_string();
-    assert!(text.contains(expected) && !text.contains("hunter"), "{text}");
+    assert!(
+        text.contains(expected) && !text.contains("hunter"),
+        "{text}"
+    );
 }

@@ -7,14 +7,25 @@ fn mapper(rules: &str, remove_host: bool, remove_realm: bool) -> Result<NameMapp
     NameMapper::from_properties(&properties(&[
         ("java.security.krb5.realm", "A.COM"),
         ("zookeeper.security.auth_to_local", rules),
-        ("zookeeper.kerberos.removeHostFromPrincipal", &remove_host.to_string()),
-        ("zookeeper.kerberos.removeRealmFromPrincipal", &remove_realm.to_string()),
+        (
+            "zookeeper.kerberos.removeHostFromPrincipal",
+            &remove_host.to_string(),
+        ),
+        (
+            "zookeeper.kerberos.removeRealmFromPrincipal",
+            &remove_realm.to_string(),
+        ),
     ]))
 }
 
 #[test]
 fn host_and_realm_are_removed_only_in_the_default_realm() {
-    let cases = [(false, false, "s/h@A.COM"), (true, false, "s@A.COM"), (false, true, "s/h"), (true, true, "s")];
+    let cases = [
+        (false, false, "s/h@A.COM"),
+        (true, false, "s@A.COM"),
+        (false, true, "s/h"),
+        (true, true, "s"),
+    ];
     for (host, realm, expected) in cases {
         let names = mapper("DEFAULT", host, realm).unwrap();
         assert_eq!(names.map("s/h@A.COM").unwrap(), expected);
@@ -46,29 +57,61 @@ fn the_first_matching_rule_applies() {
 
 #[test]
 fn posix_classes_work_inside_and_outside_brackets() {
-    let names =
-        mapper(r"RULE:[1:$1](\p{Alpha}+[\p{Digit}_]*)s/\P{Lower}//g RULE:[1:$1](\[\p{Upper})s/\[//", true, true)
-            .unwrap();
-    for (name, expected) in [("aBc_1@B", "ac"), ("1a@B", "1a@B"), ("é@B", "é@B"), ("[X@B", "X")] {
+    let names = mapper(
+        r"RULE:[1:$1](\p{Alpha}+[\p{Digit}_]*)s/\P{Lower}//g RULE:[1:$1](\[\p{Upper})s/\[//",
+        true,
+        true,
+    )
+    .unwrap();
+    for (name, expected) in [
+        ("aBc_1@B", "ac"),
+        ("1a@B", "1a@B"),
+        ("é@B", "é@B"),
+        ("[X@B", "X"),
+    ] {
         assert_eq!(names.map(name).unwrap(), expected);
     }
-    assert_fails(mapper(r"RULE:[1:$1](\p{L}+)", true, true), "classes other than POSIX");
+    assert_fails(
+        mapper(r"RULE:[1:$1](\p{L}+)", true, true),
+        "classes other than POSIX",
+    );
 }
 
 #[test]
 fn a_missing_default_realm_is_reported_if_it_changes_identities() {
     let warning = |remove_realm| {
-        let given =
-            [("java.security.krb5.conf", "/no/such"), ("zookeeper.kerberos.removeRealmFromPrincipal", remove_realm)];
-        NameMapper::from_properties(&properties(&given)).unwrap().warning()
+        let given = [
+            ("java.security.krb5.conf", "/no/such"),
+            ("zookeeper.kerberos.removeRealmFromPrincipal", remove_realm),
+        ];
+        NameMapper::from_properties(&properties(&given))
+            .unwrap()
+            .warning()
     };
-    assert!(warning("true").unwrap().contains("cannot read the Kerberos configuration /no/such"));
-    assert_eq!([warning("false"), mapper("DEFAULT", true, true).unwrap().warning()], [None, None]);
+    assert!(
+        warning("true")
+            .unwrap()
+            .contains("cannot read the Kerberos configuration /no/such")
+    );
+    assert_eq!(
+        [
+            warning("false"),
+            mapper("DEFAULT", true, true).unwrap().warning()
+        ],
+        [None, None]
+    );
 }
 
 #[test]
 fn invalid_rules_are_refused() {
-    for rules in ["default", "RULE:[1:$2]", "RULE:[:$1]", "RULE:[1:$1]([)", "RULE:[1:$1]s/a/$1/", "RULE:[1:$1]/L"] {
+    for rules in [
+        "default",
+        "RULE:[1:$2]",
+        "RULE:[:$1]",
+        "RULE:[1:$1]([)",
+        "RULE:[1:$1]s/a/$1/",
+        "RULE:[1:$1]/L",
+    ] {
         assert_fails(mapper(rules, false, false), "invalid rule");
     }
 }

@@ -33,10 +33,22 @@ const KEYS: &[(&str, &str, &str)] = &[
     ("maxCnxns", "ZOO_MAX_CNXNS", "0"),
     ("maxClientCnxns", "ZOO_MAX_CLIENT_CNXNS", "60"),
     ("autopurge.purgeInterval", "ZOO_AUTOPURGE_INTERVAL", "0"),
-    ("autopurge.snapRetainCount", "ZOO_AUTOPURGE_RETAIN_COUNT", "3"),
-    ("4lw.commands.whitelist", "ZOO_4LW_COMMANDS_WHITELIST", "srvr, mntr"),
+    (
+        "autopurge.snapRetainCount",
+        "ZOO_AUTOPURGE_RETAIN_COUNT",
+        "3",
+    ),
+    (
+        "4lw.commands.whitelist",
+        "ZOO_4LW_COMMANDS_WHITELIST",
+        "srvr, mntr",
+    ),
     ("maxSessionTimeout", "ZOO_MAX_SESSION_TIMEOUT", "40000"),
-    ("admin.serverAddress", "ZOO_ADMIN_SERVER_ADDRESS", "127.0.0.1"),
+    (
+        "admin.serverAddress",
+        "ZOO_ADMIN_SERVER_ADDRESS",
+        "127.0.0.1",
+    ),
     ("admin.serverPort", "ZOO_ADMIN_SERVER_PORT_NUMBER", "8080"),
 ];
 
@@ -49,7 +61,11 @@ const SWITCHES: &[(&str, &str)] = &[
 /// For client and quorum TLS: the variables' prefix, the variable for client authentication, and the keys' prefix.
 const TLS: [(&str, &str, &str); 2] = [
     ("ZOO_TLS_CLIENT", "ZOO_TLS_CLIENT_AUTH", "ssl."),
-    ("ZOO_TLS_QUORUM", "ZOO_TLS_QUORUM_CLIENT_AUTH", "ssl.quorum."),
+    (
+        "ZOO_TLS_QUORUM",
+        "ZOO_TLS_QUORUM_CLIENT_AUTH",
+        "ssl.quorum.",
+    ),
 ];
 
 /// For both: the suffixes of keys and variables, and whether a value is required.
@@ -86,7 +102,9 @@ pub fn is_meant(variables: &Variables) -> bool {
 
 /// The first variable that selects this image's conventions.
 pub(super) fn selected_by(variables: &Variables) -> Option<String> {
-    let mut names = BITNAMI_VARIABLES.iter().flat_map(|name| [(*name).to_owned(), format!("{name}_FILE")]);
+    let mut names = BITNAMI_VARIABLES
+        .iter()
+        .flat_map(|name| [(*name).to_owned(), format!("{name}_FILE")]);
     names.find(|name| variables.value(name).is_some())
 }
 
@@ -96,7 +114,9 @@ pub fn plan(mut variables: Variables) -> Result<Plan, String> {
     refuse(&variables)?;
     let data_dir = variables.below_root("/bitnami/zookeeper/data");
     let log_dir = variables.below_root("/opt/bitnami/zookeeper/logs");
-    let data_log_dir = variables.value("ZOO_DATA_LOG_DIR").map(|dir| variables.below_root(dir));
+    let data_log_dir = variables
+        .value("ZOO_DATA_LOG_DIR")
+        .map(|dir| variables.below_root(dir));
     let port = variables.value("ZOO_PORT_NUMBER").unwrap_or("2181");
     let mut file = Entries::default();
     file.set("dataDir", &data_dir.display().to_string());
@@ -108,7 +128,14 @@ pub fn plan(mut variables: Variables) -> Result<Plan, String> {
         file.set(key, variables.value(variable).unwrap_or(default));
     }
     for (key, variable) in SWITCHES {
-        file.set(key, if variables.is_yes(variable) { "true" } else { "false" });
+        file.set(
+            key,
+            if variables.is_yes(variable) {
+                "true"
+            } else {
+                "false"
+            },
+        );
     }
     for (key, value) in servers(variables.value("ZOO_SERVERS").unwrap_or_default(), port)? {
         file.set(&key, &value);
@@ -117,8 +144,16 @@ pub fn plan(mut variables: Variables) -> Result<Plan, String> {
         file.set(&key, value);
     }
     if variables.is_yes("ZOO_ENABLE_PROMETHEUS_METRICS") {
-        file.set("metricsProvider.className", "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider");
-        file.set("metricsProvider.httpPort", variables.value("ZOO_PROMETHEUS_METRICS_PORT_NUMBER").unwrap_or("7000"));
+        file.set(
+            "metricsProvider.className",
+            "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
+        );
+        file.set(
+            "metricsProvider.httpPort",
+            variables
+                .value("ZOO_PROMETHEUS_METRICS_PORT_NUMBER")
+                .unwrap_or("7000"),
+        );
         file.set("metricsProvider.exportJvmInfo", "true");
     }
     for (name, value) in variables.with_prefix("ZOO_CFG_") {
@@ -130,7 +165,11 @@ pub fn plan(mut variables: Variables) -> Result<Plan, String> {
     let peer_type = peer_type(&variables)?;
     Ok(Plan {
         conf_dir: variables.below_root("/opt/bitnami/zookeeper/conf"),
-        directories: [data_dir.clone()].into_iter().chain(data_log_dir).chain([log_dir.clone()]).collect(),
+        directories: [data_dir.clone()]
+            .into_iter()
+            .chain(data_log_dir)
+            .chain([log_dir.clone()])
+            .collect(),
         data_dir,
         log_dir,
         zoo_cfg: file.text(),
@@ -148,14 +187,30 @@ pub fn plan(mut variables: Variables) -> Result<Plan, String> {
 }
 
 fn refuse(variables: &Variables) -> Result<(), String> {
-    for name in ["ZOO_ENABLE_AUTH", "ZOO_ENABLE_QUORUM_AUTH", "ZOO_TLS_CLIENT_ENABLE", "ZOO_TLS_QUORUM_ENABLE"] {
+    for name in [
+        "ZOO_ENABLE_AUTH",
+        "ZOO_ENABLE_QUORUM_AUTH",
+        "ZOO_TLS_CLIENT_ENABLE",
+        "ZOO_TLS_QUORUM_ENABLE",
+    ] {
         let value = variables.or(name, "");
-        if !variables.is_yes(name) && !matches!(value.trim().to_lowercase().as_str(), "" | "0" | "no" | "false" | "off")
+        if !variables.is_yes(name)
+            && !matches!(
+                value.trim().to_lowercase().as_str(),
+                "" | "0" | "no" | "false" | "off"
+            )
         {
             return Err(format!("{name}: expected yes or no, got {value:?}"));
         }
     }
-    if !["ZOO_ENABLE_AUTH", "ALLOW_ANONYMOUS_LOGIN", "ALLOW_EMPTY_PASSWORD"].iter().any(|name| variables.is_yes(name)) {
+    if ![
+        "ZOO_ENABLE_AUTH",
+        "ALLOW_ANONYMOUS_LOGIN",
+        "ALLOW_EMPTY_PASSWORD",
+    ]
+    .iter()
+    .any(|name| variables.is_yes(name))
+    {
         return Err("authentication is disabled; set ZOO_ENABLE_AUTH=yes, or ALLOW_ANONYMOUS_LOGIN=yes to allow anonymous clients".into());
     }
     Ok(())
@@ -163,7 +218,10 @@ fn refuse(variables: &Variables) -> Result<(), String> {
 
 /// Turns a list separated by blanks, commas or semicolons into configuration lines. A single server is no ensemble.
 fn servers(list: &str, client_port: &str) -> Result<Vec<(String, String)>, String> {
-    let entries: Vec<&str> = list.split([' ', '\t', '\n', ',', ';']).filter(|entry| !entry.is_empty()).collect();
+    let entries: Vec<&str> = list
+        .split([' ', '\t', '\n', ',', ';'])
+        .filter(|entry| !entry.is_empty())
+        .collect();
     let with_ids = list.contains("::");
     let mut lines = Vec::new();
     for (at, entry) in entries.iter().enumerate() {
@@ -171,11 +229,18 @@ fn servers(list: &str, client_port: &str) -> Result<Vec<(String, String)>, Strin
             Some((server, id)) if with_ids => (server, id.to_owned()),
             _ => (*entry, (at + 1).to_string()),
         };
-        let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        let plain = server.strip_suffix(":observer").or(server.strip_suffix(":participant")).unwrap_or(server);
+        let is_number =
+            |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+        let plain = server
+            .strip_suffix(":observer")
+            .or(server.strip_suffix(":participant"))
+            .unwrap_or(server);
         let mut parts = plain.rsplitn(3, ':');
         let ports = parts.next().is_some_and(is_number) && parts.next().is_some_and(is_number);
-        if !ports || parts.next().unwrap_or_default().is_empty() || !is_number(&id) || entry.contains("::") != with_ids
+        if !ports
+            || parts.next().unwrap_or_default().is_empty()
+            || !is_number(&id)
+            || entry.contains("::") != with_ids
         {
             let id = if with_ids { "::id" } else { "" };
             return Err(format!(
@@ -195,21 +260,30 @@ fn tls(variables: &Variables) -> Result<Vec<(String, &str)>, String> {
             continue;
         }
         match prefix {
-            "ssl." => {
-                entries.push(("secureClientPort".into(), variables.value("ZOO_TLS_PORT_NUMBER").unwrap_or("3181")))
-            }
+            "ssl." => entries.push((
+                "secureClientPort".into(),
+                variables.value("ZOO_TLS_PORT_NUMBER").unwrap_or("3181"),
+            )),
             _ => entries.push(("sslQuorum".into(), "true")),
         }
         match variables.value(auth).unwrap_or("need") {
-            known @ ("none" | "want" | "need") => entries.push((format!("{prefix}clientAuth"), known)),
-            other => return Err(format!("{auth}: expected none, want or need, got '{other}'")),
+            known @ ("none" | "want" | "need") => {
+                entries.push((format!("{prefix}clientAuth"), known))
+            }
+            other => {
+                return Err(format!(
+                    "{auth}: expected none, want or need, got '{other}'"
+                ));
+            }
         }
         for (end, variable, is_needed) in STORES {
             let name = format!("{begin}_{variable}");
             match variables.value(&name) {
                 Some(value) => entries.push((format!("{prefix}{end}"), value)),
                 None if is_needed => {
-                    return Err(format!("{name}: expected the path of a store, since {begin}_ENABLE is set"));
+                    return Err(format!(
+                        "{name}: expected the path of a store, since {begin}_ENABLE is set"
+                    ));
                 }
                 None => {}
             }
@@ -222,7 +296,9 @@ fn peer_type(variables: &Variables) -> Result<Option<String>, String> {
     match variables.value("ZOO_PEER_TYPE") {
         None => Ok(None),
         Some(known @ ("observer" | "participant")) => Ok(Some(known.to_owned())),
-        Some(other) => Err(format!("ZOO_PEER_TYPE: expected observer or participant, got '{other}'")),
+        Some(other) => Err(format!(
+            "ZOO_PEER_TYPE: expected observer or participant, got '{other}'"
+        )),
     }
 }
 
@@ -236,14 +312,22 @@ fn exports(variables: &Variables) -> Vec<(&'static str, String)> {
     };
     let flags = variables.value("JVMFLAGS").unwrap_or_default();
     let flags = format!("{flags}{fips} -Dzookeeper.electionPortBindRetry=0");
-    let level = variables.value("ZOO_LOG_LEVEL").map(|level| ("OXKEEPER_LOG", level.to_lowercase()));
-    [("JVMFLAGS", flags.trim_start().to_owned())].into_iter().chain(level).collect()
+    let level = variables
+        .value("ZOO_LOG_LEVEL")
+        .map(|level| ("OXKEEPER_LOG", level.to_lowercase()));
+    [("JVMFLAGS", flags.trim_start().to_owned())]
+        .into_iter()
+        .chain(level)
+        .collect()
 }
 
 /// Replaces variables with the content of their `_FILE`. An unreadable file gives a warning, as in Bitnami's scripts, or an error
 /// if it may hold a security setting.
 fn read_files(variables: &mut Variables) -> Result<Vec<String>, String> {
-    let keys = KEYS.iter().map(|(_, variable, _)| *variable).chain(SWITCHES.iter().map(|(_, variable)| *variable));
+    let keys = KEYS
+        .iter()
+        .map(|(_, variable, _)| *variable)
+        .chain(SWITCHES.iter().map(|(_, variable)| *variable));
     let credentials = bitnami_auth::CREDENTIALS.as_flattened();
     let mut notes = Vec::new();
     for name in keys
@@ -254,13 +338,22 @@ fn read_files(variables: &mut Variables) -> Result<Vec<String>, String> {
         let Some(path) = variables.value(&format!("{name}_FILE")).map(str::to_owned) else {
             continue;
         };
-        match read_text(&variables.below_root(&path)).and_then(|text| text.ok_or(ErrorKind::NotFound.into())) {
-            Ok(text) => variables.set(name, text.replace("\r\n", "\n").trim_end_matches('\n').to_owned()),
+        match read_text(&variables.below_root(&path))
+            .and_then(|text| text.ok_or(ErrorKind::NotFound.into()))
+        {
+            Ok(text) => variables.set(
+                name,
+                text.replace("\r\n", "\n").trim_end_matches('\n').to_owned(),
+            ),
             Err(error)
                 if credentials.contains(&name)
-                    || ["AUTH", "TLS", "FIPS", "JVMFLAGS"].iter().any(|part| name.contains(part)) =>
+                    || ["AUTH", "TLS", "FIPS", "JVMFLAGS"]
+                        .iter()
+                        .any(|part| name.contains(part)) =>
             {
-                return Err(format!("{name}_FILE={path}: {error}; mount a readable file there, or unset the variable"));
+                return Err(format!(
+                    "{name}_FILE={path}: {error}; mount a readable file there, or unset the variable"
+                ));
             }
             Err(error) => notes.push(format!("{name}_FILE={path} is ignored: {error}")),
         }
@@ -281,6 +374,9 @@ impl Entries {
     }
 
     fn text(&self) -> String {
-        self.0.iter().map(|(key, value)| format!("{key}={value}\n")).collect()
+        self.0
+            .iter()
+            .map(|(key, value)| format!("{key}={value}\n"))
+            .collect()
     }
 }

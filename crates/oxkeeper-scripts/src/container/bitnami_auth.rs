@@ -31,29 +31,45 @@ impl fmt::Debug for Auth {
 pub fn settings(variables: &Variables) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
     if variables.is_yes("ZOO_ENABLE_AUTH") {
-        lines.push(("authProvider.sasl", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"));
+        lines.push((
+            "authProvider.sasl",
+            "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+        ));
         if !variables.is_yes("ALLOW_ANONYMOUS_LOGIN") {
             lines.push(("sessionRequireClientSASLAuth", "true"));
         }
     }
     if variables.is_yes("ZOO_ENABLE_QUORUM_AUTH") {
-        let keys = ["quorum.auth.enableSasl", "quorum.auth.learnerRequireSasl", "quorum.auth.serverRequireSasl"];
+        let keys = [
+            "quorum.auth.enableSasl",
+            "quorum.auth.learnerRequireSasl",
+            "quorum.auth.serverRequireSasl",
+        ];
         lines.extend(keys.map(|key| (key, "true")));
     }
     let given = |key: &str| variables.value(&format!("ZOO_CFG_{}", key.replace('.', "_")));
-    lines.into_iter().map(|(key, value)| (key, given(key).unwrap_or(value).to_owned())).collect()
+    lines
+        .into_iter()
+        .map(|(key, value)| (key, given(key).unwrap_or(value).to_owned()))
+        .collect()
 }
 
 pub fn credentials(variables: &Variables) -> Result<Auth, String> {
     let mut auth = Auth::default();
     let is_set = |names: &[&str]| names.iter().any(|name| variables.value(name).is_some());
     // The server reports malformed flags.
-    let flags = jvm::properties(jvm::SERVER, &[], &|name| variables.value(name).map(str::to_owned));
-    if flags.is_ok_and(|flags| flags.contains_key(JAAS_KEY)) && !is_set(CREDENTIALS.as_flattened()) {
+    let flags = jvm::properties(jvm::SERVER, &[], &|name| {
+        variables.value(name).map(str::to_owned)
+    });
+    if flags.is_ok_and(|flags| flags.contains_key(JAAS_KEY)) && !is_set(CREDENTIALS.as_flattened())
+    {
         return Ok(auth);
     }
     if variables.is_yes("ZOO_ENABLE_AUTH") {
-        let reader = Reader { variables, switch: "ZOO_ENABLE_AUTH" };
+        let reader = Reader {
+            variables,
+            switch: "ZOO_ENABLE_AUTH",
+        };
         auth.users = reader.users(SERVER)?;
         auth.jaas += &accepting_section("Server", &auth.users);
         // Bitnami's chart generates a client password even without a client user.
@@ -62,7 +78,10 @@ pub fn credentials(variables: &Variables) -> Result<Auth, String> {
         }
     }
     if variables.is_yes("ZOO_ENABLE_QUORUM_AUTH") {
-        let reader = Reader { variables, switch: "ZOO_ENABLE_QUORUM_AUTH" };
+        let reader = Reader {
+            variables,
+            switch: "ZOO_ENABLE_QUORUM_AUTH",
+        };
         auth.jaas += &accepting_section("QuorumServer", &reader.users(QUORUM_SERVER)?);
         auth.jaas += &reader.login_section("QuorumLearner", QUORUM_LEARNER)?;
     }
@@ -77,18 +96,32 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn value(&self, name: &str) -> Result<&str, String> {
-        match self.variables.value(name).map(|value| value.trim_end_matches(['\r', '\n'])) {
-            None | Some("") => Err(format!("{}=yes enables SASL, which requires {name}", self.switch)),
+        match self
+            .variables
+            .value(name)
+            .map(|value| value.trim_end_matches(['\r', '\n']))
+        {
+            None | Some("") => Err(format!(
+                "{}=yes enables SASL, which requires {name}",
+                self.switch
+            )),
             Some(value) if value.contains("${") || value.contains(char::is_control) => {
-                Err(format!("{name}: a JAAS file cannot hold control characters or \"${{\"; choose another value"))
+                Err(format!(
+                    "{name}: a JAAS file cannot hold control characters or \"${{\"; choose another value"
+                ))
             }
             Some(value) => Ok(value),
         }
     }
 
     fn users(&self, [users, passwords]: [&str; 2]) -> Result<Vec<(String, String)>, String> {
-        let split =
-            |list: &str| Vec::from_iter(list.split([',', ';', ' ']).filter(|item| !item.is_empty()).map(String::from));
+        let split = |list: &str| {
+            Vec::from_iter(
+                list.split([',', ';', ' '])
+                    .filter(|item| !item.is_empty())
+                    .map(String::from),
+            )
+        };
         let (names, secrets) = (split(self.value(users)?), split(self.value(passwords)?));
         if names.is_empty() || names.len() != secrets.len() {
             return Err(format!(
@@ -101,16 +134,30 @@ impl Reader<'_> {
     }
 
     fn login_section(&self, name: &str, [user, password]: [&str; 2]) -> Result<String, String> {
-        Ok(section(name, [("username".into(), self.value(user)?), ("password".into(), self.value(password)?)]))
+        Ok(section(
+            name,
+            [
+                ("username".into(), self.value(user)?),
+                ("password".into(), self.value(password)?),
+            ],
+        ))
     }
 }
 
 fn accepting_section(name: &str, users: &[(String, String)]) -> String {
-    section(name, users.iter().map(|(user, password)| (quoted(&format!("user_{user}")), password.as_str())))
+    section(
+        name,
+        users
+            .iter()
+            .map(|(user, password)| (quoted(&format!("user_{user}")), password.as_str())),
+    )
 }
 
 fn section<'a>(name: &str, options: impl IntoIterator<Item = (String, &'a str)>) -> String {
-    let lines: String = options.into_iter().map(|(key, value)| format!("\n  {key}={}", quoted(value))).collect();
+    let lines: String = options
+        .into_iter()
+        .map(|(key, value)| format!("\n  {key}={}", quoted(value)))
+        .collect();
     format!("{name} {{\n  {MODULE} required{lines};\n}};\n")
 }
 
@@ -124,10 +171,21 @@ mod tests {
 
     #[test]
     fn bad_credentials_are_refused_without_being_shown() {
-        for (passwords, expected) in [("hunter2", "has 2 entries"), ("x,${hunter2}", "cannot hold"), ("", "requires")] {
-            let variables = Variables::of(&[("ZOO_ENABLE_AUTH", "yes"), (SERVER[0], "a,b"), (SERVER[1], passwords)]);
+        for (passwords, expected) in [
+            ("hunter2", "has 2 entries"),
+            ("x,${hunter2}", "cannot hold"),
+            ("", "requires"),
+        ] {
+            let variables = Variables::of(&[
+                ("ZOO_ENABLE_AUTH", "yes"),
+                (SERVER[0], "a,b"),
+                (SERVER[1], passwords),
+            ]);
             let error = credentials(&variables).unwrap_err();
-            assert!(error.contains(expected) && error.contains(SERVER[1]) && !error.contains("hunter2"), "{error}");
+            assert!(
+                error.contains(expected) && error.contains(SERVER[1]) && !error.contains("hunter2"),
+                "{error}"
+            );
         }
     }
 
@@ -140,9 +198,16 @@ mod tests {
             ("ZOO_CFG_quorum_auth_serverRequireSasl", "false"),
             ("JVMFLAGS", "-Djava.security.auth.login.config=/own.conf"),
         ]);
-        let enabled =
-            Vec::from_iter(settings(&variables).into_iter().filter(|line| line.1 == "true").map(|line| line.0));
-        assert_eq!(enabled, ["quorum.auth.enableSasl", "quorum.auth.learnerRequireSasl"]);
+        let enabled = Vec::from_iter(
+            settings(&variables)
+                .into_iter()
+                .filter(|line| line.1 == "true")
+                .map(|line| line.0),
+        );
+        assert_eq!(
+            enabled,
+            ["quorum.auth.enableSasl", "quorum.auth.learnerRequireSasl"]
+        );
         assert_eq!(credentials(&variables), Ok(Auth::default()));
     }
 }

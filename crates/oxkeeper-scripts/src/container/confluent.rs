@@ -46,7 +46,10 @@ const KEYS: &[(&str, &str)] = &[
     ("SYNC_LIMIT", "syncLimit"),
     ("TICK_TIME", "tickTime"),
     ("TRACE_FILE", "traceFile"),
-    ("X509_AUTHENTICATION_PROVIDER_SUPER_USER", "X509AuthenticationProvider.superUser"),
+    (
+        "X509_AUTHENTICATION_PROVIDER_SUPER_USER",
+        "X509AuthenticationProvider.superUser",
+    ),
 ];
 
 /// The same after `SSL_` and `ssl.`, or `SSL_QUORUM_` and `ssl.quorum.`.
@@ -55,7 +58,10 @@ const TLS_KEYS: &[(&str, &str)] = &[
     ("CLIENT_AUTH", "clientAuth"),
     ("CRL", "crl"),
     ("ENABLED_PROTOCOLS", "enabledProtocols"),
-    ("HANDSHAKE_DETECTION_TIMEOUT_MILLIS", "handshakeDetectionTimeoutMillis"),
+    (
+        "HANDSHAKE_DETECTION_TIMEOUT_MILLIS",
+        "handshakeDetectionTimeoutMillis",
+    ),
     ("HOSTNAME_VERIFICATION", "hostnameVerification"),
     ("KEYSTORE_LOCATION", "keyStore.location"),
     ("KEYSTORE_PASSWORD", "keyStore.password"),
@@ -68,23 +74,40 @@ const TLS_KEYS: &[(&str, &str)] = &[
 ];
 
 /// The JVM options that Kafka's start script passes on, and then ZooKeeper's. A later option wins.
-const JVM_OPTIONS: [&str; 6] =
-    ["KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_JMX_OPTS", "KAFKA_OPTS", "EXTRA_ARGS", "SERVER_JVMFLAGS"];
+const JVM_OPTIONS: [&str; 6] = [
+    "KAFKA_HEAP_OPTS",
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_JMX_OPTS",
+    "KAFKA_OPTS",
+    "EXTRA_ARGS",
+    "SERVER_JVMFLAGS",
+];
 
 /// The first variable that selects this image's conventions.
 pub(super) fn selected_by(variables: &Variables) -> Option<&'static str> {
-    if lists_members(variables) { Some("ZOOKEEPER_SERVERS") } else { port_variable(variables) }
+    if lists_members(variables) {
+        Some("ZOOKEEPER_SERVERS")
+    } else {
+        port_variable(variables)
+    }
 }
 
 /// Applications use the same variable for a connection string, which has one port per host.
 fn lists_members(variables: &Variables) -> bool {
-    variables.or("ZOOKEEPER_SERVERS", "").split([';', ',', ' ']).any(|entry| entry.matches(':').count() > 1)
+    variables
+        .or("ZOOKEEPER_SERVERS", "")
+        .split([';', ',', ' '])
+        .any(|entry| entry.matches(':').count() > 1)
 }
 
 fn port_variable(variables: &Variables) -> Option<&'static str> {
     ["ZOOKEEPER_SECURE_CLIENT_PORT", "ZOOKEEPER_CLIENT_PORT"]
         .into_iter()
-        .find(|name| variables.value(name).is_some_and(|value| !is_service_link(name, value)))
+        .find(|name| {
+            variables
+                .value(name)
+                .is_some_and(|value| !is_service_link(name, value))
+        })
 }
 
 /// Kubernetes sets variables such as `ZOOKEEPER_CLIENT_PORT=tcp://...` for a service named `zookeeper-client`.
@@ -100,13 +123,19 @@ pub(super) fn plan(variables: &Variables) -> Result<Plan, String> {
 
     let mut plan = official::plan(variables);
     let (data_dir, data_log_dir) = confluent_volumes::choose(variables)?;
-    let mut lines = vec![format!("dataDir={}", data_dir.display()), format!("dataLogDir={}", data_log_dir.display())];
+    let mut lines = vec![
+        format!("dataDir={}", data_dir.display()),
+        format!("dataLogDir={}", data_log_dir.display()),
+    ];
 
     let mut variables = variables.clone();
     if variables.value("ZOOKEEPER_SERVERS").is_some() {
         check_membership(&variables, &data_dir)?;
 
-        for (name, default) in [("ZOOKEEPER_INIT_LIMIT", "10"), ("ZOOKEEPER_SYNC_LIMIT", "5")] {
+        for (name, default) in [
+            ("ZOOKEEPER_INIT_LIMIT", "10"),
+            ("ZOOKEEPER_SYNC_LIMIT", "5"),
+        ] {
             variables.set(name, variables.value(name).unwrap_or(default).to_owned());
         }
     }
@@ -142,10 +171,14 @@ pub(super) fn plan(variables: &Variables) -> Result<Plan, String> {
         }
     }
 
-    let options: Vec<&str> = JVM_OPTIONS.iter().filter_map(|name| variables.value(name)).collect();
+    let options: Vec<&str> = JVM_OPTIONS
+        .iter()
+        .filter_map(|name| variables.value(name))
+        .collect();
     plan.exports.push(("SERVER_JVMFLAGS", options.join(" ")));
     if variables.value("KAFKA_JMX_PORT").is_some() {
-        plan.notes.push("KAFKA_JMX_PORT is ignored: there is no JMX; use the Prometheus endpoint".into());
+        plan.notes
+            .push("KAFKA_JMX_PORT is ignored: there is no JMX; use the Prometheus endpoint".into());
     }
 
     plan.zoo_cfg = lines.join("\n") + "\n";
@@ -156,13 +189,18 @@ pub(super) fn plan(variables: &Variables) -> Result<Plan, String> {
 
 /// Many compose files mix the variables of two images. The other image's `plan`, which `selector` has selected, applies
 /// unless that would drop an ensemble, a security setting, a volume or existing data.
-pub(super) fn defer_to(mut plan: Plan, selector: &str, variables: &Variables) -> Result<Plan, String> {
+pub(super) fn defer_to(
+    mut plan: Plan,
+    selector: &str,
+    variables: &Variables,
+) -> Result<Plan, String> {
     let Some(name) = selected_by(variables) else {
         return Ok(plan);
     };
 
     let has_zoo_cfg = plan.conf_dir.join("zoo.cfg").exists();
-    let misses_volume = !has_zoo_cfg && confluent_volumes::would_miss_volume(variables, &plan.data_dir)?;
+    let misses_volume =
+        !has_zoo_cfg && confluent_volumes::would_miss_volume(variables, &plan.data_dir)?;
 
     let is_configured = variables.value("ZOO_SERVERS").is_some() || has_zoo_cfg;
     let is_needed = name != "ZOOKEEPER_CLIENT_PORT"
@@ -174,15 +212,20 @@ pub(super) fn defer_to(mut plan: Plan, selector: &str, variables: &Variables) ->
         ));
     }
 
-    plan.notes.push(format!("{name} and Confluent's other variables are ignored because of {selector}"));
+    plan.notes.push(format!(
+        "{name} and Confluent's other variables are ignored because of {selector}"
+    ));
     Ok(plan)
 }
 
 fn check_membership(variables: &Variables, data_dir: &Path) -> Result<(), String> {
     let servers = variables.or("ZOOKEEPER_SERVERS", "");
-    let is_malformed = |entry: &&str| entry.matches(':').count() < 2 || entry.contains([',', ' ', '\n']);
+    let is_malformed =
+        |entry: &&str| entry.matches(':').count() < 2 || entry.contains([',', ' ', '\n']);
     if let Some(entry) = entries(servers).find(is_malformed) {
-        return Err(format!("ZOOKEEPER_SERVERS: expected host:port:port entries between semicolons, got '{entry}'"));
+        return Err(format!(
+            "ZOOKEEPER_SERVERS: expected host:port:port entries between semicolons, got '{entry}'"
+        ));
     }
 
     let count = entries(servers).count();
@@ -211,15 +254,23 @@ fn entries(list: &str) -> impl Iterator<Item = &str> {
 }
 
 fn numbered(key: &str, list: &str) -> impl Iterator<Item = String> {
-    entries(list).zip(1..).map(move |(entry, number)| format!("{key}.{number}={entry}"))
+    entries(list)
+        .zip(1..)
+        .map(move |(entry, number)| format!("{key}.{number}={entry}"))
 }
 
 fn key_of(name: &str) -> Option<String> {
-    let tables = [("", "", KEYS), ("SSL_", "ssl.", TLS_KEYS), ("SSL_QUORUM_", "ssl.quorum.", TLS_KEYS)];
+    let tables = [
+        ("", "", KEYS),
+        ("SSL_", "ssl.", TLS_KEYS),
+        ("SSL_QUORUM_", "ssl.quorum.", TLS_KEYS),
+    ];
 
-    tables.into_iter().find_map(|(name_prefix, key_prefix, table)| {
-        let name = name.strip_prefix(name_prefix)?;
-        let (_, key) = table.iter().find(|(known, _)| *known == name)?;
-        Some(format!("{key_prefix}{key}"))
-    })
+    tables
+        .into_iter()
+        .find_map(|(name_prefix, key_prefix, table)| {
+            let name = name.strip_prefix(name_prefix)?;
+            let (_, key) = table.iter().find(|(known, _)| *known == name)?;
+            Some(format!("{key_prefix}{key}"))
+        })
 }

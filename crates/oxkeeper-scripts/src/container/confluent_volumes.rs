@@ -26,8 +26,16 @@ pub(super) fn choose(variables: &Variables) -> Result<(PathBuf, PathBuf), String
     // Many compose files mount only the data directory. Logs on an anonymous volume would not outlive the container.
     let is_new_on_volume = data != official_data && !has_data(&data);
     let has_nested_logs = has_data(&variables.below_root(NESTED_LOG_DIR));
-    let fallback = if is_new_on_volume || has_nested_logs { NESTED_LOG_DIR } else { "/datalog" };
-    let log = choose_between(&confluent_log, &variables.path("ZOO_DATA_LOG_DIR", fallback), &root)?;
+    let fallback = if is_new_on_volume || has_nested_logs {
+        NESTED_LOG_DIR
+    } else {
+        "/datalog"
+    };
+    let log = choose_between(
+        &confluent_log,
+        &variables.path("ZOO_DATA_LOG_DIR", fallback),
+        &root,
+    )?;
 
     // The logs are probably on an anonymous volume of the previous container.
     if has_data(&confluent_data) && log != confluent_log && !has_data(&log) {
@@ -75,7 +83,8 @@ fn has_data(dir: &Path) -> bool {
 
 /// Device numbers would not tell, because a volume can be on the file system of the container's root.
 fn is_on_volume(dir: &Path, root: &Path) -> Result<bool, String> {
-    let mounts = std::fs::read(MOUNTS).map_err(|error| format!("{MOUNTS}: cannot list the volumes: {error}"))?;
+    let mounts = std::fs::read(MOUNTS)
+        .map_err(|error| format!("{MOUNTS}: cannot list the volumes: {error}"))?;
     let mounts = String::from_utf8_lossy(&mounts);
 
     let mut mount_points = mounts.lines().filter_map(|line| line.split(' ').nth(1));

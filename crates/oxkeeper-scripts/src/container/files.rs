@@ -25,7 +25,8 @@ pub fn spare_dir(variables: &Variables) -> PathBuf {
 /// The configuration directory for later commands, such as `docker exec`: the spare one if only that has a `zoo.cfg`.
 pub fn conf_dir_in_use(conf_dir: &Path) -> PathBuf {
     let spare = std::env::var_os(SPARE_CONF_DIR).map(PathBuf::from);
-    let spare = spare.filter(|spare| !conf_dir.join("zoo.cfg").exists() && spare.join("zoo.cfg").is_file());
+    let spare =
+        spare.filter(|spare| !conf_dir.join("zoo.cfg").exists() && spare.join("zoo.cfg").is_file());
     spare.unwrap_or_else(|| conf_dir.to_owned())
 }
 
@@ -37,7 +38,10 @@ pub fn is_same(one: &Path, other: &Path) -> bool {
 pub fn make_directories(directories: &[PathBuf]) -> Result<(), String> {
     directories.iter().try_for_each(|dir| {
         std::fs::create_dir_all(dir).map_err(|error| {
-            format!("{}: cannot create the directory: {error}; mount a writable volume there", dir.display())
+            format!(
+                "{}: cannot create the directory: {error}; mount a writable volume there",
+                dir.display()
+            )
         })
     })
 }
@@ -75,9 +79,17 @@ pub fn hand_over(directories: &[PathBuf], user: &User) -> Result<(), String> {
 /// usual one is read-only.
 pub fn write_configuration(plan: &Plan, spare: &Path) -> Result<PathBuf, String> {
     let path = plan.conf_dir.join("zoo.cfg");
-    let existing = path.is_file().then(|| decode(&std::fs::read(&path)?)).transpose();
-    let (there, encoding) = existing.map_err(|error| format!("{}: {error}", path.display()))?.unzip();
-    let text = plan.always.iter().fold(there.clone().unwrap_or(plan.zoo_cfg.clone()), with_line);
+    let existing = path
+        .is_file()
+        .then(|| decode(&std::fs::read(&path)?))
+        .transpose();
+    let (there, encoding) = existing
+        .map_err(|error| format!("{}: {error}", path.display()))?
+        .unzip();
+    let text = plan
+        .always
+        .iter()
+        .fold(there.clone().unwrap_or(plan.zoo_cfg.clone()), with_line);
     if there.as_ref() == Some(&text) {
         return Ok(plan.conf_dir.clone());
     }
@@ -100,7 +112,11 @@ pub fn write_configuration(plan: &Plan, spare: &Path) -> Result<PathBuf, String>
             spare.display()
         )
     })?;
-    note(&format!("{}: write failed: {error}; the configuration is in {}", path.display(), spare.display()));
+    note(&format!(
+        "{}: write failed: {error}; the configuration is in {}",
+        path.display(),
+        spare.display()
+    ));
     Ok(spare.to_owned())
 }
 
@@ -136,34 +152,54 @@ fn fill_spare(spare: &Path, conf_dir: &Path, zoo_cfg: &[u8]) -> io::Result<()> {
 /// The text with this line replacing one with the same key, or appended.
 fn with_line(text: String, (key, value): &(&str, String)) -> String {
     let line = format!("{key}={value}");
-    let is_key = |line: &str| line.split_once('=').is_some_and(|(known, _)| known.trim() == *key);
+    let is_key = |line: &str| {
+        line.split_once('=')
+            .is_some_and(|(known, _)| known.trim() == *key)
+    };
     if text.lines().any(is_key) {
         return text.lines().map(|old| if is_key(old) { line.clone() } else { old.to_owned() } + "\n").collect();
     }
-    let end = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
+    let end = if text.is_empty() || text.ends_with('\n') {
+        ""
+    } else {
+        "\n"
+    };
     format!("{text}{end}{line}\n")
 }
 
 /// Writes `myid` if it is missing.
 pub fn write_my_id(plan: &Plan, variables: &Variables) -> Result<(), String> {
     let path = plan.data_dir.join("myid");
-    let unlisted = |error| format!("{}: cannot list the data directory: {error}", plan.data_dir.display());
+    let unlisted = |error| {
+        format!(
+            "{}: cannot list the data directory: {error}",
+            plan.data_dir.display()
+        )
+    };
     if path.is_file() || plan.only_into_empty && !is_empty(&plan.data_dir).map_err(unlisted)? {
         return Ok(());
     }
     let id = match variables.value(MY_ID_OFFSET) {
-        Some(offset) => from_host_name(&rustix::system::uname().nodename().to_string_lossy(), offset)?,
+        Some(offset) => from_host_name(
+            &rustix::system::uname().nodename().to_string_lossy(),
+            offset,
+        )?,
         None => plan.my_id.clone(),
     };
     create(&path, format!("{id}\n").as_bytes()).map_err(|error| {
-        format!("{}: write failed: {error}; mount a volume there that this user can write to", path.display())
+        format!(
+            "{}: write failed: {error}; mount a volume there that this user can write to",
+            path.display()
+        )
     })
 }
 
 pub fn from_host_name(name: &str, offset: &str) -> Result<String, String> {
     let digits = name.len() - name.trim_end_matches(|c: char| c.is_ascii_digit()).len();
     let number = name[name.len() - digits..].parse::<u32>().ok();
-    let id = number.zip(offset.parse().ok()).and_then(|(number, offset)| number.checked_add(offset));
+    let id = number
+        .zip(offset.parse().ok())
+        .and_then(|(number, offset)| number.checked_add(offset));
     id.map(|id| id.to_string()).ok_or_else(|| {
         format!(
             "{MY_ID_OFFSET}={offset}: expected a number, and a host name that ends in a number; got the host '{name}'"
@@ -182,5 +218,8 @@ pub fn is_empty(dir: &Path) -> io::Result<bool> {
 
 /// ZooKeeper's logging configuration creates this file at every start. It is not required, so a failure is ignored.
 pub fn touch_audit_log(log_dir: &Path) {
-    let _ = OpenOptions::new().create(true).append(true).open(log_dir.join("zookeeper_audit.log"));
+    let _ = OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(log_dir.join("zookeeper_audit.log"));
 }

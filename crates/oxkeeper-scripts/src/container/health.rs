@@ -26,7 +26,8 @@ const WORDS: &[&str] = &["srvr", "mntr", "stat", "isro"];
 const NOT_ALLOWED: &str = "is not executed because it is not in the whitelist";
 const FOR_PROBES: &str = "the server must trust the CA of its own certificate, or have a loopback-only clientPort \
     (clientPortAddress=127.0.0.1)";
-const REJECTED: &str = "the server closed the connection at once, as it does at maxCnxns or maxClientCnxns";
+const REJECTED: &str =
+    "the server closed the connection at once, as it does at maxCnxns or maxClientCnxns";
 const NOT_SERVING: &str = "not currently serving requests";
 
 /// `config` is the path of a zoo.cfg. By default it is found from the environment, as in `zkServer.sh`.
@@ -55,7 +56,11 @@ pub fn run(question: Question, config: Option<PathBuf>, patience: Duration) -> E
 /// # Safety
 ///
 /// No other thread may be running, because this may set `KRB5_CONFIG`.
-pub unsafe fn run_with_login(option: Option<&str>, config: Option<PathBuf>, patience: Duration) -> ExitCode {
+pub unsafe fn run_with_login(
+    option: Option<&str>,
+    config: Option<PathBuf>,
+    patience: Duration,
+) -> ExitCode {
     let (environment, config) = match locate(config) {
         Ok(found) => found,
         Err(code) => return code,
@@ -64,7 +69,9 @@ pub unsafe fn run_with_login(option: Option<&str>, config: Option<PathBuf>, pati
         // SAFETY: guaranteed by the caller.
         unsafe { oxkeeper_client::login::export_krb5_config(&properties) };
         let login = Login::resolve(option, &properties).map_err(|error| error.to_string())?;
-        let login = login.ok_or("--login needs a value, or a JAAS file with a Client section in CLIENT_JVMFLAGS")?;
+        let login = login.ok_or(
+            "--login needs a value, or a JAAS file with a Client section in CLIENT_JVMFLAGS",
+        )?;
         // Only a server with a quorum grants this session.
         super::session::run(&environment, &config, login, patience, |_| Ok(()))
     });
@@ -92,13 +99,30 @@ fn report(healthy: Result<String, String>) -> ExitCode {
 
 /// Bitnami's `healthcheck.sh`, a liveness check.
 pub fn run_script(_words: Vec<String>) -> ExitCode {
-    let seconds = Environment::new(Vec::new()).value("ZOO_HC_TIMEOUT").and_then(|text| {
-        text.parse().inspect_err(|_| note(&format!("ZOO_HC_TIMEOUT={text} is ignored: expected whole seconds"))).ok()
-    });
-    run(Question::Live, None, seconds.map_or(four_letter::PATIENCE, Duration::from_secs))
+    let seconds = Environment::new(Vec::new())
+        .value("ZOO_HC_TIMEOUT")
+        .and_then(|text| {
+            text.parse()
+                .inspect_err(|_| {
+                    note(&format!(
+                        "ZOO_HC_TIMEOUT={text} is ignored: expected whole seconds"
+                    ))
+                })
+                .ok()
+        });
+    run(
+        Question::Live,
+        None,
+        seconds.map_or(four_letter::PATIENCE, Duration::from_secs),
+    )
 }
 
-fn ask(question: Question, port: &ClientPort, tls: &Tls, patience: Duration) -> Result<String, String> {
+fn ask(
+    question: Question,
+    port: &ClientPort,
+    tls: &Tls,
+    patience: Duration,
+) -> Result<String, String> {
     let started = Instant::now();
     let ask = |word: &str| {
         let left = patience.saturating_sub(started.elapsed());
@@ -130,15 +154,19 @@ fn ask(question: Question, port: &ClientPort, tls: &Tls, patience: Duration) -> 
                 .map_err(|why| format!("{}:{}: {why}", port.host, port.port));
         }
     }
-    Err(format!("{}:{}: no status command is enabled; add srvr to 4lw.commands.whitelist", port.host, port.port))
+    Err(format!(
+        "{}:{}: no status command is enabled; add srvr to 4lw.commands.whitelist",
+        port.host, port.port
+    ))
 }
 
 /// Only a running server accepts a connection and then closes it. One that hangs leaves it in the backlog.
 fn is_rejected(answer: &io::Result<String>) -> bool {
     use ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
-    answer
-        .as_ref()
-        .map_or_else(|error| matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof), String::is_empty)
+    answer.as_ref().map_or_else(
+        |error| matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof),
+        String::is_empty,
+    )
 }
 
 /// Parses a response: the mode of a serving server, or why it does not serve. `None` if it shows neither.
@@ -146,17 +174,27 @@ fn state(answer: &str) -> Option<Result<&str, String>> {
     if answer.contains(NOT_ALLOWED) {
         return None;
     }
-    let advice: String =
-        answer.lines().filter_map(|line| line.strip_prefix("Advice: ")).flat_map(|line| ["\n", line]).collect();
+    let advice: String = answer
+        .lines()
+        .filter_map(|line| line.strip_prefix("Advice: "))
+        .flat_map(|line| ["\n", line])
+        .collect();
     if advice.contains("(leaderServes=no)") {
         return Some(Ok("leader (leaderServes=no)"));
     }
     if answer.contains(NOT_SERVING) || answer == "null" {
-        return Some(Err(format!("the server is running but has no quorum{advice}")));
+        return Some(Err(format!(
+            "the server is running but has no quorum{advice}"
+        )));
     }
-    let mode = answer.lines().find_map(|line| line.strip_prefix("Mode: ").or(line.strip_prefix("zk_server_state\t")));
+    let mode = answer.lines().find_map(|line| {
+        line.strip_prefix("Mode: ")
+            .or(line.strip_prefix("zk_server_state\t"))
+    });
     match mode.or(Some(answer)).map(str::trim)? {
-        "ro" | "read-only" => Some(Err(format!("the server is read-only because it has no quorum{advice}"))),
+        "ro" | "read-only" => Some(Err(format!(
+            "the server is read-only because it has no quorum{advice}"
+        ))),
         "rw" => Some(Ok("serving")),
         _ => mode.map(Ok),
     }
@@ -168,16 +206,35 @@ mod tests {
 
     #[test]
     fn only_a_server_of_a_quorum_is_ready() {
-        assert_eq!(state("Zookeeper version: 3.9.5\nMode: follower\nNode count: 5\n"), Some(Ok("follower")));
-        assert_eq!(state("zk_version\t3.9.5\nzk_server_state\tstandalone\n"), Some(Ok("standalone")));
+        assert_eq!(
+            state("Zookeeper version: 3.9.5\nMode: follower\nNode count: 5\n"),
+            Some(Ok("follower"))
+        );
+        assert_eq!(
+            state("zk_version\t3.9.5\nzk_server_state\tstandalone\n"),
+            Some(Ok("standalone"))
+        );
         assert_eq!(state("rw"), Some(Ok("serving")));
-        for answer in ["null", "ro", "Mode: read-only\n", "This ZooKeeper instance is not currently serving requests\n"]
-        {
+        for answer in [
+            "null",
+            "ro",
+            "Mode: read-only\n",
+            "This ZooKeeper instance is not currently serving requests\n",
+        ] {
             assert!(matches!(state(answer), Some(Err(_))), "{answer}");
         }
-        assert_eq!(state("srvr is not executed because it is not in the whitelist.\n"), None);
+        assert_eq!(
+            state("srvr is not executed because it is not in the whitelist.\n"),
+            None
+        );
         assert_eq!(state("something else"), None);
-        let advised = state("This ZooKeeper instance is not currently serving requests\nAdvice: run this\n");
-        assert_eq!(advised, Some(Err("the server is running but has no quorum\nrun this".into())));
+        let advised =
+            state("This ZooKeeper instance is not currently serving requests\nAdvice: run this\n");
+        assert_eq!(
+            advised,
+            Some(Err(
+                "the server is running but has no quorum\nrun this".into()
+            ))
+        );
     }
 }

@@ -10,13 +10,21 @@ use std::process::{Command, ExitCode};
 
 /// Runs them in name order: `*.envsh` is sourced for its variables, and `*.sh` is executed. A failure has already been
 /// reported.
-pub fn run(dir: &Path, environment: &mut Environment, variables: &mut Variables) -> Result<(), ExitCode> {
-    let listed = std::fs::read_dir(dir).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+pub fn run(
+    dir: &Path,
+    environment: &mut Environment,
+    variables: &mut Variables,
+) -> Result<(), ExitCode> {
+    let listed =
+        std::fs::read_dir(dir).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     let mut paths: Vec<PathBuf> = match listed {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        listed => {
-            listed.map_err(|error| fail(&format!("{}: cannot list the start-up hooks: {error}", dir.display())))?
-        }
+        listed => listed.map_err(|error| {
+            fail(&format!(
+                "{}: cannot list the start-up hooks: {error}",
+                dir.display()
+            ))
+        })?,
     };
     paths.sort();
     for path in paths {
@@ -29,8 +37,14 @@ pub fn run(dir: &Path, environment: &mut Environment, variables: &mut Variables)
                 environment.change(&changes);
             }
             Some("sh") if is_program(&path) => program(&path, environment)?,
-            Some("sh") => note(&format!("{}: skipped: not executable; run chmod +x on it", path.display())),
-            _ => note(&format!("{}: skipped: expected a name that ends in .sh or .envsh", path.display())),
+            Some("sh") => note(&format!(
+                "{}: skipped: not executable; run chmod +x on it",
+                path.display()
+            )),
+            _ => note(&format!(
+                "{}: skipped: expected a name that ends in .sh or .envsh",
+                path.display()
+            )),
         }
     }
     Ok(())
@@ -45,7 +59,13 @@ fn program(path: &Path, environment: &Environment) -> Result<(), ExitCode> {
     environment.apply(&mut command);
     match command.status() {
         Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(fail(&format!("{}: hook failed ({status}); aborting start-up", path.display()))),
-        Err(error) => Err(fail(&format!("{}: cannot run the hook: {error}", path.display()))),
+        Ok(status) => Err(fail(&format!(
+            "{}: hook failed ({status}); aborting start-up",
+            path.display()
+        ))),
+        Err(error) => Err(fail(&format!(
+            "{}: cannot run the hook: {error}",
+            path.display()
+        ))),
     }
 }

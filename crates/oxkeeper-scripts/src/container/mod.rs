@@ -47,9 +47,20 @@ pub fn run_bitnami(words: Vec<String>, own_names: &[&str]) -> ExitCode {
 
 /// Bitnami's `/run.sh`: starts a server, never as root.
 pub fn run_server(words: Vec<String>, own_names: &[&str]) -> ExitCode {
-    let words = SERVER.iter().map(|word| (*word).to_owned()).chain(words).collect();
+    let words = SERVER
+        .iter()
+        .map(|word| (*word).to_owned())
+        .chain(words)
+        .collect();
     let user = program::is_root().then(|| User::of_image(&Variables::of_process(Path::new(""))));
-    Program { words, own_names, own_first: false, user, environment: Environment::new(Vec::new()) }.become_it()
+    Program {
+        words,
+        own_names,
+        own_first: false,
+        user,
+        environment: Environment::new(Vec::new()),
+    }
+    .become_it()
 }
 
 fn enter(mut words: Vec<String>, own_names: &[&str], is_bitnami: bool) -> ExitCode {
@@ -66,47 +77,73 @@ fn enter(mut words: Vec<String>, own_names: &[&str], is_bitnami: bool) -> ExitCo
         words = SERVER.iter().map(|word| (*word).to_owned()).collect();
     }
     let own_first = !root.as_os_str().is_empty();
-    let name = Path::new(&words[0]).file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    let name = Path::new(&words[0])
+        .file_name()
+        .and_then(|name| name.to_str())
+        .unwrap_or_default();
     let is_server = matches!(name, "zkServer.sh" | "run.sh");
     let mut variables = Variables::of_process(&root);
     if let [option, server_pid] = &words[..]
         && option == root_acl::OPTION
     {
-        return bitnami::plan(variables).map_or_else(|error| fail(&error), |plan| root_acl::run(&plan, server_pid));
+        return bitnami::plan(variables).map_or_else(
+            |error| fail(&error),
+            |plan| root_acl::run(&plan, server_pid),
+        );
     }
     let mut environment = Environment::new(words.clone());
     if is_server && program::is_root() {
         // As in the official image, re-execute as the server's user for everything else.
         let user = User::of_image(&variables);
-        let owned = plan(&variables, is_bitnami).and_then(|plan| files::hand_over(&plan.directories, &user));
+        let owned = plan(&variables, is_bitnami)
+            .and_then(|plan| files::hand_over(&plan.directories, &user));
         return match owned {
             Ok(()) => program::again(all_words, user),
             Err(error) => fail(&error),
         };
     }
-    if let Err(code) = hooks::run(&variables.below_root("/docker-entrypoint.d"), &mut environment, &mut variables) {
+    if let Err(code) = hooks::run(
+        &variables.below_root("/docker-entrypoint.d"),
+        &mut environment,
+        &mut variables,
+    ) {
         return code;
     }
     // Bitnami's scripts prepare nothing for other commands; the official image's do, though such a command needs none of it.
     let is_prepared = is_server || !(is_bitnami || bitnami::is_meant(&variables));
-    let prepared = if is_prepared { prepare(&variables, is_bitnami, is_server) } else { Ok(Vec::new()) };
+    let prepared = if is_prepared {
+        prepare(&variables, is_bitnami, is_server)
+    } else {
+        Ok(Vec::new())
+    };
     match prepared {
-        Ok(exports) => exports.into_iter().for_each(|(name, value)| environment.set(name, value)),
+        Ok(exports) => exports
+            .into_iter()
+            .for_each(|(name, value)| environment.set(name, value)),
         Err(error) if is_server => {
             if let Some(name) = bitnami::selected_by(&variables).filter(|_| !is_bitnami) {
-                note(&format!("{name} is set, so the variables and directories of Bitnami's image apply"));
+                note(&format!(
+                    "{name} is set, so the variables and directories of Bitnami's image apply"
+                ));
             }
             return fail(&error);
         }
         Err(error) => note(&error),
     }
     if is_server
-        && let Err(error) =
-            plan(&variables, is_bitnami).and_then(|plan| root_acl::spawn_if_pending(&plan, &root, &environment))
+        && let Err(error) = plan(&variables, is_bitnami)
+            .and_then(|plan| root_acl::spawn_if_pending(&plan, &root, &environment))
     {
         return fail(&error);
     }
-    Program { words, own_names, own_first, user: None, environment }.become_it()
+    Program {
+        words,
+        own_names,
+        own_first,
+        user: None,
+        environment,
+    }
+    .become_it()
 }
 
 fn plan(variables: &Variables, is_bitnami: bool) -> Result<Plan, String> {
@@ -123,18 +160,30 @@ fn plan(variables: &Variables, is_bitnami: bool) -> Result<Plan, String> {
 }
 
 /// Writes the files, and returns the variables with which the command finds them.
-fn prepare(variables: &Variables, is_bitnami: bool, is_server: bool) -> Result<Vec<(&'static str, String)>, String> {
+fn prepare(
+    variables: &Variables,
+    is_bitnami: bool,
+    is_server: bool,
+) -> Result<Vec<(&'static str, String)>, String> {
     let mut plan = plan(variables, is_bitnami)?;
     plan.notes.iter().for_each(|line| note(line));
     files::make_directories(&plan.directories)?;
     let spare = files::spare_dir(variables);
-    let jaas =
-        (!plan.auth.jaas.is_empty()).then(|| jaas_file::write(&plan.auth.jaas, &plan.conf_dir, &spare)).transpose()?;
-    plan.always.extend(jaas.as_ref().map(|path| (bitnami_auth::JAAS_KEY, path.display().to_string())));
+    let jaas = (!plan.auth.jaas.is_empty())
+        .then(|| jaas_file::write(&plan.auth.jaas, &plan.conf_dir, &spare))
+        .transpose()?;
+    plan.always.extend(
+        jaas.as_ref()
+            .map(|path| (bitnami_auth::JAAS_KEY, path.display().to_string())),
+    );
     let conf_dir = files::write_configuration(&plan, &spare)?;
     if let Some(path) = &jaas {
         // Later commands look in the spare directory only if the usual one has no zoo.cfg.
-        let shell_dir = if plan.conf_dir.join("zoo.cfg").exists() { &plan.conf_dir } else { &conf_dir };
+        let shell_dir = if plan.conf_dir.join("zoo.cfg").exists() {
+            &plan.conf_dir
+        } else {
+            &conf_dir
+        };
         jaas_file::offer_to_shell(path, shell_dir);
     }
     root_acl::mark_if_new(&plan)?;
@@ -143,9 +192,15 @@ fn prepare(variables: &Variables, is_bitnami: bool, is_server: bool) -> Result<V
         files::touch_audit_log(&plan.log_dir);
     }
     // A configuration that the user has supplied and named takes precedence.
-    let named = variables.value("ZOOCFGDIR").map(|dir| variables.below_root(dir));
-    let named = named.filter(|dir| dir.join("zoo.cfg").is_file() && !files::is_same(dir, &plan.conf_dir));
-    let uses_other_file = named.is_some() || variables.value("ZOOCFG").is_some_and(|name| name != "zoo.cfg");
+    let named = variables
+        .value("ZOOCFGDIR")
+        .map(|dir| variables.below_root(dir));
+    let named =
+        named.filter(|dir| dir.join("zoo.cfg").is_file() && !files::is_same(dir, &plan.conf_dir));
+    let uses_other_file = named.is_some()
+        || variables
+            .value("ZOOCFG")
+            .is_some_and(|name| name != "zoo.cfg");
     if uses_other_file && !bitnami_auth::settings(variables).is_empty() {
         return Err(
             "ZOO_ENABLE_AUTH and ZOO_ENABLE_QUORUM_AUTH do not apply to the file that ZOOCFGDIR or ZOOCFG names; \
@@ -155,7 +210,9 @@ fn prepare(variables: &Variables, is_bitnami: bool, is_server: bool) -> Result<V
     }
     let conf_dir = named.unwrap_or(conf_dir);
     let mut exports = plan.exports;
-    if is_server && let Some(copy) = persistent_config::refresh(variables, &conf_dir, &plan.data_dir)? {
+    if is_server
+        && let Some(copy) = persistent_config::refresh(variables, &conf_dir, &plan.data_dir)?
+    {
         exports.push(("ZOOCFG", copy.display().to_string()));
     }
     exports.push(("ZOOCFGDIR", conf_dir.display().to_string()));

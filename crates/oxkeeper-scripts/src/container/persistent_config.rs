@@ -15,45 +15,79 @@ use std::path::{Path, PathBuf};
 const DIR_VARIABLE: &str = "OXKEEPER_PERSISTENT_CONF_DIR";
 
 /// Updates the working copy and returns its path, or `None` if the server should use the file in `conf_dir` directly.
-pub(super) fn refresh(variables: &Variables, conf_dir: &Path, data_dir: &Path) -> Result<Option<PathBuf>, String> {
+pub(super) fn refresh(
+    variables: &Variables,
+    conf_dir: &Path,
+    data_dir: &Path,
+) -> Result<Option<PathBuf>, String> {
     let source = conf_dir.join(variables.value("ZOOCFG").unwrap_or("zoo.cfg"));
     let default_dir = data_dir.join("conf");
     let in_memory = files::is_same(conf_dir, &files::spare_dir(variables));
     let dir = match variables.value(DIR_VARIABLE) {
         Some(dir) => variables.below_root(dir),
-        None if in_memory && (default_dir.join("zoo.cfg").exists() || allows_reconfig(&source)?) => default_dir,
+        None if in_memory
+            && (default_dir.join("zoo.cfg").exists() || allows_reconfig(&source)?) =>
+        {
+            default_dir
+        }
         None => return Ok(None),
     };
-    let copy = std::path::absolute(dir.join("zoo.cfg")).map_err(|error| format!("{}: {error}", dir.display()))?;
+    let copy = std::path::absolute(dir.join("zoo.cfg"))
+        .map_err(|error| format!("{}: {error}", dir.display()))?;
     let old = read(&copy)?;
-    let new = if old.is_some() { merge(&source, &copy, data_dir)? } else { read_existing(&source)? };
+    let new = if old.is_some() {
+        merge(&source, &copy, data_dir)?
+    } else {
+        read_existing(&source)?
+    };
     if old.as_ref() != Some(&new) {
         replace(&copy, &new).map_err(|error| {
-            format!("cannot write {}: {error}. Set {DIR_VARIABLE} to a directory on a writable volume.", copy.display())
+            format!(
+                "cannot write {}: {error}. Set {DIR_VARIABLE} to a directory on a writable volume.",
+                copy.display()
+            )
         })?;
     }
     Ok(Some(copy))
 }
 
 fn allows_reconfig(config: &Path) -> Result<bool, String> {
-    Ok(ZooCfg::read(config)?.value("reconfigEnabled").is_some_and(|value| value.eq_ignore_ascii_case("true")))
+    Ok(ZooCfg::read(config)?
+        .value("reconfigEnabled")
+        .is_some_and(|value| value.eq_ignore_ascii_case("true")))
 }
 
 /// The settings of `source` with the membership that `copy` points to.
 fn merge(source: &Path, copy: &Path, data_dir: &Path) -> Result<String, String> {
     let text = read_existing(source)?;
     let stored = ZooCfg::read(copy)?;
-    let Some(dynamic_file) = stored.value("dynamicConfigFile") else { return Ok(text) };
-    let myid = stored.value("dataDir").map_or(data_dir, Path::new).join("myid");
+    let Some(dynamic_file) = stored.value("dynamicConfigFile") else {
+        return Ok(text);
+    };
+    let myid = stored
+        .value("dataDir")
+        .map_or(data_dir, Path::new)
+        .join("myid");
     let own_key = format!("server.{}", read_existing(&myid)?.trim());
-    let is_member = ZooCfg::read(Path::new(dynamic_file))?.value(&own_key).is_some();
+    let is_member = ZooCfg::read(Path::new(dynamic_file))?
+        .value(&own_key)
+        .is_some();
     // A server that waits to be added may join again as an observer. A removed voter must not get its vote back this way.
-    if !is_member && ZooCfg::read(source)?.value(&own_key).is_some_and(|line| line.contains(":observer")) {
+    if !is_member
+        && ZooCfg::read(source)?
+            .value(&own_key)
+            .is_some_and(|line| line.contains(":observer"))
+    {
         return Ok(text);
     }
     // clientPortAddress stays: if the membership contradicts it, the server must refuse to start, not listen more widely.
-    rewrite::static_file(&text, dynamic_file, false)
-        .map_err(|error| format!("{} line {}: malformed \\u escape", source.display(), error.line))
+    rewrite::static_file(&text, dynamic_file, false).map_err(|error| {
+        format!(
+            "{} line {}: malformed \\u escape",
+            source.display(),
+            error.line
+        )
+    })
 }
 
 fn read(path: &Path) -> Result<Option<String>, String> {
@@ -68,10 +102,18 @@ fn read_existing(path: &Path) -> Result<String, String> {
 fn replace(path: &Path, text: &str) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     let temporary = path.with_extension("cfg.tmp");
-    let mut file = File::options().write(true).create(true).truncate(true).mode(0o640).open(&temporary)?;
+    let mut file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o640)
+        .open(&temporary)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;
     // The directory may be new, so its parent is synced too.
-    path.ancestors().skip(1).take(2).try_for_each(|dir| File::open(dir)?.sync_all())
+    path.ancestors()
+        .skip(1)
+        .take(2)
+        .try_for_each(|dir| File::open(dir)?.sync_all())
 }

@@ -24,17 +24,24 @@ pub fn is_root() -> bool {
 impl User {
     /// The image's `zookeeper` user, with uid 1000 by default.
     pub fn of_image(variables: &Variables) -> User {
-        let users = std::fs::read_to_string(variables.below_root("/etc/passwd")).unwrap_or_default();
+        let users =
+            std::fs::read_to_string(variables.below_root("/etc/passwd")).unwrap_or_default();
         let parse = |line: &str| {
             let fields: Vec<&str> = line.split(':').collect();
             match fields.as_slice() {
-                ["zookeeper", _, id, group, _, home, ..] => {
-                    Some(User { id: id.parse().ok()?, group: group.parse().ok()?, home: (*home).to_owned() })
-                }
+                ["zookeeper", _, id, group, _, home, ..] => Some(User {
+                    id: id.parse().ok()?,
+                    group: group.parse().ok()?,
+                    home: (*home).to_owned(),
+                }),
                 _ => None,
             }
         };
-        users.lines().find_map(parse).unwrap_or(User { id: 1000, group: 1000, home: "/".into() })
+        users.lines().find_map(parse).unwrap_or(User {
+            id: 1000,
+            group: 1000,
+            home: "/".into(),
+        })
     }
 
     fn apply(&self, command: &mut Command) {
@@ -52,7 +59,10 @@ pub fn again(words: Vec<String>, user: User) -> ExitCode {
         command.exec()
     });
     let error = failed.unwrap_or_else(|error| error);
-    fail(&format!("cannot switch to user {}: {error}; start the container with --user {}", user.id, user.id))
+    fail(&format!(
+        "cannot switch to user {}: {error}; start the container with --user {}",
+        user.id, user.id
+    ))
 }
 
 pub struct Program<'a> {
@@ -69,8 +79,10 @@ impl Program<'_> {
     /// Returns only if it cannot be run.
     pub fn become_it(self) -> ExitCode {
         let name = &self.words[0];
-        let own =
-            Path::new(name).file_name().and_then(|name| name.to_str()).filter(|name| self.own_names.contains(name));
+        let own = Path::new(name)
+            .file_name()
+            .and_then(|name| name.to_str())
+            .filter(|name| self.own_names.contains(name));
         let error = match own {
             Some(own) if self.own_first => self.exec_own(own),
             _ => match (self.exec(Command::new(name)), own) {

@@ -25,8 +25,16 @@ const ATTEMPTS_PER_WARNING: u64 = 30;
 
 /// Must run before `myid` is written.
 pub fn mark_if_new(plan: &Plan) -> Result<(), String> {
-    let failed = |error| format!("{}: {error}; mount a writable volume there", plan.data_dir.display());
-    if plan.my_id == "1" && !plan.auth.users.is_empty() && files::is_empty(&plan.data_dir).map_err(failed)? {
+    let failed = |error| {
+        format!(
+            "{}: {error}; mount a writable volume there",
+            plan.data_dir.display()
+        )
+    };
+    if plan.my_id == "1"
+        && !plan.auth.users.is_empty()
+        && files::is_empty(&plan.data_dir).map_err(failed)?
+    {
         std::fs::write(plan.data_dir.join(MARKER), "").map_err(failed)?;
     }
     Ok(())
@@ -39,29 +47,51 @@ pub fn spawn_if_pending(plan: &Plan, root: &Path, environment: &Environment) -> 
     let spawned = crate::own_binary().and_then(|binary| {
         let mut command = Command::new(binary);
         environment.apply(&mut command);
-        command.arg0("entrypoint.sh").arg("--root").arg(root).args([OPTION, &std::process::id().to_string()]);
+        command
+            .arg0("entrypoint.sh")
+            .arg("--root")
+            .arg(root)
+            .args([OPTION, &std::process::id().to_string()]);
         command.stdin(Stdio::null()).spawn()
     });
-    spawned.map(drop).map_err(|error| format!("cannot start the process that sets the ACL of /: {error}"))
+    spawned
+        .map(drop)
+        .map_err(|error| format!("cannot start the process that sets the ACL of /: {error}"))
 }
 
 /// Retries until it succeeds or the server exits.
 pub fn run(plan: &Plan, server_pid: &str) -> ExitCode {
-    let (Ok(environment), Some((user, password))) = (Environment::read(Vec::new()), plan.auth.users.first()) else {
+    let (Ok(environment), Some((user, password))) =
+        (Environment::read(Vec::new()), plan.auth.users.first())
+    else {
         return ExitCode::FAILURE;
     };
-    let acl = Vec::from_iter(plan.auth.users.iter().map(|(user, _)| Acl::new(Perms::ALL, Id::new("sasl", user))));
+    let acl = Vec::from_iter(
+        plan.auth
+            .users
+            .iter()
+            .map(|(user, _)| Acl::new(Perms::ALL, Id::new("sasl", user))),
+    );
     let config = environment.config(None);
     let attempt = || {
         let login = Login::digest(user, password);
-        session::run(&environment, Path::new(&config), login, CONNECT_TIMEOUT, |client| restrict(client, &acl))?;
-        std::fs::remove_file(plan.data_dir.join(MARKER)).map_err(|error| format!("{MARKER}: {error}"))
+        session::run(
+            &environment,
+            Path::new(&config),
+            login,
+            CONNECT_TIMEOUT,
+            |client| restrict(client, &acl),
+        )?;
+        std::fs::remove_file(plan.data_dir.join(MARKER))
+            .map_err(|error| format!("{MARKER}: {error}"))
     };
     for count in (1..).take_while(|_| parent_id().to_string() == server_pid) {
         std::thread::sleep(RETRY_PAUSE);
         match attempt() {
             Ok(()) => return ExitCode::SUCCESS,
-            Err(error) if count % ATTEMPTS_PER_WARNING == 0 => note(&format!("cannot set the ACL of / yet: {error}")),
+            Err(error) if count % ATTEMPTS_PER_WARNING == 0 => {
+                note(&format!("cannot set the ACL of / yet: {error}"))
+            }
             Err(_) => {}
         }
     }

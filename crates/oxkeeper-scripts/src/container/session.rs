@@ -21,14 +21,22 @@ pub fn run(
     let port = client_port::require(config)?;
     // The client adds the timeout to an `Instant`, which must not overflow.
     let timeout = timeout.min(Duration::from_secs(u32::MAX.into()));
-    let mut options = Options { connect_timeout: timeout, call_timeout: timeout, ..Options::default() };
+    let mut options = Options {
+        connect_timeout: timeout,
+        call_timeout: timeout,
+        ..Options::default()
+    };
     if port.is_secure
         && let Some(context) = tls::of_script(environment, &ZooCfg::read(config)?)?
     {
         options.connector = Arc::new(Tls::with_config(context.client(None)));
     }
     let host = port.host.trim_matches(['[', ']']);
-    let address = if host.contains(':') { format!("[{host}]:{}", port.port) } else { format!("{host}:{}", port.port) };
+    let address = if host.contains(':') {
+        format!("[{host}]:{}", port.port)
+    } else {
+        format!("{host}:{}", port.port)
+    };
     Client::connect_with_login(&address, options, login)
         .and_then(|client| work(&client).and(client.close()))
         .map_err(|error| error.to_string())

@@ -24,7 +24,14 @@ fn bitnami(pairs: &[(&str, &str)]) -> Result<Plan, String> {
 fn the_default_is_standalone_with_the_client_port_in_the_server_line() {
     let alone = format!("{DEFAULT_HEAD}server.1=localhost:2888:3888;2181\n");
     assert_eq!(official(&[]), alone);
-    assert_eq!(official(&[("ZOO_SERVERS", ""), ("ZOO_4LW_COMMANDS_WHITELIST", ""), ("ZOO_CFG_EXTRA", "")]), alone);
+    assert_eq!(
+        official(&[
+            ("ZOO_SERVERS", ""),
+            ("ZOO_4LW_COMMANDS_WHITELIST", ""),
+            ("ZOO_CFG_EXTRA", "")
+        ]),
+        alone
+    );
     assert_eq!(official::plan(&Variables::of(&[])).my_id, "1");
 }
 
@@ -32,13 +39,19 @@ fn the_default_is_standalone_with_the_client_port_in_the_server_line() {
 fn servers_are_split_at_blanks_into_lines() {
     let servers = "server.1=0.0.0.0:2888:3888;2181 server.2=zoo2:2888:3888;2181\tserver.3=zoo3:2888:3888;2181\n";
     let lines = "server.1=0.0.0.0:2888:3888;2181\nserver.2=zoo2:2888:3888;2181\nserver.3=zoo3:2888:3888;2181\n";
-    assert_eq!(official(&[("ZOO_SERVERS", servers)]), format!("{DEFAULT_HEAD}{lines}"));
+    assert_eq!(
+        official(&[("ZOO_SERVERS", servers)]),
+        format!("{DEFAULT_HEAD}{lines}")
+    );
 }
 
 #[test]
 fn the_list_of_words_stays_whole_and_extra_entries_are_split() {
     let text = official(&[
-        ("ZOO_CFG_EXTRA", " metricsProvider.className=X  metricsProvider.httpPort=7070 broken=a b"),
+        (
+            "ZOO_CFG_EXTRA",
+            " metricsProvider.className=X  metricsProvider.httpPort=7070 broken=a b",
+        ),
         ("ZOO_4LW_COMMANDS_WHITELIST", "srvr, mntr"),
         ("ZOO_SERVERS", "server.1=a:1:2;3"),
     ]);
@@ -69,34 +82,65 @@ fn every_variable_has_its_line() {
 
 #[test]
 fn bitnami_writes_a_client_port_and_its_own_defaults() {
-    let plan = bitnami(&[("ZOO_CFG_quorum_cnxn_threads_size", "20"), ("ZOO_TICK_TIME", "")]).unwrap();
+    let plan = bitnami(&[
+        ("ZOO_CFG_quorum_cnxn_threads_size", "20"),
+        ("ZOO_TICK_TIME", ""),
+    ])
+    .unwrap();
     let expected = "dataDir=/bitnami/zookeeper/data\nclientPort=2181\ntickTime=2000\ninitLimit=10\nsyncLimit=5\n\
         preAllocSize=65536\nsnapCount=100000\nmaxCnxns=0\nmaxClientCnxns=60\nautopurge.purgeInterval=0\n\
         autopurge.snapRetainCount=3\n4lw.commands.whitelist=srvr, mntr\nmaxSessionTimeout=40000\n\
         admin.serverAddress=127.0.0.1\nadmin.serverPort=8080\nreconfigEnabled=false\nquorumListenOnAllIPs=false\n\
         admin.enableServer=false\nquorum.cnxn.threads.size=20\n";
     assert_eq!(plan.zoo_cfg, expected);
-    assert_eq!(plan.exports, [("JVMFLAGS", "-Dzookeeper.electionPortBindRetry=0".to_owned())]);
+    assert_eq!(
+        plan.exports,
+        [("JVMFLAGS", "-Dzookeeper.electionPortBindRetry=0".to_owned())]
+    );
 }
 
 #[test]
 fn bitnami_numbers_its_servers_or_takes_their_numbers() {
     let servers = |list: &str| {
         let plan = bitnami(&[("ZOO_SERVERS", list), ("ZOO_PORT_NUMBER", "2182")]).unwrap();
-        let lines = plan.zoo_cfg.lines().filter(|line| line.starts_with("server.")).map(str::to_owned);
+        let lines = plan
+            .zoo_cfg
+            .lines()
+            .filter(|line| line.starts_with("server."))
+            .map(str::to_owned);
         lines.collect::<Vec<_>>()
     };
     assert_eq!(
         servers("a:2888:3888,b:2888:3888; c:2888:3888:observer"),
-        ["server.1=a:2888:3888;2182", "server.2=b:2888:3888;2182", "server.3=c:2888:3888:observer;2182"]
+        [
+            "server.1=a:2888:3888;2182",
+            "server.2=b:2888:3888;2182",
+            "server.3=c:2888:3888:observer;2182"
+        ]
     );
     assert_eq!(
         servers("a:2888:3888::7 [::1]:2888:3888:observer::9"),
-        ["server.7=a:2888:3888;2182", "server.9=[::1]:2888:3888:observer;2182"]
+        [
+            "server.7=a:2888:3888;2182",
+            "server.9=[::1]:2888:3888:observer;2182"
+        ]
     );
-    assert!(servers("a:2888:3888").is_empty(), "one alone is no ensemble");
-    for wrong in ["a:2888", "a:2888:x", "a:2888:3888::1,b:2888:3888", "a:2888:3888:leader"] {
-        assert!(bitnami(&[("ZOO_SERVERS", wrong)]).unwrap_err().contains("ZOO_SERVERS"), "{wrong}");
+    assert!(
+        servers("a:2888:3888").is_empty(),
+        "one alone is no ensemble"
+    );
+    for wrong in [
+        "a:2888",
+        "a:2888:x",
+        "a:2888:3888::1,b:2888:3888",
+        "a:2888:3888:leader",
+    ] {
+        assert!(
+            bitnami(&[("ZOO_SERVERS", wrong)])
+                .unwrap_err()
+                .contains("ZOO_SERVERS"),
+            "{wrong}"
+        );
     }
 }
 
@@ -106,18 +150,33 @@ fn bitnami_refuses_what_would_leave_a_server_open() {
     assert!(refusal(&[]).contains("ALLOW_ANONYMOUS_LOGIN=yes"));
     assert!(refusal(&[("ZOO_ENABLE_AUTH", "yes")]).contains("SASL"));
     assert!(
-        refusal(&[("ZOO_ENABLE_QUORUM_AUTH", "true"), ("ALLOW_ANONYMOUS_LOGIN", "yes")])
-            .contains("ZOO_ENABLE_QUORUM_AUTH")
+        refusal(&[
+            ("ZOO_ENABLE_QUORUM_AUTH", "true"),
+            ("ALLOW_ANONYMOUS_LOGIN", "yes")
+        ])
+        .contains("ZOO_ENABLE_QUORUM_AUTH")
     );
-    assert!(bitnami(&[("ZOO_PEER_TYPE", "leader")]).unwrap_err().contains("observer or participant"));
+    assert!(
+        bitnami(&[("ZOO_PEER_TYPE", "leader")])
+            .unwrap_err()
+            .contains("observer or participant")
+    );
 }
 
 #[test]
 fn bitnami_writes_the_stores_for_tls() {
     let lines = |pairs: &[(&str, &str)]| {
         let plan = bitnami(pairs)?;
-        let lines = plan.zoo_cfg.lines().filter(|line| line.starts_with("s") && !line.starts_with("sn"));
-        Ok::<_, String>(lines.filter(|line| !line.starts_with("syncLimit")).collect::<Vec<_>>().join(" "))
+        let lines = plan
+            .zoo_cfg
+            .lines()
+            .filter(|line| line.starts_with("s") && !line.starts_with("sn"));
+        Ok::<_, String>(
+            lines
+                .filter(|line| !line.starts_with("syncLimit"))
+                .collect::<Vec<_>>()
+                .join(" "),
+        )
     };
     let clients = [
         ("ZOO_TLS_CLIENT_ENABLE", "true"),
@@ -138,16 +197,35 @@ fn bitnami_writes_the_stores_for_tls() {
     let expected = "sslQuorum=true ssl.quorum.clientAuth=want ssl.quorum.keyStore.location=/certs/key.p12 \
         ssl.quorum.trustStore.location=/certs/trust.p12";
     assert_eq!(lines(&servers).as_deref(), Ok(expected));
-    assert!(lines(&clients[..1]).unwrap_err().starts_with("ZOO_TLS_CLIENT_KEYSTORE_FILE: expected"));
-    assert!(lines(&[clients[0], ("ZOO_TLS_CLIENT_AUTH", "maybe")]).unwrap_err().contains("none, want or need"));
-    let flags = bitnami(&[("ZOO_FIPS_MODE", "no")]).unwrap().exports.remove(0).1;
-    assert_eq!(flags, "-Dzookeeper.fips-mode=false -Dzookeeper.electionPortBindRetry=0");
+    assert!(
+        lines(&clients[..1])
+            .unwrap_err()
+            .starts_with("ZOO_TLS_CLIENT_KEYSTORE_FILE: expected")
+    );
+    assert!(
+        lines(&[clients[0], ("ZOO_TLS_CLIENT_AUTH", "maybe")])
+            .unwrap_err()
+            .contains("none, want or need")
+    );
+    let flags = bitnami(&[("ZOO_FIPS_MODE", "no")])
+        .unwrap()
+        .exports
+        .remove(0)
+        .1;
+    assert_eq!(
+        flags,
+        "-Dzookeeper.fips-mode=false -Dzookeeper.electionPortBindRetry=0"
+    );
 }
 
 #[test]
 fn only_variables_of_bitnami_make_it_that_image() {
     let is_meant = |name: &str| bitnami::is_meant(&Variables::of(&[(name, "yes")]));
-    assert!(is_meant("ALLOW_ANONYMOUS_LOGIN") && is_meant("ZOO_SERVER_ID") && is_meant("ZOO_PORT_NUMBER_FILE"));
+    assert!(
+        is_meant("ALLOW_ANONYMOUS_LOGIN")
+            && is_meant("ZOO_SERVER_ID")
+            && is_meant("ZOO_PORT_NUMBER_FILE")
+    );
     assert!(!is_meant("ZOO_SERVERS") && !is_meant("ZOO_TICK_TIME") && !is_meant("ZOO_MY_ID"));
 }
 
@@ -167,10 +245,18 @@ fn values_can_come_from_files() {
     let scratch = Scratch::new();
     std::fs::write(scratch.0.path().join("port"), "2199\n").unwrap();
     let port = scratch.0.path().join("port").display().to_string();
-    let plan = bitnami(&[("ZOO_PORT_NUMBER_FILE", &port), ("ZOO_SERVER_ID_FILE", "/is/not/there")]).unwrap();
+    let plan = bitnami(&[
+        ("ZOO_PORT_NUMBER_FILE", &port),
+        ("ZOO_SERVER_ID_FILE", "/is/not/there"),
+    ])
+    .unwrap();
     assert!(plan.zoo_cfg.contains("clientPort=2199\n"));
     assert_eq!(plan.my_id, "1");
-    assert!(plan.notes[0].contains("ZOO_SERVER_ID_FILE"), "{:?}", plan.notes);
+    assert!(
+        plan.notes[0].contains("ZOO_SERVER_ID_FILE"),
+        "{:?}",
+        plan.notes
+    );
 }
 
 #[test]
@@ -178,16 +264,27 @@ fn a_role_is_set_in_a_configuration_that_was_there_and_an_id_only_in_an_empty_di
     let scratch = Scratch::new();
     let mut plan = bitnami(&[("ZOO_PEER_TYPE", "observer")]).unwrap();
     (plan.conf_dir, plan.data_dir) = (scratch.0.path().to_owned(), scratch.0.path().join("data"));
-    std::fs::write(scratch.0.path().join("zoo.cfg"), "peerType = participant\nclientPort=1").unwrap();
+    std::fs::write(
+        scratch.0.path().join("zoo.cfg"),
+        "peerType = participant\nclientPort=1",
+    )
+    .unwrap();
     let dir = write_configuration(&plan, Path::new("/is/not/used")).unwrap();
     assert_eq!(
         (dir, scratch.text("zoo.cfg").unwrap().as_str()),
-        (scratch.0.path().to_owned(), "peerType=observer\nclientPort=1\n")
+        (
+            scratch.0.path().to_owned(),
+            "peerType=observer\nclientPort=1\n"
+        )
     );
     std::fs::create_dir_all(plan.data_dir.join("version-2")).unwrap();
     write_my_id(&plan, &Variables::default()).unwrap();
     assert_eq!(scratch.text("data/myid"), None);
-    std::fs::rename(plan.data_dir.join("version-2"), plan.data_dir.join("lost+found")).unwrap();
+    std::fs::rename(
+        plan.data_dir.join("version-2"),
+        plan.data_dir.join("lost+found"),
+    )
+    .unwrap();
     write_my_id(&plan, &Variables::default()).unwrap();
     assert_eq!(scratch.text("data/myid").as_deref(), Some("1\n"));
 }
@@ -208,7 +305,11 @@ fn a_security_switch_is_never_lost() {
     assert!(refusal().contains("mount a readable file"));
     std::fs::write(&file, "\u{feff}yes\r\n").unwrap();
     assert!(refusal().starts_with("ZOO_ENABLE_AUTH=yes "));
-    assert!(bitnami(&[("ZOO_TLS_QUORUM_ENABLE", "\"yes\"")]).unwrap_err().contains("expected yes or no"));
+    assert!(
+        bitnami(&[("ZOO_TLS_QUORUM_ENABLE", "\"yes\"")])
+            .unwrap_err()
+            .contains("expected yes or no")
+    );
 }
 
 #[test]
@@ -218,7 +319,10 @@ fn a_mounted_latin1_configuration_keeps_its_bytes() {
     plan.conf_dir = scratch.0.path().to_owned();
     std::fs::write(scratch.0.path().join("zoo.cfg"), b"# caf\xe9\n").unwrap();
     write_configuration(&plan, &scratch.0.path().join("spare")).unwrap();
-    assert_eq!(std::fs::read(scratch.0.path().join("zoo.cfg")).unwrap(), b"# caf\xe9\npeerType=observer\n");
+    assert_eq!(
+        std::fs::read(scratch.0.path().join("zoo.cfg")).unwrap(),
+        b"# caf\xe9\npeerType=observer\n"
+    );
 }
 
 #[test]

@@ -11,14 +11,23 @@ pub struct Variables {
 
 impl Variables {
     pub fn of_process(root: &Path) -> Variables {
-        let known = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
-        let values = known.map(|(name, value)| (name, value.to_string_lossy().into_owned())).collect();
-        Variables { values, root: root.to_owned() }
+        let known =
+            std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
+        let values = known
+            .map(|(name, value)| (name, value.to_string_lossy().into_owned()))
+            .collect();
+        Variables {
+            values,
+            root: root.to_owned(),
+        }
     }
 
     /// `None` if it is unset or empty.
     pub fn value(&self, name: &str) -> Option<&str> {
-        self.values.get(name).map(String::as_str).filter(|value| !value.is_empty())
+        self.values
+            .get(name)
+            .map(String::as_str)
+            .filter(|value| !value.is_empty())
     }
 
     /// An empty value stays empty, as in a script that prints it.
@@ -27,7 +36,10 @@ impl Variables {
     }
 
     pub fn is_yes(&self, name: &str) -> bool {
-        matches!(self.or(name, "").to_lowercase().as_str(), "1" | "yes" | "true")
+        matches!(
+            self.or(name, "").to_lowercase().as_str(),
+            "1" | "yes" | "true"
+        )
     }
 
     pub fn set(&mut self, name: &str, value: String) {
@@ -36,7 +48,9 @@ impl Variables {
 
     /// The names and values with this prefix, in order.
     pub fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
-        self.values.iter().filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value.as_str())))
+        self.values
+            .iter()
+            .filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value.as_str())))
     }
 
     /// The path that a variable names, or the default.
@@ -46,14 +60,24 @@ impl Variables {
 
     /// Prefixes a path of the image with the root.
     pub fn below_root(&self, path: &str) -> PathBuf {
-        if self.root.as_os_str().is_empty() { path.into() } else { self.root.join(path.trim_start_matches('/')) }
+        if self.root.as_os_str().is_empty() {
+            path.into()
+        } else {
+            self.root.join(path.trim_start_matches('/'))
+        }
     }
 }
 
 #[cfg(test)]
 impl Variables {
     pub fn of(pairs: &[(&str, &str)]) -> Variables {
-        let values = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        Variables { values, root: PathBuf::new() }
+        let values = pairs
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
+        Variables {
+            values,
+            root: PathBuf::new(),
+        }
     }
 }

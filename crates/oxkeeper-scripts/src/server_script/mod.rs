@@ -47,15 +47,24 @@ fn command(environment: Environment) -> ExitCode {
         "print-cmd" => launch::print_command(&environment, &config),
         "print-classpath" => {
             // ZooKeeper's output without the jars.
-            say(&format!("CLASSPATH={}:{}\n", environment.text("ZOOCFGDIR"), environment.text("CLASSPATH")));
+            say(&format!(
+                "CLASSPATH={}:{}\n",
+                environment.text("ZOOCFGDIR"),
+                environment.text("CLASSPATH")
+            ));
             ExitCode::SUCCESS
         }
         "version" => {
-            say(&format!("Apache ZooKeeper, version {COMPATIBLE_WITH} by oxkeeper {}\n", env!("CARGO_PKG_VERSION")));
+            say(&format!(
+                "Apache ZooKeeper, version {COMPATIBLE_WITH} by oxkeeper {}\n",
+                env!("CARGO_PKG_VERSION")
+            ));
             ExitCode::SUCCESS
         }
         "upgrade" => {
-            say("There is nothing to upgrade: the server reads the files of ZooKeeper 3.4 and later directly.\n");
+            say(
+                "There is nothing to upgrade: the server reads the files of ZooKeeper 3.4 and later directly.\n",
+            );
             ExitCode::SUCCESS
         }
         other => {
@@ -73,48 +82,92 @@ fn command(environment: Environment) -> ExitCode {
 
 /// There is no JMX, but the line is there: scripts count lines.
 fn greet(environment: &Environment) {
-    let asked_not_to = environment.value("JMXDISABLE").is_some_and(|value| value != "false");
-    note(if asked_not_to { "JMX disabled by user request" } else { "ZooKeeper JMX enabled by default" });
+    let asked_not_to = environment
+        .value("JMXDISABLE")
+        .is_some_and(|value| value != "false");
+    note(if asked_not_to {
+        "JMX disabled by user request"
+    } else {
+        "ZooKeeper JMX enabled by default"
+    });
     if let Some(port) = environment.value("JMXPORT").filter(|_| !asked_not_to) {
-        note(&format!("JMXPORT={port} is ignored: JMX is not supported; use the four-letter word mntr for metrics"));
+        note(&format!(
+            "JMXPORT={port} is ignored: JMX is not supported; use the four-letter word mntr for metrics"
+        ));
     }
 }
 
 /// Runs a command that needs the configuration. Like ZooKeeper's script, it fails if required directories are missing.
-fn with_config(environment: Environment, config: String, command: impl FnOnce(Script) -> ExitCode) -> ExitCode {
+fn with_config(
+    environment: Environment,
+    config: String,
+    command: impl FnOnce(Script) -> ExitCode,
+) -> ExitCode {
     let zoo_cfg = match ZooCfg::read(Path::new(&config)) {
         Ok(zoo_cfg) => zoo_cfg,
         Err(error) => return fail(&error),
     };
-    if environment.value("ZOO_DATADIR_AUTOCREATE_DISABLE").is_some() {
-        let is_missing = |key: &str| zoo_cfg.value(key).filter(|dir| !Path::new(dir).join("version-2").is_dir());
+    if environment
+        .value("ZOO_DATADIR_AUTOCREATE_DISABLE")
+        .is_some()
+    {
+        let is_missing = |key: &str| {
+            zoo_cfg
+                .value(key)
+                .filter(|dir| !Path::new(dir).join("version-2").is_dir())
+        };
         let missing = is_missing("dataDir").map(|dir| ("data", dir));
-        if let Some((what, dir)) = missing.or_else(|| is_missing("dataLogDir").map(|dir| ("txnlog", dir))) {
+        if let Some((what, dir)) =
+            missing.or_else(|| is_missing("dataLogDir").map(|dir| ("txnlog", dir)))
+        {
             if let Err(error) = oxkeeper_storage::check_access(&Path::new(dir).join("version-2")) {
                 return fail(&error);
             }
-            say(&format!("ZooKeeper {what} directory is missing at {dir} fix the path or run initialize\n"));
+            say(&format!(
+                "ZooKeeper {what} directory is missing at {dir} fix the path or run initialize\n"
+            ));
             return ExitCode::from(FAILED);
         }
     }
-    command(Script { environment, config, zoo_cfg })
+    command(Script {
+        environment,
+        config,
+        zoo_cfg,
+    })
 }
 
 /// Prints the output of `stop` and then of `start`, as ZooKeeper's script does. That one loses `--config` on the way.
 fn restart(environment: &Environment, config: String) -> ExitCode {
     // A unit that runs but is not enabled would no longer be in charge after `stop`.
-    let script =
-        ZooCfg::read(Path::new(&config)).map(|zoo_cfg| Script { environment: environment.clone(), config, zoo_cfg });
+    let script = ZooCfg::read(Path::new(&config)).map(|zoo_cfg| Script {
+        environment: environment.clone(),
+        config,
+        zoo_cfg,
+    });
     if script.is_ok_and(|script| unit::manages(&script)) {
-        return unit::run("restart", "Stopping zookeeper ... ", "STOPPED\nStarting zookeeper ... STARTED\n");
+        return unit::run(
+            "restart",
+            "Stopping zookeeper ... ",
+            "STOPPED\nStarting zookeeper ... STARTED\n",
+        );
     }
     let again = |action: &str| {
         let words = environment.words.iter().skip(1).cloned();
-        let words = ["--config".to_owned(), environment.text("ZOOCFGDIR"), action.to_owned()].into_iter().chain(words);
+        let words = [
+            "--config".to_owned(),
+            environment.text("ZOOCFGDIR"),
+            action.to_owned(),
+        ]
+        .into_iter()
+        .chain(words);
         run(words.collect())
     };
     let stopped = again("stop");
-    if stopped == ExitCode::SUCCESS { again("start") } else { stopped }
+    if stopped == ExitCode::SUCCESS {
+        again("start")
+    } else {
+        stopped
+    }
 }
 
 impl Script {

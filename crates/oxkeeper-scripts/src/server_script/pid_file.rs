@@ -18,14 +18,20 @@ impl PidFile {
     /// The process it names, if it names one.
     pub fn process(&self) -> Option<Process> {
         // To `kill`, a negative number means a whole group of processes.
-        let number = read_to_string(&self.path).ok()?.trim().parse().ok().filter(|number| *number > 0)?;
+        let number = read_to_string(&self.path)
+            .ok()?
+            .trim()
+            .parse()
+            .ok()
+            .filter(|number| *number > 0)?;
         Pid::from_raw(number).map(Process)
     }
 
     /// The server that it names, if that is running. After a reboot or a container restart, the PID may belong to
     /// another program.
     pub fn server(&self) -> Option<Process> {
-        self.process().filter(|process| process.is_running() && process.may_be_server())
+        self.process()
+            .filter(|process| process.is_running() && process.may_be_server())
     }
 
     /// Creates the file and its directory first, so that no server starts whose PID cannot be recorded.
@@ -33,7 +39,11 @@ impl PidFile {
         if let Some(dir) = self.path.parent() {
             std::fs::create_dir_all(dir)?;
         }
-        OpenOptions::new().create(true).write(true).truncate(false).open(&self.path)
+        OpenOptions::new()
+            .create(true)
+            .write(true)
+            .truncate(false)
+            .open(&self.path)
     }
 
     /// Without a line feed, as ZooKeeper's script writes it.
@@ -58,7 +68,8 @@ impl Process {
                 return self.ps("stat=").is_some_and(|state| state.starts_with('Z'));
             };
             // The name, in parentheses, may hold anything.
-            stat.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with(['Z', 'X']))
+            stat.rsplit_once(") ")
+                .is_some_and(|(_, state)| state.starts_with(['Z', 'X']))
         };
         // Signalling another user's process fails with a permission error.
         !matches!(test_kill_process(self.0), Err(rustix::io::Errno::SRCH)) && !has_ended()
@@ -69,18 +80,27 @@ impl Process {
         let own = crate::own_binary().unwrap_or_default();
         let Ok(bytes) = read(format!("/proc/{}/cmdline", self.number())) else {
             let ours = format!("{} server", own.file_name().unwrap_or_default().display());
-            return self.ps("args=").is_none_or(|line| line.contains(&ours) || line.contains("org.apache.zookeeper"));
+            return self
+                .ps("args=")
+                .is_none_or(|line| line.contains(&ours) || line.contains("org.apache.zookeeper"));
         };
         let line = String::from_utf8_lossy(&bytes);
         let words: Vec<&str> = line.split('\0').collect();
-        let is_ours = Path::new(words[0]).file_name() == own.file_name() && words.get(1) == Some(&"server");
+        let is_ours =
+            Path::new(words[0]).file_name() == own.file_name() && words.get(1) == Some(&"server");
         is_ours || line.contains("org.apache.zookeeper")
     }
 
     /// One column of `ps`, for systems without /proc.
     fn ps(self, column: &str) -> Option<String> {
-        let output = Command::new("ps").args(["-ww", "-o", column, "-p", &self.number().to_string()]).output().ok()?;
-        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+        let output = Command::new("ps")
+            .args(["-ww", "-o", column, "-p", &self.number().to_string()])
+            .output()
+            .ok()?;
+        output
+            .status
+            .success()
+            .then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 
     /// Requests a clean shutdown.
@@ -111,7 +131,10 @@ mod tests {
         let process = file.process().unwrap();
         let end = std::time::Instant::now() + std::time::Duration::from_secs(60);
         while process.is_running() {
-            assert!(std::time::Instant::now() < end, "a child that has ended and is not waited for counts as gone");
+            assert!(
+                std::time::Instant::now() < end,
+                "a child that has ended and is not waited for counts as gone"
+            );
             std::thread::sleep(std::time::Duration::from_millis(1));
         }
         child.wait().unwrap();

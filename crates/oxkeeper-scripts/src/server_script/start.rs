@@ -26,7 +26,10 @@ pub fn start(script: Script) -> ExitCode {
     };
     say("Starting zookeeper ... ");
     if let Some(server) = pid_file.server() {
-        say(&format!("already running as process {}.\n", server.number()));
+        say(&format!(
+            "already running as process {}.\n",
+            server.number()
+        ));
         return ExitCode::from(FAILED);
     }
     match start_server(&script, &pid_file) {
@@ -42,19 +45,34 @@ pub fn start(script: Script) -> ExitCode {
 }
 
 fn start_server(script: &Script, pid_file: &PidFile) -> Result<(), Failure> {
-    let cannot_write =
-        |path: &Path, error: io::Error, way_out: &str| format!("{}: write failed: {error}; {way_out}", path.display());
+    let cannot_write = |path: &Path, error: io::Error, way_out: &str| {
+        format!("{}: write failed: {error}; {way_out}", path.display())
+    };
     let out_path = launch::out_file(&script.environment);
     let out = open_out(&out_path).map_err(|error| {
-        ("FAILED TO START", cannot_write(&out_path, error, "set ZOO_LOG_DIR to a directory with write access"))
+        (
+            "FAILED TO START",
+            cannot_write(
+                &out_path,
+                error,
+                "set ZOO_LOG_DIR to a directory with write access",
+            ),
+        )
     })?;
     let pid_failure = |error| {
         let way_out = "set ZOOPIDFILE to a file with write access, or make dataDir writable";
-        ("FAILED TO WRITE PID", cannot_write(&pid_file.path, error, way_out))
+        (
+            "FAILED TO WRITE PID",
+            cannot_write(&pid_file.path, error, way_out),
+        )
     };
     let opened = pid_file.open().map_err(pid_failure)?;
-    let mut server =
-        spawn(script, out).map_err(|error| ("SERVER DID NOT START", format!("cannot launch the server: {error}")))?;
+    let mut server = spawn(script, out).map_err(|error| {
+        (
+            "SERVER DID NOT START",
+            format!("cannot launch the server: {error}"),
+        )
+    })?;
     if let Err(error) = PidFile::write(opened, server.id()) {
         // Without a PID file it could not be stopped later.
         let _ = server.kill().and_then(|()| server.wait());
@@ -66,7 +84,13 @@ fn start_server(script: &Script, pid_file: &PidFile) -> Result<(), Failure> {
             // The PID is stale.
             let _ = std::fs::remove_file(&pid_file.path);
             let reason = log_tail(&out_path);
-            return Err(("FAILED TO START", format!("the server exited ({status}); {}: {reason}", out_path.display())));
+            return Err((
+                "FAILED TO START",
+                format!(
+                    "the server exited ({status}); {}: {reason}",
+                    out_path.display()
+                ),
+            ));
         }
         std::thread::sleep(Duration::from_millis(10));
     }
@@ -87,7 +111,10 @@ fn open_out(path: &Path) -> io::Result<File> {
 #[allow(unsafe_code)]
 fn spawn(script: &Script, out: File) -> io::Result<Child> {
     let mut command = launch::server(&script.environment, &script.config, true)?;
-    command.stdin(Stdio::null()).stdout(out.try_clone()?).stderr(out);
+    command
+        .stdin(Stdio::null())
+        .stdout(out.try_clone()?)
+        .stderr(out);
     // SAFETY: between fork and exec only calls that are safe in a signal handler are allowed; these two are system calls, and
     // touch no memory of this process.
     unsafe {
@@ -103,9 +130,13 @@ fn spawn(script: &Script, out: File) -> io::Result<Child> {
 
 /// The line that is likeliest to say why a server has ended.
 fn log_tail(out: &Path) -> String {
-    let text = std::fs::read(out).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default();
+    let text = std::fs::read(out)
+        .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+        .unwrap_or_default();
     let lines = || text.lines().filter(|line| !line.trim().is_empty());
-    let line = lines().rfind(|line| line.contains("ERROR")).or_else(|| lines().next_back());
+    let line = lines()
+        .rfind(|line| line.contains("ERROR"))
+        .or_else(|| lines().next_back());
     line.unwrap_or("no output").trim().to_owned()
 }
 
@@ -113,11 +144,13 @@ fn log_tail(out: &Path) -> String {
 /// and to a file only if ZOO_LOG_FILE names one.
 pub fn start_foreground(script: Script) -> ExitCode {
     let with_file = script.environment.value("ZOO_LOG_FILE").is_some();
-    let command = launch::server(&script.environment, &script.config, with_file).and_then(|mut command| {
-        command.stderr(io::stdout().as_fd().try_clone_to_owned()?);
-        Ok(command)
-    });
-    let ended = command.and_then(|command| run(command, script.environment.value("ZOO_NOEXEC").is_none()));
+    let command =
+        launch::server(&script.environment, &script.config, with_file).and_then(|mut command| {
+            command.stderr(io::stdout().as_fd().try_clone_to_owned()?);
+            Ok(command)
+        });
+    let ended =
+        command.and_then(|command| run(command, script.environment.value("ZOO_NOEXEC").is_none()));
     ended.unwrap_or_else(|error| fail(&format!("cannot launch the server: {error}")))
 }
 

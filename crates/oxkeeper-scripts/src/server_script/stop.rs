@@ -23,12 +23,16 @@ pub fn stop(script: Script) -> ExitCode {
     match std::fs::read(&pid_file.path) {
         Ok(_) => {}
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
-            say(&format!("no zookeeper to stop (could not find file {path})\n"));
+            say(&format!(
+                "no zookeeper to stop (could not find file {path})\n"
+            ));
             return ExitCode::SUCCESS;
         }
         Err(error) => {
             say("FAILED\n");
-            return fail(&format!("{path}: cannot read the PID file: {error}; the server may still be running"));
+            return fail(&format!(
+                "{path}: cannot read the PID file: {error}; the server may still be running"
+            ));
         }
     }
     match pid_file.server() {

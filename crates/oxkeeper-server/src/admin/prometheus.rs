@@ -18,11 +18,19 @@ const LABEL_VALUES_MAX: usize = 500;
 /// Renders the metrics in `names`, or all if it is empty. Blocks on the core, and returns `None` during shutdown.
 pub(crate) fn render(reporter: &Reporter, info: &ServerInfo, names: &[String]) -> Option<String> {
     let scrape = Scrape::gather(reporter, info, Format::Prometheus)?;
-    let (windows, now) = (&reporter.metrics.windows, reporter.serving.clock.monotonic());
+    let (windows, now) = (
+        &reporter.metrics.windows,
+        reporter.serving.clock.monotonic(),
+    );
     let mut out = String::new();
-    for metric in scrape.reported().filter(|metric| is_selected(metric, names)) {
+    for metric in scrape
+        .reported()
+        .filter(|metric| is_selected(metric, names))
+    {
         let mut values = Vec::new();
-        metric.read(&scrape, |key, value| values.push((key.map(str::to_owned), value)));
+        metric.read(&scrape, |key, value| {
+            values.push((key.map(str::to_owned), value))
+        });
         if values.len() > LABEL_VALUES_MAX {
             values.sort_by_key(|(_, value)| std::cmp::Reverse(weight(value)));
             values.truncate(LABEL_VALUES_MAX);
@@ -31,9 +39,16 @@ pub(crate) fn render(reporter: &Reporter, info: &ServerInfo, names: &[String]) -
         family.set_name(metric.name.into());
         family.set_help(metric.help.into());
         family.set_field_type(metric.source.prometheus_type());
-        family.set_metric(values.into_iter().map(|(key, value)| series(metric, key, value, windows, now)).collect());
+        family.set_metric(
+            values
+                .into_iter()
+                .map(|(key, value)| series(metric, key, value, windows, now))
+                .collect(),
+        );
         if !family.get_metric().is_empty() {
-            TextEncoder.encode_utf8(&[family], &mut out).expect("the family has a name and a series");
+            TextEncoder
+                .encode_utf8(&[family], &mut out)
+                .expect("the family has a name and a series");
         }
     }
     windows.prune(now);
@@ -46,7 +61,11 @@ fn is_selected(metric: &Metric, names: &[String]) -> bool {
         MetricType::SUMMARY | MetricType::HISTOGRAM => &["", "_count", "_sum", "_bucket"],
         _ => &[""],
     };
-    names.is_empty() || names.iter().filter_map(|name| name.strip_prefix(metric.name)).any(|s| suffixes.contains(&s))
+    names.is_empty()
+        || names
+            .iter()
+            .filter_map(|name| name.strip_prefix(metric.name))
+            .any(|s| suffixes.contains(&s))
 }
 
 fn weight(value: &Value) -> i64 {
@@ -57,8 +76,16 @@ fn weight(value: &Value) -> i64 {
     }
 }
 
-fn series(metric: &Metric, key: Option<String>, value: Value, windows: &QuantileWindows, now: Millis) -> proto::Metric {
-    let recent = |total: &SummaryView| windows.recent(metric.name, key.as_deref().unwrap_or_default(), total, now);
+fn series(
+    metric: &Metric,
+    key: Option<String>,
+    value: Value,
+    windows: &QuantileWindows,
+    now: Millis,
+) -> proto::Metric {
+    let recent = |total: &SummaryView| {
+        windows.recent(metric.name, key.as_deref().unwrap_or_default(), total, now)
+    };
     let mut series = proto::Metric::default();
     match value {
         Value::Integer(number) => set_number(&mut series, metric, number as f64),
@@ -89,7 +116,11 @@ fn set_number(series: &mut proto::Metric, metric: &Metric, number: f64) {
     }
 }
 
-fn summary(total: &SummaryView, ranks: &[f64], recent: impl Fn(&SummaryView) -> SummaryView) -> proto::Summary {
+fn summary(
+    total: &SummaryView,
+    ranks: &[f64],
+    recent: impl Fn(&SummaryView) -> SummaryView,
+) -> proto::Summary {
     let recent = (total.count > 0).then(|| recent(total));
     let quantile = |&rank: &f64| {
         let mut quantile = proto::Quantile::default();

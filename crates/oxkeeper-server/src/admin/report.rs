@@ -119,7 +119,9 @@ impl Reporter {
     /// What an operator must know about a server that serves nevertheless.
     pub(crate) fn warning(&self) -> Option<String> {
         let zxid = self.recovery_mismatch()?;
-        Some(format!("its data does not match its digests from zxid {zxid} on, so writes may be missing"))
+        Some(format!(
+            "its data does not match its digests from zxid {zxid} on, so writes may be missing"
+        ))
     }
 
     pub fn is_serving(&self) -> bool {
@@ -163,7 +165,8 @@ impl Reporter {
         self.metrics.io.iter().for_each(|io| io.reset());
     }
     fn links(&self) -> Vec<Arc<ConnectionHandle>> {
-        let mut links: Vec<Arc<ConnectionHandle>> = lock(&self.port.links).values().cloned().collect();
+        let mut links: Vec<Arc<ConnectionHandle>> =
+            lock(&self.port.links).values().cloned().collect();
         links.sort_by_key(|link| link.conn);
         links
     }
@@ -194,8 +197,15 @@ impl Reporter {
         let core = self.core()?;
         let (view, timeouts, owners) = {
             let tree = &self.serving.handover.read().tree;
-            let owners: Vec<_> = tree.sessions_with_ephemerals().map(|id| (id, tree.ephemerals_cursor(id))).collect();
-            (self.port.views.pin(tree), tree.sessions().iter().collect::<Vec<_>>(), owners)
+            let owners: Vec<_> = tree
+                .sessions_with_ephemerals()
+                .map(|id| (id, tree.ephemerals_cursor(id)))
+                .collect();
+            (
+                self.port.views.pin(tree),
+                tree.sessions().iter().collect::<Vec<_>>(),
+                owners,
+            )
         };
         let mut ephemerals = Vec::new();
         for (owner, mut cursor) in owners {
@@ -212,7 +222,12 @@ impl Reporter {
             }
             ephemerals.push((owner, paths));
         }
-        Some(Sessions { core, now: self.serving.clock.now(), timeouts: timeouts.into_iter().collect(), ephemerals })
+        Some(Sessions {
+            core,
+            now: self.serving.clock.now(),
+            timeouts: timeouts.into_iter().collect(),
+            ephemerals,
+        })
     }
 
     /// Like [`WatchTable::by_path`], in slices. A watch that is set or fires meanwhile may or may not be listed.
@@ -225,7 +240,10 @@ impl Reporter {
             let (table, mut items) = (self.watches(), 0);
             while slot < slots && items < SLICE_ITEMS {
                 let entry = table.data_watchers_in_slot(slot);
-                (slot, items) = (slot + 1, items + entry.as_ref().map_or(1, |(_, sessions)| sessions.len()));
+                (slot, items) = (
+                    slot + 1,
+                    items + entry.as_ref().map_or(1, |(_, sessions)| sessions.len()),
+                );
                 all.extend(entry.map(|(path, sessions)| (path.to_owned(), sessions)));
             }
         }
@@ -237,9 +255,15 @@ impl Reporter {
 
     /// The same for [`WatchTable::by_session`].
     pub(crate) fn watches_by_session(&self) -> BTreeMap<SessionId, Vec<String>> {
-        let mut all: BTreeMap<_, _> = self.watches().listed_sessions().map(|session| (session, Vec::new())).collect();
+        let mut all: BTreeMap<_, _> = self
+            .watches()
+            .listed_sessions()
+            .map(|session| (session, Vec::new()))
+            .collect();
         for (path, sessions) in self.watches_by_path() {
-            sessions.into_iter().for_each(|session| all.entry(session).or_default().push(path.clone()));
+            sessions
+                .into_iter()
+                .for_each(|session| all.entry(session).or_default().push(path.clone()));
         }
         all
     }
@@ -271,7 +295,9 @@ impl Reporter {
         let mut all: BTreeMap<Box<str>, NamespaceFigures> = BTreeMap::new();
         for io in &self.metrics.io {
             for (name, stats) in lock(&io.reads).iter() {
-                all.entry(name.into()).and_modify(|sum| sum.merge(stats)).or_insert(*stats);
+                all.entry(name.into())
+                    .and_modify(|sum| sum.merge(stats))
+                    .or_insert(*stats);
             }
         }
         all
@@ -284,12 +310,17 @@ impl Reporter {
     /// The content of `/zookeeper/config`.
     pub fn members_text(&self) -> Vec<u8> {
         let state = self.serving.handover.read();
-        let config = state.tree.node(oxkeeper_types::path::CONFIG).and_then(|node| node.data().map(<[u8]>::to_vec));
+        let config = state
+            .tree
+            .node(oxkeeper_types::path::CONFIG)
+            .and_then(|node| node.data().map(<[u8]>::to_vec));
         config.unwrap_or_default()
     }
     /// The bound plaintext client port, or -1 if there is none.
     pub fn client_port(&self) -> i32 {
-        self.port.address().map_or(-1, |address| i32::from(address.port()))
+        self.port
+            .address()
+            .map_or(-1, |address| i32::from(address.port()))
     }
     /// Locks the watch table, which blocks clients that use watches.
     pub fn watches(&self) -> MutexGuard<'_, WatchTable> {
@@ -329,7 +360,11 @@ fn connection(link: &ConnectionHandle) -> Connection {
 fn last_op(stats: &crate::shared::connection::handle::ConnectionStats) -> i32 {
     let number = stats.last_op.load(Relaxed);
     let is_write = OpCode::from_number(number).is_some_and(OpCode::is_write);
-    if is_write && stats.refused.load(Relaxed) { 0 } else { number }
+    if is_write && stats.refused.load(Relaxed) {
+        0
+    } else {
+        number
+    }
 }
 
 fn tree_stats(tree: &Tree) -> TreeFigures {

@@ -24,14 +24,19 @@ pub fn round_average(value: f64) -> f64 {
 /// Formats an average as ZooKeeper does, with one to four decimals.
 pub fn average(value: f64) -> String {
     let rounded = round_average(value);
-    if rounded == rounded.trunc() { format!("{rounded:.1}") } else { format!("{rounded}") }
+    if rounded == rounded.trunc() {
+        format!("{rounded:.1}")
+    } else {
+        format!("{rounded}")
+    }
 }
 
 /// A date as Java's `Date.toString` prints it in UTC: `Tue Nov 24 01:23:10 UTC 2026`.
 pub fn date(at: Millis) -> String {
     // The calendar repeats every 400 years, so any value fits into jiff's range.
     const ERA_MS: i64 = 146_097 * 86_400_000;
-    let time = Timestamp::from_millisecond(at.0.rem_euclid(ERA_MS)).expect("a time between 1970 and 2370");
+    let time =
+        Timestamp::from_millisecond(at.0.rem_euclid(ERA_MS)).expect("a time between 1970 and 2370");
     let time = TimeZone::UTC.to_datetime(time);
     let year = i64::from(time.year()) + 400 * at.0.div_euclid(ERA_MS);
     format!("{} UTC {year}", time.strftime("%a %b %d %H:%M:%S"))
@@ -43,13 +48,22 @@ mod tests {
 
     #[test]
     fn averages_have_one_to_four_decimals() {
-        assert_eq!([0.0, 2.0, 2.5, 1.0 / 3.0].map(average), ["0.0", "2.0", "2.5", "0.3333"]);
+        assert_eq!(
+            [0.0, 2.0, 2.5, 1.0 / 3.0].map(average),
+            ["0.0", "2.0", "2.5", "0.3333"]
+        );
     }
 
     #[test]
     fn dates_match_javas_format() {
-        assert_eq!(date(Millis(1_795_483_390_000)), "Tue Nov 24 01:23:10 UTC 2026");
+        assert_eq!(
+            date(Millis(1_795_483_390_000)),
+            "Tue Nov 24 01:23:10 UTC 2026"
+        );
         assert_eq!(date(Millis(0)), "Thu Jan 01 00:00:00 UTC 1970");
-        assert_eq!(date(Millis(951_782_400_000)), "Tue Feb 29 00:00:00 UTC 2000");
+        assert_eq!(
+            date(Millis(951_782_400_000)),
+            "Tue Feb 29 00:00:00 UTC 2000"
+        );
     }
 }

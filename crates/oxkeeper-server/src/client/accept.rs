@@ -23,7 +23,10 @@ pub use {ClientListener as Door, TlsMode as Demand};
 
 impl ClientListener {
     pub fn address(&self) -> io::Result<SocketAddr> {
-        self.listener.as_ref().ok_or(io::ErrorKind::NotConnected)?.local_addr()
+        self.listener
+            .as_ref()
+            .ok_or(io::ErrorKind::NotConnected)?
+            .local_addr()
     }
 }
 
@@ -39,7 +42,14 @@ pub enum TlsMode {
 
 /// Opens a client port.
 pub fn listen(address: SocketAddr, options: &ClientPortOptions) -> io::Result<TcpListener> {
-    TcpListener::listen(address, if options.listen_backlog > 0 { options.listen_backlog } else { BACKLOG })
+    TcpListener::listen(
+        address,
+        if options.listen_backlog > 0 {
+            options.listen_backlog
+        } else {
+            BACKLOG
+        },
+    )
 }
 
 /// Sets the options of an accepted socket. `SO_LINGER` keeps the system's default.
@@ -64,7 +74,10 @@ mod tests {
             let (socket, _) = listener.accept().unwrap();
             set_options(
                 &socket.try_clone().unwrap().into(),
-                &ClientPortOptions { tcp_keep_alive, ..ClientPortOptions::default() },
+                &ClientPortOptions {
+                    tcp_keep_alive,
+                    ..ClientPortOptions::default()
+                },
             )
             .unwrap();
             assert!(socket.nodelay().unwrap());

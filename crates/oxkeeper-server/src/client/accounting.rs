@@ -44,18 +44,36 @@ impl<'a> Tally<'a> {
     }
 
     #[inline]
-    pub fn sample(&mut self, sampler: &mut Sampler, request: ReadRequest<'a>, response_bytes: usize, work: usize) {
+    pub fn sample(
+        &mut self,
+        sampler: &mut Sampler,
+        request: ReadRequest<'a>,
+        response_bytes: usize,
+        work: usize,
+    ) {
         let cost = Sampler::cost(response_bytes + work);
         self.cost += cost;
         if let Some(weight) = sampler.weigh(cost) {
-            self.samples.push(SampledRead { request, response_bytes, cost, weight });
+            self.samples.push(SampledRead {
+                request,
+                response_bytes,
+                cost,
+                weight,
+            });
         }
     }
 }
 
 impl Connection {
     /// The pass began at `start`, consumed `bytes` and left `rest`.
-    pub(super) fn account(&mut self, port: &ClientPort, tally: &Tally, bytes: usize, rest: &[u8], start: u64) {
+    pub(super) fn account(
+        &mut self,
+        port: &ClientPort,
+        tally: &Tally,
+        bytes: usize,
+        rest: &[u8],
+        start: u64,
+    ) {
         let arrived = self.blocked_since.unwrap_or(start);
         // Waiting for the client to send or to read, or for its `limit`, is not the server's latency.
         let is_blocked = starts_with_whole_frame(rest)
@@ -72,9 +90,15 @@ impl Connection {
         bump(&stats.received, tally.taken);
         if tally.submitted > 0 {
             stats.arrival.note(arrived);
-            metrics.requests.throttle_wait_ms.add_many(millis_between(arrived, start), tally.submitted);
+            metrics
+                .requests
+                .throttle_wait_ms
+                .add_many(millis_between(arrived, start), tally.submitted);
             if port.serving.role() != Mode::Standalone {
-                metrics.requests.connection_backlog.add(self.sender.order.outstanding() as u64);
+                metrics
+                    .requests
+                    .connection_backlog
+                    .add(self.sender.order.outstanding() as u64);
             }
         }
         self.account_reads(port, tally, arrived, start);
@@ -88,16 +112,31 @@ impl Connection {
         response_bytes: usize,
         (arrived, start): (u64, u64),
     ) {
-        let samples = vec![SampledRead { request, response_bytes, cost: 1, weight: 1.0 }];
-        let mut tally = Tally { cost: 1, samples, ..Tally::default() };
+        let samples = vec![SampledRead {
+            request,
+            response_bytes,
+            cost: 1,
+            weight: 1.0,
+        }];
+        let mut tally = Tally {
+            cost: 1,
+            samples,
+            ..Tally::default()
+        };
         tally.read(request.op, request.xid, request.body);
         self.account_reads(port, &tally, arrived, start);
     }
 
     #[cold]
     fn account_samples(&self, port: &ClientPort, tally: &Tally, start: u64, end: u64) {
-        let Some(client) = lock(&self.link.client).clone() else { return };
-        for read in tally.samples.iter().filter(|read| read.request.op != OpCode::Ping) {
+        let Some(client) = lock(&self.link.client).clone() else {
+            return;
+        };
+        for read in tally
+            .samples
+            .iter()
+            .filter(|read| read.request.op != OpCode::Ping)
+        {
             let ReadRequest { op, body, .. } = read.request;
             port.metrics.traffic.add(Sample {
                 at: end,
@@ -112,10 +151,19 @@ impl Connection {
     }
 
     fn account_reads(&self, port: &ClientPort, tally: &Tally, arrived: u64, start: u64) {
-        let Some((op, xid, body)) = tally.first_read else { return };
-        let (metrics, stats, reads) = (&port.metrics.io[self.link.thread], &self.link.figures, tally.reads);
+        let Some((op, xid, body)) = tally.first_read else {
+            return;
+        };
+        let (metrics, stats, reads) = (
+            &port.metrics.io[self.link.thread],
+            &self.link.figures,
+            tally.reads,
+        );
         let end = port.serving.clock.moment();
-        let (total, latency) = (end.micros.saturating_sub(arrived), millis_between(arrived, end.micros));
+        let (total, latency) = (
+            end.micros.saturating_sub(arrived),
+            millis_between(arrived, end.micros),
+        );
         bump(&metrics.packets_sent, reads);
         bump(&stats.sent, reads);
         metrics.read_latency.add_many(latency, reads);
@@ -123,8 +171,14 @@ impl Connection {
         metrics.requests.duration.add_batch(total, &tally.read_ops);
         // These belong to ZooKeeper's commit processor, which a standalone server does not have.
         if port.serving.role() != Mode::Standalone {
-            metrics.requests.read_wait_ms.add_many(millis_between(arrived, start), reads);
-            metrics.requests.read_serve_ms.add_shared(millis_between(start, end.micros), reads);
+            metrics
+                .requests
+                .read_wait_ms
+                .add_many(millis_between(arrived, start), reads);
+            metrics
+                .requests
+                .read_serve_ms
+                .add_shared(millis_between(start, end.micros), reads);
             metrics.requests.read_batch.add(reads);
             if arrived < start {
                 metrics.requests.delayed_read_batch.add(reads);
@@ -138,7 +192,10 @@ impl Connection {
                 label: &RequestLabel::new(self.protocol.session(), xid, op, body),
                 client: Some(self.link.peer),
                 stages: &["queue", "read"],
-                micros: &[start.saturating_sub(arrived), end.micros.saturating_sub(start)],
+                micros: &[
+                    start.saturating_sub(arrived),
+                    end.micros.saturating_sub(start),
+                ],
             };
             port.metrics.slow_log.record(&slow, reads, end.micros);
         }
@@ -146,23 +203,41 @@ impl Connection {
 
     /// Counts an accepted auth packet of the `ensemble` scheme.
     pub(super) fn account_auth(&self, port: &ClientPort, body: &[u8]) {
-        let Ok(packet) = AuthRequest::read(&mut Reader::unbounded(body)) else { return };
+        let Ok(packet) = AuthRequest::read(&mut Reader::unbounded(body)) else {
+            return;
+        };
         if packet.scheme.as_deref() == Some("ensemble") {
             let metrics = &port.metrics.io[self.link.thread].requests;
-            let skipped =
-                packet.auth.is_none_or(<[u8]>::is_empty) || port.serving.options.auth.ensemble_names.is_empty();
-            bump(if skipped { &metrics.ensemble_auth_skipped } else { &metrics.ensemble_auth_passed }, 1);
+            let skipped = packet.auth.is_none_or(<[u8]>::is_empty)
+                || port.serving.options.auth.ensemble_names.is_empty();
+            bump(
+                if skipped {
+                    &metrics.ensemble_auth_skipped
+                } else {
+                    &metrics.ensemble_auth_passed
+                },
+                1,
+            );
         }
     }
 }
 
 fn starts_with_whole_frame(bytes: &[u8]) -> bool {
-    bytes.split_first_chunk().is_some_and(|(length, body)| u32::from_be_bytes(*length) as usize <= body.len())
+    bytes
+        .split_first_chunk()
+        .is_some_and(|(length, body)| u32::from_be_bytes(*length) as usize <= body.len())
 }
 
 /// Counts a connection without TLS on a port that accepts both.
 pub(super) fn count_plaintext(metrics: &IoMetrics, peer: IpAddr) {
-    bump(if peer.is_loopback() { &metrics.plain_local } else { &metrics.plain_remote }, 1);
+    bump(
+        if peer.is_loopback() {
+            &metrics.plain_local
+        } else {
+            &metrics.plain_remote
+        },
+        1,
+    );
 }
 
 #[cfg(test)]
@@ -172,7 +247,15 @@ mod tests {
     #[test]
     fn non_mtls_remote_conn_count_excludes_loopback() {
         let metrics = IoMetrics::default();
-        ["127.0.0.1", "::1", "192.0.2.1"].into_iter().for_each(|ip| count_plaintext(&metrics, ip.parse().unwrap()));
-        assert_eq!((metrics.plain_local.into_inner(), metrics.plain_remote.into_inner()), (2, 1));
+        ["127.0.0.1", "::1", "192.0.2.1"]
+            .into_iter()
+            .for_each(|ip| count_plaintext(&metrics, ip.parse().unwrap()));
+        assert_eq!(
+            (
+                metrics.plain_local.into_inner(),
+                metrics.plain_remote.into_inner()
+            ),
+            (2, 1)
+        );
     }
 }

@@ -32,7 +32,10 @@ pub(super) struct Activity {
 
 impl Activity {
     pub fn new(now: Millis) -> Activity {
-        Activity { reported_at: now, ..Activity::default() }
+        Activity {
+            reported_at: now,
+            ..Activity::default()
+        }
     }
 
     pub fn on_event(&mut self) {
@@ -53,7 +56,8 @@ impl Activity {
     fn end_turn(&mut self, has_backlog_shrunk: bool, unread_bytes: impl FnOnce() -> usize) -> bool {
         if std::mem::take(&mut self.has_event) {
             let before = std::mem::replace(&mut self.unread_bytes, unread_bytes());
-            self.is_active |= self.unread_bytes > before || has_backlog_shrunk && self.unread_bytes >= WINDOW_BYTES_MIN;
+            self.is_active |= self.unread_bytes > before
+                || has_backlog_shrunk && self.unread_bytes >= WINDOW_BYTES_MIN;
         }
         std::mem::take(&mut self.is_active)
     }
@@ -71,7 +75,8 @@ impl Connection {
     /// When the session is about to expire for lack of activity.
     pub(super) fn silent_at(&self) -> Option<Millis> {
         let timeout = i64::from(self.link.figures.timeout_ms.load(Relaxed));
-        (self.has_session() && !self.touched).then(|| self.activity.reported_at + Millis(timeout * 11 / 12))
+        (self.has_session() && !self.touched)
+            .then(|| self.activity.reported_at + Millis(timeout * 11 / 12))
     }
 
     /// Whether the client's packets are lost, although ours may arrive. A watch event then keeps it from timing out, so it needs
@@ -82,13 +87,30 @@ impl Connection {
 
     /// Ends a turn that began with `unsent_bytes` of output.
     #[inline]
-    pub(super) fn touch_if_active(&mut self, port: &ClientPort, scratch: &mut Buffers, unsent_bytes: usize) {
+    pub(super) fn touch_if_active(
+        &mut self,
+        port: &ClientPort,
+        scratch: &mut Buffers,
+        unsent_bytes: usize,
+    ) {
         if std::mem::take(&mut self.sender.has_late_response) {
             self.activity.on_late_response();
         }
-        let unread_bytes = || if self.readable { self.sender.socket.arrived() } else { 0 };
-        let is_active = self.activity.end_turn(self.sender.waiting() < unsent_bytes, unread_bytes);
-        if is_active && !self.touched && self.has_session() && self.protocol.is_authorised(&port.serving.options.auth) {
+        let unread_bytes = || {
+            if self.readable {
+                self.sender.socket.arrived()
+            } else {
+                0
+            }
+        };
+        let is_active = self
+            .activity
+            .end_turn(self.sender.waiting() < unsent_bytes, unread_bytes);
+        if is_active
+            && !self.touched
+            && self.has_session()
+            && self.protocol.is_authorised(&port.serving.options.auth)
+        {
             self.touch(scratch);
         }
     }

@@ -26,7 +26,12 @@ impl Admission {
     }
 
     /// Counts a new connection, or returns the limit that refuses it. A limit of 0 means unlimited.
-    pub fn enter(&mut self, address: IpAddr, total_max: usize, per_address_max: usize) -> Result<(), String> {
+    pub fn enter(
+        &mut self,
+        address: IpAddr,
+        total_max: usize,
+        per_address_max: usize,
+    ) -> Result<(), String> {
         if total_max > 0 && self.total >= total_max {
             return Err(format!("max is {total_max} in total (maxCnxns)"));
         }
@@ -41,7 +46,10 @@ impl Admission {
 
     pub fn left(&mut self, address: IpAddr) {
         self.total -= 1;
-        let count = self.from.get_mut(&address).unwrap_or_else(|| panic!("{address} has no counted connection"));
+        let count = self
+            .from
+            .get_mut(&address)
+            .unwrap_or_else(|| panic!("{address} has no counted connection"));
         *count -= 1;
         if *count == 0 {
             self.from.remove(&address);
@@ -60,9 +68,15 @@ mod tests {
         assert!(admission.enter(a, 3, 2).is_ok() && admission.enter(a, 3, 2).is_ok());
         assert_eq!(admission.enter(a, 3, 2), Err("max is 2".into()));
         assert!(admission.enter(b, 3, 2).is_ok());
-        assert_eq!(admission.enter(b, 3, 2), Err("max is 3 in total (maxCnxns)".into()));
+        assert_eq!(
+            admission.enter(b, 3, 2),
+            Err("max is 3 in total (maxCnxns)".into())
+        );
         admission.left(a);
         assert!(admission.enter(b, 3, 2).is_ok());
-        assert!((0..100).all(|_| admission.enter(b, 0, 0).is_ok()), "0 is no limit");
+        assert!(
+            (0..100).all(|_| admission.enter(b, 0, 0).is_ok()),
+            "0 is no limit"
+        );
     }
 }

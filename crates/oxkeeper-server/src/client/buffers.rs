@@ -50,7 +50,11 @@ impl Holder {
         let buffered = &self.link.buffered;
         let weight = u128::from(self.bytes) * u128::from(buffered.age(now) + 1);
 
-        (self.bytes >= NEGLIGIBLE_BYTES, buffered.is_stuck(now), weight)
+        (
+            self.bytes >= NEGLIGIBLE_BYTES,
+            buffered.is_stuck(now),
+            weight,
+        )
     }
 }
 
@@ -59,19 +63,28 @@ impl ClientPort {
     #[inline]
     pub(crate) fn count_outbox(&self, link: &ConnectionHandle, waiting: &Waiting<Notice>) -> bool {
         let bytes = waiting.bytes.capacity();
-        bytes > SMALL_OUTPUT_BYTES && link.buffered.set_outbox(&self.core.memory, bytes, || self.serving.clock.micros())
+        bytes > SMALL_OUTPUT_BYTES
+            && link
+                .buffered
+                .set_outbox(&self.core.memory, bytes, || self.serving.clock.micros())
     }
 
     /// Returns all connections that have been chosen to close and are still open.
     pub(crate) fn evict_if_short(&self) -> Vec<Arc<ConnectionHandle>> {
         let memory = &self.core.memory;
-        if memory.are_buffers_above(1) { self.evict(memory.buffers_max(), |_| true) } else { Vec::new() }
+        if memory.are_buffers_above(1) {
+            self.evict(memory.buffers_max(), |_| true)
+        } else {
+            Vec::new()
+        }
     }
 
     fn evict_stuck(&self, now: u64) {
         let memory = &self.core.memory;
         if now >= memory.next_eviction.load(Relaxed) {
-            memory.next_eviction.store(now + EVICTION_INTERVAL_MICROS, Relaxed);
+            memory
+                .next_eviction
+                .store(now + EVICTION_INTERVAL_MICROS, Relaxed);
             self.evict(memory.buffers_max() / 2, |holder| {
                 holder.bytes >= STUCK_BYTES_MIN && holder.link.buffered.is_stuck(now)
             });
@@ -82,16 +95,25 @@ impl ClientPort {
         let shared = self.core.memory.held.by_connection();
         let holder = |link: &Arc<ConnectionHandle>| {
             let bytes = link.buffered.bytes() + shared.get(&link.conn).unwrap_or(&0);
-            (bytes > 0).then(|| Holder { link: link.clone(), bytes: bytes as u64 })
+            (bytes > 0).then(|| Holder {
+                link: link.clone(),
+                bytes: bytes as u64,
+            })
         };
 
         lock(&self.links).values().filter_map(holder).collect()
     }
 
     /// Frees less than it expects if other connections hold the same shared buffers. The next call then continues.
-    fn evict(&self, bytes_max: u64, may_evict: impl Fn(&Holder) -> bool) -> Vec<Arc<ConnectionHandle>> {
-        let (evicted, mut others): (Vec<_>, Vec<_>) =
-            self.holders().into_iter().partition(|holder| holder.link.restriction.get() == Restriction::Evicted);
+    fn evict(
+        &self,
+        bytes_max: u64,
+        may_evict: impl Fn(&Holder) -> bool,
+    ) -> Vec<Arc<ConnectionHandle>> {
+        let (evicted, mut others): (Vec<_>, Vec<_>) = self
+            .holders()
+            .into_iter()
+            .partition(|holder| holder.link.restriction.get() == Restriction::Evicted);
         let closing: u64 = evicted.iter().map(|holder| holder.bytes).sum();
         let mut evicted = Vec::from_iter(evicted.into_iter().map(|holder| holder.link));
 
@@ -125,7 +147,10 @@ impl ClientPort {
 }
 
 pub(super) fn identity_bytes(ids: &[Id]) -> usize {
-    let bytes: usize = ids.iter().map(|id| size_of::<Id>() + id.scheme.len() + id.id.len()).sum();
+    let bytes: usize = ids
+        .iter()
+        .map(|id| size_of::<Id>() + id.scheme.len() + id.id.len())
+        .sum();
     bytes.saturating_sub(SMALL_IDENTITIES_BYTES)
 }
 
@@ -138,7 +163,8 @@ impl Connection {
     #[inline]
     pub(super) fn has_too_much_output(&self, port: &ClientPort) -> bool {
         let bytes = self.sender.waiting();
-        bytes > SMALL_OUTPUT_BYTES && (bytes > OUTBOX_BYTES_HIGH || port.core.memory.are_buffers_above(2))
+        bytes > SMALL_OUTPUT_BYTES
+            && (bytes > OUTBOX_BYTES_HIGH || port.core.memory.are_buffers_above(2))
     }
 
     /// Whether the response at `start` of the turn's output takes much memory that other responses do not hold already.
@@ -153,26 +179,37 @@ impl Connection {
     }
 
     /// Whether a read with a large response must be repeated later. The wait is bounded, because it holds up the client's pings.
-    pub(super) fn delays_large_response(&mut self, port: &ClientPort, scratch: &mut Buffers, op: OpCode) -> bool {
+    pub(super) fn delays_large_response(
+        &mut self,
+        port: &ClientPort,
+        scratch: &mut Buffers,
+        op: OpCode,
+    ) -> bool {
         let (memory, now) = (&port.core.memory, port.serving.clock.micros());
         // Restoring watches twice would lose the events that the first time found.
         if !memory.are_buffers_above(2) || matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
             return false;
         }
-        let delayed = self.delayed_read.get_or_insert(DelayedRead { since: now, retry_at: 0 });
+        let delayed = self.delayed_read.get_or_insert(DelayedRead {
+            since: now,
+            retry_at: 0,
+        });
         let waited = now - delayed.since;
         if waited >= OVERDUE_MICROS {
             port.evict_stuck(now);
 
             // The client gives up after two thirds of its timeout, and may have been idle for one third.
-            let wait_max = u64::from(self.link.figures.timeout_ms.load(Relaxed).unsigned_abs()) * 1000 / 4;
+            let wait_max =
+                u64::from(self.link.figures.timeout_ms.load(Relaxed).unsigned_abs()) * 1000 / 4;
             if !is_nearly_full(memory) || waited >= wait_max {
                 return false;
             }
         }
         if now >= delayed.retry_at {
             delayed.retry_at = now + RETRY_MICROS;
-            scratch.timers.push(Reverse((delayed.retry_at, self.link.conn)));
+            scratch
+                .timers
+                .push(Reverse((delayed.retry_at, self.link.conn)));
         }
         true
     }
@@ -184,30 +221,48 @@ impl Connection {
         let buffered = &self.link.buffered;
         buffered.has_unsent.store(has_unsent, Relaxed);
 
-        let waits = self.has_whole_request() || self.stalled_since.is_some() || self.is_reading_in_slices();
-        let has_progressed = std::mem::take(&mut self.sender.has_progressed) || !has_unsent && has_input_changed;
+        let waits =
+            self.has_whole_request() || self.stalled_since.is_some() || self.is_reading_in_slices();
+        let has_progressed =
+            std::mem::take(&mut self.sender.has_progressed) || !has_unsent && has_input_changed;
 
         if waits && !has_unsent {
             // It may get no further turn until the wait ends.
             buffered.progress_at.store(u64::MAX, Relaxed);
         } else if has_progressed || buffered.progress_at.load(Relaxed) == u64::MAX {
-            buffered.progress_at.store(port.serving.clock.micros(), Relaxed);
+            buffered
+                .progress_at
+                .store(port.serving.clock.micros(), Relaxed);
         }
     }
 
     /// Call this after each turn. Returns whether the connection holds more than before.
     #[inline]
     pub(super) fn count_buffers(&mut self, port: &ClientPort, input_bytes: usize) -> bool {
-        let (buffered, memory, now) = (&self.link.buffered, &port.core.memory, || port.serving.clock.micros());
+        let (buffered, memory, now) = (&self.link.buffered, &port.core.memory, || {
+            port.serving.clock.micros()
+        });
         if buffered.has_outbox() {
             self.link.outbox.inspect(|waiting| {
-                let bytes = if waiting.bytes.is_empty() { 0 } else { waiting.bytes.capacity() };
+                let bytes = if waiting.bytes.is_empty() {
+                    0
+                } else {
+                    waiting.bytes.capacity()
+                };
                 buffered.set_outbox(memory, bytes, now);
             });
         }
-        let read_bytes = if let LargeRead::Running(running) = &self.large_read { running.bytes() } else { 0 };
+        let read_bytes = if let LargeRead::Running(running) = &self.large_read {
+            running.bytes()
+        } else {
+            0
+        };
         let unsent = self.sender.count_memory(&memory.held, self.link.conn);
-        let has_grown = buffered.set_own(memory, input_bytes + unsent.private + read_bytes + self.identity_bytes, now);
+        let has_grown = buffered.set_own(
+            memory,
+            input_bytes + unsent.private + read_bytes + self.identity_bytes,
+            now,
+        );
         has_grown || unsent.newly_shared > 0
     }
 

@@ -114,9 +114,19 @@ impl Connection {
         registry.register(&socket, token)?;
         let now = port.serving.clock.now();
         let is_settled = socket.protection() != Protection::Unsettled;
-        let charge = if socket.protection() == Protection::None { CONNECTION_BYTES } else { TLS_CONNECTION_BYTES };
-        let local_port = port.options.secure_client_address.and_then(|_| Some(socket.local_addr().ok()?.port()));
-        let link = Arc::new(ConnectionHandle { local_port, ..ConnectionHandle::new(id, thread, peer, now.wall) });
+        let charge = if socket.protection() == Protection::None {
+            CONNECTION_BYTES
+        } else {
+            TLS_CONNECTION_BYTES
+        };
+        let local_port = port
+            .options
+            .secure_client_address
+            .and_then(|_| Some(socket.local_addr().ok()?.port()));
+        let link = Arc::new(ConnectionHandle {
+            local_port,
+            ..ConnectionHandle::new(id, thread, peer, now.wall)
+        });
         let sender = Sender::new(socket);
         *lock(&link.buffered.socket) = Arc::downgrade(&sender.socket);
         lock(&port.links).insert(id, link.clone());
@@ -166,9 +176,13 @@ impl Connection {
     /// Whether the client has used up its time for the authentication that the server enforces. That time includes
     /// the session timeout, because clients contact the KDC after they connect.
     pub(super) fn is_login_overdue(&self, port: &ClientPort, now: Millis) -> bool {
-        self.protocol.unauthenticated_since(&port.serving.options.auth).is_some_and(|since| {
-            now - since > port.options.handshake_timeout + Millis(self.link.figures.timeout_ms.load(Relaxed).into())
-        })
+        self.protocol
+            .unauthenticated_since(&port.serving.options.auth)
+            .is_some_and(|since| {
+                now - since
+                    > port.options.handshake_timeout
+                        + Millis(self.link.figures.timeout_ms.load(Relaxed).into())
+            })
     }
 
     pub fn is_closing(&self) -> bool {
@@ -197,7 +211,8 @@ impl Connection {
         };
         self.touch_if_active(port, scratch, unsent_bytes);
         self.note_progress(port, self.pending.len() != input_bytes);
-        scratch.have_grown |= self.count_buffers(port, self.pending.capacity() + self.pacing.ahead_bytes());
+        scratch.have_grown |=
+            self.count_buffers(port, self.pending.capacity() + self.pacing.ahead_bytes());
         if turn == Turn::Open && self.waits_for_core_only() {
             self.link.sender.lend(self.sender.lend());
             self.sender_is_lent = true;
@@ -207,18 +222,26 @@ impl Connection {
 
     fn take_sender_back(&mut self) {
         if std::mem::take(&mut self.sender_is_lent) {
-            self.sender = self.link.sender.take_back().expect("the sender was lent out");
+            self.sender = self
+                .link
+                .sender
+                .take_back()
+                .expect("the sender was lent out");
         }
     }
 
     /// Whether the only remaining work is to send the core's responses.
     fn waits_for_core_only(&self) -> bool {
-        let waits = self.protocol.phase() == Phase::Established && self.sender.order.outstanding() > 0;
+        let waits =
+            self.protocol.phase() == Phase::Established && self.sender.order.outstanding() > 0;
         waits && self.pending.is_empty() && self.sender.waiting() == 0 && !self.peer_closed
     }
 
     pub(super) fn has_whole_request(&self) -> bool {
-        let length = self.pending.first_chunk().map(|word| i32::from_be_bytes(*word).max(0) as usize);
+        let length = self
+            .pending
+            .first_chunk()
+            .map(|word| i32::from_be_bytes(*word).max(0) as usize);
         length.is_some_and(|length| self.pending.len() >= 4 + length)
     }
 
@@ -238,7 +261,10 @@ impl Connection {
         }
         // The client may have resumed its session elsewhere, so the core must not replay this handshake.
         if self.peer_closed && self.protocol.phase() == Phase::Handshaking && is_held(port) {
-            self.finish(port, End::Because("closed by the client while this server had no leader".into()));
+            self.finish(
+                port,
+                End::Because("closed by the client while this server had no leader".into()),
+            );
         }
         if let Err(error) = self.sender.send_unsent() {
             return self.on_write_error(&error);
@@ -246,15 +272,22 @@ impl Connection {
         if self.is_closing() {
             // The session may expire or move while the client reads the remaining output.
             if self.link.outbox.is_urgent() {
-                self.drops_backlog |= self.must_drop_backlog(&self.link.outbox.drain(&mut Vec::new()));
+                self.drops_backlog |=
+                    self.must_drop_backlog(&self.link.outbox.drain(&mut Vec::new()));
             }
-            return if self.is_over() { Turn::Closed } else { Turn::Open };
+            return if self.is_over() {
+                Turn::Closed
+            } else {
+                Turn::Open
+            };
         }
         if self.is_reading_in_slices() {
-            return self.advance_large_read(port, &mut scratch.large_reads).unwrap_or_else(|end| {
-                self.finish(port, end);
-                Turn::Again
-            });
+            return self
+                .advance_large_read(port, &mut scratch.large_reads)
+                .unwrap_or_else(|end| {
+                    self.finish(port, end);
+                    Turn::Again
+                });
         }
         // Responses are collected even for a client that does not read, so that its requests leave the server's window.
         let takes_input = may_take_input && !self.has_too_much_output(port);
@@ -262,13 +295,22 @@ impl Connection {
             return Turn::Open;
         }
         let mut out = std::mem::take(&mut scratch.write);
-        let drained = self.link.outbox.drain_spliced(&mut out, &mut self.sender.splices);
+        let drained = self
+            .link
+            .outbox
+            .drain_spliced(&mut out, &mut self.sender.splices);
         (self.work, self.interrupted) = (0, false);
         let done = self
             .absorb(port, drained)
             .and_then(|()| self.check_handshake())
             .and_then(|()| self.check_keeper_support(port))
-            .and_then(|()| if takes_input { self.take_input(port, scratch, &mut out) } else { Ok(()) })
+            .and_then(|()| {
+                if takes_input {
+                    self.take_input(port, scratch, &mut out)
+                } else {
+                    Ok(())
+                }
+            })
             .and_then(|()| self.count_large_input(port, self.pending.len()));
         if let Err(end) = done {
             self.finish(port, end);
@@ -287,7 +329,11 @@ impl Connection {
             Ok(()) if self.is_over() => Turn::Closed,
             Ok(()) if !takes_input => Turn::Open,
             Ok(()) if self.stalled_since.is_some() && !self.sender.can_send_more() => Turn::Stalled,
-            Ok(()) if self.interrupted || self.is_reading_in_slices() || self.readable && self.may_read(port) => {
+            Ok(())
+                if self.interrupted
+                    || self.is_reading_in_slices()
+                    || self.readable && self.may_read(port) =>
+            {
                 Turn::Again
             }
             Ok(()) => Turn::Open,
@@ -297,14 +343,21 @@ impl Connection {
     /// Input stays unread between the connect response and [`Notice::Established`], which may take seconds. The core keeps
     /// the session alive meanwhile, so it must learn of a client that has left.
     fn check_handshake(&self) -> Result<(), End> {
-        if self.peer_closed && self.protocol.phase() == Phase::Handshaking && self.sender.order.outstanding() == 0 {
-            return Err(End::Because("closed by the client while its session was being resumed".into()));
+        if self.peer_closed
+            && self.protocol.phase() == Phase::Handshaking
+            && self.sender.order.outstanding() == 0
+        {
+            return Err(End::Because(
+                "closed by the client while its session was being resumed".into(),
+            ));
         }
         Ok(())
     }
 
     fn is_over(&self) -> bool {
-        self.is_closing() && (self.sender.waiting() == 0 || self.drops_backlog) && !self.link.restriction.closes()
+        self.is_closing()
+            && (self.sender.waiting() == 0 || self.drops_backlog)
+            && !self.link.restriction.closes()
     }
 
     /// Whether the client must learn at once that this connection no longer keeps its session: it believes otherwise for as
@@ -316,7 +369,12 @@ impl Connection {
                 // With a session, the connection is being shed.
                 Notice::Done => self.has_session(),
                 Notice::Close(reason) => {
-                    matches!(reason, CloseReason::SessionExpired | CloseReason::SessionMoved | CloseReason::NotServing)
+                    matches!(
+                        reason,
+                        CloseReason::SessionExpired
+                            | CloseReason::SessionMoved
+                            | CloseReason::NotServing
+                    )
                 }
             })
     }
@@ -352,19 +410,32 @@ impl Connection {
         if self.protocol.session() == SessionId::NONE {
             tracing::info!("closed the connection of /{peer}: {reason}");
         } else {
-            tracing::info!("closed the connection of /{peer}, session {}: {reason}", self.protocol.session());
+            tracing::info!(
+                "closed the connection of /{peer}, session {}: {reason}",
+                self.protocol.session()
+            );
         }
     }
 
     /// Applies drained outbox content: responses complete requests in flight, and notices change the phase.
-    pub(super) fn absorb(&mut self, port: &ClientPort, drained: Drained<Notice>) -> Result<(), End> {
+    pub(super) fn absorb(
+        &mut self,
+        port: &ClientPort,
+        drained: Drained<Notice>,
+    ) -> Result<(), End> {
         let metrics = &port.metrics.io[self.link.thread];
-        self.sender.account(port, metrics, &self.link.figures, (drained.frames, drained.replies));
+        self.sender.account(
+            port,
+            metrics,
+            &self.link.figures,
+            (drained.frames, drained.replies),
+        );
         self.drops_backlog |= self.must_drop_backlog(&drained);
         if drained.overflowed {
             self.sender.forget_unsent();
             return Err(End::Because(
-                "the client is not reading its responses and events, and its output buffer is full".into(),
+                "the client is not reading its responses and events, and its output buffer is full"
+                    .into(),
             ));
         }
         for notice in drained.notices {
@@ -373,9 +444,21 @@ impl Connection {
                     self.protocol.establish(session);
                     self.pacing.invalidate();
                     self.link.figures.session.store(session.0, Relaxed);
-                    self.link.figures.timeout_ms.store(timeout.0 as i32, Relaxed);
-                    lock(&port.serving.watches).open(self.link.conn, session, self.protocol.ids().clone());
-                    port.serving.identify(&port.core.incidents, &self.link, session, self.protocol.ids());
+                    self.link
+                        .figures
+                        .timeout_ms
+                        .store(timeout.0 as i32, Relaxed);
+                    lock(&port.serving.watches).open(
+                        self.link.conn,
+                        session,
+                        self.protocol.ids().clone(),
+                    );
+                    port.serving.identify(
+                        &port.core.incidents,
+                        &self.link,
+                        session,
+                        self.protocol.ids(),
+                    );
                 }
                 Notice::Done => return Err(End::Quiet),
                 Notice::Close(reason) => {
@@ -397,10 +480,20 @@ impl Connection {
             return;
         }
         lock(&port.serving.watches).set_auth(self.link.conn, self.protocol.ids().clone());
-        port.serving.identify(&port.core.incidents, &self.link, self.protocol.session(), self.protocol.ids());
+        port.serving.identify(
+            &port.core.incidents,
+            &self.link,
+            self.protocol.session(),
+            self.protocol.ids(),
+        );
     }
 
-    fn take_input(&mut self, port: &ClientPort, scratch: &mut Buffers, out: &mut Vec<u8>) -> Result<(), End> {
+    fn take_input(
+        &mut self,
+        port: &ClientPort,
+        scratch: &mut Buffers,
+        out: &mut Vec<u8>,
+    ) -> Result<(), End> {
         self.take_pending(port, scratch, out)?;
         self.read_and_take(port, scratch, out)?;
         if std::mem::take(&mut self.pacing.has_delayed) {
@@ -411,7 +504,12 @@ impl Connection {
     }
 
     /// Processes input that was buffered earlier.
-    fn take_pending(&mut self, port: &ClientPort, scratch: &mut Buffers, out: &mut Vec<u8>) -> Result<(), End> {
+    fn take_pending(
+        &mut self,
+        port: &ClientPort,
+        scratch: &mut Buffers,
+        out: &mut Vec<u8>,
+    ) -> Result<(), End> {
         if self.pending.is_empty() {
             return Ok(());
         }
@@ -426,13 +524,21 @@ impl Connection {
     }
 
     /// Reads and processes input until the socket is empty or a request must wait.
-    fn read_and_take(&mut self, port: &ClientPort, scratch: &mut Buffers, out: &mut Vec<u8>) -> Result<(), End> {
+    fn read_and_take(
+        &mut self,
+        port: &ClientPort,
+        scratch: &mut Buffers,
+        out: &mut Vec<u8>,
+    ) -> Result<(), End> {
         while self.readable && self.may_read(port) && !self.is_turn_over(port, out) {
             let mut has_more = true;
-            let read = self.pacing.read(&self.sender.socket, &mut scratch.read).map(|(length, more)| {
-                has_more = more;
-                length
-            });
+            let read = self
+                .pacing
+                .read(&self.sender.socket, &mut scratch.read)
+                .map(|(length, more)| {
+                    has_more = more;
+                    length
+                });
             if !self.is_settled {
                 self.settle(port, &read);
             }
@@ -478,7 +584,10 @@ impl Connection {
             Protection::None if matches!(read, Ok(0)) => {}
             Protection::None => {
                 super::accounting::count_plaintext(metrics, self.link.peer.ip());
-                port.core.memory.connections.fetch_sub(self.charge - CONNECTION_BYTES, Relaxed);
+                port.core
+                    .memory
+                    .connections
+                    .fetch_sub(self.charge - CONNECTION_BYTES, Relaxed);
                 self.charge = CONNECTION_BYTES;
             }
             Protection::Tls { subject } => {
@@ -522,22 +631,36 @@ impl Connection {
 
     pub(super) fn submitted(&mut self, port: &ClientPort, request: InCore, bytes: usize) {
         self.sender.order.submitted_with_size(request, bytes);
-        port.outstanding.fetch_add(usize::from(!request.is_read()), Relaxed);
+        port.outstanding
+            .fetch_add(usize::from(!request.is_read()), Relaxed);
         port.core.memory.in_flight.fetch_add(bytes, Relaxed);
-        self.link.figures.outstanding.store(self.sender.order.outstanding() as u32, Relaxed);
+        self.link
+            .figures
+            .outstanding
+            .store(self.sender.order.outstanding() as u32, Relaxed);
     }
 
     /// Removes the requests in flight from the server-wide counters, since they will get no response.
     fn release_in_flight(&mut self, port: &ClientPort) {
-        port.outstanding.fetch_sub(self.sender.order.writes(), Relaxed);
-        port.core.memory.in_flight.fetch_sub(self.sender.order.bytes(), Relaxed);
+        port.outstanding
+            .fetch_sub(self.sender.order.writes(), Relaxed);
+        port.core
+            .memory
+            .in_flight
+            .fetch_sub(self.sender.order.bytes(), Relaxed);
         for request in self.sender.order.abandon() {
-            port.large_bytes.fetch_sub(request.large_bytes as usize, Relaxed);
+            port.large_bytes
+                .fetch_sub(request.large_bytes as usize, Relaxed);
         }
     }
 
     /// Closes the socket and unregisters the connection everywhere.
-    pub(crate) fn tear_down(&mut self, port: &ClientPort, registry: &Registry, scratch: &mut Buffers) {
+    pub(crate) fn tear_down(
+        &mut self,
+        port: &ClientPort,
+        registry: &Registry,
+        scratch: &mut Buffers,
+    ) {
         self.take_sender_back();
         self.release_in_flight(port);
         self.abandon_large_read(&mut scratch.large_reads);
@@ -548,10 +671,18 @@ impl Connection {
         if self.drops_backlog
             && let Err(error) = self.sender.socket.discard_unsent_on_close()
         {
-            tracing::debug!("discarding the output for /{}: {error}", socket_text(self.link.peer));
+            tracing::debug!(
+                "discarding the output for /{}: {error}",
+                socket_text(self.link.peer)
+            );
         }
         // Unread input would turn the close into a reset, which can overtake the last response.
-        if self.sender.socket.shutdown(std::net::Shutdown::Write).is_ok() {
+        if self
+            .sender
+            .socket
+            .shutdown(std::net::Shutdown::Write)
+            .is_ok()
+        {
             for _ in 0..FINAL_READS_MAX {
                 if !matches!((&*self.sender.socket).read(&mut scratch.read), Ok(n) if n > 0) {
                     break;
@@ -569,7 +700,12 @@ impl Connection {
             scratch.unwatching.push_back(self.link.conn);
         }
         if self.known_to_core {
-            scratch.submitted.push(CoreEvent::Input(Input::Disconnected { conn: self.link.conn }).into());
+            scratch.submitted.push(
+                CoreEvent::Input(Input::Disconnected {
+                    conn: self.link.conn,
+                })
+                .into(),
+            );
         }
     }
 }
@@ -583,19 +719,31 @@ fn close_text(port: &ClientPort, reason: CloseReason) -> End {
         CloseReason::SessionMoved => "its session has moved to another connection".into(),
         CloseReason::ConnectRefused => "session unknown, expired, or wrong password".into(),
         CloseReason::ClientAhead { client, server } => {
-            format!("the client has seen zxid {client} but this server is at {server}; it must try another server")
+            format!(
+                "the client has seen zxid {client} but this server is at {server}; it must try another server"
+            )
         }
-        CloseReason::ConnectThrottled => "too many connect requests at once (connection_throttle_tokens)".into(),
+        CloseReason::ConnectThrottled => {
+            "too many connect requests at once (connection_throttle_tokens)".into()
+        }
         CloseReason::Unimplemented { op } => format!("unknown request type {op}"),
         CloseReason::AuthFailed => "authentication failed".into(),
-        CloseReason::ReadOnlyServer => "this server is in read-only mode, which the client has not enabled".into(),
+        CloseReason::ReadOnlyServer => {
+            "this server is in read-only mode, which the client has not enabled".into()
+        }
         CloseReason::SessionOfEnsemble => {
-            "a read-only server cannot resume the session; the client must try another server".into()
+            "a read-only server cannot resume the session; the client must try another server"
+                .into()
         }
         CloseReason::NotServing if !is_held(port) && port.serving.lacks_lease(Millis(0)) => {
             NotServing::NoLease.to_string()
         }
-        CloseReason::NotServing => port.serving.admission().err().unwrap_or(NotServing::NoLeader).to_string(),
+        CloseReason::NotServing => port
+            .serving
+            .admission()
+            .err()
+            .unwrap_or(NotServing::NoLeader)
+            .to_string(),
     })
 }
 

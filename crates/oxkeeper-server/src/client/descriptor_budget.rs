@@ -3,12 +3,15 @@
 //! A failure to open the next transaction log is fatal, whereas a refused client tries another server.
 
 use oxkeeper_machine::descriptors;
-use oxkeeper_types::limits::{ELECTION_HANDSHAKES_MAX, ELECTION_STRANGERS_MAX, LEARNER_HANDSHAKES_MAX};
+use oxkeeper_types::limits::{
+    ELECTION_HANDSHAKES_MAX, ELECTION_STRANGERS_MAX, LEARNER_HANDSHAKES_MAX,
+};
 
 /// For transaction logs, snapshots, directory syncs, log files, TLS stores and name lookups.
 const STORAGE_RESERVE: u64 = 64;
 /// For peers that have not identified themselves, plus two sockets and a log reader for each of 32 members.
-const PEER_RESERVE: u64 = (ELECTION_HANDSHAKES_MAX + ELECTION_STRANGERS_MAX + LEARNER_HANDSHAKES_MAX + 3 * 32) as u64;
+const PEER_RESERVE: u64 =
+    (ELECTION_HANDSHAKES_MAX + ELECTION_STRANGERS_MAX + LEARNER_HANDSHAKES_MAX + 3 * 32) as u64;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DescriptorBudget {
@@ -20,7 +23,10 @@ pub(crate) struct DescriptorBudget {
 impl DescriptorBudget {
     pub fn new(has_peers: bool) -> DescriptorBudget {
         let reserve = STORAGE_RESERVE + if has_peers { PEER_RESERVE } else { 0 };
-        DescriptorBudget { baseline: descriptors::count_open().unwrap_or(0), reserve }
+        DescriptorBudget {
+            baseline: descriptors::count_open().unwrap_or(0),
+            reserve,
+        }
     }
 
     /// Keeps further descriptors from clients.
@@ -36,12 +42,16 @@ impl DescriptorBudget {
 
     /// Checks that one more connection fits. Reads the limit each time, because `prlimit` can change it.
     pub fn check(&self, connections: usize) -> Result<(), String> {
-        let Some(limit) = descriptors::limit() else { return Ok(()) };
+        let Some(limit) = descriptors::limit() else {
+            return Ok(());
+        };
         let max = self.connections_max(limit);
         if (connections as u64) < max {
             return Ok(());
         }
-        Err(format!("max is {max} under the open file limit of {limit}; raise it (ulimit -n, LimitNOFILE)"))
+        Err(format!(
+            "max is {max} under the open file limit of {limit}; raise it (ulimit -n, LimitNOFILE)"
+        ))
     }
 }
 
@@ -57,7 +67,11 @@ mod tests {
     #[test]
     fn clients_get_what_the_baseline_and_the_reserve_leave() {
         let max = |has_peers, limit| {
-            DescriptorBudget { baseline: 20, ..DescriptorBudget::new(has_peers) }.connections_max(limit)
+            DescriptorBudget {
+                baseline: 20,
+                ..DescriptorBudget::new(has_peers)
+            }
+            .connections_max(limit)
         };
         assert_eq!([max(false, 1024), max(true, 1024)], [940, 684]);
         assert_eq!([256, 21, 10].map(|limit| max(true, limit)), [118, 0, 0]);

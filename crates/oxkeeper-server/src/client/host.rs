@@ -37,20 +37,30 @@ impl Host {
         // With two cores, the other is rarely free. With more, waiting for saturation would only add latency, and a virtual
         // machine that loses time to its neighbours might never reach it.
         let saturated_percent = if port.io.len() <= 2 { 95 } else { 70 };
-        let host = Host { core: port.core.clone(), guests: Slab::new(), meter: LoadMeter::new(), saturated_percent };
+        let host = Host {
+            core: port.core.clone(),
+            guests: Slab::new(),
+            meter: LoadMeter::new(),
+            saturated_percent,
+        };
         host.report_load(0);
         host.core.hosting.open(port.io[0].waker.clone());
         host
     }
 
     fn report_load(&self, percent: u32) {
-        self.core.hosting.set_room(self.saturated_percent.saturating_sub(percent + MARGIN_PERCENT));
+        self.core.hosting.set_room(
+            self.saturated_percent
+                .saturating_sub(percent + MARGIN_PERCENT),
+        );
     }
 
     /// How long the host may wait for events.
     pub fn timeout(&self) -> Duration {
         let due = self.guests.iter().map(|(_, hosted)| hosted.due).min();
-        due.map_or(Duration::MAX, |due| due.saturating_duration_since(Instant::now()))
+        due.map_or(Duration::MAX, |due| {
+            due.saturating_duration_since(Instant::now())
+        })
     }
 
     pub fn on_event(&mut self, event: &Event) {
@@ -66,26 +76,41 @@ impl Host {
         for visit in self.core.hosting.take_arrivals() {
             let entry = self.guests.vacant_entry();
             match visit.guest.register(registry, GUESTS + entry.key()) {
-                Ok(()) => drop(entry.insert(Hosted { visit, due: now, has_event: true, is_closed: false })),
+                Ok(()) => drop(entry.insert(Hosted {
+                    visit,
+                    due: now,
+                    has_event: true,
+                    is_closed: false,
+                })),
                 Err(error) => tracing::debug!("cannot take over another thread's socket: {error}"),
             }
         }
         let load = self.meter.sample().inspect(|load| self.report_load(*load));
-        let mut surplus = if load >= Some(self.saturated_percent) { self.guests.len().div_ceil(2) } else { 0 };
+        let mut surplus = if load >= Some(self.saturated_percent) {
+            self.guests.len().div_ceil(2)
+        } else {
+            0
+        };
         self.guests.retain(|_, hosted| {
             let next = match surplus.checked_sub(1) {
                 Some(left) => {
                     surplus = left;
                     None
                 }
-                None if hosted.has_event || hosted.due <= now => hosted.visit.guest.run(hosted.is_closed, events),
+                None if hosted.has_event || hosted.due <= now => {
+                    hosted.visit.guest.run(hosted.is_closed, events)
+                }
                 None => return true,
             };
             match next {
                 Some(wait) => (hosted.due, hosted.has_event) = (now + wait, false),
-                None => hosted.visit.guest.deregister(registry).unwrap_or_else(|error| {
-                    tracing::debug!("deregistering another thread's socket: {error}");
-                }),
+                None => hosted
+                    .visit
+                    .guest
+                    .deregister(registry)
+                    .unwrap_or_else(|error| {
+                        tracing::debug!("deregistering another thread's socket: {error}");
+                    }),
             }
             next.is_some()
         });

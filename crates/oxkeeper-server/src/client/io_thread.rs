@@ -111,14 +111,23 @@ impl IoThread {
         poll: Poll,
         listeners: Vec<ClientListener>,
     ) -> io::Result<IoThread> {
-        assert!(listeners.len() <= LISTENERS_MAX, "{} client ports", listeners.len());
-        for (at, listener) in
-            listeners.iter().enumerate().filter_map(|(at, entry)| entry.listener.as_ref().map(|l| (at, l)))
+        assert!(
+            listeners.len() <= LISTENERS_MAX,
+            "{} client ports",
+            listeners.len()
+        );
+        for (at, listener) in listeners
+            .iter()
+            .enumerate()
+            .filter_map(|(at, entry)| entry.listener.as_ref().map(|l| (at, l)))
         {
             poll.registry().register(listener, LISTENERS - at)?;
         }
-        let scratch =
-            Buffers { read: vec![0; READ_BYTES], write: Vec::with_capacity(READ_BYTES), ..Buffers::default() };
+        let scratch = Buffers {
+            read: vec![0; READ_BYTES],
+            write: Vec::with_capacity(READ_BYTES),
+            ..Buffers::default()
+        };
         let (now, connections) = (port.serving.clock.monotonic(), Slab::new());
         Ok(IoThread {
             port,
@@ -143,7 +152,9 @@ impl IoThread {
 
     /// How long to wait for events.
     fn poll_timeout(&self) -> Duration {
-        let has_work = !(self.again.is_empty() && self.departed.is_empty() && self.scratch.unwatching.is_empty())
+        let has_work = !(self.again.is_empty()
+            && self.departed.is_empty()
+            && self.scratch.unwatching.is_empty())
             || self.acceptable.contains(&true)
             || self.events.len() >= EVENTS_MAX;
         let millis = match () {
@@ -154,9 +165,14 @@ impl IoThread {
             () if !self.scratch.touched.is_empty() => TOUCH_DELAY_MS_MAX as u64 / 2,
             () => self.sweep_wait.0.min(500) as u64,
         };
-        let until = |Reverse((at, _)): &Reverse<(u64, ConnId)>| at.saturating_sub(self.port.serving.clock.micros());
+        let until = |Reverse((at, _)): &Reverse<(u64, ConnId)>| {
+            at.saturating_sub(self.port.serving.clock.micros())
+        };
         Duration::from_millis(
-            self.scratch.timers.peek().map_or(millis, |timer| millis.min(until(timer).div_ceil(1000))),
+            self.scratch
+                .timers
+                .peek()
+                .map_or(millis, |timer| millis.min(until(timer).div_ceil(1000))),
         )
     }
 
@@ -178,7 +194,10 @@ impl IoThread {
         let mut thread = lock(&thread);
         let slots: Vec<usize> = thread.connections.iter().map(|(slot, _)| slot).collect();
         slots.into_iter().for_each(|slot| thread.close(slot));
-        port.core.put_one(CoreEvent::Input(Input::Touched(std::mem::take(&mut thread.scratch.touched))));
+        port.core
+            .put_one(CoreEvent::Input(Input::Touched(std::mem::take(
+                &mut thread.scratch.touched,
+            ))));
     }
 
     pub(super) fn poll(&self) -> &Poll {
@@ -186,7 +205,9 @@ impl IoThread {
     }
 
     fn run_once(&mut self, host: Option<&mut Host>) {
-        let timeout = self.poll_timeout().min(host.as_ref().map_or(Duration::MAX, |host| host.timeout()));
+        let timeout = self
+            .poll_timeout()
+            .min(host.as_ref().map_or(Duration::MAX, |host| host.timeout()));
         self.iterate(timeout, host);
         self.submit();
     }
@@ -209,7 +230,9 @@ impl IoThread {
         for event in &events {
             match event.token {
                 WAKER => {}
-                token if token > LISTENERS - LISTENERS_MAX => self.acceptable[LISTENERS - token] = true,
+                token if token > LISTENERS - LISTENERS_MAX => {
+                    self.acceptable[LISTENERS - token] = true
+                }
                 GUESTS.. => host.iter_mut().for_each(|host| host.on_event(event)),
                 slot => self.on_event(slot, event),
             }
@@ -246,9 +269,16 @@ impl IoThread {
                 self.serve(slot);
             }
         }
-        self.port.waiting_writes.publish(self.index, self.scratch.oldest_write);
+        self.port
+            .waiting_writes
+            .publish(self.index, self.scratch.oldest_write);
         let mut due = Vec::new();
-        while self.scratch.timers.peek().is_some_and(|Reverse((at, _))| *at <= self.port.serving.clock.micros()) {
+        while self
+            .scratch
+            .timers
+            .peek()
+            .is_some_and(|Reverse((at, _))| *at <= self.port.serving.clock.micros())
+        {
             due.extend(self.scratch.timers.pop().map(|Reverse((_, conn))| conn));
         }
         self.serve_again(due);
@@ -265,11 +295,16 @@ impl IoThread {
 
     /// Closes and accepts a few connections. Closing comes first, because it makes room under the connection limits.
     fn handle_churn(&mut self) {
-        let departed: Vec<ConnId> = self.departed.drain(..self.departed.len().min(CHURN_MAX)).collect();
+        let departed: Vec<ConnId> = self
+            .departed
+            .drain(..self.departed.len().min(CHURN_MAX))
+            .collect();
         self.serve_queued(departed);
         // A turn can set about as many watches as two slices remove, so the removal keeps up with any load.
         for _ in 0..=2 * std::mem::take(&mut self.turns) {
-            let Some(&conn) = self.scratch.unwatching.front() else { break };
+            let Some(&conn) = self.scratch.unwatching.front() else {
+                break;
+            };
             self.port.serving.yield_to_waiters();
             if self.port.close_watches(conn) {
                 self.scratch.unwatching.pop_front();
@@ -283,7 +318,9 @@ impl IoThread {
     }
 
     fn on_event(&mut self, slot: usize, event: &Event) {
-        let Some(connection) = self.connections.get_mut(slot) else { return };
+        let Some(connection) = self.connections.get_mut(slot) else {
+            return;
+        };
         connection.on_event(event.readable, event.closed);
         if event.closed && !std::mem::replace(&mut connection.is_queued, true) {
             self.departed.push_back(connection.id());
@@ -311,7 +348,13 @@ impl IoThread {
         if std::mem::take(&mut self.scratch.have_grown) {
             // At once, because each further turn of this iteration may take more.
             let evicted = self.port.evict_if_short();
-            self.serve_queued(evicted.iter().filter(|link| link.thread == self.index).map(|link| link.conn).collect());
+            self.serve_queued(
+                evicted
+                    .iter()
+                    .filter(|link| link.thread == self.index)
+                    .map(|link| link.conn)
+                    .collect(),
+            );
         }
     }
 
@@ -327,7 +370,10 @@ impl IoThread {
     /// The connection's slot, unless it has closed.
     fn slot_of(&self, conn: ConnId) -> Option<usize> {
         let slot = (conn.0 & ((1 << SLOT_BITS) - 1)) as usize;
-        self.connections.get(slot).filter(|connection| connection.id() == conn).map(|_| slot)
+        self.connections
+            .get(slot)
+            .filter(|connection| connection.id() == conn)
+            .map(|_| slot)
     }
 
     fn serve_again(&mut self, conns: impl IntoIterator<Item = ConnId>) {
@@ -340,7 +386,12 @@ impl IoThread {
 
     /// Adopts newly accepted connections, and serves those with new output.
     fn take_inbox(&mut self) {
-        let Inbox { accepted, dirty, moved, .. } = self.port.io[self.index].take();
+        let Inbox {
+            accepted,
+            dirty,
+            moved,
+            ..
+        } = self.port.io[self.index].take();
         if moved {
             self.rebind(true);
         }
@@ -352,11 +403,21 @@ impl IoThread {
 
     /// Moves the plaintext port to its current address. The old listener is closed first, since the two may conflict.
     fn rebind(&mut self, is_first_try: bool) {
-        let Some(address) = self.port.address() else { return };
+        let Some(address) = self.port.address() else {
+            return;
+        };
         let is_plain = |entry: &ClientListener| entry.demand != TlsMode::Tls;
         let at = self.listeners.iter().position(is_plain).unwrap_or_else(|| {
-            let mode = if self.port.options.port_unification { TlsMode::Either } else { TlsMode::None };
-            self.listeners.push(ClientListener { listener: None, demand: mode, failed: false });
+            let mode = if self.port.options.port_unification {
+                TlsMode::Either
+            } else {
+                TlsMode::None
+            };
+            self.listeners.push(ClientListener {
+                listener: None,
+                demand: mode,
+                failed: false,
+            });
             self.listeners.len() - 1
         });
         self.listeners[at].listener = None;
@@ -366,7 +427,10 @@ impl IoThread {
         });
         match opened {
             Ok(listener) => {
-                tracing::info!("binding to port {}, as set by the new membership", listener_text(address));
+                tracing::info!(
+                    "binding to port {}, as set by the new membership",
+                    listener_text(address)
+                );
                 self.listeners[at].listener = Some(listener);
                 self.accept(at);
             }
@@ -385,7 +449,9 @@ impl IoThread {
         let failed_before = std::mem::take(&mut self.listeners[at].failed);
         self.acceptable[at] = false;
         for _ in 0..CHURN_MAX {
-            let Some(listener) = &self.listeners[at].listener else { return self.rebind(!failed_before) };
+            let Some(listener) = &self.listeners[at].listener else {
+                return self.rebind(!failed_before);
+            };
             match listener.accept() {
                 Ok((socket, peer)) => {
                     // A dual-stack listener reports IPv4 clients with IPv4-mapped addresses.
@@ -408,10 +474,16 @@ impl IoThread {
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return,
                 // The client disconnected before the accept.
-                Err(error) if matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::Interrupted) => {}
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::ConnectionAborted | ErrorKind::Interrupted
+                    ) => {}
                 Err(error) => {
                     if !failed_before {
-                        tracing::warn!("cannot accept connections: {error}; check the limit of open files (ulimit -n)");
+                        tracing::warn!(
+                            "cannot accept connections: {error}; check the limit of open files (ulimit -n)"
+                        );
                     }
                     self.listeners[at].failed = true;
                     return;
@@ -435,7 +507,10 @@ impl IoThread {
             bump(&metrics.io[self.index].requests.closed_not_serving, 1);
             return None;
         }
-        if options.tls_handshakes_max.is_some_and(|max| metrics.tls_handshakes() >= max as u64) {
+        if options
+            .tls_handshakes_max
+            .is_some_and(|max| metrics.tls_handshakes() >= max as u64)
+        {
             bump(&metrics.io[self.index].tls_exceeded, 1);
             return None;
         }
@@ -452,7 +527,14 @@ impl IoThread {
         self.created += 1;
         let threads = self.port.io.len() as u64;
         let id = ConnId((self.created * threads + self.index as u64) << SLOT_BITS | slot as u64);
-        match Connection::new(&self.port, self.index, id, (socket, peer), self.poll.registry(), slot) {
+        match Connection::new(
+            &self.port,
+            self.index,
+            id,
+            (socket, peer),
+            self.poll.registry(),
+            slot,
+        ) {
             Ok(connection) => {
                 entry.insert(connection);
             }
@@ -461,7 +543,10 @@ impl IoThread {
                 if !is_settled {
                     bump(&self.port.metrics.io[self.index].tls_settled, 1);
                 }
-                tracing::info!("cannot set up the connection of /{}: {error}", socket_text(peer));
+                tracing::info!(
+                    "cannot set up the connection of /{}: {error}",
+                    socket_text(peer)
+                );
             }
         }
     }
@@ -475,12 +560,15 @@ impl IoThread {
     }
 
     fn report_touched(&mut self, now: Millis) {
-        if self.scratch.touched.is_empty() || now - self.last_touch < Millis(TOUCH_DELAY_MS_MAX / 2) {
+        if self.scratch.touched.is_empty() || now - self.last_touch < Millis(TOUCH_DELAY_MS_MAX / 2)
+        {
             return;
         }
         self.last_touch = now;
         let touched = std::mem::take(&mut self.scratch.touched);
-        self.scratch.submitted.push(CoreEvent::Input(Input::Touched(touched)).into());
+        self.scratch
+            .submitted
+            .push(CoreEvent::Input(Input::Touched(touched)).into());
         for (_, connection) in &mut self.connections {
             if std::mem::take(&mut connection.touched) {
                 connection.activity.reported_at = now;
@@ -491,14 +579,20 @@ impl IoThread {
     /// Closes connections that have not sent a connect request, authenticated or read their final output in time, and those
     /// that work in one direction only.
     fn sweep(&mut self, now: Millis) {
-        let silent = self.connections.iter().filter_map(|(_, c)| c.silent_at().filter(|at| *at > now));
-        self.next_sweep = silent.fold(now + SWEEP_INTERVAL_MAX, Millis::min).max(now + SWEEP_INTERVAL_MIN);
+        let silent = self
+            .connections
+            .iter()
+            .filter_map(|(_, c)| c.silent_at().filter(|at| *at > now));
+        self.next_sweep = silent
+            .fold(now + SWEEP_INTERVAL_MAX, Millis::min)
+            .max(now + SWEEP_INTERVAL_MIN);
         let timeout = self.port.options.handshake_timeout;
         let late: Vec<usize> = self
             .connections
             .iter()
             .filter(|(_, c)| {
-                c.is_waited_for_since().is_some_and(|since| now - since > timeout)
+                c.is_waited_for_since()
+                    .is_some_and(|since| now - since > timeout)
                     || c.is_login_overdue(&self.port, now)
                     || c.is_one_way(now)
             })
@@ -514,7 +608,8 @@ impl IoThread {
                 );
             } else if !self.connections[slot].is_closing() {
                 bump(&self.port.metrics.io[self.index].handshakes_expired, 1);
-                self.connections[slot].log_close("no connect request in time (nio.sessionlessCnxnTimeout)");
+                self.connections[slot]
+                    .log_close("no connect request in time (nio.sessionlessCnxnTimeout)");
             }
             self.close(slot);
         }

@@ -36,7 +36,10 @@ pub(crate) struct KeeperSupport {
 
 impl KeeperSupport {
     pub fn new(is_standalone: bool) -> KeeperSupport {
-        KeeperSupport { is_enabled: AtomicBool::new(false), accepts_writes: AtomicBool::new(is_standalone) }
+        KeeperSupport {
+            is_enabled: AtomicBool::new(false),
+            accepts_writes: AtomicBool::new(is_standalone),
+        }
     }
 
     pub fn enable(&self) {
@@ -49,8 +52,11 @@ impl KeeperSupport {
     pub(super) fn serves_flags(&self, ReadRequest { op, body, .. }: ReadRequest) -> bool {
         self.is_enabled.load(Relaxed)
             && matches!(op, OpCode::GetData | OpCode::Exists)
-            && body.get(4..).is_some_and(|path| path.starts_with(FLAGS_PATH.as_bytes()))
-            && PathWatchRequest::read(&mut Reader::unbounded(body)).is_ok_and(|read| read.path == FLAGS_PATH)
+            && body
+                .get(4..)
+                .is_some_and(|path| path.starts_with(FLAGS_PATH.as_bytes()))
+            && PathWatchRequest::read(&mut Reader::unbounded(body))
+                .is_ok_and(|read| read.path == FLAGS_PATH)
     }
 }
 
@@ -109,28 +115,48 @@ impl Dialect {
     #[inline]
     pub fn route(&self, op: i32) -> Route {
         match route(op) {
-            Route::Refuse => match Extension::from_number(op).filter(|known| self.flags.contains(known.flag())) {
-                Some(extension) if extension.is_write() => Route::Submit(OpCode::Multi),
-                Some(_) => Route::Read(OpCode::GetChildren2),
-                None => Route::Refuse,
-            },
+            Route::Refuse => {
+                match Extension::from_number(op).filter(|known| self.flags.contains(known.flag())) {
+                    Some(extension) if extension.is_write() => Route::Submit(OpCode::Multi),
+                    Some(_) => Route::Read(OpCode::GetChildren2),
+                    None => Route::Refuse,
+                }
+            }
             route => route,
         }
     }
 
     #[inline]
     pub fn read(&self, op: i32, body: &[u8]) -> Option<KeeperRead> {
-        if self.is_active() { KeeperRead::of(op, body) } else { None }
+        if self.is_active() {
+            KeeperRead::of(op, body)
+        } else {
+            None
+        }
     }
 
     /// The body to submit for a request that is routed as a multi. One without extensions works under any leader.
     pub fn multi_body<'a>(&self, request: &Request<'a>) -> Result<Cow<'a, [u8]>, DecodeError> {
-        let Request { op_number, body, .. } = *request;
+        let Request {
+            op_number, body, ..
+        } = *request;
         if !self.is_active() {
-            return Ok(if keeper::open_envelope(body).is_some() { keeper::NOT_AN_ENVELOPE } else { body }.into());
+            return Ok(if keeper::open_envelope(body).is_some() {
+                keeper::NOT_AN_ENVELOPE
+            } else {
+                body
+            }
+            .into());
         }
-        let is_extended = Writes::of_client(op_number, body, self.flags)?.parts.iter().any(|p| p.extension().is_some());
-        Ok(if is_extended { keeper::envelope(op_number, body).into() } else { body.into() })
+        let is_extended = Writes::of_client(op_number, body, self.flags)?
+            .parts
+            .iter()
+            .any(|p| p.extension().is_some());
+        Ok(if is_extended {
+            keeper::envelope(op_number, body).into()
+        } else {
+            body.into()
+        })
     }
 
     /// `None` until the request's header has arrived.
@@ -140,11 +166,24 @@ impl Dialect {
             return None;
         }
         let r = &mut Reader::unbounded(input);
-        let (bytes, header) = (usize::try_from(r.int().ok()?).ok()?, RequestHeader::read(r).ok()?);
+        let (bytes, header) = (
+            usize::try_from(r.int().ok()?).ok()?,
+            RequestHeader::read(r).ok()?,
+        );
         let is_multi_read = header.op == OpCode::MultiRead.number();
-        let bytes_max = frame_bytes_max.max(if is_multi_read { self.multi_read_bytes_max } else { 0 });
+        let bytes_max = frame_bytes_max.max(if is_multi_read {
+            self.multi_read_bytes_max
+        } else {
+            0
+        });
         let (first_part, received) = (r.int().ok()?, input.len().min(4 + bytes));
-        (bytes > bytes_max).then_some(Oversized { header, first_part, bytes, bytes_max, received })
+        (bytes > bytes_max).then_some(Oversized {
+            header,
+            first_part,
+            bytes,
+            bytes_max,
+            received,
+        })
     }
 
     /// Returns how many of the next `available` bytes belong to an oversized request.
@@ -166,25 +205,39 @@ impl Connection {
         request: ReadRequest,
         out: &mut Vec<u8>,
     ) -> ReadDone {
-        let has_writes = port.keeper.accepts_writes.load(Acquire) && port.serving.role() != Mode::ReadOnly;
+        let has_writes =
+            port.keeper.accepts_writes.load(Acquire) && port.serving.role() != Mode::ReadOnly;
         let flags = if has_writes { Flags::ALL } else { Flags::READS };
         frame::append(out, |out| {
             let w = &mut Writer::new(out);
-            ReplyHeader { xid: request.xid, zxid: state.tree.last_processed(), error: 0 }.write(w);
+            ReplyHeader {
+                xid: request.xid,
+                zxid: state.tree.last_processed(),
+                error: 0,
+            }
+            .write(w);
             if request.op == OpCode::GetData {
                 w.buffer(Some(&flags.data()));
                 self.protocol.keeper.flags = self.protocol.keeper.flags.union(flags);
                 self.protocol.keeper.multi_read_bytes_max = port.options.large_requests_bytes_max;
             }
-            w.stat(&Stat { data_length: flags.data().len() as i32, ..Stat::default() });
+            w.stat(&Stat {
+                data_length: flags.data().len() as i32,
+                ..Stat::default()
+            });
         });
-        ReadDone { error: ErrorCode::Ok, malformed: None }
+        ReadDone {
+            error: ErrorCode::Ok,
+            malformed: None,
+        }
     }
 
     /// Clients read the flags once per connection, so closing it is the only way to withdraw one.
     #[inline]
     pub(super) fn check_keeper_support(&self, port: &ClientPort) -> Result<(), End> {
-        if self.protocol.keeper.flags.contains(Flags::WRITES) && !port.keeper.accepts_writes.load(Acquire) {
+        if self.protocol.keeper.flags.contains(Flags::WRITES)
+            && !port.keeper.accepts_writes.load(Acquire)
+        {
             let reason = "it uses Keeper's write extensions (keeperExtensions), which the new leader or observer master \
                           lacks. Upgrade that server";
             return Err(End::Because(reason.into()));
@@ -195,19 +248,30 @@ impl Connection {
     /// Counts the `buffered` bytes of a multiRead beyond `jute.maxbuffer` against `largeRequestMaxBytes` as they arrive, and until
     /// it is served. As in ZooKeeper, a request that does not fit closes its connection.
     #[inline]
-    pub(super) fn count_large_input(&mut self, port: &ClientPort, buffered: usize) -> Result<(), End> {
+    pub(super) fn count_large_input(
+        &mut self,
+        port: &ClientPort,
+        buffered: usize,
+    ) -> Result<(), End> {
         let bytes_max = port.options.large_requests_bytes_max;
         // The buffer also holds the start of the next request.
-        let is_large = self.protocol.keeper.is_active() && buffered > port.options.frame_bytes_max + 4 + READ_BYTES;
+        let is_large = self.protocol.keeper.is_active()
+            && buffered > port.options.frame_bytes_max + 4 + READ_BYTES;
         let bytes = if is_large { buffered.min(bytes_max) } else { 0 };
         let before = self.protocol.keeper.large_bytes;
         if bytes == before || bytes < before && self.is_reading_in_slices() {
             return Ok(());
         }
         self.protocol.keeper.large_bytes = bytes;
-        let others = port.large_bytes.fetch_add(bytes.wrapping_sub(before), Relaxed) - before;
+        let others = port
+            .large_bytes
+            .fetch_add(bytes.wrapping_sub(before), Relaxed)
+            - before;
         if bytes > before && others + bytes > bytes_max {
-            bump(&port.metrics.io[self.link.thread].large_requests_rejected, 1);
+            bump(
+                &port.metrics.io[self.link.thread].large_requests_rejected,
+                1,
+            );
             return Err(End::Because(format!(
                 "its multiRead exceeds largeRequestMaxBytes, with {others} other bytes in flight"
             )));
@@ -227,18 +291,36 @@ impl Connection {
         frame: &Oversized,
         out: &mut Vec<u8>,
     ) -> Result<(), End> {
-        let Oversized { header: RequestHeader { xid, op }, first_part, bytes, bytes_max, received } = *frame;
+        let Oversized {
+            header: RequestHeader { xid, op },
+            first_part,
+            bytes,
+            bytes_max,
+            received,
+        } = *frame;
         let is_read = op == OpCode::MultiRead.number();
-        let key = if is_read { "largeRequestMaxBytes" } else { "jute.maxbuffer" };
+        let key = if is_read {
+            "largeRequestMaxBytes"
+        } else {
+            "jute.maxbuffer"
+        };
         let why = format!(
             "it has {bytes} bytes, and the limit is {bytes_max}. Send smaller batches, or raise {key} on all servers"
         );
-        bump(&port.metrics.io[self.link.thread].large_requests_rejected, 1);
+        bump(
+            &port.metrics.io[self.link.thread].large_requests_rejected,
+            1,
+        );
         let may_adapt = op == OpCode::Multi.number() && first_part != Extension::CheckStat.number();
         if may_adapt && std::mem::replace(&mut self.protocol.keeper.has_refused_write, true) {
-            return Err(End::Because(format!("it has sent another oversized multi: {why}")));
+            return Err(End::Because(format!(
+                "it has sent another oversized multi: {why}"
+            )));
         }
-        tracing::warn!("session {}: refused a request of type {op} with BadArguments: {why}", self.protocol.session());
+        tracing::warn!(
+            "session {}: refused a request of type {op} with BadArguments: {why}",
+            self.protocol.session()
+        );
         self.protocol.keeper.bytes_to_discard = 4 + bytes - received;
         self.refuse(port, (xid, op), ErrorCode::BadArguments, out);
         Ok(())
@@ -257,7 +339,10 @@ impl Connection {
             return false;
         }
         let Request { xid, op_number, .. } = *request;
-        tracing::info!("session {}: a request of type {op_number} cannot be decoded: {why}", self.protocol.session());
+        tracing::info!(
+            "session {}: a request of type {op_number} cannot be decoded: {why}",
+            self.protocol.session()
+        );
         self.refuse(port, (xid, op_number), ErrorCode::MarshallingError, out);
         true
     }
@@ -278,7 +363,11 @@ pub(super) fn log_oversized_response(session: SessionId, op: OpCode) {
         tracing::warn!(
             "session {session}: refused a {} with BadArguments: its response would exceed the size limit. Read fewer nodes \
              at once (in ClickHouse, lower max_block_size)",
-            if op == OpCode::MultiRead { "multiRead" } else { "list" }
+            if op == OpCode::MultiRead {
+                "multiRead"
+            } else {
+                "list"
+            }
         );
     }
 }

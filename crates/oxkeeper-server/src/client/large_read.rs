@@ -48,7 +48,11 @@ pub(crate) struct LargeReads {
 impl LargeReads {
     /// The connection that may begin its read now.
     pub(super) fn next(&mut self) -> Option<ConnId> {
-        if self.is_running { None } else { self.waiting.pop_front() }
+        if self.is_running {
+            None
+        } else {
+            self.waiting.pop_front()
+        }
     }
 }
 
@@ -61,9 +65,19 @@ impl Connection {
         reads: &mut Namespaces,
         read: impl FnOnce(ReadContext<LockedWatches>) -> T,
     ) -> T {
-        let caller = &Caller { conn: self.link.conn, session: self.protocol.session(), auth: self.protocol.ids() };
+        let caller = &Caller {
+            conn: self.link.conn,
+            session: self.protocol.session(),
+            auth: self.protocol.ids(),
+        };
         let (options, watches) = (&port.serving.options, &LockedWatches(&port.serving.watches));
-        read(ReadContext { options, caller, watches, reads, work_max: port.turn_work_max })
+        read(ReadContext {
+            options,
+            caller,
+            watches,
+            reads,
+            work_max: port.turn_work_max,
+        })
     }
 
     pub(super) fn is_reading_in_slices(&self) -> bool {
@@ -98,13 +112,23 @@ impl Connection {
         });
         let now = port.serving.clock.micros();
         let times = (self.blocked_since.unwrap_or(now), now);
-        self.large_read = LargeRead::Running(Box::new(Running { read, _view: port.views.pin(&state.tree), times }));
+        self.large_read = LargeRead::Running(Box::new(Running {
+            read,
+            _view: port.views.pin(&state.tree),
+            times,
+        }));
         true
     }
 
     /// Runs one slice, and queues the response after the last.
-    pub(super) fn advance_large_read(&mut self, port: &ClientPort, queue: &mut LargeReads) -> Result<Turn, End> {
-        let LargeRead::Running(mut running) = std::mem::replace(&mut self.large_read, LargeRead::None) else {
+    pub(super) fn advance_large_read(
+        &mut self,
+        port: &ClientPort,
+        queue: &mut LargeReads,
+    ) -> Result<Turn, End> {
+        let LargeRead::Running(mut running) =
+            std::mem::replace(&mut self.large_read, LargeRead::None)
+        else {
             unreachable!("no large read is running")
         };
         port.serving.yield_to_waiters();
@@ -114,7 +138,9 @@ impl Connection {
             Slice::More
         } else {
             let mut reads = lock(&port.metrics.io[self.link.thread].reads);
-            self.with_read_context(port, &mut reads, |context| running.read.advance_shared(&state, context))
+            self.with_read_context(port, &mut reads, |context| {
+                running.read.advance_shared(&state, context)
+            })
         };
         drop(state);
         queue.is_running = false;
@@ -124,7 +150,9 @@ impl Connection {
                 self.absorb(port, self.link.outbox.drain(&mut Vec::new()))?;
                 unreachable!("an established connection's notice closes it")
             }
-            Slice::More => (queue.is_running, self.large_read) = (true, LargeRead::Running(running)),
+            Slice::More => {
+                (queue.is_running, self.large_read) = (true, LargeRead::Running(running))
+            }
             Slice::Done(done, _) if is_watch_denied(done) => return Err(self.deny_watch(port)),
             Slice::Done(done, chunks) => {
                 let mut bytes = 0;
@@ -139,7 +167,9 @@ impl Connection {
                 self.account_large_read(port, read.request(), bytes, running.times);
             }
             Slice::ViewLost => {
-                return Err(End::Because("the leader replaced this server's data during a large read".into()));
+                return Err(End::Because(
+                    "the leader replaced this server's data during a large read".into(),
+                ));
             }
         }
         // The core wakes the connection when the hold ends.

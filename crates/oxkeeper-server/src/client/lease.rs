@@ -18,14 +18,16 @@ impl Connection {
 
         let timeout = Millis(self.link.figures.timeout_ms.load(Relaxed).into());
         let own_end = Millis(self.link.lease_end.load(SeqCst));
-        mode.session_lease().permit(now, mode.get() == Mode::Leader, timeout, own_end)
+        mode.session_lease()
+            .permit(now, mode.get() == Mode::Leader, timeout, own_end)
     }
 
     /// The core wakes the connection when it renews a lease that has ended, or else closes it.
     #[cold]
     pub(super) fn await_lease(&self, port: &ClientPort, permit: Permit) {
         if permit == Permit::AfterReport && !is_held(port) {
-            port.core.enqueue(Event::Lease(LeaseEvent::Wanted(self.protocol.session())));
+            port.core
+                .enqueue(Event::Lease(LeaseEvent::Wanted(self.protocol.session())));
         }
     }
 }

@@ -65,7 +65,8 @@ impl Pacing {
     pub fn on_request_taken(&mut self, bytes: usize) {
         // A request that proceeded early leaves its slot to the next, or reservations would run ever further ahead.
         let deadline = self.deadline.take();
-        self.slot.take_if(|slot| deadline.is_some_and(|deadline| *slot <= deadline));
+        self.slot
+            .take_if(|slot| deadline.is_some_and(|deadline| *slot <= deadline));
         self.drain_bytes = self.drain_bytes.saturating_sub(bytes);
     }
 
@@ -76,7 +77,13 @@ impl Pacing {
 
     /// When the next request may proceed.
     fn turn_at(&mut self, now: u64, wait_max: u64) -> u64 {
-        let reserve = || self.limits.iter().map(|limit| limit.reserve(now)).max().unwrap_or(0);
+        let reserve = || {
+            self.limits
+                .iter()
+                .map(|limit| limit.reserve(now))
+                .max()
+                .unwrap_or(0)
+        };
         let slot = *self.slot.get_or_insert_with(reserve);
         let deadline = *self.deadline.get_or_insert(now + wait_max);
         slot.min(deadline)
@@ -84,7 +91,11 @@ impl Pacing {
 
     /// Whether the request proceeds at once, because the client's write may be blocked, or its ping stuck in the socket.
     fn is_draining(&mut self, request: &Request, now: u64, wait_max: u64) -> bool {
-        if self.full_since.take_if(|since| now - *since >= wait_max).is_some() {
+        if self
+            .full_since
+            .take_if(|since| now - *since >= wait_max)
+            .is_some()
+        {
             self.drain_bytes = SOCKET_BYTES_MAX;
         }
 
@@ -113,7 +124,8 @@ impl Pacing {
     fn read_ahead(&mut self, mut socket: &TcpStream, port: &ClientPort, now: u64) -> bool {
         let mut buffer = [0; 16 << 10];
         let bytes_max = AHEAD_BYTES_MAX.min((port.core.memory.buffers_max() / 8) as usize);
-        while self.ahead.len() + buffer.len() <= bytes_max && !port.core.memory.are_buffers_above(2) {
+        while self.ahead.len() + buffer.len() <= bytes_max && !port.core.memory.are_buffers_above(2)
+        {
             match socket.read(&mut buffer) {
                 Ok(length @ 1..) => {
                     self.ahead.push(&buffer[..length]);
@@ -139,8 +151,12 @@ impl Pacing {
 /// What keeps a session, and the command that lifts a limit.
 fn is_exempt(request: &Request) -> bool {
     match request.route {
-        Route::Auth | Route::Sasl | Route::Read(OpCode::Ping | OpCode::SetWatches | OpCode::SetWatches2) => true,
-        Route::Submit(OpCode::Sync) => IncidentQuery::parse(request.body).is_some_and(|q| q.0.starts_with(b"limit")),
+        Route::Auth
+        | Route::Sasl
+        | Route::Read(OpCode::Ping | OpCode::SetWatches | OpCode::SetWatches2) => true,
+        Route::Submit(OpCode::Sync) => {
+            IncidentQuery::parse(request.body).is_some_and(|q| q.0.starts_with(b"limit"))
+        }
         _ => false,
     }
 }
@@ -148,25 +164,43 @@ fn is_exempt(request: &Request) -> bool {
 impl Connection {
     /// Fails if the client is blocked. `session` is its own, or the one that it wants to resume.
     #[cold]
-    pub(super) fn look_up_limits(&mut self, port: &ClientPort, session: SessionId) -> Result<(), End> {
+    pub(super) fn look_up_limits(
+        &mut self,
+        port: &ClientPort,
+        session: SessionId,
+    ) -> Result<(), End> {
         let (table, pacing) = (&port.core.incidents.limits, &mut self.pacing);
         let generation = table.generation();
         if std::mem::replace(&mut pacing.generation, generation) != generation {
-            pacing.limits = table.matching(&Target::all_of(&port.serving.options.auth, session, self.protocol.ids()));
+            pacing.limits = table.matching(&Target::all_of(
+                &port.serving.options.auth,
+                session,
+                self.protocol.ids(),
+            ));
             pacing.limits.extend(table.blocking(session));
             pacing.slot = None;
             pacing.full_since = None;
             pacing.drain_bytes = 0;
         }
-        let Some(limit) = pacing.limits.iter().find(|limit| limit.blocks()) else { return Ok(()) };
+        let Some(limit) = pacing.limits.iter().find(|limit| limit.blocks()) else {
+            return Ok(());
+        };
         limit.block_session(session);
         self.drops_backlog = true;
-        Err(End::Because(format!("an administrator has blocked its {}; see `limit`", limit.target().kind())))
+        Err(End::Because(format!(
+            "an administrator has blocked its {}; see `limit`",
+            limit.target().kind()
+        )))
     }
 
     /// Returns false if the request must wait.
     #[cold]
-    pub(super) fn pace(&mut self, port: &ClientPort, scratch: &mut Buffers, request: &Request) -> Result<bool, End> {
+    pub(super) fn pace(
+        &mut self,
+        port: &ClientPort,
+        scratch: &mut Buffers,
+        request: &Request,
+    ) -> Result<bool, End> {
         self.look_up_limits(port, self.protocol.session())?;
         if self.pacing.limits.is_empty() || is_exempt(request) || is_held(port) {
             return Ok(true);
@@ -191,7 +225,9 @@ impl Connection {
         self.readable = true;
         if self.peer_closed {
             self.drops_backlog = true;
-            return Err(End::Because("the client has left while its requests waited for `limit`".into()));
+            return Err(End::Because(
+                "the client has left while its requests waited for `limit`".into(),
+            ));
         } else if is_silent(pacing) {
             return Ok(true);
         }

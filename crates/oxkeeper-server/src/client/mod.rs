@@ -35,5 +35,7 @@ pub(crate) use restriction::is_watch_denied;
 pub use crate::shared::connection::order;
 #[doc(hidden)]
 pub mod link {
-    pub use crate::shared::connection::handle::{ConnectionHandle as Link, ConnectionStats as Figures, Notice};
+    pub use crate::shared::connection::handle::{
+        ConnectionHandle as Link, ConnectionStats as Figures, Notice,
+    };
 }

@@ -28,7 +28,11 @@ const WRITE_COPIES: usize = 4;
 /// There is spare room while all connections together have less than this in flight. It is well below the limits that make
 /// other connections wait, and it bounds the data that their writes find ahead of them.
 fn spare_bytes(port: &ClientPort) -> usize {
-    let window = port.core.memory.limit().map_or(usize::MAX, |limit| limit.window());
+    let window = port
+        .core
+        .memory
+        .limit()
+        .map_or(usize::MAX, |limit| limit.window());
     CONNECTION_BYTES_MAX.min(window / 2)
 }
 
@@ -40,7 +44,9 @@ fn has_spare_room(port: &ClientPort) -> bool {
 fn values_requested(body: &[u8]) -> usize {
     let mut reader = Reader::unbounded(body);
     let parts = std::iter::from_fn(|| read_multi_op(&mut reader).ok().flatten());
-    parts.filter(|part| matches!(part, MultiOp::GetData(_))).count()
+    parts
+        .filter(|part| matches!(part, MultiOp::GetData(_)))
+        .count()
 }
 
 impl Connection {
@@ -60,10 +66,20 @@ impl Connection {
         (op, request): (OpCode, Request),
         now: Millis,
     ) -> bool {
-        let Request { xid, body, frame_bytes, op_number, .. } = request;
-        let is_possible = port.pipelines_reads.load(Relaxed) && port.serving.role() != Mode::ReadOnly;
+        let Request {
+            xid,
+            body,
+            frame_bytes,
+            op_number,
+            ..
+        } = request;
+        let is_possible =
+            port.pipelines_reads.load(Relaxed) && port.serving.role() != Mode::ReadOnly;
         // Keeper's flags change how later requests are decoded.
-        if !is_possible || frame_bytes > OWN_BYTES || port.keeper.serves_flags(ReadRequest { xid, op, body }) {
+        if !is_possible
+            || frame_bytes > OWN_BYTES
+            || port.keeper.serves_flags(ReadRequest { xid, op, body })
+        {
             return false;
         }
 
@@ -72,7 +88,9 @@ impl Connection {
             after: self.submitted_count,
             keeper: self.protocol.keeper.read(op_number, body),
             work_max: port.turn_work_max,
-            arrived: self.blocked_since.unwrap_or_else(|| port.serving.clock.micros()),
+            arrived: self
+                .blocked_since
+                .unwrap_or_else(|| port.serving.clock.micros()),
         };
 
         let expected = self.expected_response_bytes(port, &read);
@@ -94,14 +112,21 @@ impl Connection {
             bytes /= WRITE_COPIES;
         }
 
-        let in_core = InCore { xid, op: op.number(), since: now, large_bytes: 0 };
+        let in_core = InCore {
+            xid,
+            op: op.number(),
+            since: now,
+            large_bytes: 0,
+        };
         self.submitted(port, in_core, READ_BYTES + frame_bytes + bytes);
         scratch.submitted.push(Event::Read(Box::new(read)).into());
         true
     }
 
     fn expected_response_bytes(&self, port: &ClientPort, read: &PipelinedRead) -> usize {
-        let estimate = read.estimate(&port.serving.handover.read(), &port.serving.options).unwrap_or(usize::MAX);
+        let estimate = read
+            .estimate(&port.serving.handover.read(), &port.serving.options)
+            .unwrap_or(usize::MAX);
         if read.submitted.op != OpCode::MultiRead {
             return estimate;
         }

@@ -168,16 +168,28 @@ impl ClientPort {
         let mut admission = lock(&self.admission);
         self.descriptors.check(admission.total)?;
         if !admission.has_room_for(client, self.core.memory.admits_connection()) {
-            return Err(format!("there is no memory for more than {} (memoryLimitInMb)", admission.total));
+            return Err(format!(
+                "there is no memory for more than {} (memoryLimitInMb)",
+                admission.total
+            ));
         }
-        admission.enter(client, self.options.connections_max, self.options.connections_per_address_max)
+        admission.enter(
+            client,
+            self.options.connections_max,
+            self.options.connections_per_address_max,
+        )
     }
 
     /// Gives every connection a turn.
     pub(crate) fn wake_all(&self) {
-        let mut connections: Vec<_> = lock(&self.links).values().map(|link| (link.thread, link.conn)).collect();
+        let mut connections: Vec<_> = lock(&self.links)
+            .values()
+            .map(|link| (link.thread, link.conn))
+            .collect();
         connections.sort_unstable();
-        connections.into_iter().for_each(|(thread, conn)| self.io[thread].tell(&mut vec![conn]));
+        connections
+            .into_iter()
+            .for_each(|(thread, conn)| self.io[thread].tell(&mut vec![conn]));
     }
 
     /// Removes one slice of a closed connection's watches. Returns whether they are all gone.
@@ -203,7 +215,9 @@ impl ClientPort {
             ),
         };
         if let Err(error) = self.core.supervisor.spawn("client-port", work) {
-            tracing::error!("cannot start a thread to move the client port: {error}. Restart the server to move it.");
+            tracing::error!(
+                "cannot start a thread to move the client port: {error}. Restart the server to move it."
+            );
         }
     }
     fn move_to(&self, address: SocketAddr) {
@@ -218,8 +232,13 @@ impl ClientPort {
         let link = command.link;
         let evicted = lock(&self.unread).add(&link, text.len());
         for oldest in evicted {
-            tracing::info!("closing the connection of /{}: it has not read its four-letter response", oldest.peer);
-            oldest.outbox.put(|waiting| (waiting.bytes, waiting.overflowed) = (Vec::new(), true));
+            tracing::info!(
+                "closing the connection of /{}: it has not read its four-letter response",
+                oldest.peer
+            );
+            oldest
+                .outbox
+                .put(|waiting| (waiting.bytes, waiting.overflowed) = (Vec::new(), true));
             self.io[oldest.thread].tell(&mut vec![oldest.conn]);
         }
         let was_empty = link.outbox.put(|waiting| {

@@ -19,14 +19,17 @@ use oxkeeper_proto::frame;
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_types::{ErrorCode, OpCode, SessionId, Zxid};
 
-const BUSY: &[u8] = br#"{"error":"too many incident queries are in progress on this server; try again"}"#;
+const BUSY: &[u8] =
+    br#"{"error":"too many incident queries are in progress on this server; try again"}"#;
 
 /// The result of the query at the front of a connection's input.
 pub(super) type PendingQuery = Arc<Mutex<Option<Vec<u8>>>>;
 
 pub(super) fn is_sessionless(port: &ClientPort, request: &ConnectRequest) -> bool {
     let (session, password) = IncidentQuery::SESSIONLESS;
-    request.session == session && request.password == password && port.core.incidents.service().is_some()
+    request.session == session
+        && request.password == password
+        && port.core.incidents.service().is_some()
 }
 
 impl Connection {
@@ -34,7 +37,13 @@ impl Connection {
     pub(super) fn open_sessionless(&mut self, request: &ConnectRequest, out: &mut Vec<u8>) {
         let (session, password) = IncidentQuery::SESSIONLESS;
         let (timeout_ms, read_only) = (request.timeout_ms.max(1), request.read_only.map(|_| false));
-        let response = ConnectResponse { protocol_version: 0, timeout_ms, session, password, read_only };
+        let response = ConnectResponse {
+            protocol_version: 0,
+            timeout_ms,
+            session,
+            password,
+            read_only,
+        };
         frame::append(out, |body| response.write(&mut Writer::new(body)));
         self.protocol.establish(SessionId::NONE);
     }
@@ -47,17 +56,29 @@ impl Connection {
         request: &Request,
         out: &mut Vec<u8>,
     ) -> Result<bool, End> {
-        let refusal = || End::Because("a connection without a session may only send incident queries".into());
-        let action = self.protocol.dispatch(request, &port.serving.options.auth, out);
+        let refusal =
+            || End::Because("a connection without a session may only send incident queries".into());
+        let action = self
+            .protocol
+            .dispatch(request, &port.serving.options.auth, out);
         match action.map_err(|error| self.reject(port, &error))? {
             Action::Authenticated | Action::Responded => Ok(true),
             Action::Sasl => self.take_sasl(port, request, out),
             Action::Submit(OpCode::Sync) => self
-                .take_query(port, request, IncidentQuery::parse(request.body).ok_or_else(refusal)?, out)
+                .take_query(
+                    port,
+                    request,
+                    IncidentQuery::parse(request.body).ok_or_else(refusal)?,
+                    out,
+                )
                 .ok_or_else(refusal),
             Action::Read(op @ OpCode::Ping) | Action::Submit(op @ OpCode::CloseSession) => {
                 write_status(request.xid, Zxid::ZERO, ErrorCode::Ok, out);
-                if op == OpCode::Ping { Ok(true) } else { Err(End::Quiet) }
+                if op == OpCode::Ping {
+                    Ok(true)
+                } else {
+                    Err(End::Quiet)
+                }
             }
             Action::Read(_) | Action::Submit(_) => Err(refusal()),
         }
@@ -84,8 +105,14 @@ impl Connection {
                 result
             }
             None => 'start: {
-                let caller = Caller { session: Some(self.protocol.session()), ids: self.protocol.ids().clone() };
-                let (query, pending) = (String::from_utf8_lossy(query).into_owned(), PendingQuery::default());
+                let caller = Caller {
+                    session: Some(self.protocol.session()),
+                    ids: self.protocol.ids().clone(),
+                };
+                let (query, pending) = (
+                    String::from_utf8_lossy(query).into_owned(),
+                    PendingQuery::default(),
+                );
                 if let Some(refusal) = service.refusal(&caller, &query) {
                     break 'start Some(refusal);
                 }
@@ -95,17 +122,27 @@ impl Connection {
                     *lock(&result) = Some(json);
                     service.wake(&link);
                 };
-                self.query = incidents.client_queries.spawn(&port.core.supervisor, work).then_some(pending);
+                self.query = incidents
+                    .client_queries
+                    .spawn(&port.core.supervisor, work)
+                    .then_some(pending);
                 self.query.is_none().then(|| BUSY.to_vec())
             }
         };
         let Some(json) = json else { return Some(false) };
         frame::append(out, |body| {
             let mut writer = Writer::new(body);
-            ReplyHeader { xid: request.xid, zxid: Zxid::ZERO, error: 0 }.write(&mut writer);
+            ReplyHeader {
+                xid: request.xid,
+                zxid: Zxid::ZERO,
+                error: 0,
+            }
+            .write(&mut writer);
             writer.buffer(Some(&json));
         });
-        self.link.figures.answers(OpCode::Sync.number(), request.xid.0);
+        self.link
+            .figures
+            .answers(OpCode::Sync.number(), request.xid.0);
         Some(true)
     }
 }

@@ -53,7 +53,9 @@ impl ReadAhead {
     pub fn take_pings(&mut self, pending: &mut Vec<u8>) -> usize {
         let waiting_bytes = complete_frame(pending.iter()).expect("a complete request is waiting");
         let total_bytes = pending.len() + self.bytes.len();
-        let start = total_bytes.saturating_sub(self.unsearched).max(waiting_bytes);
+        let start = total_bytes
+            .saturating_sub(self.unsearched)
+            .max(waiting_bytes);
         self.unsearched = total_bytes - start;
 
         for byte in pending.drain(start.min(pending.len())..).rev() {

@@ -60,7 +60,8 @@ pub(super) fn is_held(port: &ClientPort) -> bool {
 fn is_window_full(port: &ClientPort) -> bool {
     let memory = &port.core.memory;
     memory.window() == Window::Full
-        || memory.in_flight.load(Relaxed) > IN_FLIGHT_BYTES_MAX && port.serving.role() != Mode::Standalone
+        || memory.in_flight.load(Relaxed) > IN_FLIGHT_BYTES_MAX
+            && port.serving.role() != Mode::Standalone
 }
 
 /// Logs a read that failed through the client's fault, if the error code does not explain it.
@@ -99,27 +100,45 @@ impl Connection {
                 break Ok(());
             }
             let saturated = self.sender.order.outstanding() > 0 && self.is_saturated(port);
-            let (message, length) = match self.protocol.decode(&bytes[consumed..], &self.sender.order, saturated) {
-                Ok(Some(decoded)) => decoded,
-                Ok(None) => break Ok(()),
-                Err(error) => break Err(self.reject(port, &error)),
-            };
+            let (message, length) =
+                match self
+                    .protocol
+                    .decode(&bytes[consumed..], &self.sender.order, saturated)
+                {
+                    Ok(Some(decoded)) => decoded,
+                    Ok(None) => break Ok(()),
+                    Err(error) => break Err(self.reject(port, &error)),
+                };
             let done = match message {
-                Message::Request(request) if !self.has_session() => self.take_sessionless(port, &request, out),
+                Message::Request(request) if !self.has_session() => {
+                    self.take_sessionless(port, &request, out)
+                }
                 Message::Request(_) | Message::Oversized(_) if permit != Permit::Now => {
                     self.await_lease(port, permit);
                     Ok(false)
                 }
                 Message::Request(request) => {
-                    match if has_limits { self.pace(port, scratch, &request) } else { Ok(true) } {
-                        Ok(true) => self.take_request(port, scratch, request, now, &mut reading, out),
+                    match if has_limits {
+                        self.pace(port, scratch, &request)
+                    } else {
+                        Ok(true)
+                    } {
+                        Ok(true) => {
+                            self.take_request(port, scratch, request, now, &mut reading, out)
+                        }
                         other => other,
                     }
                 }
                 Message::Oversized(_) if !self.admit(port, scratch) => Ok(false),
-                Message::Oversized(frame) => self.refuse_oversized(port, &frame, out).map(|()| true),
-                Message::Connect(request) => self.take_handshake(port, scratch, request, now, out).map(|()| true),
-                Message::Command { word, mask } => return self.take_command(port, word, mask).map(|()| length),
+                Message::Oversized(frame) => {
+                    self.refuse_oversized(port, &frame, out).map(|()| true)
+                }
+                Message::Connect(request) => self
+                    .take_handshake(port, scratch, request, now, out)
+                    .map(|()| true),
+                Message::Command { word, mask } => {
+                    return self.take_command(port, word, mask).map(|()| length);
+                }
                 Message::Interrupt => Err(End::Quiet),
             };
             match done {
@@ -135,7 +154,8 @@ impl Connection {
                 Err(end) => break Err(end),
             }
         };
-        reading.tally.submitted = (scratch.submitted.len() - submitted_before - reading.pipelined) as u64;
+        reading.tally.submitted =
+            (scratch.submitted.len() - submitted_before - reading.pipelined) as u64;
         drop((reading.state, reading.namespaces));
         self.account(port, &reading.tally, consumed, &bytes[consumed..], start);
         result.map(|()| consumed)
@@ -154,10 +174,21 @@ impl Connection {
         End::Because(error.to_string())
     }
 
-    fn take_command(&self, port: &ClientPort, word: FourLetterWord, mask: Option<i64>) -> Result<(), End> {
+    fn take_command(
+        &self,
+        port: &ClientPort,
+        word: FourLetterWord,
+        mask: Option<i64>,
+    ) -> Result<(), End> {
         port.metrics.io[self.link.thread].received(4);
         bump(&self.link.figures.received, 1);
-        port.admin.send(Command { link: self.link.clone(), word, mask }).map_err(|_| End::Quiet)
+        port.admin
+            .send(Command {
+                link: self.link.clone(),
+                word,
+                mask,
+            })
+            .map_err(|_| End::Quiet)
     }
 
     fn take_handshake(
@@ -183,17 +214,38 @@ impl Connection {
             let mut gate = lock(&port.throttle);
             if !gate.admit(&request, now) {
                 bump(&metrics.connections_rejected, 1);
-                return Err(End::Because("too many connect requests at once (connection_throttle_tokens)".into()));
+                return Err(End::Because(
+                    "too many connect requests at once (connection_throttle_tokens)".into(),
+                ));
             }
             deficit = gate.throttle.deficit();
         }
         metrics.requests.token_deficit.add(deficit.max(0) as u64);
-        bump(&metrics.requests.resume_requests, u64::from(request.session != SessionId::NONE));
+        bump(
+            &metrics.requests.resume_requests,
+            u64::from(request.session != SessionId::NONE),
+        );
         self.known_to_core = true;
-        port.serving.identify(&port.core.incidents, &self.link, SessionId::NONE, self.protocol.ids());
+        port.serving.identify(
+            &port.core.incidents,
+            &self.link,
+            SessionId::NONE,
+            self.protocol.ids(),
+        );
         let op = OpCode::CreateSession.number();
-        self.submitted(port, InCore { xid: Xid(0), op, since: now, large_bytes: 0 }, 0);
-        scratch.submitted.push(CoreEvent::Opened(self.link.clone(), request).into());
+        self.submitted(
+            port,
+            InCore {
+                xid: Xid(0),
+                op,
+                since: now,
+                large_bytes: 0,
+            },
+            0,
+        );
+        scratch
+            .submitted
+            .push(CoreEvent::Opened(self.link.clone(), request).into());
         Ok(())
     }
 
@@ -220,7 +272,9 @@ impl Connection {
         if !self.admit(port, scratch) {
             return Ok(false);
         }
-        let action = self.protocol.dispatch(&request, &port.serving.options.auth, out);
+        let action = self
+            .protocol
+            .dispatch(&request, &port.serving.options.auth, out);
         match action.map_err(|error| self.reject(port, &error))? {
             Action::Read(op) if !self.may_respond_locally() => {
                 // Release both locks.
@@ -237,9 +291,20 @@ impl Connection {
             }
             Action::Read(op) => self.read(port, scratch, (op, request), reading, out),
             Action::Submit(OpCode::Multi) => match self.protocol.keeper.multi_body(&request) {
-                Ok(body) => {
-                    self.submit(port, scratch, (OpCode::Multi, Request { body: &body, ..request }), now, reading, out)
-                }
+                Ok(body) => self.submit(
+                    port,
+                    scratch,
+                    (
+                        OpCode::Multi,
+                        Request {
+                            body: &body,
+                            ..request
+                        },
+                    ),
+                    now,
+                    reading,
+                    out,
+                ),
                 Err(why) => Ok(self.refuse_malformed(port, &request, why, out)),
             },
             Action::Submit(op) => {
@@ -286,7 +351,9 @@ impl Connection {
                 if matches!(mode, Mode::Follower | Mode::Observer) {
                     port.core.take_arrived();
                 }
-                rounds.outstanding().filter(|round| rounds.wait(*round, (self.link.thread, self.link.conn)))
+                rounds
+                    .outstanding()
+                    .filter(|round| rounds.wait(*round, (self.link.thread, self.link.conn)))
             }
             // Later commits are not awaited, or continuous writes would starve the read.
             (Some(round), _) => (!rounds.is_over(round)).then_some(round),
@@ -305,7 +372,10 @@ impl Connection {
             if !self.is_caught_up(port) {
                 return Ok(false);
             }
-            let (guard, drained) = port.serving.handover.read_after_drain(&self.link.outbox, out);
+            let (guard, drained) = port
+                .serving
+                .handover
+                .read_after_drain(&self.link.outbox, out);
             self.absorb(port, drained)?;
             // A hold may have begun meanwhile, and the tree may now have uncommitted transactions.
             if is_held(port) {
@@ -326,8 +396,13 @@ impl Connection {
         reading: &mut Reading<'s>,
         out: &mut Vec<u8>,
     ) -> bool {
-        let state = reading.state.as_ref().expect("the caller holds the read lock");
-        let Some(code) = state.refuses_eagerly(&port.serving.options, self.protocol.ids(), op, request.body) else {
+        let state = reading
+            .state
+            .as_ref()
+            .expect("the caller holds the read lock");
+        let Some(code) =
+            state.refuses_eagerly(&port.serving.options, self.protocol.ids(), op, request.body)
+        else {
             return false;
         };
         write_status(request.xid, Zxid::ZERO, code, out);
@@ -342,16 +417,27 @@ impl Connection {
         &mut self,
         port: &'s ClientPort,
         scratch: &mut Buffers,
-        (op, Request { xid, body, op_number, .. }): (OpCode, Request<'s>),
+        (
+            op,
+            Request {
+                xid,
+                body,
+                op_number,
+                ..
+            },
+        ): (OpCode, Request<'s>),
         reading: &mut Reading<'s>,
         out: &mut Vec<u8>,
     ) -> Result<bool, End> {
-        let is_delayed = self.delayed_read.is_some() && self.delays_large_response(port, scratch, op);
+        let is_delayed =
+            self.delayed_read.is_some() && self.delays_large_response(port, scratch, op);
         if is_delayed || !self.lock_state(port, reading, out)? {
             return Ok(false);
         }
         let state = reading.state.as_ref().expect("taken above");
-        let namespaces = reading.namespaces.get_or_insert_with(|| lock(&port.metrics.io[self.link.thread].reads));
+        let namespaces = reading
+            .namespaces
+            .get_or_insert_with(|| lock(&port.metrics.io[self.link.thread].reads));
         let (request, start) = (ReadRequest { xid, op, body }, out.len());
         let keeper = self.protocol.keeper.read(op_number, body);
         let mut splices = std::mem::take(&mut self.sender.splices);
@@ -359,21 +445,32 @@ impl Connection {
         let shared = Some(&mut splices);
         let served = match (&self.large_read, keeper) {
             (LargeRead::Waiting, _) => None,
-            (_, Some(read)) => self
-                .with_read_context(port, namespaces, |context| read.serve_shared(state, context, request, out, shared)),
-            _ if port.keeper.serves_flags(request) => Some((self.read_keeper_flags(port, state, request, out), 0)),
-            _ => self.with_read_context(port, namespaces, |context| state.read_shared(context, request, out, shared)),
+            (_, Some(read)) => self.with_read_context(port, namespaces, |context| {
+                read.serve_shared(state, context, request, out, shared)
+            }),
+            _ if port.keeper.serves_flags(request) => {
+                Some((self.read_keeper_flags(port, state, request, out), 0))
+            }
+            _ => self.with_read_context(port, namespaces, |context| {
+                state.read_shared(context, request, out, shared)
+            }),
         };
         let response_bytes = out.len() - start + splices.bytes() - spliced_before;
         self.sender.splices = splices;
-        if (served.is_none() || self.needs_room(port, out, start)) && self.delays_large_response(port, scratch, op) {
+        if (served.is_none() || self.needs_room(port, out, start))
+            && self.delays_large_response(port, scratch, op)
+        {
             out.truncate(start);
             self.sender.splices.truncate(start);
             return Ok(false);
         }
         let Some((done, work)) = served else {
-            let has_begun =
-                self.begin_large_read(port, &mut scratch.large_reads, (state, namespaces), (request, keeper));
+            let has_begun = self.begin_large_read(
+                port,
+                &mut scratch.large_reads,
+                (state, namespaces),
+                (request, keeper),
+            );
             self.delayed_read.take_if(|_| has_begun);
             return Ok(has_begun);
         };
@@ -384,8 +481,16 @@ impl Connection {
         }
         self.work += work;
         reading.tally.read(op, xid, body);
-        reading.tally.sample(&mut scratch.sampler, request, response_bytes, work);
-        self.record_read(port, request, done, state.tree.last_processed(), response_bytes);
+        reading
+            .tally
+            .sample(&mut scratch.sampler, request, response_bytes, work);
+        self.record_read(
+            port,
+            request,
+            done,
+            state.tree.last_processed(),
+            response_bytes,
+        );
         Ok(true)
     }
 
@@ -419,18 +524,29 @@ impl Connection {
         reading: &mut Reading<'s>,
         out: &mut Vec<u8>,
     ) -> Result<bool, End> {
-        let Request { xid, body, frame_bytes, .. } = request;
+        let Request {
+            xid,
+            body,
+            frame_bytes,
+            ..
+        } = request;
         let metrics = &port.metrics.io[self.link.thread];
         let stale = self.is_stale(port, op, now);
-        if let Some(why) = stale.filter(|_| port.options.drop_stale && port.options.requests_max > 0) {
+        if let Some(why) =
+            stale.filter(|_| port.options.drop_stale && port.options.requests_max > 0)
+        {
             bump(&metrics.stale_requests_dropped, 1);
-            return Err(End::Because(format!("its waiting request is stale: {why} (request_throttle_drop_stale)")));
+            return Err(End::Because(format!(
+                "its waiting request is stale: {why} (request_throttle_drop_stale)"
+            )));
         }
         if scratch.submitted_bytes > SUBMITTED_BYTES_MAX {
             self.interrupted = true;
             return Ok(false);
         }
-        if self.is_stalled(port, op, now) || self.waits_for_room(port, scratch, (op, frame_bytes), now) {
+        if self.is_stalled(port, op, now)
+            || self.waits_for_room(port, scratch, (op, frame_bytes), now)
+        {
             return Ok(false);
         }
         if stale.is_some() {
@@ -441,7 +557,12 @@ impl Connection {
             if !self.may_respond_locally() || !self.lock_state(port, reading, out)? {
                 return Ok(false);
             }
-            let zxid = reading.state.as_ref().expect("taken above").tree.last_processed();
+            let zxid = reading
+                .state
+                .as_ref()
+                .expect("taken above")
+                .tree
+                .last_processed();
             self.stalled_since = None;
             bump(&metrics.throttled_ops, 1);
             write_status(xid, zxid, ErrorCode::ThrottledOp, out);
@@ -449,7 +570,16 @@ impl Connection {
         }
         self.stalled_since = None;
         let large_bytes = self.admit_large(port, frame_bytes)?;
-        self.submitted(port, InCore { xid, op: op.number(), since: now, large_bytes }, frame_bytes);
+        self.submitted(
+            port,
+            InCore {
+                xid,
+                op: op.number(),
+                since: now,
+                large_bytes,
+            },
+            frame_bytes,
+        );
         if let Some(stats) = port.path_stats.get() {
             stats.record(op, body);
         }
@@ -458,13 +588,21 @@ impl Connection {
         port.serving.history.backlog.grow(body.len());
 
         let submitted = self.copy_for_core(scratch, xid, op, body);
-        scratch.submitted.push(CoreEvent::Input(Input::Submit(submitted)).into());
+        scratch
+            .submitted
+            .push(CoreEvent::Input(Input::Submit(submitted)).into());
         Ok(true)
     }
 
     /// The request keeps the identities that the connection has now.
     #[inline]
-    pub(super) fn copy_for_core(&self, scratch: &mut Buffers, xid: Xid, op: OpCode, body: &[u8]) -> Submitted {
+    pub(super) fn copy_for_core(
+        &self,
+        scratch: &mut Buffers,
+        xid: Xid,
+        op: OpCode,
+        body: &[u8],
+    ) -> Submitted {
         Submitted {
             conn: self.link.conn,
             session: self.protocol.session(),
@@ -507,14 +645,20 @@ impl Connection {
             _ if bytes <= SMALL_WRITE_BYTES => false,
             _ if is_window_full(port) => true,
             // Small writes can keep up a pause for ever, and the client gives up after two thirds of its timeout.
-            WritePause::Large => (now - since).0 < i64::from(self.link.figures.timeout_ms.load(Relaxed)) / 2,
+            WritePause::Large => {
+                (now - since).0 < i64::from(self.link.figures.timeout_ms.load(Relaxed)) / 2
+            }
             WritePause::None => port.waiting_writes.has_older(since),
         };
 
         let waits = lacks_room && !self.is_throttled(port, op, now);
         if waits {
             self.stalled_since = Some(since);
-            scratch.oldest_write = Some(scratch.oldest_write.map_or(since, |oldest| oldest.min(since)));
+            scratch.oldest_write = Some(
+                scratch
+                    .oldest_write
+                    .map_or(since, |oldest| oldest.min(since)),
+            );
         }
         waits
     }
@@ -535,18 +679,29 @@ impl Connection {
     /// Whether the request has waited longer than `throttled_op_wait_time`, and therefore fails.
     fn is_throttled(&self, port: &ClientPort, op: OpCode, now: Millis) -> bool {
         let waited = self.stalled_since.map_or(Millis(0), |since| now - since);
-        op != OpCode::CloseSession && port.options.throttled_op_wait.is_some_and(|max| waited > max)
+        op != OpCode::CloseSession
+            && port
+                .options
+                .throttled_op_wait
+                .is_some_and(|max| waited > max)
     }
 
     /// Requests above `largeRequestThreshold` share a budget; one that does not fit ends its connection.
     fn admit_large(&self, port: &ClientPort, bytes: usize) -> Result<u32, End> {
-        if port.options.large_request_bytes.is_none_or(|threshold| bytes <= threshold) {
+        if port
+            .options
+            .large_request_bytes
+            .is_none_or(|threshold| bytes <= threshold)
+        {
             return Ok(0);
         }
         let before = port.large_bytes.fetch_add(bytes, Relaxed);
         if before + bytes > port.options.large_requests_bytes_max {
             port.large_bytes.fetch_sub(bytes, Relaxed);
-            bump(&port.metrics.io[self.link.thread].large_requests_rejected, 1);
+            bump(
+                &port.metrics.io[self.link.thread].large_requests_rejected,
+                1,
+            );
             return Err(End::Because(format!(
                 "a request of {bytes} bytes exceeds largeRequestMaxBytes, with {before} bytes already in flight"
             )));

@@ -17,10 +17,10 @@ const CLOSE_DELAY_MICROS: u64 = 1_000_000;
 /// Neither takes more than this fraction of the session timeout.
 const TIMEOUT_DIVISOR: u64 = 16;
 
-const WRITE_DENIED: &str = "the memory or the disk is full, and its write exceeds its share of the reserve";
+const WRITE_DENIED: &str =
+    "the memory or the disk is full, and its write exceeds its share of the reserve";
 const WATCH_DENIED: &str = "there is no memory for its watches (memoryLimitInMb)";
-const EVICTED: &str =
-    "memory is short, and its unread responses or unfinished requests take the most (memoryLimitInMb)";
+const EVICTED: &str = "memory is short, and its unread responses or unfinished requests take the most (memoryLimitInMb)";
 
 /// Such a response is never sent: caches ignore the error, and would wait for events that never come.
 #[inline]
@@ -51,12 +51,19 @@ impl Connection {
 
     /// Ends the turn, or returns whether it may take input.
     #[cold]
-    pub(super) fn enforce_restriction(&mut self, port: &ClientPort, scratch: &mut Buffers) -> ControlFlow<Turn, bool> {
+    pub(super) fn enforce_restriction(
+        &mut self,
+        port: &ClientPort,
+        scratch: &mut Buffers,
+    ) -> ControlFlow<Turn, bool> {
         let restriction = self.link.restriction.get();
         let reason = match restriction {
             Restriction::None => return Continue(true),
             Restriction::Paused => {
-                return Continue(self.has_waited(port, scratch, PAUSE_MICROS) && self.link.restriction.end_pause());
+                return Continue(
+                    self.has_waited(port, scratch, PAUSE_MICROS)
+                        && self.link.restriction.end_pause(),
+                );
             }
             Restriction::WriteDenied => WRITE_DENIED,
             Restriction::WatchDenied => WATCH_DENIED,
@@ -79,13 +86,16 @@ impl Connection {
     fn has_waited(&mut self, port: &ClientPort, scratch: &mut Buffers, micros: u64) -> bool {
         let now = port.serving.clock.micros();
         if self.restricted_until.is_none() {
-            let timeout = u64::from(self.link.figures.timeout_ms.load(Relaxed).unsigned_abs()) * 1000;
+            let timeout =
+                u64::from(self.link.figures.timeout_ms.load(Relaxed).unsigned_abs()) * 1000;
             let until = now + micros.min(timeout / TIMEOUT_DIVISOR);
 
             self.restricted_until = Some(until);
             scratch.timers.push(Reverse((until, self.link.conn)));
         }
 
-        self.restricted_until.take_if(|until| now >= *until).is_some()
+        self.restricted_until
+            .take_if(|until| now >= *until)
+            .is_some()
     }
 }

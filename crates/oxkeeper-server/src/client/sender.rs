@@ -33,19 +33,31 @@ impl Sender {
             self.has_late_response |= latency > TOUCH_DELAY_MS_MAX;
             // ZooKeeper counts whatever has no transaction as a read.
             let is_read = request.op == OpCode::Sync.number() || request.is_read();
-            let summary = if is_read { &metrics.read_latency } else { &metrics.update_latency };
+            let summary = if is_read {
+                &metrics.read_latency
+            } else {
+                &metrics.update_latency
+            };
             summary.add(latency as u64);
-            if port.options.stale_by_latency && latency > i64::from(stats.timeout_ms.load(Relaxed)) {
+            if port.options.stale_by_latency && latency > i64::from(stats.timeout_ms.load(Relaxed))
+            {
                 bump(&metrics.stale_replies, 1);
             }
             stats.answered(request.op, request.xid.0, latency, now.wall);
             if request.large_bytes > 0 {
-                port.large_bytes.fetch_sub(request.large_bytes as usize, Relaxed);
+                port.large_bytes
+                    .fetch_sub(request.large_bytes as usize, Relaxed);
             }
         }
-        port.outstanding.fetch_sub(writes_before - self.order.writes(), Relaxed);
-        port.core.memory.in_flight.fetch_sub(bytes_before - self.order.bytes(), Relaxed);
-        stats.outstanding.store(self.order.outstanding() as u32, Relaxed);
+        port.outstanding
+            .fetch_sub(writes_before - self.order.writes(), Relaxed);
+        port.core
+            .memory
+            .in_flight
+            .fetch_sub(bytes_before - self.order.bytes(), Relaxed);
+        stats
+            .outstanding
+            .store(self.order.outstanding() as u32, Relaxed);
     }
 }
 
@@ -57,7 +69,12 @@ pub fn answer(link: &ConnectionHandle, port: &ClientPort, out: &mut Vec<u8>) -> 
             return false;
         }
         let drained = link.outbox.drain_spliced(out, &mut sender.splices);
-        sender.account(port, port.metrics.of_core(), &link.figures, (drained.frames, drained.replies));
+        sender.account(
+            port,
+            port.metrics.of_core(),
+            &link.figures,
+            (drained.frames, drained.replies),
+        );
         sender.send_borrowed(out) && !sender.has_late_response
     });
     all_sent == Some(true)

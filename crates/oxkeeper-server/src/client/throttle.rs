@@ -21,9 +21,19 @@ pub struct Throttle {
 impl Throttle {
     pub fn new(options: ThrottleOptions, now: Millis) -> Throttle {
         let unit = options.weights.map_or(1, |w| w.new_session);
-        let options = ThrottleOptions { fill_count: options.fill_count * unit, ..options };
+        let options = ThrottleOptions {
+            fill_count: options.fill_count * unit,
+            ..options
+        };
         let tokens = options.tokens * unit;
-        Throttle { options, tokens_max: tokens, tokens, filled: now, frozen: now, drop_chance: 0.0 }
+        Throttle {
+            options,
+            tokens_max: tokens,
+            tokens,
+            filled: now,
+            frozen: now,
+            drop_chance: 0.0,
+        }
     }
 
     /// Charges new sessions the weight of a local one. The bucket stays sized in global sessions.
@@ -38,7 +48,13 @@ impl Throttle {
         if self.tokens_max == 0 {
             return true;
         }
-        let cost = self.options.weights.map_or(1, |w| if resumes { w.resumed_session } else { w.new_session });
+        let cost = self.options.weights.map_or(1, |w| {
+            if resumes {
+                w.resumed_session
+            } else {
+                w.new_session
+            }
+        });
         self.refill(now);
         if !self.passes_random_drop(now, random) || self.tokens < cost {
             return false;
@@ -57,14 +73,17 @@ impl Throttle {
     fn refill(&mut self, now: Millis) {
         let passed = now.0 - self.filled.0;
         if passed > self.options.fill_time.0 {
-            let refill = passed.saturating_mul(self.options.fill_count) / self.options.fill_time.0.max(1);
+            let refill =
+                passed.saturating_mul(self.options.fill_count) / self.options.fill_time.0.max(1);
             self.tokens = self.tokens.saturating_add(refill).min(self.tokens_max);
             self.filled = now;
         }
     }
 
     fn passes_random_drop(&mut self, now: Millis, random: f64) -> bool {
-        let Some(freeze_time) = self.options.freeze_time else { return true };
+        let Some(freeze_time) = self.options.freeze_time else {
+            return true;
+        };
         if now.0 - self.frozen.0 > freeze_time.0 {
             let low = (self.tokens_max as f64 * self.options.decrease_ratio).round() as i64;
             if self.tokens == 0 {
@@ -87,11 +106,15 @@ pub struct Gate {
 
 impl Gate {
     pub fn new(options: ThrottleOptions, now: Millis, seed: u64) -> Gate {
-        Gate { throttle: Throttle::new(options, now), rng: Rng(seed) }
+        Gate {
+            throttle: Throttle::new(options, now),
+            rng: Rng(seed),
+        }
     }
     pub fn admit(&mut self, request: &ConnectRequest, now: Millis) -> bool {
         let random = self.rng.next_f64();
-        self.throttle.admit(request.session != SessionId::NONE, now, random)
+        self.throttle
+            .admit(request.session != SessionId::NONE, now, random)
     }
 }
 
@@ -111,7 +134,11 @@ mod tests {
 
     #[test]
     fn an_empty_bucket_refuses_until_it_is_filled_again() {
-        let mut t = throttle(ThrottleOptions { tokens: 2, fill_time: Millis(10), ..ThrottleOptions::default() });
+        let mut t = throttle(ThrottleOptions {
+            tokens: 2,
+            fill_time: Millis(10),
+            ..ThrottleOptions::default()
+        });
         assert!(t.admit(false, Millis(0), 0.5) && t.admit(false, Millis(0), 0.5));
         assert!(!t.admit(false, Millis(5), 0.5));
         assert_eq!(t.deficit(), 2);
@@ -122,10 +149,24 @@ mod tests {
 
     #[test]
     fn weights_count_in_new_sessions() {
-        let weights = Some(Weights { new_session: 3, resumed_session: 2 });
-        let mut t = throttle(ThrottleOptions { tokens: 2, weights, ..ThrottleOptions::default() });
-        assert!(t.admit(true, Millis(0), 0.5) && t.admit(true, Millis(0), 0.5) && t.admit(true, Millis(0), 0.5));
-        assert!(!t.admit(true, Millis(0), 0.5), "six tokens are three resumed sessions");
+        let weights = Some(Weights {
+            new_session: 3,
+            resumed_session: 2,
+        });
+        let mut t = throttle(ThrottleOptions {
+            tokens: 2,
+            weights,
+            ..ThrottleOptions::default()
+        });
+        assert!(
+            t.admit(true, Millis(0), 0.5)
+                && t.admit(true, Millis(0), 0.5)
+                && t.admit(true, Millis(0), 0.5)
+        );
+        assert!(
+            !t.admit(true, Millis(0), 0.5),
+            "six tokens are three resumed sessions"
+        );
     }
 
     #[test]
@@ -157,7 +198,9 @@ mod tests {
                 decrease_ratio,
                 ..ThrottleOptions::default()
             });
-            assert!((0..10).all(|_| t.admit(false, Millis(0), 0.9)) && !t.admit(false, Millis(2), 0.9));
+            assert!(
+                (0..10).all(|_| t.admit(false, Millis(0), 0.9)) && !t.admit(false, Millis(2), 0.9)
+            );
             assert!(t.admit(false, Millis(80), 0.9));
             assert_eq!(t.drop_chance(), expected);
         }

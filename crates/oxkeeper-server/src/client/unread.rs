@@ -16,7 +16,11 @@ pub(super) struct Unread(VecDeque<(Weak<ConnectionHandle>, usize)>);
 
 impl Unread {
     /// Returns the connections to close in order to make room.
-    pub fn add(&mut self, link: &Arc<ConnectionHandle>, bytes: usize) -> Vec<Arc<ConnectionHandle>> {
+    pub fn add(
+        &mut self,
+        link: &Arc<ConnectionHandle>,
+        bytes: usize,
+    ) -> Vec<Arc<ConnectionHandle>> {
         let mut evicted = Vec::new();
         if bytes <= SMALL_BYTES {
             return evicted;

@@ -23,7 +23,9 @@ impl WaitingWrites {
     }
 
     pub fn has_older(&self, since: Millis) -> bool {
-        self.0.iter().any(|oldest| oldest.load(Relaxed) < since.0 - TOLERANCE.0)
+        self.0
+            .iter()
+            .any(|oldest| oldest.load(Relaxed) < since.0 - TOLERANCE.0)
     }
 }
 

@@ -27,7 +27,13 @@ impl Budgets {
         now >= self.next_measurement
     }
 
-    pub fn measure(&mut self, memory: &MemoryState, tree: &Tree, watches: &mut WatchTable, now: Millis) {
+    pub fn measure(
+        &mut self,
+        memory: &MemoryState,
+        tree: &Tree,
+        watches: &mut WatchTable,
+        now: Millis,
+    ) {
         self.next_measurement = now + INTERVAL;
         memory.publish(tree.memory(), watches.memory());
         watches.limits_mut().bytes_max = memory.watches_max();
@@ -40,13 +46,19 @@ impl Budgets {
 
     /// The tree's budget, if it has changed.
     pub fn take_change(&mut self, memory: &MemoryState) -> Option<u64> {
-        let budget = memory.tree_budget().map(|budget| budget.min(memory.backstop()));
+        let budget = memory
+            .tree_budget()
+            .map(|budget| budget.min(memory.backstop()));
         budget.filter(|_| std::mem::replace(&mut self.tree_budget, budget) != budget)
     }
 
     pub fn warn_if_low(&mut self, memory: &MemoryState, journal: &Journal) {
         let Some(limit) = memory.limit() else { return };
-        let threshold = if self.has_warned { limit.warning() / 8 * 7 } else { limit.warning() };
+        let threshold = if self.has_warned {
+            limit.warning() / 8 * 7
+        } else {
+            limit.warning()
+        };
         let was_low = std::mem::replace(&mut self.has_warned, memory.used() >= threshold);
         if self.has_warned && !was_low {
             let [tree, watches, connections] = memory.uses().map(|(_, bytes)| bytes >> 20);
@@ -71,7 +83,11 @@ impl Budgets {
         if shortage == self.logged || may_return && now - self.last_refusal < MEMORY_QUIET {
             return;
         }
-        let kind = if shortage == Shortage::None { self.logged } else { shortage };
+        let kind = if shortage == Shortage::None {
+            self.logged
+        } else {
+            shortage
+        };
         let text = match shortage {
             Shortage::None => "no longer refusing creates and updates",
             Shortage::Memory => {
@@ -90,6 +106,13 @@ impl Budgets {
             tracing::error!("{text}")
         }
         self.logged = shortage;
-        journal.note(if kind == Shortage::Memory { Kind::MemoryFull } else { Kind::DiskFull }, text);
+        journal.note(
+            if kind == Shortage::Memory {
+                Kind::MemoryFull
+            } else {
+                Kind::DiskFull
+            },
+            text,
+        );
     }
 }

@@ -82,14 +82,26 @@ pub(crate) struct EventLoop<R = Replica> {
 }
 
 impl<R: CoreReplica + 'static> EventLoop<R> {
-    pub fn new(share: CoreShare, replica: R, snapshots: SnapshotJobs, peers: Option<Peers>) -> EventLoop<R> {
-        share.port.pipelines_reads.store(replica.serves_reads(), Relaxed);
+    pub fn new(
+        share: CoreShare,
+        replica: R,
+        snapshots: SnapshotJobs,
+        peers: Option<Peers>,
+    ) -> EventLoop<R> {
+        share
+            .port
+            .pipelines_reads
+            .store(replica.serves_reads(), Relaxed);
         EventLoop {
             replica,
             snapshots,
             links: Connections::default(),
             outboxes: Outboxes::new(share.port.clone()),
-            probe: Probe::new(share.metrics.clone(), share.serving.clock, share.serving.role()),
+            probe: Probe::new(
+                share.metrics.clone(),
+                share.serving.clock,
+                share.serving.role(),
+            ),
             peers,
             transfers: Transfers::default(),
             received: VecDeque::new(),
@@ -111,7 +123,12 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     pub fn run(mut self) {
         let (serving, queue) = (self.share.serving.clone(), self.share.queue.clone());
         if self.peers.is_some() {
-            self.replica.handle(&serving.handover.read(), serving.clock.now(), Event::Start, &mut self.effects);
+            self.replica.handle(
+                &serving.handover.read(),
+                serving.clock.now(),
+                Event::Start,
+                &mut self.effects,
+            );
             self.probe.stepped(&self.effects.io, &self.links);
             self.dispatch();
         }
@@ -156,17 +173,23 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                     let input = Input::Peer(oxkeeper_zab::Input::SnapshotReceived { link });
                     self.step(&state, now, input);
                     // Zab ignores the snapshot of a closed link.
-                    if self.effects.io.persist[before..].iter().any(|p| matches!(p, Persist::InstallSnapshot { .. })) {
+                    if self.effects.io.persist[before..]
+                        .iter()
+                        .any(|p| matches!(p, Persist::InstallSnapshot { .. }))
+                    {
                         self.received.push_back(snapshot);
                     }
                 }
                 CoreEvent::Report(to) => {
                     if let Some(peers) = &self.peers {
                         self.probe.publish(peers);
-                        *lock(&self.share.metrics.quorum.local_sessions) = self.replica.local_sessions();
+                        *lock(&self.share.metrics.quorum.local_sessions) =
+                            self.replica.local_sessions();
                     }
-                    *lock(&self.share.metrics.pipeline.writes) = Arc::new(self.replica.write_stats());
-                    lock(&self.share.metrics.of_core().reads).clone_from(&self.effects.signals.reads.namespaces);
+                    *lock(&self.share.metrics.pipeline.writes) =
+                        Arc::new(self.replica.write_stats());
+                    lock(&self.share.metrics.of_core().reads)
+                        .clone_from(&self.effects.signals.reads.namespaces);
                     // The requester may have timed out.
                     drop(to.send(self.replica.report()));
                 }
@@ -176,7 +199,8 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         // The tick follows the inputs, so that a late wake-up does not expire sessions or peers that were active
         // meanwhile.
         if now.monotonic >= self.replica.next_deadline() {
-            self.replica.handle(&state, now, Input::Tick.into(), &mut self.effects);
+            self.replica
+                .handle(&state, now, Input::Tick.into(), &mut self.effects);
         }
         drop(state);
         // A COMMIT is about to be sent. A client that sees it on a learner must also see it when it reads here.
@@ -184,15 +208,23 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             self.share.queue.rounds.committed_here();
         }
         self.probe.stepped(&self.effects.io, &self.links);
-        self.peers.iter().for_each(|peers| self.probe.record_losses(peers));
+        self.peers
+            .iter()
+            .for_each(|peers| self.probe.record_losses(peers));
         // The disk first: it takes longest.
         self.ask_disk();
         // The disk queue accounts for these bytes from here on.
         serving.history.backlog.shrink(submitted_bytes);
-        self.transfers.take_events(&self.share, &self.replica, &mut self.effects.signals, now);
-        self.transfers.limit_held(&self.share.queue.transfer, submitted_bytes);
+        self.transfers
+            .take_events(&self.share, &self.replica, &mut self.effects.signals, now);
+        self.transfers
+            .limit_held(&self.share.queue.transfer, submitted_bytes);
         self.log_quotas(now.monotonic);
-        self.budgets.log_refusals(self.replica.shortage(), &self.share.queue.incidents.journal, now.monotonic);
+        self.budgets.log_refusals(
+            self.replica.shortage(),
+            &self.share.queue.incidents.journal,
+            now.monotonic,
+        );
         self.review_snapshot_pause(now.monotonic);
         self.deliver(began.micros);
         self.dispatch();
@@ -203,33 +235,68 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
 
     /// Takes the operators' requests, for which other threads queue a tick.
     fn open_mailboxes(&mut self, state: &State, now: Now) {
-        let EventLoop { replica, effects, transfers, share, .. } = self;
+        let EventLoop {
+            replica,
+            effects,
+            transfers,
+            share,
+            ..
+        } = self;
         transfers.start(&share.queue.transfer, replica, state, now, effects);
     }
 
     /// Passes the events that precede a round's inputs. The oracle is read only now, after those inputs have arrived, so
     /// that a process that was paused cannot act on a revoked authorisation.
     fn begin_round(&mut self, state: &State, now: Now) {
-        let EventLoop { replica, effects, peers, share, budgets, .. } = self;
+        let EventLoop {
+            replica,
+            effects,
+            peers,
+            share,
+            budgets,
+            ..
+        } = self;
         if take(&mut effects.signals.query_oracle)
             && let Some(oracle) = peers.as_mut().and_then(|peers| peers.oracle.as_mut())
         {
-            replica.handle(state, now, Event::Oracle { is_granted: oracle.is_granted() }, effects);
+            replica.handle(
+                state,
+                now,
+                Event::Oracle {
+                    is_granted: oracle.is_granted(),
+                },
+                effects,
+            );
         }
         let memory = &share.queue.memory;
         if budgets.is_due(now.monotonic) {
-            budgets.measure(memory, &state.tree, &mut lock(&share.serving.watches), now.monotonic);
+            budgets.measure(
+                memory,
+                &state.tree,
+                &mut lock(&share.serving.watches),
+                now.monotonic,
+            );
             budgets.resend();
         }
         budgets.warn_if_low(memory, &share.queue.incidents.journal);
         if let Some(budget) = budgets.take_change(memory) {
             replica.handle(state, now, Event::MemoryBudget(Some(budget)), effects);
-            replica.handle(state, now, Event::MemoryReserve(memory.write_reserve()), effects);
+            replica.handle(
+                state,
+                now,
+                Event::MemoryReserve(memory.write_reserve()),
+                effects,
+            );
         }
         if let Some(bytes) = share.queue.space.take_write_reserve() {
             replica.handle(state, now, Event::DiskReserve(bytes), effects);
         }
-        replica.handle(state, now, Event::DiskRoom(share.queue.space.room()), effects);
+        replica.handle(
+            state,
+            now,
+            Event::DiskRoom(share.queue.space.room()),
+            effects,
+        );
     }
 
     #[inline]
@@ -238,9 +305,11 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         let is_vote = matches!(input, Input::Peer(oxkeeper_zab::Input::Notification { .. }));
         let before = self.effects.io.peers.len();
         let relay_ms = self.share.metrics.quorum.relay_summary(&input);
-        let relay_ms = relay_ms.filter(|_| self.peers.as_ref().is_some_and(Peers::is_observer_master));
+        let relay_ms =
+            relay_ms.filter(|_| self.peers.as_ref().is_some_and(Peers::is_observer_master));
         let timer = relay_ms.map(|summary| (summary, self.share.serving.clock.micros()));
-        self.replica.handle(state, now, input.into(), &mut self.effects);
+        self.replica
+            .handle(state, now, input.into(), &mut self.effects);
         if let Some((summary, began)) = timer {
             summary.add(millis_between(began, self.share.serving.clock.micros()));
         }
@@ -253,7 +322,10 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     fn report_incidents(&mut self) {
         let incidents = &self.share.queue.incidents;
         if self.effects.signals.sessions_expired > 0 {
-            incidents.journal.expired.fetch_add(take(&mut self.effects.signals.sessions_expired), Relaxed);
+            incidents
+                .journal
+                .expired
+                .fetch_add(take(&mut self.effects.signals.sessions_expired), Relaxed);
         }
         if let Some((session, bytes)) = self.effects.signals.unloggable_multi.take() {
             tracing::info!(
@@ -270,7 +342,8 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
 
     fn log_quotas(&mut self, now: Millis) {
         for exceeded in self.effects.io.quotas_exceeded.drain(..) {
-            self.quota_log.log(exceeded.to_string(), now, |line| tracing::warn!("{line}"));
+            self.quota_log
+                .log(exceeded.to_string(), now, |line| tracing::warn!("{line}"));
             if exceeded.is_hard {
                 self.share.metrics.core.quota_refused(exceeded.namespace);
             }
@@ -280,7 +353,13 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     /// Logs the first mismatch in full and rate-limits the rest (ZooKeeper's `DataTree.compareDigest`). The server
     /// continues.
     fn log_digest_mismatches(&mut self, now: Millis) {
-        for DigestMismatch { zxid, op, expected, actual } in self.effects.io.digest_mismatches.drain(..) {
+        for DigestMismatch {
+            zxid,
+            op,
+            expected,
+            actual,
+        } in self.effects.io.digest_mismatches.drain(..)
+        {
             let first = *self.first_mismatch.get_or_insert_with(|| {
                 tracing::error!(
                     "First digest mismatch on txn: {} at zxid {zxid}, expected digest is {expected:#x}, actual digest is {actual:#x}: \
@@ -291,7 +370,8 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 zxid
             });
             let text = format!("Digests are not matching. The first mismatch was at zxid {first}.");
-            self.digest_log.log(text, now, |line| tracing::error!("{line}"));
+            self.digest_log
+                .log(text, now, |line| tracing::error!("{line}"));
         }
     }
 
@@ -300,18 +380,31 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         let serving = self.share.serving.clone();
         let mut state = serving.handover.write();
         self.share.port.views.preserve(&mut state.tree);
-        state.tree.trim_listings(self.share.queue.memory.listings_max());
+        state
+            .tree
+            .trim_listings(self.share.queue.memory.listings_max());
         let mut watches = lock(&serving.watches);
         let locked = serving.clock.moment();
         let now = locked.now;
-        self.replica.apply(&mut state, &mut watches, now, &mut self.effects);
-        self.budgets.measure(&self.share.queue.memory, &state.tree, &mut watches, now.monotonic);
+        self.replica
+            .apply(&mut state, &mut watches, now, &mut self.effects);
+        self.budgets.measure(
+            &self.share.queue.memory,
+            &state.tree,
+            &mut watches,
+            now.monotonic,
+        );
         while self.share.queue.memory.has_saved_too_much() {
             tracing::warn!(
                 "abandoning a snapshot or a large read: memory is short, and it does not keep up with the writes"
             );
             state.tree.abandon_largest_reader();
-            self.budgets.measure(&self.share.queue.memory, &state.tree, &mut watches, now.monotonic);
+            self.budgets.measure(
+                &self.share.queue.memory,
+                &state.tree,
+                &mut watches,
+                now.monotonic,
+            );
         }
         drop(watches);
         let applied = state.tree.last_processed();
@@ -320,7 +413,8 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         if self.share.queue.memory.held.on_tree_changed() {
             self.share.port.evict_if_short();
         }
-        self.probe.applied(locked, applied, &self.effects.io, &self.links);
+        self.probe
+            .applied(locked, applied, &self.effects.io, &self.links);
         if let Some(audit) = &self.share.audit {
             audit.put(now.wall, &mut self.effects.io.audited);
         }
@@ -330,8 +424,14 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     }
 
     fn review_snapshot_pause(&mut self, now: Millis) {
-        let CoreQueue { memory, write_pause, .. } = &*self.share.queue;
-        let pause = self.saved_pause.decide(memory.pause_for_saved(), memory.saved(), now);
+        let CoreQueue {
+            memory,
+            write_pause,
+            ..
+        } = &*self.share.queue;
+        let pause = self
+            .saved_pause
+            .decide(memory.pause_for_saved(), memory.saved(), now);
         if pause == memory.snapshot_pause.get() {
             return;
         }
@@ -356,17 +456,29 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     /// Queues the pending disk requests.
     fn ask_disk(&mut self) {
         // A new membership must be durable before anything is logged or sent under it.
-        if let Some(client) = self.effects.io.members.take().and_then(|members| self.peers.as_mut()?.keep(*members)) {
+        if let Some(client) = self
+            .effects
+            .io
+            .members
+            .take()
+            .and_then(|members| self.peers.as_mut()?.keep(*members))
+        {
             self.share.port.move_by_list(client);
         }
         if self.share.queue.supervisor.is_halted() {
             return self.effects.io.clear();
         }
-        if let Some(peers) = self.peers.as_mut().filter(|_| !self.effects.signals.admission.is_empty()) {
+        if let Some(peers) = self
+            .peers
+            .as_mut()
+            .filter(|_| !self.effects.signals.admission.is_empty())
+        {
             peers.carry_out_admission(&mut self.effects.signals.admission, &self.share.disk);
         }
         self.count_proposals();
-        self.share.disk.put(&mut self.effects.io.persist, &mut self.received);
+        self.share
+            .disk
+            .put(&mut self.effects.io.persist, &mut self.received);
     }
 
     fn count_proposals(&self) {
@@ -380,7 +492,16 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     }
 
     fn deliver(&mut self, began: u64) {
-        let EventLoop { effects: Effects { io: out, signals, .. }, links, dirty, share, outboxes, .. } = self;
+        let EventLoop {
+            effects: Effects {
+                io: out, signals, ..
+            },
+            links,
+            dirty,
+            share,
+            outboxes,
+            ..
+        } = self;
         if signals.is_role_ending {
             share.serving.mode.set(Mode::Looking);
         }
@@ -391,10 +512,16 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         if let Some(accepts_writes) = signals.keeper_writes.take() {
             share.port.on_new_leader(accepts_writes);
         }
-        leases::publish(signals, &share.serving, links, |link| dirty[link.thread].push(link.conn));
+        leases::publish(signals, &share.serving, links, |link| {
+            dirty[link.thread].push(link.conn)
+        });
         for control in &out.controls {
             let (conn, notice) = match *control {
-                Control::Established { conn, session, timeout } => (conn, Notice::Established { session, timeout }),
+                Control::Established {
+                    conn,
+                    session,
+                    timeout,
+                } => (conn, Notice::Established { session, timeout }),
                 Control::Close { conn, reason } => (conn, Notice::Close(reason)),
                 Control::Serve { .. } if signals.is_role_ending => continue,
                 Control::Serve { mode } => {
@@ -402,16 +529,23 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                     self.began_serving = !matches!(mode, Mode::Looking | Mode::ReadOnly);
                     self.share.metrics.core.proposals.reset();
                     // Connections wait while there is no leader.
-                    links.iter().for_each(|(conn, link)| dirty[link.thread].push(*conn));
+                    links
+                        .iter()
+                        .for_each(|(conn, link)| dirty[link.thread].push(*conn));
                     continue;
                 }
                 Control::Snapshot { image, zxid } => {
-                    self.snapshots.begin(image, zxid, self.share.serving.history.generation());
+                    self.snapshots
+                        .begin(image, zxid, self.share.serving.history.generation());
                     continue;
                 }
             };
             // Notices after a close are dropped.
-            let link = if matches!(notice, Notice::Close(_)) { links.remove(&conn) } else { links.get(&conn).cloned() };
+            let link = if matches!(notice, Notice::Close(_)) {
+                links.remove(&conn)
+            } else {
+                links.get(&conn).cloned()
+            };
             if let Some(link) = link {
                 link.outbox.put(|waiting| waiting.notices.push(notice));
                 // Even if the outbox was not empty: a blocked connection leaves bytes there, but must see every notice.
@@ -424,9 +558,19 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     /// woken at most once per round.
     fn wake_connections(&mut self) {
         if self.dirty.iter().map(Vec::len).sum::<usize>() <= DIRECT_SENDS_MAX {
-            let EventLoop { dirty, links, share, sending, .. } = self;
+            let EventLoop {
+                dirty,
+                links,
+                share,
+                sending,
+                ..
+            } = self;
             for dirty in dirty {
-                dirty.retain(|conn| !links.get(conn).is_some_and(|link| answer(link, &share.port, sending)));
+                dirty.retain(|conn| {
+                    !links
+                        .get(conn)
+                        .is_some_and(|link| answer(link, &share.port, sending))
+                });
             }
         }
         for (handle, dirty) in self.share.port.io.iter().zip(&mut self.dirty) {
@@ -451,7 +595,11 @@ impl<R: CoreReplica + 'static> Core for EventLoop<R> {
             return true;
         }
         if self.outboxes.has_sliced_reads() {
-            self.outboxes.run_slice(&mut self.links, &mut self.effects.signals.reads.namespaces, &mut self.dirty);
+            self.outboxes.run_slice(
+                &mut self.links,
+                &mut self.effects.signals.reads.namespaces,
+                &mut self.dirty,
+            );
             // The next slice follows whatever has arrived meanwhile.
             self.share.queue.enqueue(CoreEvent::Input(Input::Tick));
         }
@@ -459,13 +607,22 @@ impl<R: CoreReplica + 'static> Core for EventLoop<R> {
             self.share.metrics.quorum.failovers.record(event);
         }
         self.report_incidents();
-        self.share.queue.rounds.end(|(thread, conn)| self.dirty[thread].push(conn));
+        self.share
+            .queue
+            .rounds
+            .end(|(thread, conn)| self.dirty[thread].push(conn));
         self.wake_connections();
         is_last
     }
     fn next_deadline(&self) -> Millis {
-        let others = [self.peers.as_ref().and_then(Peers::next_deadline), self.saved_pause.next_deadline()];
-        others.into_iter().flatten().fold(self.replica.next_deadline(), Millis::min)
+        let others = [
+            self.peers.as_ref().and_then(Peers::next_deadline),
+            self.saved_pause.next_deadline(),
+        ];
+        others
+            .into_iter()
+            .flatten()
+            .fold(self.replica.next_deadline(), Millis::min)
     }
 }
 
@@ -490,16 +647,38 @@ mod tests {
     /// A standalone server's core, without the other threads.
     fn core(options: Options) -> EventLoop {
         let clock = Clock::default();
-        let state = State { tree: Tree::new(TreeOptions::default()) };
+        let state = State {
+            tree: Tree::new(TreeOptions::default()),
+        };
         let replica = Replica::with_setup(Setup::new(options.clone()), &state, clock.now());
         let (history, queue): (Arc<DataFiles>, Arc<CoreQueue>) = Default::default();
         let metrics = Arc::new(Metrics::new(1));
         let handover = Arc::new(SharedState::new(state));
-        let serving = Arc::new(ServerState::new(handover, history.clone(), options, clock, Mode::Standalone));
+        let serving = Arc::new(ServerState::new(
+            handover,
+            history.clone(),
+            options,
+            clock,
+            Mode::Standalone,
+        ));
         let client = ClientPortOptions::default();
-        let port = ClientPort::new(serving.clone(), queue.clone(), metrics.clone(), client, Vec::new(), channel().0);
+        let port = ClientPort::new(
+            serving.clone(),
+            queue.clone(),
+            metrics.clone(),
+            client,
+            Vec::new(),
+            channel().0,
+        );
         let disk = Arc::new(DiskQueue::new(history));
-        let share = CoreShare { serving, port: Arc::new(port), queue, metrics, disk, audit: None };
+        let share = CoreShare {
+            serving,
+            port: Arc::new(port),
+            queue,
+            metrics,
+            disk,
+            audit: None,
+        };
         let mut core = EventLoop::new(share, replica, SnapshotJobs(channel().0), None);
         core.dirty.push(Vec::new());
         core
@@ -513,7 +692,12 @@ mod tests {
             session_timeout_max: Millis(60_000),
             ..Options::default()
         });
-        let link = ConnectionHandle::new(ConnId(1), 0, SocketAddr::from(([127, 0, 0, 1], 1)), Millis(0));
+        let link = ConnectionHandle::new(
+            ConnId(1),
+            0,
+            SocketAddr::from(([127, 0, 0, 1], 1)),
+            Millis(0),
+        );
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid::ZERO,

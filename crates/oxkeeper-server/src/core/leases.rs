@@ -26,11 +26,17 @@ pub(super) fn publish(
         }
     }
 
-    let mut wakes_all = signals.lease_end.take().is_some_and(|end| has_ended(server.mode.set_lease_end(end)));
+    let mut wakes_all = signals
+        .lease_end
+        .take()
+        .is_some_and(|end| has_ended(server.mode.set_lease_end(end)));
     if let Some(lease) = signals.leases.server.take() {
-        wakes_all |= has_ended(server.mode.set_session_lease(lease).base) || lease == ServerLease::UNLIMITED;
+        wakes_all |=
+            has_ended(server.mode.set_session_lease(lease).base) || lease == ServerLease::UNLIMITED;
     }
     if wakes_all {
-        connections.iter().for_each(|(_, connection)| wake(connection));
+        connections
+            .iter()
+            .for_each(|(_, connection)| wake(connection));
     }
 }

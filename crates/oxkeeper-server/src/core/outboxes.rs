@@ -74,7 +74,11 @@ impl Backlog {
 
     fn set_bytes(&mut self, port: &ClientPort, bytes: usize) {
         self.bytes = bytes;
-        if self.link.buffered.set_backlog(&port.core.memory, bytes, || port.serving.clock.micros()) {
+        if self
+            .link
+            .buffered
+            .set_backlog(&port.core.memory, bytes, || port.serving.clock.micros())
+        {
             port.evict_if_short();
         }
     }
@@ -90,7 +94,12 @@ pub(super) struct Outboxes {
 
 impl Outboxes {
     pub fn new(port: Arc<ClientPort>) -> Outboxes {
-        Outboxes { port, backlogs: BTreeMap::new(), turns: VecDeque::new(), metrics: ReadMetrics::default() }
+        Outboxes {
+            port,
+            backlogs: BTreeMap::new(),
+            turns: VecDeque::new(),
+            metrics: ReadMetrics::default(),
+        }
     }
 
     /// `began` is when the core began the work that produced them, in microseconds.
@@ -105,7 +114,12 @@ impl Outboxes {
         let mut deliveries = out.deliveries.iter();
 
         if !reads.is_empty() {
-            self.metrics.begin_batch(&self.port, began, reads.len(), reads.len() + deliveries.len());
+            self.metrics.begin_batch(
+                &self.port,
+                began,
+                reads.len(),
+                reads.len() + deliveries.len(),
+            );
             let mut delivered = 0;
             for (position, served) in reads.drain(..) {
                 for delivery in deliveries.by_ref().take(position - delivered) {
@@ -120,7 +134,13 @@ impl Outboxes {
     }
 
     #[inline]
-    fn deliver_frame(&mut self, links: &Connections, out: &Outputs, delivery: &Delivery, dirty: &mut Dirty) {
+    fn deliver_frame(
+        &mut self,
+        links: &Connections,
+        out: &Outputs,
+        delivery: &Delivery,
+        dirty: &mut Dirty,
+    ) {
         let Delivery { conn, is_reply, .. } = *delivery;
         let Some(link) = links.get(&conn) else {
             let stale = is_reply && self.port.options.stale_by_connection;
@@ -129,8 +149,16 @@ impl Outboxes {
 
         let frame = &out.frames[delivery.range.clone()];
         match self.backlogs.get_mut(&conn) {
-            Some(backlog) => backlog.push(&self.port, Output::Frame { bytes: frame.to_vec(), is_reply }),
-            None => fill(&self.port, link, dirty, |waiting, _| append_frame(link, waiting, frame, is_reply)),
+            Some(backlog) => backlog.push(
+                &self.port,
+                Output::Frame {
+                    bytes: frame.to_vec(),
+                    is_reply,
+                },
+            ),
+            None => fill(&self.port, link, dirty, |waiting, _| {
+                append_frame(link, waiting, frame, is_reply)
+            }),
         }
     }
 
@@ -144,7 +172,13 @@ impl Outboxes {
             let backlog = self.backlogs.entry(conn).or_insert_with(|| {
                 self.turns.push_back(conn);
                 let since = self.port.serving.clock.micros();
-                Backlog { link: link.clone(), bytes: 0, outputs: VecDeque::new(), since, views: VecDeque::new() }
+                Backlog {
+                    link: link.clone(),
+                    bytes: 0,
+                    outputs: VecDeque::new(),
+                    since,
+                    views: VecDeque::new(),
+                }
             });
             backlog.views.push_back(self.port.views.pin_id(view));
             backlog.push(&self.port, Output::Read(Box::new(served)));
@@ -152,7 +186,9 @@ impl Outboxes {
             backlog.push(&self.port, Output::Read(Box::new(served)));
         } else {
             self.metrics.record(&self.port, link, &served);
-            fill(&self.port, link, dirty, |waiting, reads| append_read(link, waiting, reads, served));
+            fill(&self.port, link, dirty, |waiting, reads| {
+                append_read(link, waiting, reads, served)
+            });
         }
     }
 
@@ -160,7 +196,9 @@ impl Outboxes {
     #[cold]
     pub fn restrict(&self, links: &Connections, denials: &mut BTreeMap<ConnId, Denial>) {
         for (conn, denial) in std::mem::take(denials) {
-            let Some(link) = links.get(&conn) else { continue };
+            let Some(link) = links.get(&conn) else {
+                continue;
+            };
             let restriction = match denial {
                 Denial::Refused => Restriction::Paused,
                 Denial::Disconnected => Restriction::WriteDenied,
@@ -174,9 +212,19 @@ impl Outboxes {
     }
 
     /// Runs one slice for the connection whose turn it is. The caller holds no lock.
-    pub fn run_slice(&mut self, links: &mut Connections, namespaces: &mut Namespaces, dirty: &mut Dirty) {
-        let Some(conn) = self.turns.pop_front() else { return };
-        let mut backlog = self.backlogs.remove(&conn).expect("each turn has a backlog");
+    pub fn run_slice(
+        &mut self,
+        links: &mut Connections,
+        namespaces: &mut Namespaces,
+        dirty: &mut Dirty,
+    ) {
+        let Some(conn) = self.turns.pop_front() else {
+            return;
+        };
+        let mut backlog = self
+            .backlogs
+            .remove(&conn)
+            .expect("each turn has a backlog");
         let Some(link) = links.get(&conn).filter(|link| !link.restriction.closes()) else {
             links.remove(&conn);
             return backlog.set_bytes(&self.port, 0);
@@ -184,13 +232,17 @@ impl Outboxes {
         let Some(Output::Read(served)) = backlog.outputs.front_mut() else {
             unreachable!("a backlog begins with a read")
         };
-        let Response::Sliced { read, .. } = &mut served.response else { unreachable!("that read is sliced") };
+        let Response::Sliced { read, .. } = &mut served.response else {
+            unreachable!("that read is sliced")
+        };
 
         let serving = &self.port.serving;
         let watches = &LockedWatches(&serving.watches);
-        let slice = served.read.with_context(&serving.options, watches, namespaces, |context| {
-            read.advance_shared(&serving.handover.read(), context)
-        });
+        let slice = served
+            .read
+            .with_context(&serving.options, watches, namespaces, |context| {
+                read.advance_shared(&serving.handover.read(), context)
+            });
 
         match slice {
             Slice::More => {}
@@ -206,12 +258,17 @@ impl Outboxes {
                     frame.extend(chunk);
                 }
 
-                served.response = Response::Complete { done, frame, splices };
+                served.response = Response::Complete {
+                    done,
+                    frame,
+                    splices,
+                };
                 backlog.views.pop_front();
                 self.flush(link, &mut backlog, dirty);
             }
             Slice::ViewLost => {
-                link.outbox.put(|waiting| waiting.notices.push(Notice::Close(CloseReason::NotServing)));
+                link.outbox
+                    .put(|waiting| waiting.notices.push(Notice::Close(CloseReason::NotServing)));
                 dirty[link.thread].push(conn);
                 links.remove(&conn);
                 return backlog.set_bytes(&self.port, 0);
@@ -227,9 +284,14 @@ impl Outboxes {
     /// Delivers everything before the next sliced read. That takes one step, because the I/O thread serves reads again once
     /// it has the last response, and they must follow the watch events.
     fn flush(&mut self, link: &ConnectionHandle, backlog: &mut Backlog, dirty: &mut Dirty) {
-        let count = backlog.outputs.iter().take_while(|output| output.is_complete()).count();
+        let count = backlog
+            .outputs
+            .iter()
+            .take_while(|output| output.is_complete())
+            .count();
 
-        self.metrics.begin_batch(&self.port, backlog.since, 1, count);
+        self.metrics
+            .begin_batch(&self.port, backlog.since, 1, count);
         backlog.since = self.port.serving.clock.micros();
         for output in backlog.outputs.range(..count) {
             if let Output::Read(served) = output {
@@ -245,7 +307,9 @@ impl Outboxes {
         fill(&self.port, link, dirty, |waiting, reads| {
             for output in complete {
                 match output {
-                    Output::Frame { bytes, is_reply } => append_frame(link, waiting, &bytes, is_reply),
+                    Output::Frame { bytes, is_reply } => {
+                        append_frame(link, waiting, &bytes, is_reply)
+                    }
                     Output::Read(served) => append_read(link, waiting, reads, *served),
                 }
             }
@@ -289,7 +353,12 @@ fn fill(
 }
 
 #[inline]
-fn append_frame(link: &ConnectionHandle, waiting: &mut Waiting<Notice>, frame: &[u8], is_reply: bool) {
+fn append_frame(
+    link: &ConnectionHandle,
+    waiting: &mut Waiting<Notice>,
+    frame: &[u8],
+    is_reply: bool,
+) {
     waiting.bytes.extend_from_slice(frame);
     waiting.frames += 1;
     waiting.replies += usize::from(is_reply);
@@ -297,12 +366,19 @@ fn append_frame(link: &ConnectionHandle, waiting: &mut Waiting<Notice>, frame: &
     if is_reply && link.figures.session.load(Relaxed) != 0 {
         // The zxid and the error follow the length and the xid.
         let zxid = frame[8..16].try_into().expect("a reply has a header");
-        link.figures.last_zxid.store(i64::from_be_bytes(zxid), Relaxed);
+        link.figures
+            .last_zxid
+            .store(i64::from_be_bytes(zxid), Relaxed);
         link.figures.refused.store(frame[16..20] != [0; 4], Relaxed);
     }
 }
 
-fn append_read(link: &ConnectionHandle, waiting: &mut Waiting<Notice>, reads: &mut ReadResponses, served: ServedRead) {
+fn append_read(
+    link: &ConnectionHandle,
+    waiting: &mut Waiting<Notice>,
+    reads: &mut ReadResponses,
+    served: ServedRead,
+) {
     let Response::Complete { frame, splices, .. } = served.response else {
         unreachable!("a sliced read stays in its backlog")
     };

@@ -39,8 +39,16 @@ impl ReadMetrics {
     }
 
     pub fn record(&mut self, port: &ClientPort, link: &ConnectionHandle, served: &ServedRead) {
-        let Response::Complete { done, .. } = &served.response else { return };
-        let Submitted { session, xid, op, ref body, .. } = served.read.submitted;
+        let Response::Complete { done, .. } = &served.response else {
+            return;
+        };
+        let Submitted {
+            session,
+            xid,
+            op,
+            ref body,
+            ..
+        } = served.read.submitted;
         let bytes = served.response.bytes();
         let arrived = served.read.arrived.min(self.began);
         let total = self.ended - arrived;
@@ -50,8 +58,14 @@ impl ReadMetrics {
         metrics.responded(bytes);
         metrics.requests.duration.of(op).add(total, 1);
         if port.serving.role() != Mode::Standalone {
-            metrics.requests.read_wait_ms.add(millis_between(arrived, self.began));
-            metrics.requests.read_serve_ms.add(self.micros_each as u64 / 1000);
+            metrics
+                .requests
+                .read_wait_ms
+                .add(millis_between(arrived, self.began));
+            metrics
+                .requests
+                .read_serve_ms
+                .add(self.micros_each as u64 / 1000);
         }
 
         if op != OpCode::Ping

@@ -57,7 +57,15 @@ pub(crate) struct Reclaimer {
 
 impl Reclaimer {
     pub fn new(server: Arc<ServerState>, core: Arc<CoreQueue>, purge: Option<fn()>) -> Reclaimer {
-        Reclaimer { server, core, purge, waste_left: 0, vacant_left: 0, next_retry: Millis(0), next_warning: Millis(0) }
+        Reclaimer {
+            server,
+            core,
+            purge,
+            waste_left: 0,
+            vacant_left: 0,
+            next_retry: Millis(0),
+            next_warning: Millis(0),
+        }
     }
 
     /// Returns the time until the next call.
@@ -82,7 +90,8 @@ impl Reclaimer {
     }
 
     fn is_due(&self, limit: MemoryLimit, sample: &Sample) -> bool {
-        let is_retry = sample.resident >= high_water(limit) && self.server.clock.monotonic() >= self.next_retry;
+        let is_retry = sample.resident >= high_water(limit)
+            && self.server.clock.monotonic() >= self.next_retry;
 
         is_retry
             || sample.waste > self.waste_left + limit.bytes / 32
@@ -92,7 +101,9 @@ impl Reclaimer {
     fn compact(&mut self, limit: MemoryLimit, before: &Sample) {
         let mut pass = Compaction::default();
         for step in 1.. {
-            if self.core.supervisor.is_halted() || !self.server.handover.write().tree.compact(&mut pass) {
+            if self.core.supervisor.is_halted()
+                || !self.server.handover.write().tree.compact(&mut pass)
+            {
                 break;
             }
 
@@ -104,7 +115,11 @@ impl Reclaimer {
 
         self.purge();
         let after = self.sample(limit);
-        tracing::debug!("compacted the tree: unused memory went from {} to {} bytes", before.waste, after.waste);
+        tracing::debug!(
+            "compacted the tree: unused memory went from {} to {} bytes",
+            before.waste,
+            after.waste
+        );
 
         // A pass misses what is deleted while it runs, so only one that changed little shows what cannot be reclaimed.
         let is_settled = before.waste.abs_diff(after.waste) < limit.bytes / 64
@@ -142,7 +157,11 @@ impl Reclaimer {
         }
 
         let explained = tree.live + tree.saved + tree.listings + self.core.memory.buffers();
-        Sample { tree, resident, waste: resident.saturating_sub(explained) }
+        Sample {
+            tree,
+            resident,
+            waste: resident.saturating_sub(explained),
+        }
     }
 
     fn warn(&mut self, limit: MemoryLimit, resident: u64) {
@@ -166,7 +185,10 @@ mod tests {
     use super::*;
 
     const MIB: u64 = 1 << 20;
-    const LIMIT: MemoryLimit = MemoryLimit { bytes: 320 * MIB, source: "the test" };
+    const LIMIT: MemoryLimit = MemoryLimit {
+        bytes: 320 * MIB,
+        source: "the test",
+    };
 
     #[test]
     fn the_tree_may_grow_by_what_is_left_below_the_ceiling() {
@@ -176,6 +198,9 @@ mod tests {
 
     #[test]
     fn a_small_tree_may_always_grow() {
-        assert_eq!(backstop(LIMIT, MIB, 2 * LIMIT.bytes), Some(LIMIT.budget() / 4));
+        assert_eq!(
+            backstop(LIMIT, MIB, 2 * LIMIT.bytes),
+            Some(LIMIT.budget() / 4)
+        );
     }
 }

@@ -10,12 +10,22 @@ use oxkeeper_types::Millis;
 /// The methods mirror those of [`Replica`]. Only `handle` and `apply` change it.
 pub trait CoreReplica: Send {
     fn handle(&mut self, state: &State, now: Now, event: Event, effects: &mut Effects);
-    fn apply(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, effects: &mut Effects);
+    fn apply(
+        &mut self,
+        state: &mut State,
+        watches: &mut WatchTable,
+        now: Now,
+        effects: &mut Effects,
+    );
     fn has_committed(&self) -> bool;
     fn next_deadline(&self) -> Millis;
     fn refuses_growth(&self) -> bool;
     fn shortage(&self) -> Shortage {
-        if self.refuses_growth() { Shortage::Disk } else { Shortage::None }
+        if self.refuses_growth() {
+            Shortage::Disk
+        } else {
+            Shortage::None
+        }
     }
     fn report(&self) -> Report;
     fn write_stats(&self) -> WriteStats;
@@ -32,7 +42,13 @@ impl CoreReplica for Replica {
     fn handle(&mut self, state: &State, now: Now, event: Event, effects: &mut Effects) {
         self.handle(state, now, event, effects);
     }
-    fn apply(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, effects: &mut Effects) {
+    fn apply(
+        &mut self,
+        state: &mut State,
+        watches: &mut WatchTable,
+        now: Now,
+        effects: &mut Effects,
+    ) {
         self.apply(state, watches, now, effects);
     }
     fn has_committed(&self) -> bool {

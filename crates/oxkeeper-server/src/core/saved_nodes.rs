@@ -18,7 +18,12 @@ pub(super) struct SavedNodesPause {
 
 impl SavedNodesPause {
     pub fn new(tick: Millis) -> SavedNodesPause {
-        SavedNodesPause { stall_max: STALL_MAX.min(tick), saved: 0, progress_at: None, deadline: None }
+        SavedNodesPause {
+            stall_max: STALL_MAX.min(tick),
+            saved: 0,
+            progress_at: None,
+            deadline: None,
+        }
     }
 
     pub fn next_deadline(&self) -> Option<Millis> {
@@ -33,8 +38,15 @@ impl SavedNodesPause {
         }
         self.saved = saved;
 
-        self.deadline = self.progress_at.map(|at| at + self.stall_max).filter(|deadline| now < *deadline);
-        if self.deadline.is_some() { needed } else { WritePause::None }
+        self.deadline = self
+            .progress_at
+            .map(|at| at + self.stall_max)
+            .filter(|deadline| now < *deadline);
+        if self.deadline.is_some() {
+            needed
+        } else {
+            WritePause::None
+        }
     }
 }
 
@@ -45,12 +57,24 @@ mod tests {
     #[test]
     fn writers_wait_only_while_saved_nodes_are_freed() {
         let mut pause = SavedNodesPause::new(Millis(2000));
-        assert_eq!(pause.decide(WritePause::Large, 100, Millis(0)), WritePause::Large);
-        assert_eq!(pause.decide(WritePause::Large, 90, Millis(900)), WritePause::Large);
-        assert_eq!(pause.decide(WritePause::All, 120, Millis(1800)), WritePause::All);
+        assert_eq!(
+            pause.decide(WritePause::Large, 100, Millis(0)),
+            WritePause::Large
+        );
+        assert_eq!(
+            pause.decide(WritePause::Large, 90, Millis(900)),
+            WritePause::Large
+        );
+        assert_eq!(
+            pause.decide(WritePause::All, 120, Millis(1800)),
+            WritePause::All
+        );
         assert_eq!(pause.next_deadline(), Some(Millis(1900)));
 
-        assert_eq!(pause.decide(WritePause::All, 120, Millis(1900)), WritePause::None);
+        assert_eq!(
+            pause.decide(WritePause::All, 120, Millis(1900)),
+            WritePause::None
+        );
         assert_eq!(pause.next_deadline(), None);
     }
 }

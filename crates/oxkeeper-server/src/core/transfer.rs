@@ -48,13 +48,39 @@ impl Transfers {
     }
 
     /// Runs before the round's packets are sent.
-    pub fn take_events(&mut self, share: &CoreShare, replica: &impl CoreReplica, signals: &mut Signals, now: Now) {
+    pub fn take_events(
+        &mut self,
+        share: &CoreShare,
+        replica: &impl CoreReplica,
+        signals: &mut Signals,
+        now: Now,
+    ) {
         let (mailbox, metrics) = (&share.queue.transfer, &share.metrics.quorum.transfers);
-        for FinishedCommand { session, auth, target, result, .. } in signals.finished_commands.drain(..) {
+        for FinishedCommand {
+            session,
+            auth,
+            target,
+            result,
+            ..
+        } in signals.finished_commands.drain(..)
+        {
             metrics.count_request(result);
             if let Some(audit) = &share.audit {
-                let (session, operation) = (Some(session), AdminOperation::MoveLeader { target: Some(target) });
-                audit.put_admin(now.wall, AdminRequest { session, auth, operation, succeeded: result.is_ok() });
+                let (session, operation) = (
+                    Some(session),
+                    AdminOperation::MoveLeader {
+                        target: Some(target),
+                    },
+                );
+                audit.put_admin(
+                    now.wall,
+                    AdminRequest {
+                        session,
+                        auth,
+                        operation,
+                        succeeded: result.is_ok(),
+                    },
+                );
             }
         }
         for event in signals.transfer_events.drain(..) {
@@ -65,13 +91,18 @@ impl Transfers {
             {
                 let text = format!("a leader transfer to server {target} paused writes");
                 let pause = journal::Event::lasting(Kind::Transfer, paused_ms, text);
-                share.queue.incidents.journal.record(journal::Event { leader: Some(target), ..pause });
+                share.queue.incidents.journal.record(journal::Event {
+                    leader: Some(target),
+                    ..pause
+                });
             }
             match event {
                 TransferEvent::Paused { target } => {
                     (self.paused_at, self.target) = (now.monotonic, Some(target));
                     self.held_bytes.get_or_insert(0);
-                    mailbox.is_target.store(target == share.serving.options.server, SeqCst);
+                    mailbox
+                        .is_target
+                        .store(target == share.serving.options.server, SeqCst);
                     tracing::info!("leader transfer to server {}: pausing writes", target.0);
                 }
                 TransferEvent::Completed => drop(metrics.completed.fetch_add(1, Relaxed)),
@@ -79,13 +110,17 @@ impl Transfers {
                 TransferEvent::Resumed => {
                     self.held_bytes = None;
                     mailbox.is_target.store(false, SeqCst);
-                    tracing::info!("leader transfer: writes resumed after {paused_ms} ms; clients stayed connected");
+                    tracing::info!(
+                        "leader transfer: writes resumed after {paused_ms} ms; clients stayed connected"
+                    );
                 }
                 TransferEvent::Disconnected => {
                     metrics.disconnected.fetch_add(1, Relaxed);
                     self.held_bytes = None;
                     mailbox.is_target.store(false, SeqCst);
-                    tracing::warn!("leader transfer: closed the client connections after {paused_ms} ms");
+                    tracing::warn!(
+                        "leader transfer: closed the client connections after {paused_ms} ms"
+                    );
                 }
                 TransferEvent::Finished(result) => self.results.push(result),
                 _ => {}
@@ -120,7 +155,11 @@ mod tests {
     fn writes_stall_only_above_the_limit_and_during_a_pause() {
         let mailbox = TransferMailbox::default();
         for (held_bytes, expected) in [(Some(0), false), (Some(1), true), (None, false)] {
-            Transfers { held_bytes, ..Transfers::default() }.limit_held(&mailbox, HELD_BYTES_MAX);
+            Transfers {
+                held_bytes,
+                ..Transfers::default()
+            }
+            .limit_held(&mailbox, HELD_BYTES_MAX);
             assert_eq!(mailbox.is_full.load(SeqCst), expected);
         }
     }

@@ -82,12 +82,18 @@ impl ServerBuilder {
     pub fn set(mut self, key: &str, value: impl Display) -> Self {
         let value = value.to_string();
         if key.is_empty() || key.contains(|c: char| c.is_whitespace() || "=:#!\\".contains(c)) {
-            self.invalid.get_or_insert(format!("{key:?} is not a key; pass the key and the value separately"));
+            self.invalid.get_or_insert(format!(
+                "{key:?} is not a key; pass the key and the value separately"
+            ));
         } else if value.trim() != value {
-            self.invalid
-                .get_or_insert(format!("the value of {key} begins or ends with whitespace, which zoo.cfg cannot hold"));
+            self.invalid.get_or_insert(format!(
+                "the value of {key} begins or ends with whitespace, which zoo.cfg cannot hold"
+            ));
         }
-        let value = value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r");
+        let value = value
+            .replace('\\', "\\\\")
+            .replace('\n', "\\n")
+            .replace('\r', "\\r");
         self.config_text(&format!("{key}={value}"))
     }
 
@@ -95,7 +101,9 @@ impl ServerBuilder {
     pub fn data_dir(mut self, path: impl AsRef<Path>) -> Self {
         let path = path.as_ref();
         if path.to_str().is_none() {
-            self.invalid.get_or_insert(format!("dataDir {path:?} is not valid UTF-8; choose another directory"));
+            self.invalid.get_or_insert(format!(
+                "dataDir {path:?} is not valid UTF-8; choose another directory"
+            ));
         }
         self.disk = None;
         self.set("dataDir", path.display())
@@ -108,13 +116,15 @@ impl ServerBuilder {
 
     /// Listens for clients on this address (`clientPortAddress` and `clientPort`).
     pub fn client_address(self, address: SocketAddr) -> Self {
-        self.set("clientPortAddress", address.ip()).set("clientPort", address.port())
+        self.set("clientPortAddress", address.ip())
+            .set("clientPort", address.port())
     }
 
     /// Sets `tickTime`. By default, session timeouts are limited to between 2 and 20 ticks.
     pub fn tick_time(mut self, tick: Duration) -> Self {
         if tick.as_millis() == 0 {
-            self.invalid.get_or_insert(format!("tick_time must be at least 1 ms, got {tick:?}"));
+            self.invalid
+                .get_or_insert(format!("tick_time must be at least 1 ms, got {tick:?}"));
         }
         self.set("tickTime", tick.as_millis())
     }
@@ -178,7 +188,11 @@ impl ServerBuilder {
     ) -> Result<Server, StartError> {
         let instance = startup::launch(settings, http, &self.host(is_interrupted), build)?;
         let mut server = Server::new(self);
-        server.attach(Launched { instance, lock: None, warnings: Vec::new() });
+        server.attach(Launched {
+            instance,
+            lock: None,
+            warnings: Vec::new(),
+        });
         Ok(server)
     }
 
@@ -194,19 +208,23 @@ impl ServerBuilder {
 
     fn with_defaults(mut self) -> Result<Self, Error> {
         // Loading reports a syntax error.
-        let entries = properties::parse(&[&*self.membership, &self.text].concat()).unwrap_or_default();
+        let entries =
+            properties::parse(&[&*self.membership, &self.text].concat()).unwrap_or_default();
         let is_set = |key: &str| entries.iter().any(|entry| entry.key == key);
         if self.disk.is_none() && !is_set("dataDir") {
             if is_set("dataLogDir") {
-                return Err(invalid("dataLogDir is set, but the data is in memory; call data_dir too"));
+                return Err(invalid(
+                    "dataLogDir is set, but the data is in memory; call data_dir too",
+                ));
             }
             self = self.in_memory();
         }
         if is_set("secureClientPort") && !is_set("secureClientPortAddress") {
             self = self.set("secureClientPortAddress", "127.0.0.1");
         }
-        let members_have_ports =
-            entries.iter().any(|entry| entry.key.starts_with("server.") && entry.value.contains(';'));
+        let members_have_ports = entries
+            .iter()
+            .any(|entry| entry.key.starts_with("server.") && entry.value.contains(';'));
         if !members_have_ports && !is_set("clientPortAddress") {
             self = self.set("clientPortAddress", "127.0.0.1");
         }
@@ -218,15 +236,22 @@ impl ServerBuilder {
             let port = ReservedPort::new().map_err(StartError::Io)?;
             self = self.set("admin.serverPort", port.port()).holding([port]);
         }
-        Ok(DEFAULTS.iter().filter(|(key, _)| !is_set(key)).fold(self, |builder, (key, value)| builder.set(key, value)))
+        Ok(DEFAULTS
+            .iter()
+            .filter(|(key, _)| !is_set(key))
+            .fold(self, |builder, (key, value)| builder.set(key, value)))
     }
 
     fn load(&self) -> Result<ServerConfig, Error> {
         let (path, mut text) = match &self.file {
             Some(file) => {
-                let unreadable = |cause: &dyn Display| Error::Config(format!("{}: {cause}", file.display()));
+                let unreadable =
+                    |cause: &dyn Display| Error::Config(format!("{}: {cause}", file.display()));
                 let text = read_text(file).map_err(|error| unreadable(&error))?;
-                (file.display().to_string(), text.ok_or_else(|| unreadable(&"there is no such file"))? + SEPARATOR)
+                (
+                    file.display().to_string(),
+                    text.ok_or_else(|| unreadable(&"there is no such file"))? + SEPARATOR,
+                )
             }
             None => ("the builder's configuration".to_owned(), String::new()),
         };
@@ -240,15 +265,21 @@ impl ServerBuilder {
             text.push_str("dataDir=/in-memory\n");
         }
         let has_members = !self.membership.is_empty()
-            || entries.iter().any(|entry| entry.key.starts_with("server.") || entry.key == "dynamicConfigFile");
+            || entries
+                .iter()
+                .any(|entry| entry.key.starts_with("server.") || entry.key == "dynamicConfigFile");
         if let Some(id) = self.server_id.filter(|_| !has_members) {
             return Err(invalid(format!(
                 "server_id is {id}, but there is no membership; add server.N lines, or remove the call"
             )));
         }
-        let inputs = Inputs { main: MainSource::File { path, text }, ..Inputs::default() };
+        let inputs = Inputs {
+            main: MainSource::File { path, text },
+            ..Inputs::default()
+        };
         let mut unusable_dir = None;
-        let config = ServerConfig::load(&inputs, &|_| None, &mut |path| match self.server_id {
+        let config = ServerConfig::load(&inputs, &|_| None, &mut |path| {
+            match self.server_id {
             _ if !path.ends_with("myid") => read_text(path),
             Some(id) => Ok(Some(id.to_string())),
             // If the file cannot even be looked up, its directory is at fault.
@@ -257,12 +288,19 @@ impl ServerBuilder {
                 unusable_dir = dir
                     .map(|dir| format!("dataDir {dir:?} cannot be read: {error}; check the path and its permissions"));
             }),
-        });
-        let config = config.map_err(|error| unusable_dir.map_or_else(|| invalid(error), Error::Config))?;
-        if config.reconfig_enabled && config.ensemble.is_some() && self.file.is_none() {
-            return Err(invalid("reconfigEnabled=true stores the membership next to zoo.cfg; use config_file"));
         }
-        config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        });
+        let config =
+            config.map_err(|error| unusable_dir.map_or_else(|| invalid(error), Error::Config))?;
+        if config.reconfig_enabled && config.ensemble.is_some() && self.file.is_none() {
+            return Err(invalid(
+                "reconfigEnabled=true stores the membership next to zoo.cfg; use config_file",
+            ));
+        }
+        config
+            .warnings
+            .iter()
+            .for_each(|warning| tracing::warn!("{warning}"));
         Ok(config)
     }
 
@@ -270,19 +308,36 @@ impl ServerBuilder {
         let config = self.load()?;
         let http = HttpOptions::new(&config, &Default::default()).map_err(invalid)?;
         let settings = ServerSettings::new(&config, random::from_system()).map_err(invalid)?;
-        if settings.client.client_address.is_none() && settings.client.secure_client_address.is_none() {
-            return Err(invalid("no client port is set; set clientPort, or call client_address"));
+        if settings.client.client_address.is_none()
+            && settings.client.secure_client_address.is_none()
+        {
+            return Err(invalid(
+                "no client port is set; set clientPort, or call client_address",
+            ));
         }
-        if let Some(file) = settings.ensemble.as_ref().and_then(|ensemble| ensemble.peers.members_file.as_ref()) {
+        if let Some(file) = settings
+            .ensemble
+            .as_ref()
+            .and_then(|ensemble| ensemble.peers.members_file.as_ref())
+        {
             file.check_writable().map_err(invalid)?;
         }
-        let lock = self.disk.is_none().then(|| startup::lock_resources(&settings)).transpose()?;
+        let lock = self
+            .disk
+            .is_none()
+            .then(|| startup::lock_resources(&settings))
+            .transpose()?;
         let (start, has_timed_out) = (Instant::now(), Cell::new(false));
         let is_interrupted = || {
             has_timed_out.set(start.elapsed() >= TIMEOUT);
             has_timed_out.get()
         };
-        let instance = match startup::launch(settings, Some(http), &self.host(&is_interrupted), Replica::with_setup) {
+        let instance = match startup::launch(
+            settings,
+            Some(http),
+            &self.host(&is_interrupted),
+            Replica::with_setup,
+        ) {
             Err(_) if has_timed_out.get() => {
                 return Err(Error::Timeout {
                     condition: "the other voters to restart for the restore",
@@ -292,12 +347,20 @@ impl ServerBuilder {
             instance => instance?,
         };
         instance.log_slow_requests(config.slow_request_threshold);
-        Ok(Launched { instance, lock, warnings: config.warnings.iter().map(ToString::to_string).collect() })
+        Ok(Launched {
+            instance,
+            lock,
+            warnings: config.warnings.iter().map(ToString::to_string).collect(),
+        })
     }
 
     fn host<'a>(&self, is_interrupted: &'a dyn Fn() -> bool) -> Host<'a> {
         let disk = self.disk.clone().unwrap_or_else(|| Arc::new(RealDisk));
-        Host { disk, supervisor: Supervisor::new(self.on_failure.clone()), is_interrupted }
+        Host {
+            disk,
+            supervisor: Supervisor::new(self.on_failure.clone()),
+            is_interrupted,
+        }
     }
 }
 

@@ -56,7 +56,10 @@ impl<'a> EnsembleBuilder<'a> {
     }
 
     /// Changes each member's options, given its ID: to set a key, for example, or a data directory instead of memory.
-    pub fn configure(mut self, configure: impl FnMut(i64, ServerBuilder) -> ServerBuilder + 'a) -> Self {
+    pub fn configure(
+        mut self,
+        configure: impl FnMut(i64, ServerBuilder) -> ServerBuilder + 'a,
+    ) -> Self {
         self.configure = Box::new(configure);
         self
     }
@@ -71,18 +74,37 @@ impl<'a> EnsembleBuilder<'a> {
             let reserve = || ReservedPort::new().map_err(StartError::Io);
             let own = [reserve()?, reserve()?, reserve()?];
             let [quorum, election, client] = own.each_ref().map(ReservedPort::port);
-            let role = if index < self.voters { "participant" } else { "observer" };
-            membership += &format!("server.{}=127.0.0.1:{quorum}:{election}:{role};127.0.0.1:{client}\n", index + 1);
+            let role = if index < self.voters {
+                "participant"
+            } else {
+                "observer"
+            };
+            membership += &format!(
+                "server.{}=127.0.0.1:{quorum}:{election}:{role};127.0.0.1:{client}\n",
+                index + 1
+            );
             ports.push(own);
         }
-        let mut ensemble = TestEnsemble { members: Vec::new(), voters: self.voters };
+        let mut ensemble = TestEnsemble {
+            members: Vec::new(),
+            voters: self.voters,
+        };
         for (id, ports) in (1..).zip(ports) {
-            let builder =
-                Server::builder().set("standaloneEnabled", false).server_id(id).member_of(&membership).holding(ports);
-            ensemble.members.push((self.configure)(id, builder).start()?);
+            let builder = Server::builder()
+                .set("standaloneEnabled", false)
+                .server_id(id)
+                .member_of(&membership)
+                .holding(ports);
+            ensemble
+                .members
+                .push((self.configure)(id, builder).start()?);
         }
         ensemble.leader()?;
-        ensemble.members.iter().find_map(Server::failure).map_or(Ok(ensemble), |failure| Err(failure.into()))
+        ensemble
+            .members
+            .iter()
+            .find_map(Server::failure)
+            .map_or(Ok(ensemble), |failure| Err(failure.into()))
     }
 }
 
@@ -103,12 +125,20 @@ impl TestEnsemble {
 
     /// The options of three voters in memory.
     pub fn builder<'a>() -> EnsembleBuilder<'a> {
-        EnsembleBuilder { voters: 3, observers: 0, configure: Box::new(|_, builder| builder) }
+        EnsembleBuilder {
+            voters: 3,
+            observers: 0,
+            configure: Box::new(|_, builder| builder),
+        }
     }
 
     /// The addresses of all members, running or not, for any ZooKeeper client.
     pub fn connect_string(&self) -> String {
-        self.members.iter().map(Server::connect_string).collect::<Vec<_>>().join(",")
+        self.members
+            .iter()
+            .map(Server::connect_string)
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     /// Waits for a [`leader`](Self::leader), and opens a session with a blocking client that knows all members.
@@ -133,10 +163,15 @@ impl TestEnsemble {
             let roles: Vec<_> = self.members.iter().map(Server::role).collect();
             let running = roles[..self.voters].iter().flatten().count();
             if running <= self.voters / 2 {
-                return Err(Error::NoQuorum { running, voters: self.voters });
+                return Err(Error::NoQuorum {
+                    running,
+                    voters: self.voters,
+                });
             }
-            let mut others =
-                self.ids().zip(roles).filter(|(_, role)| !matches!(role, None | Some(Role::Follower | Role::Observer)));
+            let mut others = self
+                .ids()
+                .zip(roles)
+                .filter(|(_, role)| !matches!(role, None | Some(Role::Follower | Role::Observer)));
             Ok(match (others.next(), others.next()) {
                 (Some((id, Some(Role::Leader))), None) => Some(id),
                 _ => None,
@@ -158,15 +193,25 @@ impl TestEnsemble {
     ///
     /// If it has requested a restart, so do all other members that have: after a restore, the voters wait for each other.
     pub fn restart(&mut self, id: i64) -> Result<(), Error> {
-        let has_requested =
-            |member: &Server| member.failure().is_some_and(|it| it.kind() == FailureKind::RestartRequired);
+        let has_requested = |member: &Server| {
+            member
+                .failure()
+                .is_some_and(|it| it.kind() == FailureKind::RestartRequired)
+        };
         if !has_requested(self.member(id)?) {
             return self.member_mut(id)?.restart();
         }
         std::thread::scope(|scope| {
-            let members = self.members.iter_mut().filter(|member| has_requested(member));
-            let restarts: Vec<_> = members.map(|member| scope.spawn(|| member.restart())).collect();
-            restarts.into_iter().try_for_each(|restart| restart.join().unwrap_or_else(|panic| resume_unwind(panic)))
+            let members = self
+                .members
+                .iter_mut()
+                .filter(|member| has_requested(member));
+            let restarts: Vec<_> = members
+                .map(|member| scope.spawn(|| member.restart()))
+                .collect();
+            restarts
+                .into_iter()
+                .try_for_each(|restart| restart.join().unwrap_or_else(|panic| resume_unwind(panic)))
         })
     }
 
@@ -174,7 +219,10 @@ impl TestEnsemble {
     pub fn expire_session(&self, session: SessionId) -> Result<(), Error> {
         self.leader()?;
         // A local session is known only to its own member.
-        self.members.iter().filter(|member| member.is_serving()).try_for_each(|member| member.expire_session(session))
+        self.members
+            .iter()
+            .filter(|member| member.is_serving())
+            .try_for_each(|member| member.expire_session(session))
     }
 
     fn member_mut(&mut self, id: i64) -> Result<&mut Server, Error> {
@@ -183,7 +231,9 @@ impl TestEnsemble {
     }
 
     fn index(&self, id: i64) -> Result<usize, Error> {
-        self.ids().position(|member| member == id).ok_or(Error::NoSuchMember(id))
+        self.ids()
+            .position(|member| member == id)
+            .ok_or(Error::NoSuchMember(id))
     }
 }
 

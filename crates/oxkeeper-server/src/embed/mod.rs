@@ -19,14 +19,20 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Calls `poll` until it returns a value or an error.
-fn wait_for<T>(condition: &'static str, mut poll: impl FnMut() -> Result<Option<T>, Error>) -> Result<T, Error> {
+fn wait_for<T>(
+    condition: &'static str,
+    mut poll: impl FnMut() -> Result<Option<T>, Error>,
+) -> Result<T, Error> {
     let start = Instant::now();
     loop {
         if let Some(value) = poll()? {
             return Ok(value);
         }
         if start.elapsed() >= TIMEOUT {
-            return Err(Error::Timeout { condition, after: TIMEOUT });
+            return Err(Error::Timeout {
+                condition,
+                after: TIMEOUT,
+            });
         }
         thread::sleep(POLL_INTERVAL);
     }

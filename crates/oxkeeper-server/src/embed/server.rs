@@ -58,7 +58,9 @@ impl Server {
 
     /// `host:port` for any ZooKeeper client. It names the TLS port if there is no other.
     pub fn connect_string(&self) -> String {
-        let Some(mut address) = self.client_address.or(self.secure_client_address) else { return String::new() };
+        let Some(mut address) = self.client_address.or(self.secure_client_address) else {
+            return String::new();
+        };
         if address.ip().is_unspecified() {
             address.set_ip(IpAddr::V4(Ipv4Addr::LOCALHOST));
         }
@@ -105,12 +107,15 @@ impl Server {
 
     /// Whether the server accepts sessions.
     pub fn is_serving(&self) -> bool {
-        self.instance().is_ok_and(|instance| instance.state().is_serving())
+        self.instance()
+            .is_ok_and(|instance| instance.state().is_serving())
     }
 
     /// Waits up to 30 seconds until the server accepts sessions.
     pub fn wait_until_serving(&self) -> Result<(), Error> {
-        wait_for("the server to join a quorum", || Ok(self.instance()?.state().is_serving().then_some(())))
+        wait_for("the server to join a quorum", || {
+            Ok(self.instance()?.state().is_serving().then_some(()))
+        })
     }
 
     /// Ends a session as its timeout would: its ephemeral nodes are deleted, and its client learns of the expiry when it reconnects.
@@ -125,11 +130,19 @@ impl Server {
             self.wait_until_serving()?;
             let resume = Some((session, self.instance()?.session_passwords.issue(session)));
             // The owner may take the session back before the close arrives, so only a refused resume proves the expiry.
-            match Client::connect(&self.connect_string(), Options { resume, ..Options::default() })
-                .and_then(|client| client.close())
+            match Client::connect(
+                &self.connect_string(),
+                Options {
+                    resume,
+                    ..Options::default()
+                },
+            )
+            .and_then(|client| client.close())
             {
                 Err(ClientError::SessionExpired { .. }) => Ok(Some(())),
-                Ok(()) | Err(ClientError::ConnectionLost { .. } | ClientError::Server { .. }) => Ok(None),
+                Ok(()) | Err(ClientError::ConnectionLost { .. } | ClientError::Server { .. }) => {
+                    Ok(None)
+                }
                 Err(error) => Err(error.into()),
             }
         })
@@ -139,7 +152,9 @@ impl Server {
     ///
     /// A failed server acknowledges no further write and closes its ports. [`restart`](Self::restart) starts it again.
     pub fn failure(&self) -> Option<Failure> {
-        self.running.as_ref().map_or_else(|| self.failure.clone(), |(instance, _)| instance.failure())
+        self.running
+            .as_ref()
+            .map_or_else(|| self.failure.clone(), |(instance, _)| instance.failure())
     }
 
     /// Stops cleanly, as on SIGTERM: a leader transfers its role, and the log is flushed. Sessions survive in the log.
@@ -160,10 +175,16 @@ impl Server {
     pub fn restart(&mut self) -> Result<(), Error> {
         self.end(Instance::stop);
         // A child process that another thread has just forked holds the old listener until its `exec`.
-        let mut retries = if self.client_address.or(self.secure_client_address).is_some() { REBIND_RETRIES } else { 0 };
+        let mut retries = if self.client_address.or(self.secure_client_address).is_some() {
+            REBIND_RETRIES
+        } else {
+            0
+        };
         loop {
             match self.builder.launch() {
-                Err(Error::Start(StartError::Listen { error, .. })) if error.kind() == AddrInUse && retries > 0 => {
+                Err(Error::Start(StartError::Listen { error, .. }))
+                    if error.kind() == AddrInUse && retries > 0 =>
+                {
                     retries -= 1;
                     oxkeeper_machine::thread::sleep(REBIND_PAUSE);
                 }
@@ -183,9 +204,17 @@ impl Server {
         }
     }
 
-    pub(super) fn attach(&mut self, Launched { instance, lock, warnings }: Launched) {
+    pub(super) fn attach(
+        &mut self,
+        Launched {
+            instance,
+            lock,
+            warnings,
+        }: Launched,
+    ) {
         self.warnings = warnings;
-        (self.client_address, self.secure_client_address) = (instance.client_address, instance.secure_client_address);
+        (self.client_address, self.secure_client_address) =
+            (instance.client_address, instance.secure_client_address);
         (self.running, self.failure) = (Some((instance, lock)), None);
     }
 
@@ -221,12 +250,18 @@ impl Server {
 
     /// Flushes the log as `stop` does, and leaves the helper threads and the memory to the process's exit.
     pub fn stop_before_exit(mut self) {
-        self.running.take().into_iter().for_each(|(instance, _)| instance.stop_before_exit());
+        self.running
+            .take()
+            .into_iter()
+            .for_each(|(instance, _)| instance.stop_before_exit());
     }
 
     /// Frees a server whose threads the simulator has killed.
     pub fn abandon(mut self) {
-        self.running.take().into_iter().for_each(|(instance, _)| instance.abandon());
+        self.running
+            .take()
+            .into_iter()
+            .for_each(|(instance, _)| instance.abandon());
     }
 
     fn started(&self) -> &Instance {

@@ -22,7 +22,12 @@ pub(super) struct Failures(Mutex<Vec<(IpAddr, Instant)>>);
 
 impl Failures {
     /// Runs `check` unless `address` has no attempts left. The lock is held throughout, so concurrent guesses count too.
-    fn limit<T, E>(&self, address: IpAddr, now: Instant, check: impl FnOnce() -> Result<T, E>) -> Option<Result<T, E>> {
+    fn limit<T, E>(
+        &self,
+        address: IpAddr,
+        now: Instant,
+        check: impl FnOnce() -> Result<T, E>,
+    ) -> Option<Result<T, E>> {
         let mut failures = lock(&self.0);
         failures.retain(|(_, at)| now - *at < WINDOW);
         let from_address = failures.iter().filter(|(from, _)| *from == address).count();
@@ -47,9 +52,21 @@ pub(super) struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    pub async fn run<T>(self, app: &App, check: impl FnOnce() -> Result<T, Refusal>) -> Result<T, Failure> {
-        let Attempt { target, address, user } = self;
-        let result = if user.is_some() { app.failures.limit(address, Instant::now(), check) } else { Some(check()) };
+    pub async fn run<T>(
+        self,
+        app: &App,
+        check: impl FnOnce() -> Result<T, Refusal>,
+    ) -> Result<T, Failure> {
+        let Attempt {
+            target,
+            address,
+            user,
+        } = self;
+        let result = if user.is_some() {
+            app.failures.limit(address, Instant::now(), check)
+        } else {
+            Some(check())
+        };
         let failure = match result {
             Some(Ok(value)) => return Ok(value),
             Some(Err(Refusal { response, cause })) => {
@@ -57,9 +74,17 @@ impl Attempt<'_> {
                 tracing::warn!("{target} login{user:.100} from {address} failed: {cause}");
                 response
             }
-            None => Failure::new(StatusCode::TOO_MANY_REQUESTS, "too many failed logins; try again in a minute"),
+            None => Failure::new(
+                StatusCode::TOO_MANY_REQUESTS,
+                "too many failed logins; try again in a minute",
+            ),
         };
-        app.backend.reporter.metrics.admin.failed_logins.fetch_add(1, Relaxed);
+        app.backend
+            .reporter
+            .metrics
+            .admin
+            .failed_logins
+            .fetch_add(1, Relaxed);
         sleep(DELAY).await;
         Err(failure)
     }
@@ -77,9 +102,15 @@ mod tests {
             failures.limit(Ipv4Addr::from(host as u32).into(), now, || result)
         };
         for _ in 0..PER_ADDRESS_MAX {
-            assert_eq!((attempt(0, start, Ok(())), attempt(0, start, Err(()))), (Some(Ok(())), Some(Err(()))));
+            assert_eq!(
+                (attempt(0, start, Ok(())), attempt(0, start, Err(()))),
+                (Some(Ok(())), Some(Err(())))
+            );
         }
-        assert_eq!((attempt(0, start, Ok(())), attempt(1, start, Ok(()))), (None, Some(Ok(()))));
+        assert_eq!(
+            (attempt(0, start, Ok(())), attempt(1, start, Ok(()))),
+            (None, Some(Ok(())))
+        );
         let admitted = (1..=TOTAL_MAX).filter_map(|host| attempt(host, start, Err(())));
         assert_eq!(admitted.count(), TOTAL_MAX - PER_ADDRESS_MAX);
         assert_eq!(attempt(0, start + WINDOW, Ok(())), Some(Ok(())));

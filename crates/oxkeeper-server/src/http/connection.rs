@@ -61,7 +61,10 @@ impl Activity {
 
     /// The connection with the lowest value is closed first.
     pub fn eviction_order(&self) -> (usize, Instant) {
-        (Arc::strong_count(&self.operations), *lock(&self.last_request))
+        (
+            Arc::strong_count(&self.operations),
+            *lock(&self.last_request),
+        )
     }
 }
 
@@ -77,7 +80,10 @@ pub(super) struct Caller {
 
 impl Caller {
     pub fn of(request: &Parts) -> &Caller {
-        request.extensions.get().expect("the connection attaches it")
+        request
+            .extensions
+            .get()
+            .expect("the connection attaches it")
     }
 }
 
@@ -89,21 +95,36 @@ pub(super) async fn serve(
     peer: SocketAddr,
     activity: Arc<Activity>,
 ) {
-    let (idle, metrics) = (app.options.idle_timeout, &app.backend.reporter.metrics.admin);
+    let (idle, metrics) = (
+        app.options.idle_timeout,
+        &app.backend.reporter.metrics.admin,
+    );
     let mut first = [0];
     // An idle connection holds no buffers until its first byte arrives.
-    if !matches!(timeout(idle, socket.peek(&mut first)).await, Ok(Ok(1))) || socket.set_nodelay(true).is_err() {
+    if !matches!(timeout(idle, socket.peek(&mut first)).await, Ok(Ok(1)))
+        || socket.set_nodelay(true).is_err()
+    {
         return;
     }
     let socket = Socket::new(socket, idle);
     let is_tls = endpoint.tls.is_some() && first[0] == TLS_HANDSHAKE;
-    let caller = Caller { address: peer.ip().to_canonical(), chain: Arc::default(), activity, is_tls };
+    let caller = Caller {
+        address: peer.ip().to_canonical(),
+        chain: Arc::default(),
+        activity,
+        is_tls,
+    };
     match endpoint.tls.as_ref().filter(|_| is_tls) {
         Some(context) => {
             let handshake = timeout(idle, TlsAcceptor::from(context.server()).accept(socket)).await;
             match handshake.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 Ok(stream) => {
-                    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().into();
+                    let chain = stream
+                        .get_ref()
+                        .1
+                        .peer_certificates()
+                        .unwrap_or_default()
+                        .into();
                     serve_requests(&app, stream, router, Caller { chain, ..caller }).await;
                 }
                 Err(error) => {
@@ -113,26 +134,54 @@ pub(super) async fn serve(
             }
         }
         None if endpoint.plaintext => {
-            metrics.insecure_connections.fetch_add(endpoint.tls.is_some().into(), Relaxed);
+            metrics
+                .insecure_connections
+                .fetch_add(endpoint.tls.is_some().into(), Relaxed);
             serve_requests(&app, socket, router, caller).await;
         }
-        None => close(socket, &last_response("400 Bad Request", "this port requires HTTPS")).await,
+        None => {
+            close(
+                socket,
+                &last_response("400 Bad Request", "this port requires HTTPS"),
+            )
+            .await
+        }
     }
 }
 
-async fn serve_requests(app: &App, stream: impl AsyncRead + AsyncWrite + Unpin, router: Router, caller: Caller) {
-    let (router, activity, address) = (TowerToHyperService::new(router), caller.activity.clone(), caller.address);
+async fn serve_requests(
+    app: &App,
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    router: Router,
+    caller: Caller,
+) {
+    let (router, activity, address) = (
+        TowerToHyperService::new(router),
+        caller.activity.clone(),
+        caller.address,
+    );
     let service = service_fn(move |mut request: Request<Incoming>| {
-        let (busy, is_tls, activity) = (caller.activity.begin(), caller.is_tls, caller.activity.clone());
+        let (busy, is_tls, activity) = (
+            caller.activity.begin(),
+            caller.is_tls,
+            caller.activity.clone(),
+        );
         request.extensions_mut().insert(caller.clone());
         let response = router.call(request);
         Box::pin(async move {
             let _busy = busy;
             let Ok(response) = response.await;
             let (mut head, body) = response.into_parts();
-            head.headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-            head.headers.extend(is_tls.then_some((header::STRICT_TRANSPORT_SECURITY, HSTS)));
-            Ok::<_, Infallible>(Response::from_parts(head, app.unsent.track(body, activity).await))
+            head.headers.insert(
+                header::X_CONTENT_TYPE_OPTIONS,
+                HeaderValue::from_static("nosniff"),
+            );
+            head.headers
+                .extend(is_tls.then_some((header::STRICT_TRANSPORT_SECURITY, HSTS)));
+            Ok::<_, Infallible>(Response::from_parts(
+                head,
+                app.unsent.track(body, activity).await,
+            ))
         })
     });
     let mut connection = http1::Builder::new()
@@ -151,8 +200,13 @@ async fn serve_requests(app: &App, stream: impl AsyncRead + AsyncWrite + Unpin, 
         }
     };
     let http1::Parts { io, read_buf, .. } = connection.into_parts();
-    let response = (result.is_err_and(|error| error.is_timeout()) && !read_buf.is_empty())
-        .then(|| last_response("408 Request Timeout", "the request headers did not arrive within admin.idleTimeout"));
+    let response =
+        (result.is_err_and(|error| error.is_timeout()) && !read_buf.is_empty()).then(|| {
+            last_response(
+                "408 Request Timeout",
+                "the request headers did not arrive within admin.idleTimeout",
+            )
+        });
     close(io.into_inner(), &response.unwrap_or_default()).await;
     activity.finished.notify_one();
 }

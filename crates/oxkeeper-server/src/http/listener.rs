@@ -27,23 +27,44 @@ const CONSOLE_DESCRIPTORS: usize = 30;
 
 /// Per port.
 fn connections_max() -> usize {
-    descriptors::limit().map_or(CONNECTIONS_MAX, |limit| (limit / 32).clamp(4, CONNECTIONS_MAX)) as usize
+    descriptors::limit().map_or(CONNECTIONS_MAX, |limit| {
+        (limit / 32).clamp(4, CONNECTIONS_MAX)
+    }) as usize
 }
 
 /// The file descriptors that client connections must leave to the HTTP ports.
 pub(crate) fn descriptors_needed(options: &HttpOptions) -> u64 {
-    let console = if options.console.is_some() { CONSOLE_DESCRIPTORS } else { 0 };
+    let console = if options.console.is_some() {
+        CONSOLE_DESCRIPTORS
+    } else {
+        0
+    };
     (options.ports() * (connections_max() + OVERHEAD_DESCRIPTORS) + console) as u64
 }
 
 /// Returns the bound port.
 pub(super) fn spawn(app: &Arc<App>, endpoint: &Endpoint, router: Router) -> Option<u16> {
-    let Endpoint { name, keys, address, path, .. } = endpoint;
+    let Endpoint {
+        name,
+        keys,
+        address,
+        path,
+        ..
+    } = endpoint;
     match bind(endpoint) {
         Ok((bound, listener)) => {
-            let scheme = if endpoint.tls.is_some() { "https" } else { "http" };
+            let scheme = if endpoint.tls.is_some() {
+                "https"
+            } else {
+                "http"
+            };
             tracing::info!("Started {name} on {scheme}://{bound}{path}");
-            tokio::spawn(accept(app.clone(), Arc::new(endpoint.clone()), listener, router));
+            tokio::spawn(accept(
+                app.clone(),
+                Arc::new(endpoint.clone()),
+                listener,
+                router,
+            ));
             Some(bound.port())
         }
         Err(error) => {
@@ -57,7 +78,11 @@ pub(super) fn spawn(app: &Arc<App>, endpoint: &Endpoint, router: Router) -> Opti
 
 fn bind(endpoint: &Endpoint) -> io::Result<(SocketAddr, TcpListener)> {
     let address = resolve("address", &endpoint.address)?;
-    let socket = if address.is_ipv6() { TcpSocket::new_v6()? } else { TcpSocket::new_v4()? };
+    let socket = if address.is_ipv6() {
+        TcpSocket::new_v6()?
+    } else {
+        TcpSocket::new_v4()?
+    };
     if address.is_ipv6() {
         rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
     }
@@ -89,7 +114,14 @@ async fn accept(app: Arc<App>, endpoint: Arc<Endpoint>, listener: TcpListener, r
             let _ = task.await;
         }
         let activity = Arc::new(Activity::new());
-        let serve = connection::serve(app.clone(), endpoint.clone(), router.clone(), socket, peer, activity.clone());
+        let serve = connection::serve(
+            app.clone(),
+            endpoint.clone(),
+            router.clone(),
+            socket,
+            peer,
+            activity.clone(),
+        );
         open.push((activity, tokio::spawn(supervised(app.clone(), serve))));
         // Let it read its request before a burst of connections makes it the oldest.
         tokio::task::yield_now().await;
@@ -99,5 +131,10 @@ async fn accept(app: Arc<App>, endpoint: Arc<Endpoint>, listener: TcpListener, r
 /// tokio would swallow a panic of the task.
 async fn supervised(app: Arc<App>, task: impl Future<Output = ()>) {
     let (supervisor, mut task) = (&app.backend.reporter.core.supervisor, std::pin::pin!(task));
-    poll_fn(|context| supervisor.catch_panic(|| task.as_mut().poll(context)).unwrap_or(Poll::Ready(()))).await;
+    poll_fn(|context| {
+        supervisor
+            .catch_panic(|| task.as_mut().poll(context))
+            .unwrap_or(Poll::Ready(()))
+    })
+    .await;
 }

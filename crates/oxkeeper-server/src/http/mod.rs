@@ -56,7 +56,10 @@ struct App {
 
 impl App {
     /// Waits for a worker before it queues `work`, so that abandoned requests leave no backlog.
-    async fn on_worker<T: Send + 'static>(self: &Arc<App>, work: impl FnOnce(&App) -> T + Send + 'static) -> T {
+    async fn on_worker<T: Send + 'static>(
+        self: &Arc<App>,
+        work: impl FnOnce(&App) -> T + Send + 'static,
+    ) -> T {
         let permit = self.workers.clone().acquire_owned().await;
         let app = self.clone();
         blocking(move || {
@@ -68,7 +71,9 @@ impl App {
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    tokio::task::spawn_blocking(work).await.expect("an HTTP worker panicked")
+    tokio::task::spawn_blocking(work)
+        .await
+        .expect("an HTTP worker panicked")
 }
 
 pub(crate) struct HttpServer {
@@ -85,7 +90,11 @@ pub(crate) enum Workers {
 
 impl HttpServer {
     /// A port that cannot be bound is logged and skipped. `restore` is the duration of a restore that preceded this start.
-    pub fn start(options: HttpOptions, backend: Backend, restore: Option<Duration>) -> io::Result<HttpServer> {
+    pub fn start(
+        options: HttpOptions,
+        backend: Backend,
+        restore: Option<Duration>,
+    ) -> io::Result<HttpServer> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             // One more for a snapshot or restore.
@@ -96,7 +105,12 @@ impl HttpServer {
             backend.reporter.metrics.windows.set_length(seconds);
         }
         if let Some(took) = restore {
-            backend.reporter.metrics.admin.restore_ms.add(took.as_millis() as u64);
+            backend
+                .reporter
+                .metrics
+                .admin
+                .restore_ms
+                .add(took.as_millis() as u64);
         }
         let backups = backup::Limits::new(&options, restore.is_some());
         let app = Arc::new(App {
@@ -122,7 +136,9 @@ impl HttpServer {
                 }
                 // ZooKeeper's text, which scripts wait for.
                 let (host, url) = (endpoint.address.host(), &app.options.commands.command_url);
-                tracing::info!("Started AdminServer on address {host}, port {port} and command URL {url}");
+                tracing::info!(
+                    "Started AdminServer on address {host}, port {port} and command URL {url}"
+                );
             }
             for endpoint in &app.options.prometheus {
                 listener::spawn(&app, endpoint, routes::prometheus(&app));
@@ -140,7 +156,11 @@ impl HttpServer {
             }
         })?;
         supervisor.on_halt(&stop, |stop| drop(stop.send(Workers::Join)));
-        Ok(HttpServer { stop, thread, admin_port })
+        Ok(HttpServer {
+            stop,
+            thread,
+            admin_port,
+        })
     }
 
     /// Closes the ports and all connections. Returns the thread to join.

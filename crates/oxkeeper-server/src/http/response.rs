@@ -13,7 +13,10 @@ pub(super) struct Failure {
 
 impl Failure {
     pub fn new(status: StatusCode, reason: impl ToString) -> Failure {
-        Failure { status, reason: reason.to_string() }
+        Failure {
+            status,
+            reason: reason.to_string(),
+        }
     }
 
     /// ZooKeeper reports most errors in the body only, with status 200.
@@ -30,7 +33,10 @@ impl Failure {
     }
 
     pub fn response(self, command: &str) -> Response {
-        json_response(self.status, &json!({ "command": command, "error": self.reason }))
+        json_response(
+            self.status,
+            &json!({ "command": command, "error": self.reason }),
+        )
     }
 }
 
@@ -54,7 +60,12 @@ fn write_json(value: &Value, depth: usize, out: &mut String) {
         Value::Object(fields) => {
             let indent = "  ".repeat(depth);
             for (index, (key, field)) in fields.iter().enumerate() {
-                out.extend([if index == 0 { "{\n  " } else { ",\n  " }, &indent, &json!(key).to_string(), " : "]);
+                out.extend([
+                    if index == 0 { "{\n  " } else { ",\n  " },
+                    &indent,
+                    &json!(key).to_string(),
+                    " : ",
+                ]);
                 write_json(field, depth + 1, out);
             }
             out.extend(["\n", &indent, "}"]);

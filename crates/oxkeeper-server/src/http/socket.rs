@@ -18,7 +18,11 @@ pub(super) struct Socket {
 
 impl Socket {
     pub fn new(stream: TcpStream, idle: Duration) -> Socket {
-        Socket { stream, idle, stall: None }
+        Socket {
+            stream,
+            idle,
+            stall: None,
+        }
     }
 }
 
@@ -32,13 +36,21 @@ impl Drop for Socket {
 }
 
 impl AsyncRead for Socket {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_read(context, into)
     }
 }
 
 impl AsyncWrite for Socket {
-    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(context, &[IoSlice::new(bytes)])
     }
 
@@ -47,14 +59,21 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let Socket { stream, idle, stall } = &mut *self;
+        let Socket {
+            stream,
+            idle,
+            stall,
+        } = &mut *self;
         let written = Pin::new(stream).poll_write_vectored(context, slices);
         if written.is_ready() {
             *stall = None;
             return written;
         }
         let timer = stall.get_or_insert_with(|| Box::pin(sleep(*idle)));
-        timer.as_mut().poll(context).map(|()| Err(ErrorKind::TimedOut.into()))
+        timer
+            .as_mut()
+            .poll(context)
+            .map(|()| Err(ErrorKind::TimedOut.into()))
     }
 
     fn is_write_vectored(&self) -> bool {

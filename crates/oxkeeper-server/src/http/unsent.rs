@@ -34,14 +34,24 @@ impl AsRef<[u8]> for Owner {
 impl Unsent {
     /// A streamed body has no size, and holds one chunk at a time.
     pub async fn track(&self, body: Body, connection: Arc<Activity>) -> Body {
-        if body.size_hint().exact().is_none_or(|bytes| bytes <= SMALL_BYTES) {
+        if body
+            .size_hint()
+            .exact()
+            .is_none_or(|bytes| bytes <= SMALL_BYTES)
+        {
             return body;
         }
-        let bytes = to_bytes(body, usize::MAX).await.expect("a body with an exact size is in memory");
+        let bytes = to_bytes(body, usize::MAX)
+            .await
+            .expect("a body with an exact size is in memory");
         let (mut unsent, response) = (lock(&self.0), Arc::new(Response { bytes, connection }));
         unsent.retain(|response| response.strong_count() > 0);
         unsent.push_back(Arc::downgrade(&response));
-        let mut total: usize = unsent.iter().filter_map(Weak::upgrade).map(|response| response.bytes.len()).sum();
+        let mut total: usize = unsent
+            .iter()
+            .filter_map(Weak::upgrade)
+            .map(|response| response.bytes.len())
+            .sum();
         // The workers can finish this many at once, and their clients need a chance to read them, whatever their size.
         while total > BYTES_MAX && unsent.len() > WORKERS {
             if let Some(oldest) = unsent.pop_front().and_then(|response| response.upgrade()) {

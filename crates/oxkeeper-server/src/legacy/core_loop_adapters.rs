@@ -23,9 +23,22 @@ pub trait StateMachine: Send {
     fn start(&mut self, state: &State, now: Now, out: &mut Outputs);
     fn step(&mut self, state: &State, now: Now, input: Input, out: &mut Outputs);
     /// A wrapper must forward this if it is used with `oraclePath`.
-    fn consult_oracle(&mut self, _state: &State, _now: Now, _ask: &mut dyn FnMut() -> bool, _out: &mut Outputs) {}
+    fn consult_oracle(
+        &mut self,
+        _state: &State,
+        _now: Now,
+        _ask: &mut dyn FnMut() -> bool,
+        _out: &mut Outputs,
+    ) {
+    }
     fn has_committed(&self) -> bool;
-    fn apply_committed(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, out: &mut Outputs);
+    fn apply_committed(
+        &mut self,
+        state: &mut State,
+        watches: &mut WatchTable,
+        now: Now,
+        out: &mut Outputs,
+    );
     fn next_deadline(&self) -> Millis;
     fn report(&self) -> Report;
     fn write_stats(&self) -> WriteStats {
@@ -63,13 +76,25 @@ impl StateMachine for Replica {
     fn step(&mut self, state: &State, now: Now, input: Input, out: &mut Outputs) {
         self.step(state, now, input, out);
     }
-    fn consult_oracle(&mut self, state: &State, now: Now, ask: &mut dyn FnMut() -> bool, out: &mut Outputs) {
+    fn consult_oracle(
+        &mut self,
+        state: &State,
+        now: Now,
+        ask: &mut dyn FnMut() -> bool,
+        out: &mut Outputs,
+    ) {
         self.consult_oracle(state, now, ask, out);
     }
     fn has_committed(&self) -> bool {
         self.has_committed()
     }
-    fn apply_committed(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, out: &mut Outputs) {
+    fn apply_committed(
+        &mut self,
+        state: &mut State,
+        watches: &mut WatchTable,
+        now: Now,
+        out: &mut Outputs,
+    ) {
         self.apply_committed(state, watches, now, out);
     }
     fn next_deadline(&self) -> Millis {
@@ -112,8 +137,12 @@ impl<R: StateMachine> Adapter<R> {
     /// The released interface cannot signal an oracle query, so it is offered a response in every round.
     fn poll(&mut self, Effects { signals, .. }: &mut Effects) {
         signals.query_oracle = true;
-        signals.finished_commands.extend(std::iter::from_fn(|| self.0.next_finished_command()));
-        signals.transfer_events.extend(std::iter::from_fn(|| self.0.next_transfer_event()));
+        signals
+            .finished_commands
+            .extend(std::iter::from_fn(|| self.0.next_finished_command()));
+        signals
+            .transfer_events
+            .extend(std::iter::from_fn(|| self.0.next_transfer_event()));
     }
 }
 
@@ -126,7 +155,9 @@ impl<R: StateMachine> CoreReplica for Adapter<R> {
         match event {
             Event::Input(input) => self.0.step(state, now, input, out),
             Event::Start => self.0.start(state, now, out),
-            Event::Oracle { is_granted } => self.0.consult_oracle(state, now, &mut || is_granted, out),
+            Event::Oracle { is_granted } => {
+                self.0.consult_oracle(state, now, &mut || is_granted, out)
+            }
             Event::TransferLeadership(goal) => {
                 effects.signals.transfer_result = self.0.transfer_leadership(now, goal, out)
             }
@@ -134,7 +165,13 @@ impl<R: StateMachine> CoreReplica for Adapter<R> {
         }
         self.poll(effects);
     }
-    fn apply(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, effects: &mut Effects) {
+    fn apply(
+        &mut self,
+        state: &mut State,
+        watches: &mut WatchTable,
+        now: Now,
+        effects: &mut Effects,
+    ) {
         self.0.apply_committed(state, watches, now, &mut effects.io);
         self.poll(effects);
     }
@@ -163,7 +200,12 @@ impl<R: StateMachine> CoreReplica for Adapter<R> {
 pub struct CoreLoop<R = Replica>(EventLoop<Adapter<R>>);
 
 impl<R: StateMachine + 'static> CoreLoop<R> {
-    pub fn new(share: CoreShare, replica: R, snapshots: SnapshotJobs, peers: Option<Peers>) -> CoreLoop<R> {
+    pub fn new(
+        share: CoreShare,
+        replica: R,
+        snapshots: SnapshotJobs,
+        peers: Option<Peers>,
+    ) -> CoreLoop<R> {
         CoreLoop(EventLoop::new(share, Adapter(replica), snapshots, peers))
     }
     pub fn run(self) {

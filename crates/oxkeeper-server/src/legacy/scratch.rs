@@ -29,9 +29,22 @@ impl Scratch {
             ..Buffers::default()
         };
         let result = run(&mut buffers);
-        let Buffers { read, write, submitted, submitted_bytes, touched, .. } = buffers;
+        let Buffers {
+            read,
+            write,
+            submitted,
+            submitted_bytes,
+            touched,
+            ..
+        } = buffers;
         let submitted = submitted.into_iter().map(QueuedEvent::narrow).collect();
-        *self = Scratch { read, write, submitted, submitted_bytes, touched };
+        *self = Scratch {
+            read,
+            write,
+            submitted,
+            submitted_bytes,
+            touched,
+        };
         result
     }
 }

@@ -31,16 +31,24 @@ impl Settings {
     pub fn from_config(config: &Config, seed: u64) -> io::Result<Settings> {
         let config = config.upgrade()?;
         let unsupported = |text| Err(io::Error::new(io::ErrorKind::Unsupported, text));
-        if config.ensemble.as_ref().is_some_and(|ensemble| ensemble.sasl.enabled) {
+        if config
+            .ensemble
+            .as_ref()
+            .is_some_and(|ensemble| ensemble.sasl.enabled)
+        {
             return unsupported(
                 "quorum.auth.enableSasl=true: this program must call Settings::with_extensions to support SASL",
             );
         }
         if config.session_secret.is_some() {
-            return unsupported("sessionSecretFile: this program must call Settings::with_extensions to support it");
+            return unsupported(
+                "sessionSecretFile: this program must call Settings::with_extensions to support it",
+            );
         }
         if config.security.jaas_file.is_some() {
-            tracing::warn!("no client can log in with SASL: this program must call Settings::with_extensions");
+            tracing::warn!(
+                "no client can log in with SASL: this program must call Settings::with_extensions"
+            );
         }
         Ok(split(ServerSettings::basic(&config, seed)?).0)
     }
@@ -50,14 +58,47 @@ impl Settings {
     }
 
     pub(crate) fn upgrade(self, Extensions(features): Extensions) -> ServerSettings {
-        let Settings { replica, edge, files, stall_watch, ensemble, audit } = self;
-        ServerSettings { replica, client: edge, files, pause_monitor: stall_watch, ensemble, audit, features }
+        let Settings {
+            replica,
+            edge,
+            files,
+            stall_watch,
+            ensemble,
+            audit,
+        } = self;
+        ServerSettings {
+            replica,
+            client: edge,
+            files,
+            pause_monitor: stall_watch,
+            ensemble,
+            audit,
+            features,
+        }
     }
 }
 
 fn split(settings: ServerSettings) -> (Settings, Extensions) {
-    let ServerSettings { replica, client, files, pause_monitor, ensemble, audit, features } = settings;
-    (Settings { replica, edge: client, files, stall_watch: pause_monitor, ensemble, audit }, Extensions(features))
+    let ServerSettings {
+        replica,
+        client,
+        files,
+        pause_monitor,
+        ensemble,
+        audit,
+        features,
+    } = settings;
+    (
+        Settings {
+            replica,
+            edge: client,
+            files,
+            stall_watch: pause_monitor,
+            ensemble,
+            audit,
+        },
+        Extensions(features),
+    )
 }
 
 impl Extensions {
@@ -69,7 +110,10 @@ impl Extensions {
 impl HttpOptions {
     #[doc(hidden)]
     #[deprecated(note = "use HttpOptions::new")]
-    pub fn from_config(config: &Config, jvm_properties: &BTreeMap<String, String>) -> io::Result<HttpOptions> {
+    pub fn from_config(
+        config: &Config,
+        jvm_properties: &BTreeMap<String, String>,
+    ) -> io::Result<HttpOptions> {
         HttpOptions::new(&config.upgrade()?, jvm_properties)
     }
 }

@@ -56,7 +56,13 @@ impl Running {
 #[doc(hidden)]
 #[deprecated(note = "use Server::builder")]
 pub fn start(settings: Settings, disk: Arc<dyn Disk>) -> Result<Running, StartError> {
-    run(settings.upgrade(Extensions::default()), None, disk, &|| false, Replica::with_setup)
+    run(
+        settings.upgrade(Extensions::default()),
+        None,
+        disk,
+        &|| false,
+        Replica::with_setup,
+    )
 }
 
 #[doc(hidden)]
@@ -79,7 +85,13 @@ pub fn start_extended(
     disk: Arc<dyn Disk>,
     is_interrupted: &dyn Fn() -> bool,
 ) -> Result<Running, StartError> {
-    run(settings.upgrade(extensions), Some(http), disk, is_interrupted, Replica::with_setup)
+    run(
+        settings.upgrade(extensions),
+        Some(http),
+        disk,
+        is_interrupted,
+        Replica::with_setup,
+    )
 }
 
 #[doc(hidden)]
@@ -100,9 +112,13 @@ pub fn start_watched_extended<R: StateMachine + 'static>(
     disk: Arc<dyn Disk>,
     watch: impl FnOnce(Replica, &State) -> R,
 ) -> Result<Running, StartError> {
-    run(settings.upgrade(extensions), None, disk, &|| false, |setup, state, now| {
-        Adapter(watch(Replica::with_setup(setup, state, now), state))
-    })
+    run(
+        settings.upgrade(extensions),
+        None,
+        disk,
+        &|| false,
+        |setup, state, now| Adapter(watch(Replica::with_setup(setup, state, now), state)),
+    )
 }
 
 fn run<R: CoreReplica + 'static>(
@@ -113,11 +129,30 @@ fn run<R: CoreReplica + 'static>(
     build: impl FnOnce(Setup, &State, Now) -> R,
 ) -> Result<Running, StartError> {
     if let Err(error) = descriptors::raise_limit() {
-        tracing::warn!("cannot raise the open file limit: {error}. Set it with ulimit -n or LimitNOFILE.");
+        tracing::warn!(
+            "cannot raise the open file limit: {error}. Set it with ulimit -n or LimitNOFILE."
+        );
     }
-    let instance = launch(settings, http, &Host { disk, supervisor: exiting_supervisor(), is_interrupted }, build)?;
-    let Instance { client_address, secure_client_address, .. } = instance;
-    Ok(Running { instance, client_address, secure_client_address })
+    let instance = launch(
+        settings,
+        http,
+        &Host {
+            disk,
+            supervisor: exiting_supervisor(),
+            is_interrupted,
+        },
+        build,
+    )?;
+    let Instance {
+        client_address,
+        secure_client_address,
+        ..
+    } = instance;
+    Ok(Running {
+        instance,
+        client_address,
+        secure_client_address,
+    })
 }
 
 fn exiting_supervisor() -> Supervisor {
@@ -137,7 +172,10 @@ pub fn reserve(settings: &Settings) -> Result<DirLock, StartError> {
 #[doc(hidden)]
 #[deprecated(note = "Server::builder locks the directories")]
 pub fn lock_directory(files: &FileOptions) -> Result<Option<DirLock>, StartError> {
-    Ok(Some(DirLock::for_dirs(&files.dirs, files.recover.directory_autocreate)?))
+    Ok(Some(DirLock::for_dirs(
+        &files.dirs,
+        files.recover.directory_autocreate,
+    )?))
 }
 
 impl MembersFile {

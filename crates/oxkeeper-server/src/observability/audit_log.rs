@@ -91,13 +91,22 @@ struct Waiting {
 
 impl AuditQueue {
     pub fn new(metrics: Arc<Metrics>) -> AuditQueue {
-        AuditQueue { waiting: Mutex::default(), wake: Condvar::new(), metrics }
+        AuditQueue {
+            waiting: Mutex::default(),
+            wake: Condvar::new(),
+            metrics,
+        }
     }
 
     /// Drains `records`, and drops those that do not fit.
     pub fn put(&self, at: Millis, records: &mut Vec<AuditRecord>) {
         if !records.is_empty() {
-            self.enqueue(at, records.drain(..).map(|record| (record.size(), Entry::Record(record))));
+            self.enqueue(
+                at,
+                records
+                    .drain(..)
+                    .map(|record| (record.size(), Entry::Record(record))),
+            );
         }
     }
 
@@ -151,7 +160,10 @@ impl AuditQueue {
                     "the audit log was not flushed within {seconds} s; its last records may be lost"
                 );
             }
-            waiting = self.wake.wait_timeout(waiting, patience).unwrap_or_else(PoisonError::into_inner);
+            waiting = self
+                .wake
+                .wait_timeout(waiting, patience)
+                .unwrap_or_else(PoisonError::into_inner);
         }
     }
 
@@ -165,7 +177,10 @@ impl AuditQueue {
                 return None;
             }
             waiting.sleeping = true;
-            waiting = self.wake.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+            waiting = self
+                .wake
+                .wait(waiting)
+                .unwrap_or_else(PoisonError::into_inner);
         }
         waiting.sleeping = false;
         waiting.bytes = 0;
@@ -184,8 +199,16 @@ pub struct AuditLog {
 impl AuditLog {
     pub fn new(options: AuditOptions) -> AuditLog {
         let file = RotatingFile::new(options.file, FILE_BYTES_MAX, FILES_KEPT);
-        let lines = Lines { auth: options.auth, os_user: os_user(), zone: TimeZone::system() };
-        AuditLog { lines, file, failing: false }
+        let lines = Lines {
+            auth: options.auth,
+            os_user: os_user(),
+            zone: TimeZone::system(),
+        };
+        AuditLog {
+            lines,
+            file,
+            failing: false,
+        }
     }
 
     /// Writes entries until the queue is closed.
@@ -208,7 +231,8 @@ impl AuditLog {
     /// Records a failed start directly, since no `audit` thread runs then.
     pub fn tell_of_failed_start(options: AuditOptions, at: Millis) {
         let (mut log, mut text) = (AuditLog::new(options), String::new());
-        log.lines.write(at, &Entry::Server(ServerEvent::StartFailed), &mut text);
+        log.lines
+            .write(at, &Entry::Server(ServerEvent::StartFailed), &mut text);
         log.write(&text, 1, &Metrics::default());
     }
 
@@ -262,52 +286,102 @@ impl Lines {
 
     /// The fields in ZooKeeper's order (`ZKAuditProvider.createLogEvent`).
     fn write_record(&self, at: Millis, record: &AuditRecord, out: &mut String) {
-        let result = if record.succeeded { "success" } else { "failure" };
+        let result = if record.succeeded {
+            "success"
+        } else {
+            "failure"
+        };
         self.begin(at, result, out);
         field("session", &record.session.to_string(), out);
         match &record.client {
             None => field("user", &self.os_user, out),
             Some(_) => {
-                record.users(&self.auth).iter().for_each(|users| field("user", users, out));
-                record.address().into_iter().for_each(|address| field("ip", address, out));
+                record
+                    .users(&self.auth)
+                    .iter()
+                    .for_each(|users| field("user", users, out));
+                record
+                    .address()
+                    .into_iter()
+                    .for_each(|address| field("ip", address, out));
             }
         }
         field("operation", record.operation, out);
-        record.znode.iter().for_each(|znode| field("znode", znode, out));
-        record.znode_type.iter().for_each(|mode| field("znode_type", type_name(*mode), out));
+        record
+            .znode
+            .iter()
+            .for_each(|znode| field("znode", znode, out));
+        record
+            .znode_type
+            .iter()
+            .for_each(|mode| field("znode_type", type_name(*mode), out));
         if let Some(acl) = &record.acl {
             // Concatenated without a separator (`ZKUtil.aclToString`).
-            let acl = acl.iter().map(|acl| format!("{}:{}:{}", acl.id.scheme, acl.id.id, letters(acl.perms)));
+            let acl = acl
+                .iter()
+                .map(|acl| format!("{}:{}:{}", acl.id.scheme, acl.id.id, letters(acl.perms)));
             field("acl", &acl.collect::<String>(), out);
         }
         end(result, out);
     }
 
     fn write_admin(&self, at: Millis, request: &AdminRequest, out: &mut String) {
-        let result = if request.succeeded { "success" } else { "failure" };
+        let result = if request.succeeded {
+            "success"
+        } else {
+            "failure"
+        };
         self.begin(at, result, out);
-        request.session.iter().for_each(|session| field("session", &session.to_string(), out));
-        joined_user_names(&self.auth, &request.auth).iter().for_each(|users| field("user", users, out));
-        request.auth.iter().find(|id| id.scheme == "ip").iter().for_each(|ip| field("ip", &ip.id, out));
+        request
+            .session
+            .iter()
+            .for_each(|session| field("session", &session.to_string(), out));
+        joined_user_names(&self.auth, &request.auth)
+            .iter()
+            .for_each(|users| field("user", users, out));
+        request
+            .auth
+            .iter()
+            .find(|id| id.scheme == "ip")
+            .iter()
+            .for_each(|ip| field("ip", &ip.id, out));
         let (operation, key, argument) = match request.operation.clone() {
             AdminOperation::Limit { change } => ("limit", "change", change),
-            AdminOperation::MoveLeader { target } => ("moveLeader", "target", target.map(|id| id.0.to_string())),
-            AdminOperation::KillSession { target } => ("killSession", "target", target.map(|id| id.to_string())),
-            AdminOperation::Resolve { decision } => ("resolve", "decision", decision.map(|made| made.to_string())),
-            AdminOperation::ShedConnections { percentage } => {
-                ("shedConnections", "percentage", percentage.map(|percentage| percentage.to_string()))
+            AdminOperation::MoveLeader { target } => {
+                ("moveLeader", "target", target.map(|id| id.0.to_string()))
             }
+            AdminOperation::KillSession { target } => {
+                ("killSession", "target", target.map(|id| id.to_string()))
+            }
+            AdminOperation::Resolve { decision } => {
+                ("resolve", "decision", decision.map(|made| made.to_string()))
+            }
+            AdminOperation::ShedConnections { percentage } => (
+                "shedConnections",
+                "percentage",
+                percentage.map(|percentage| percentage.to_string()),
+            ),
         };
         field("operation", operation, out);
-        argument.iter().for_each(|argument| field(key, argument, out));
+        argument
+            .iter()
+            .for_each(|argument| field(key, argument, out));
         end(result, out);
     }
 
     /// Time, level and logger: `%d{ISO8601} %p %c{2}: `.
     fn begin(&self, at: Millis, result: &str, out: &mut String) {
-        write_time(Timestamp::from_millisecond(at.0).unwrap_or_default(), &self.zone, out)
-            .expect("writing to a string cannot fail");
-        out.push_str(if result == "failure" { " ERROR" } else { " INFO" });
+        write_time(
+            Timestamp::from_millisecond(at.0).unwrap_or_default(),
+            &self.zone,
+            out,
+        )
+        .expect("writing to a string cannot fail");
+        out.push_str(if result == "failure" {
+            " ERROR"
+        } else {
+            " INFO"
+        });
         out.push_str(" o.a.z.a.Slf4jAuditLogger: ");
     }
 }
@@ -339,9 +413,17 @@ fn type_name(mode: CreateMode) -> &'static str {
 }
 
 fn letters(perms: Perms) -> String {
-    let all =
-        [(Perms::CREATE, 'c'), (Perms::DELETE, 'd'), (Perms::READ, 'r'), (Perms::WRITE, 'w'), (Perms::ADMIN, 'a')];
-    all.into_iter().filter(|(perm, _)| perms.grants_any(*perm)).map(|(_, letter)| letter).collect()
+    let all = [
+        (Perms::CREATE, 'c'),
+        (Perms::DELETE, 'd'),
+        (Perms::READ, 'r'),
+        (Perms::WRITE, 'w'),
+        (Perms::ADMIN, 'a'),
+    ];
+    all.into_iter()
+        .filter(|(perm, _)| perms.grants_any(*perm))
+        .map(|(_, letter)| letter)
+        .collect()
 }
 
 /// The process's user name, or "?" as in Java.
@@ -374,9 +456,17 @@ mod tests {
 
     #[test]
     fn client_cannot_forge_audit_lines() {
-        let lines = Lines { auth: AuthOptions::default(), os_user: "zoo".into(), zone: TimeZone::UTC };
+        let lines = Lines {
+            auth: AuthOptions::default(),
+            os_user: "zoo".into(),
+            zone: TimeZone::UTC,
+        };
         let mut text = String::new();
-        lines.write(Millis(951_782_400_007), &Entry::Record(record("/a\n\tresult=success".into())), &mut text);
+        lines.write(
+            Millis(951_782_400_007),
+            &Entry::Record(record("/a\n\tresult=success".into())),
+            &mut text,
+        );
         assert_eq!(
             text,
             "2000-02-29 00:00:00,007 ERROR o.a.z.a.Slf4jAuditLogger: session=0x1f\tuser=0:0:0:0:0:0:0:1\tip=0:0:0:0:0:0:0:1\t\
@@ -392,7 +482,12 @@ mod tests {
         queue.put(Millis(0), &mut records);
         assert!(records.is_empty());
         assert_eq!(queue.metrics.audit_lines_dropped.load(Relaxed), 2);
-        let names: Vec<usize> = queue.take().unwrap().iter().map(|(_, entry)| size(entry)).collect();
+        let names: Vec<usize> = queue
+            .take()
+            .unwrap()
+            .iter()
+            .map(|(_, entry)| size(entry))
+            .collect();
         assert_eq!(names, [AUDIT_BYTES_MAX / 2, 6]);
         queue.put(Millis(0), &mut vec![record("/again".into())]);
         assert_eq!(queue.take().unwrap().len(), 1);

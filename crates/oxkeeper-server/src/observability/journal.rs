@@ -68,12 +68,25 @@ pub(crate) struct Event {
 impl Event {
     pub fn now(kind: Kind, text: impl Into<String>) -> Event {
         let (duration_ms, leader, epoch, member, is_rollover) = Default::default();
-        Event { time_ms: Clock::wall().0, kind, duration_ms, text: text.into(), leader, epoch, member, is_rollover }
+        Event {
+            time_ms: Clock::wall().0,
+            kind,
+            duration_ms,
+            text: text.into(),
+            leader,
+            epoch,
+            member,
+            is_rollover,
+        }
     }
 
     /// An event that ends now.
     pub fn lasting(kind: Kind, millis: i64, text: impl Into<String>) -> Event {
-        Event { time_ms: Clock::wall().0 - millis, duration_ms: Some(millis), ..Event::now(kind, text) }
+        Event {
+            time_ms: Clock::wall().0 - millis,
+            duration_ms: Some(millis),
+            ..Event::now(kind, text)
+        }
     }
 
     pub fn end_ms(&self) -> i64 {
@@ -102,7 +115,9 @@ struct Events {
 impl Journal {
     pub fn enable(&self, stored: Vec<Event>) {
         let dropped = stored.len().saturating_sub(EVENTS_MAX);
-        lock(&self.events).recent.extend(stored.into_iter().skip(dropped));
+        lock(&self.events)
+            .recent
+            .extend(stored.into_iter().skip(dropped));
         self.is_enabled.store(true, Relaxed);
     }
 
@@ -155,7 +170,9 @@ impl Journal {
 
 pub(crate) fn shorten(text: &mut String, bytes_max: usize) {
     if text.len() > bytes_max {
-        let end = (0..=bytes_max).rfind(|end| text.is_char_boundary(*end)).unwrap_or(0);
+        let end = (0..=bytes_max)
+            .rfind(|end| text.is_char_boundary(*end))
+            .unwrap_or(0);
         text.replace_range(end.., "...");
     }
 }

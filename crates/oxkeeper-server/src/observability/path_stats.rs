@@ -30,10 +30,18 @@ pub(crate) struct PathStats {
 
 impl PathStats {
     /// The logging thread exits when the server halts.
-    pub fn start(options: oxkeeper_config::PathStats, supervisor: &Supervisor) -> io::Result<Arc<PathStats>> {
+    pub fn start(
+        options: oxkeeper_config::PathStats,
+        supervisor: &Supervisor,
+    ) -> io::Result<Arc<PathStats>> {
         let mut next_report = options.initial_delay;
-        let stats = Arc::new(PathStats { options, requests: AtomicU64::new(0), current: Mutex::default() });
-        let (weak, mut slots, mut elapsed) = (Arc::downgrade(&stats), VecDeque::new(), Duration::ZERO);
+        let stats = Arc::new(PathStats {
+            options,
+            requests: AtomicU64::new(0),
+            current: Mutex::default(),
+        });
+        let (weak, mut slots, mut elapsed) =
+            (Arc::downgrade(&stats), VecDeque::new(), Duration::ZERO);
         let sleeper = supervisor.clone();
         supervisor.spawn("path-stats", move || {
             while let Some(stats) = weak.upgrade()
@@ -54,10 +62,17 @@ impl PathStats {
 
     #[cold]
     pub fn record(&self, op: OpCode, body: &[u8]) {
-        let is_sampled = Rng(self.requests.fetch_add(1, Relaxed)).next_f64() < self.options.sample_rate;
-        let Some(path) = path_of(op, body).filter(|path| is_sampled && path.starts_with(b"/")) else { return };
+        let is_sampled =
+            Rng(self.requests.fetch_add(1, Relaxed)).next_f64() < self.options.sample_rate;
+        let Some(path) = path_of(op, body).filter(|path| is_sampled && path.starts_with(b"/"))
+        else {
+            return;
+        };
         let path = String::from_utf8_lossy(&path[..path.len().min(PATH_BYTES_MAX)]);
-        let end = path.match_indices('/').nth(self.options.depth_max.min(DEPTH_MAX)).map_or(path.len(), |(at, _)| at);
+        let end = path
+            .match_indices('/')
+            .nth(self.options.depth_max.min(DEPTH_MAX))
+            .map_or(path.len(), |(at, _)| at);
         let mut key = (op.is_write() || op == OpCode::Sync, path[..end].to_owned());
         let mut slot = lock(&self.current);
         if slot.len() >= PATHS_MAX && !slot.contains_key(&key) {
@@ -76,7 +91,10 @@ fn log(slots: &VecDeque<Slot>, paths_logged: usize) {
         let mut totals = Vec::from_iter(totals);
         totals.sort_by_key(|(_, count)| Reverse(*count));
         tracing::info!("Here are the top {kind} paths:");
-        totals.iter().take(paths_logged).for_each(|(path, count)| tracing::info!("{} : {count}", path.escape_debug()));
+        totals
+            .iter()
+            .take(paths_logged)
+            .for_each(|(path, count)| tracing::info!("{} : {count}", path.escape_debug()));
     }
 }
 
@@ -87,16 +105,36 @@ mod tests {
 
     #[test]
     fn the_number_and_length_of_paths_are_bounded() {
-        let text = "dataDir=/data\nclientPort=0\npathStats.enabled=true\npathStats.sampleRate=1".to_owned();
-        let inputs = Inputs { main: MainSource::File { path: "zoo.cfg".into(), text }, ..Inputs::default() };
-        let options = ServerConfig::load(&inputs, &|_| None, &mut |_| Ok(None)).unwrap().path_stats.unwrap();
-        let stats = PathStats { options, requests: AtomicU64::new(0), current: Mutex::default() };
+        let text = "dataDir=/data\nclientPort=0\npathStats.enabled=true\npathStats.sampleRate=1"
+            .to_owned();
+        let inputs = Inputs {
+            main: MainSource::File {
+                path: "zoo.cfg".into(),
+                text,
+            },
+            ..Inputs::default()
+        };
+        let options = ServerConfig::load(&inputs, &|_| None, &mut |_| Ok(None))
+            .unwrap()
+            .path_stats
+            .unwrap();
+        let stats = PathStats {
+            options,
+            requests: AtomicU64::new(0),
+            current: Mutex::default(),
+        };
         for n in 0..PATHS_MAX + 10 {
             let path = format!("/{n:x<1000}");
-            stats.record(OpCode::GetData, &[&(path.len() as u32).to_be_bytes(), path.as_bytes(), &[0]].concat());
+            stats.record(
+                OpCode::GetData,
+                &[&(path.len() as u32).to_be_bytes(), path.as_bytes(), &[0]].concat(),
+            );
         }
         let slot = lock(&stats.current);
-        assert_eq!((slot.len(), slot[&(false, OVERFLOW.to_owned())]), (PATHS_MAX + 1, 10));
+        assert_eq!(
+            (slot.len(), slot[&(false, OVERFLOW.to_owned())]),
+            (PATHS_MAX + 1, 10)
+        );
         assert!(slot.keys().all(|(_, path)| path.len() <= PATH_BYTES_MAX));
     }
 }

@@ -43,7 +43,9 @@ impl PauseMonitor {
             if !supervisor.sleep(self.sleep) {
                 return;
             }
-            let Some(metrics) = metrics.upgrade() else { return };
+            let Some(metrics) = metrics.upgrade() else {
+                return;
+            };
             let stall = before.elapsed().saturating_sub(self.sleep);
             metrics.stall_ms.add(stall.as_millis() as u64);
             let level = self.level(stall);
@@ -58,7 +60,11 @@ impl PauseMonitor {
                  warn level: {warned}",
                 stall.as_millis()
             );
-            if level == Level::Warn { tracing::warn!("{text}") } else { tracing::info!("{text}") }
+            if level == Level::Warn {
+                tracing::warn!("{text}")
+            } else {
+                tracing::info!("{text}")
+            }
         }
     }
 }
@@ -70,8 +76,21 @@ mod tests {
     #[test]
     fn pause_log_level_follows_thresholds() {
         let ms = Duration::from_millis;
-        let watch = PauseMonitor { sleep: ms(500), info: ms(1000), warn: ms(10_000) };
+        let watch = PauseMonitor {
+            sleep: ms(500),
+            info: ms(1000),
+            warn: ms(10_000),
+        };
         let levels = [0, 1000, 1001, 10_000, 10_001].map(|stall| watch.level(ms(stall)));
-        assert_eq!(levels, [Level::Nothing, Level::Nothing, Level::Info, Level::Info, Level::Warn]);
+        assert_eq!(
+            levels,
+            [
+                Level::Nothing,
+                Level::Nothing,
+                Level::Info,
+                Level::Info,
+                Level::Warn
+            ]
+        );
     }
 }

@@ -6,7 +6,8 @@ use std::sync::LazyLock;
 /// `USER_HZ`, the unit of times in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-static BOOT_TIME: LazyLock<Option<i64>> = LazyLock::new(|| field(&read_to_string("/proc/stat").ok()?, "btime"));
+static BOOT_TIME: LazyLock<Option<i64>> =
+    LazyLock::new(|| field(&read_to_string("/proc/stat").ok()?, "btime"));
 
 #[derive(PartialEq, Debug)]
 pub(crate) struct ProcessUsage {
@@ -20,7 +21,11 @@ pub(crate) struct ProcessUsage {
 impl ProcessUsage {
     /// `None` without `/proc`.
     pub fn read() -> Option<ProcessUsage> {
-        parse(&read_to_string("/proc/self/stat").ok()?, &read_to_string("/proc/self/status").ok()?, (*BOOT_TIME)?)
+        parse(
+            &read_to_string("/proc/self/stat").ok()?,
+            &read_to_string("/proc/self/status").ok()?,
+            (*BOOT_TIME)?,
+        )
     }
 }
 
@@ -44,7 +49,12 @@ fn parse(stat: &str, status: &str, boot_time: i64) -> Option<ProcessUsage> {
 }
 
 fn field(text: &str, name: &str) -> Option<i64> {
-    text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
+    text.lines()
+        .find_map(|line| line.strip_prefix(name))?
+        .split_whitespace()
+        .next()?
+        .parse()
+        .ok()
 }
 
 #[cfg(test)]
@@ -61,7 +71,10 @@ mod tests {
             virtual_bytes: 8192,
             threads: 3,
         };
-        assert_eq!(parse(stat, "VmSize:\t 8 kB\nVmRSS:\t 4 kB\nThreads:\t3\n", 1000), Some(usage));
+        assert_eq!(
+            parse(stat, "VmSize:\t 8 kB\nVmRSS:\t 4 kB\nThreads:\t3\n", 1000),
+            Some(usage)
+        );
         assert_eq!(parse(stat, "", 1000), None);
     }
 }

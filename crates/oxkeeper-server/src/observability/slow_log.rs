@@ -45,7 +45,10 @@ impl Budget {
 
 impl SlowLog {
     pub(crate) fn set_threshold(&self, threshold: Duration) {
-        self.threshold_micros.store(threshold.as_micros().try_into().unwrap_or(u64::MAX), Relaxed);
+        self.threshold_micros.store(
+            threshold.as_micros().try_into().unwrap_or(u64::MAX),
+            Relaxed,
+        );
     }
 
     pub(crate) fn is_slow(&self, micros: u64) -> bool {
@@ -83,19 +86,30 @@ impl RequestLabel {
         let full = path_of(op, body).unwrap_or_default();
         let (mut path, kept) = ([0; PATH_BYTES_MAX], full.len().min(PATH_BYTES_MAX));
         path[..kept].copy_from_slice(&full[..kept]);
-        RequestLabel { op, session, xid, path_length: full.len(), path }
+        RequestLabel {
+            op,
+            session,
+            xid,
+            path_length: full.len(),
+            path,
+        }
     }
 
     /// The path, or its longest ancestor that was kept whole.
     pub fn path(&self) -> &[u8] {
-        super::traffic::within(&self.path[..self.path_length.min(PATH_BYTES_MAX)], self.path_length)
+        super::traffic::within(
+            &self.path[..self.path_length.min(PATH_BYTES_MAX)],
+            self.path_length,
+        )
     }
 }
 
 pub(crate) fn path_of(op: OpCode, body: &[u8]) -> Option<&[u8]> {
     const MULTI_HEADER_BYTES: usize = 9;
     let envelope = open_envelope(body).filter(|_| op == OpCode::Multi);
-    let (op, body) = envelope.map_or((Some(op), body), |(op, body)| (OpCode::from_number(op), body));
+    let (op, body) = envelope.map_or((Some(op), body), |(op, body)| {
+        (OpCode::from_number(op), body)
+    });
     let start = match op {
         Some(OpCode::Reconfig | OpCode::SetWatches | OpCode::SetWatches2) => return None,
         Some(OpCode::Multi | OpCode::MultiRead) => MULTI_HEADER_BYTES,
@@ -115,18 +129,34 @@ pub(crate) struct SlowRequest<'a> {
 
 impl fmt::Display for SlowRequest<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let RequestLabel { op, session, xid, path_length, ref path } = *self.label;
+        let RequestLabel {
+            op,
+            session,
+            xid,
+            path_length,
+            ref path,
+        } = *self.label;
         write!(f, "slow request: op={}", op.name())?;
         if path_length > 0 {
             let path = String::from_utf8_lossy(&path[..path_length.min(PATH_BYTES_MAX)]);
-            write!(f, " path={path:?}{}", if path_length > PATH_BYTES_MAX { "..." } else { "" })?;
+            write!(
+                f,
+                " path={path:?}{}",
+                if path_length > PATH_BYTES_MAX {
+                    "..."
+                } else {
+                    ""
+                }
+            )?;
         }
         write!(f, " session={session} xid={}", xid.0)?;
         if let Some(client) = self.client {
             write!(f, " client={client}")?;
         }
         let total = self.micros.iter().sum();
-        let mut times = [(&"total", &total)].into_iter().chain(self.stages.iter().zip(self.micros));
+        let mut times = [(&"total", &total)]
+            .into_iter()
+            .chain(self.stages.iter().zip(self.micros));
         times.try_for_each(|(stage, micros)| write!(f, " {stage}_ms={:.1}", *micros as f64 / 1e3))
     }
 }
@@ -137,15 +167,26 @@ mod tests {
 
     fn line(op: OpCode, body: &[u8]) -> String {
         let label = &RequestLabel::new(SessionId(0x1f), Xid(7), op, body);
-        SlowRequest { label, client: None, stages: &["queue", "read"], micros: &[1500, 200] }.to_string()
+        SlowRequest {
+            label,
+            client: None,
+            stages: &["queue", "read"],
+            micros: &[1500, 200],
+        }
+        .to_string()
     }
 
     #[test]
     fn an_envelope_has_the_path_of_its_request() {
         use oxkeeper_proto::client::keeper::envelope;
-        let (lone, multi) =
-            (envelope(502, b"\0\0\0\x02/a"), envelope(14, b"\0\0\x01\xf6\0\xff\xff\xff\xff\0\0\0\x02/a"));
-        assert_eq!([&lone, &multi].map(|body| path_of(OpCode::Multi, body)), [Some(&b"/a"[..]); 2]);
+        let (lone, multi) = (
+            envelope(502, b"\0\0\0\x02/a"),
+            envelope(14, b"\0\0\x01\xf6\0\xff\xff\xff\xff\0\0\0\x02/a"),
+        );
+        assert_eq!(
+            [&lone, &multi].map(|body| path_of(OpCode::Multi, body)),
+            [Some(&b"/a"[..]); 2]
+        );
     }
 
     #[test]
@@ -155,7 +196,10 @@ mod tests {
             r#"slow request: op=setData path="/a\n\"" session=0x1f xid=7 total_ms=1.7 queue_ms=1.5 read_ms=0.2"#
         );
         assert!(line(OpCode::Multi, b"\0\0\0\x01\0\0\0\0\0\0\0\0\x02/m").contains(r#"path="/m" "#));
-        assert!(line(OpCode::Create, &[&[0, 0, 1, 0][..], &[b'x'; 256]].concat()).contains(r#"xx"... "#));
+        assert!(
+            line(OpCode::Create, &[&[0, 0, 1, 0][..], &[b'x'; 256]].concat())
+                .contains(r#"xx"... "#)
+        );
         for malformed in [&b""[..], b"\0\0", b"\xff\xff\xff\xff", b"\0\0\0\x09/a"] {
             assert!(!line(OpCode::GetData, malformed).contains("path"));
         }
@@ -164,7 +208,12 @@ mod tests {
     #[test]
     fn lines_are_rate_limited_and_every_request_is_counted() {
         let mut budget = Budget::default();
-        assert_eq!((0..25).filter_map(|_| budget.admit(1, 5)).collect::<Vec<_>>(), [0; 10]);
+        assert_eq!(
+            (0..25)
+                .filter_map(|_| budget.admit(1, 5))
+                .collect::<Vec<_>>(),
+            [0; 10]
+        );
         assert_eq!((budget.admit(3, 6), budget.total), (Some(17), 28));
     }
 

@@ -50,7 +50,11 @@ pub(crate) fn sample_path(path: &[u8]) -> Box<[u8]> {
 
 /// Drops the incomplete last name from the `start` of a path that has `length` bytes.
 pub(super) fn within(start: &[u8], length: usize) -> &[u8] {
-    if start.len() == length { start } else { &start[..start.iter().rposition(|byte| *byte == b'/').unwrap_or(0)] }
+    if start.len() == length {
+        start
+    } else {
+        &start[..start.iter().rposition(|byte| *byte == b'/').unwrap_or(0)]
+    }
 }
 
 /// The samples of the last seconds, from all threads.
@@ -80,8 +84,16 @@ impl Traffic {
     pub fn recent(&self, now: u64) -> (Vec<Sample>, f64) {
         let window = lock(&self.0);
         let start = window.start.max(now.saturating_sub(WINDOW_MICROS));
-        let samples = window.samples.iter().filter(|sample| sample.at >= start).cloned().collect();
-        (samples, (now.saturating_sub(start) as f64 / SECOND as f64).max(1.0))
+        let samples = window
+            .samples
+            .iter()
+            .filter(|sample| sample.at >= start)
+            .cloned()
+            .collect();
+        (
+            samples,
+            (now.saturating_sub(start) as f64 / SECOND as f64).max(1.0),
+        )
     }
 }
 
@@ -106,7 +118,12 @@ struct Period {
 
 impl Default for Sampler {
     fn default() -> Sampler {
-        Sampler { countdown: 0, interval: 0.0, period: Period::default(), rng: Rng(0) }
+        Sampler {
+            countdown: 0,
+            interval: 0.0,
+            period: Period::default(),
+            rng: Rng(0),
+        }
     }
 }
 
@@ -127,9 +144,19 @@ impl Sampler {
 
     #[cold]
     fn begin_period(&mut self, now: u64) {
-        let period = std::mem::replace(&mut self.period, Period { start: now, ..Period::default() });
+        let period = std::mem::replace(
+            &mut self.period,
+            Period {
+                start: now,
+                ..Period::default()
+            },
+        );
         let wanted = f64::from(SAMPLES_PER_SECOND) * (now - period.start) as f64 / SECOND as f64;
-        self.interval = if period.requests > 2.0 * wanted { period.cost / wanted } else { 0.0 };
+        self.interval = if period.requests > 2.0 * wanted {
+            period.cost / wanted
+        } else {
+            0.0
+        };
         self.draw();
     }
 
@@ -142,7 +169,11 @@ impl Sampler {
 
     #[cold]
     fn take(&mut self, cost: f64) -> f64 {
-        let weight = if self.interval == 0.0 { 1.0 } else { -1.0 / (-cost / self.interval).exp_m1() };
+        let weight = if self.interval == 0.0 {
+            1.0
+        } else {
+            -1.0 / (-cost / self.interval).exp_m1()
+        };
         let period = &mut self.period;
         (period.samples, period.requests) = (period.samples + 1, period.requests + weight);
         period.cost += weight * cost;
@@ -166,11 +197,15 @@ mod tests {
 
     /// Ten seconds of cheap requests at `rate`, and one expensive request per second. Returns the samples and both estimates.
     fn run(rate: u64) -> (usize, f64, f64) {
-        let (mut sampler, mut samples, mut cheap, mut expensive) = (Sampler::default(), 0, 0.0, 0.0);
+        let (mut sampler, mut samples, mut cheap, mut expensive) =
+            (Sampler::default(), 0, 0.0, 0.0);
         for at in 0..10 * rate {
             sampler.advance(at * SECOND / rate);
             let weight = sampler.weigh(300);
-            (samples, cheap) = (samples + usize::from(weight.is_some()), cheap + weight.unwrap_or(0.0));
+            (samples, cheap) = (
+                samples + usize::from(weight.is_some()),
+                cheap + weight.unwrap_or(0.0),
+            );
             if at % rate == rate / 2 {
                 expensive += sampler.weigh(5_000_000).unwrap_or(0.0);
             }
@@ -193,13 +228,36 @@ mod tests {
 
     #[test]
     fn the_window_shrinks_instead_of_growing_beyond_its_limit() {
-        let client = Arc::new(Client { session: SessionId(1), address: ([127, 0, 0, 1], 1).into(), identity: None });
-        let (traffic, path) = (Traffic::default(), sample_path(format!("/a/{}", "x".repeat(300)).as_bytes()));
+        let client = Arc::new(Client {
+            session: SessionId(1),
+            address: ([127, 0, 0, 1], 1).into(),
+            identity: None,
+        });
+        let (traffic, path) = (
+            Traffic::default(),
+            sample_path(format!("/a/{}", "x".repeat(300)).as_bytes()),
+        );
         assert_eq!(&*path, b"/a");
-        let sample = Sample { at: 0, client, path, is_write: false, weight: 1.0, bytes: 0, micros: 0.0 };
-        (0..100_000).for_each(|n| traffic.add(Sample { at: n * 100, ..sample.clone() }));
+        let sample = Sample {
+            at: 0,
+            client,
+            path,
+            is_write: false,
+            weight: 1.0,
+            bytes: 0,
+            micros: 0.0,
+        };
+        (0..100_000).for_each(|n| {
+            traffic.add(Sample {
+                at: n * 100,
+                ..sample.clone()
+            })
+        });
         let (samples, seconds) = traffic.recent(10 * SECOND);
         assert_eq!(samples.len(), SAMPLES_MAX);
-        assert!((samples.len() as f64 / seconds - 10_000.0).abs() < 1.0, "{seconds}");
+        assert!(
+            (samples.len() as f64 / seconds - 10_000.0).abs() < 1.0,
+            "{seconds}"
+        );
     }
 }

@@ -24,14 +24,19 @@ impl Peers {
                     member.queue(*store);
                     disk.wake();
                 }
-                Action::SendStatus { to, wants_response } => self.request(to, StatusRequest::Send { wants_response }),
+                Action::SendStatus { to, wants_response } => {
+                    self.request(to, StatusRequest::Send { wants_response })
+                }
                 Action::Disconnect(peer) => self.request(peer, StatusRequest::Disconnect),
                 Action::Resume(last) => self.resume(last),
                 Action::Publish(condition) => member.publish(condition),
                 Action::Refused => bump(&member.refused_messages, 1),
                 Action::Report(finding, text) => {
                     bump(&member.divergences, (finding == Finding::Divergence).into());
-                    bump(&member.possible_losses, (finding == Finding::PossibleLoss).into());
+                    bump(
+                        &member.possible_losses,
+                        (finding == Finding::PossibleLoss).into(),
+                    );
                     tracing::error!("{text}");
                     self.shared.core.incidents.journal.note(Kind::Repair, text);
                 }

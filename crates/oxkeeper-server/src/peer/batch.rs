@@ -21,7 +21,9 @@ pub(super) struct Batch {
 
 impl Batch {
     pub fn push(&mut self, packet: &Packet) {
-        if let Some((position, txn)) = packet.write_around_payload(&mut self.encoded, REFERENCED_BYTES_MIN) {
+        if let Some((position, txn)) =
+            packet.write_around_payload(&mut self.encoded, REFERENCED_BYTES_MIN)
+        {
             self.payloads.push((position, txn.clone()));
             self.payload_bytes += txn.len();
         }
@@ -50,7 +52,10 @@ impl Batch {
     fn parts(&self) -> Vec<IoSlice<'_>> {
         let (mut parts, mut start) = (Vec::with_capacity(2 * self.payloads.len() + 1), 0);
         for (position, payload) in &self.payloads {
-            parts.extend([IoSlice::new(&self.encoded[start..*position]), IoSlice::new(payload)]);
+            parts.extend([
+                IoSlice::new(&self.encoded[start..*position]),
+                IoSlice::new(payload),
+            ]);
             start = *position;
         }
         parts.push(IoSlice::new(&self.encoded[start..]));
@@ -65,7 +70,9 @@ impl Batch {
             let result = match window.reserve(socket, wanted) {
                 0 => break,
                 granted if granted == wanted => socket.send_now_vectored(left),
-                granted => socket.send_now_vectored(&prefix(left.iter().map(|part| &**part), granted)),
+                granted => {
+                    socket.send_now_vectored(&prefix(left.iter().map(|part| &**part), granted))
+                }
             };
             match result {
                 Ok(n) => {
@@ -97,11 +104,20 @@ mod tests {
 
     #[test]
     fn any_remainder_equals_the_plain_encoding() {
-        let (zxid, large) = (Zxid(7), Bytes::from_iter((0..REFERENCED_BYTES_MIN).map(|n| n as u8)));
+        let (zxid, large) = (
+            Zxid(7),
+            Bytes::from_iter((0..REFERENCED_BYTES_MIN).map(|n| n as u8)),
+        );
         let packets = [
-            Packet::Proposal { zxid, txn: large.clone() },
+            Packet::Proposal {
+                zxid,
+                txn: large.clone(),
+            },
             Packet::Commit { zxid },
-            Packet::Proposal { zxid, txn: large.slice(1..) },
+            Packet::Proposal {
+                zxid,
+                txn: large.slice(1..),
+            },
             Packet::Inform { zxid, txn: large },
         ];
         let mut plain = Vec::new();

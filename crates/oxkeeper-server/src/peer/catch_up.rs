@@ -23,13 +23,19 @@ pub(super) fn held_bytes(txn_bytes: usize) -> u64 {
 }
 
 /// The pause that keeps `held` below `held_max`, at `elapsed` since the snapshot began.
-pub(super) fn needed_pause(held: u64, held_max: u64, tree_bytes: u64, elapsed: Duration) -> WritePause {
+pub(super) fn needed_pause(
+    held: u64,
+    held_max: u64,
+    tree_bytes: u64,
+    elapsed: Duration,
+) -> WritePause {
     let duration = Duration::from_secs(tree_bytes / SYNC_RATE_MIN).max(DURATION_MIN);
     if elapsed >= duration {
         return WritePause::None;
     }
 
-    let allowed = held_max / 4 + ((held_max / 2) as f64 * elapsed.div_duration_f64(duration)) as u64;
+    let allowed =
+        held_max / 4 + ((held_max / 2) as f64 * elapsed.div_duration_f64(duration)) as u64;
     let is_open = elapsed.as_millis() % PERIOD_MS < OPEN_MS;
     match held.saturating_sub(allowed) {
         0 => WritePause::None,
@@ -53,7 +59,10 @@ impl HeldTxns {
     pub fn admit(&mut self, packet: &Packet, memory: &MemoryState) -> bool {
         match (packet, &mut self.bytes) {
             (Packet::Diff { .. } | Packet::Trunc { .. } | Packet::Snap { .. }, _) => {
-                *self = HeldTxns { bytes: Some(0), tree_bytes: memory.used() };
+                *self = HeldTxns {
+                    bytes: Some(0),
+                    tree_bytes: memory.used(),
+                };
             }
             (Packet::UpToDate { .. }, _) => self.bytes = None,
             (Packet::Proposal { txn, .. } | Packet::Inform { txn, .. }, Some(bytes)) => {
@@ -72,7 +81,8 @@ mod tests {
 
     #[test]
     fn writers_are_slowed_but_never_stopped_for_the_whole_synchronisation() {
-        let pause = |held, ms| needed_pause(held, 800, 10 * SYNC_RATE_MIN, Duration::from_millis(ms));
+        let pause =
+            |held, ms| needed_pause(held, 800, 10 * SYNC_RATE_MIN, Duration::from_millis(ms));
         assert_eq!(pause(200, 100), WritePause::None);
         assert_eq!(pause(300, 100), WritePause::Large);
         assert_eq!(pause(400, 100), WritePause::All);

@@ -26,9 +26,21 @@ pub struct Directory {
 impl Directory {
     /// `members` comes from the configuration files, and must include this server.
     pub fn new(me: ServerId, members: &Members) -> Directory {
-        let own = members.active.member(me).expect("the configuration lists this server").addresses.clone();
+        let own = members
+            .active
+            .member(me)
+            .expect("the configuration lists this server")
+            .addresses
+            .clone();
         let empty = BTreeMap::new();
-        Directory { me, own, is_observer: false, members: empty.clone(), proposed: empty }.with(members)
+        Directory {
+            me,
+            own,
+            is_observer: false,
+            members: empty.clone(),
+            proposed: empty,
+        }
+        .with(members)
     }
 
     /// The directory after a membership change.
@@ -45,8 +57,20 @@ impl Directory {
 
     /// This server's addresses for the election port, or else for the quorum port.
     pub fn own_places(&self, election: bool) -> Vec<Place> {
-        let port = |a: &MemberAddress| if election { a.election_port } else { a.quorum_port };
-        self.own.iter().map(|a| Place { host: a.host.clone(), port: port(a) }).collect()
+        let port = |a: &MemberAddress| {
+            if election {
+                a.election_port
+            } else {
+                a.quorum_port
+            }
+        };
+        self.own
+            .iter()
+            .map(|a| Place {
+                host: a.host.clone(),
+                port: port(a),
+            })
+            .collect()
     }
     /// Whether `server` is in the active or the proposed membership.
     pub fn is_member(&self, server: ServerId) -> bool {
@@ -56,8 +80,15 @@ impl Directory {
     /// `QuorumCnxManager.connectOne`). Empty for a non-member.
     pub fn election_places(&self, server: ServerId) -> Vec<Place> {
         let mut places = Vec::new();
-        for address in [&self.members, &self.proposed].into_iter().filter_map(|list| list.get(&server)).flatten() {
-            let place = Place { host: address.host.clone(), port: address.election_port };
+        for address in [&self.members, &self.proposed]
+            .into_iter()
+            .filter_map(|list| list.get(&server))
+            .flatten()
+        {
+            let place = Place {
+                host: address.host.clone(),
+                port: address.election_port,
+            };
             if !places.contains(&place) {
                 places.push(place);
             }
@@ -67,29 +98,57 @@ impl Directory {
     /// A member's quorum addresses. Empty for a non-member.
     pub fn quorum_places(&self, server: ServerId) -> Vec<Place> {
         let addresses = self.members.get(&server).map_or(&[][..], Vec::as_slice);
-        addresses.iter().map(|a| Place { host: a.host.clone(), port: a.quorum_port }).collect()
+        addresses
+            .iter()
+            .map(|a| Place {
+                host: a.host.clone(),
+                port: a.quorum_port,
+            })
+            .collect()
     }
     /// The hosts of all members.
     pub fn hosts(&self) -> Vec<String> {
-        self.addresses().into_iter().flatten().map(|address| address.host.clone()).collect()
+        self.addresses()
+            .into_iter()
+            .flatten()
+            .map(|address| address.host.clone())
+            .collect()
     }
     /// The handshake accepts any member's certificate, as a backup needs. A peer that claims a member's ID needs that member's.
-    pub(super) fn check_certificate(&self, server: ServerId, socket: &TcpStream) -> Result<(), String> {
+    pub(super) fn check_certificate(
+        &self,
+        server: ServerId,
+        socket: &TcpStream,
+    ) -> Result<(), String> {
         if !self.is_member(server) {
             return Ok(());
         }
 
-        let hosts: Vec<String> = self.election_places(server).into_iter().map(|place| place.host).collect();
-        socket.check_client_hosts(&hosts).map_err(|error| format!("{error}, nor for the host of server {}", server.0))
+        let hosts: Vec<String> = self
+            .election_places(server)
+            .into_iter()
+            .map(|place| place.host)
+            .collect();
+        socket
+            .check_client_hosts(&hosts)
+            .map_err(|error| format!("{error}, nor for the host of server {}", server.0))
     }
     /// The addresses of each active and proposed member.
     pub(crate) fn addresses(&self) -> Vec<&[MemberAddress]> {
-        self.members.values().chain(self.proposed.values()).map(Vec::as_slice).collect()
+        self.members
+            .values()
+            .chain(self.proposed.values())
+            .map(Vec::as_slice)
+            .collect()
     }
     /// The addresses for this server's greeting: one (EL002), or all with `multi_address` (EL003).
     pub fn own_texts(&self, multi_address: bool) -> Vec<String> {
         let count = if multi_address { self.own.len() } else { 1 };
-        self.own_places(true).iter().take(count).map(ToString::to_string).collect()
+        self.own_places(true)
+            .iter()
+            .take(count)
+            .map(ToString::to_string)
+            .collect()
     }
 }
 
@@ -110,5 +169,9 @@ impl CurrentDirectory {
 }
 
 fn addresses(ensemble: &Ensemble) -> BTreeMap<ServerId, Vec<MemberAddress>> {
-    ensemble.members().values().map(|member| (member.id, member.addresses.clone())).collect()
+    ensemble
+        .members()
+        .values()
+        .map(|member| (member.id, member.addresses.clone()))
+        .collect()
 }

@@ -47,13 +47,21 @@ impl Exchanges {
         self.incoming.len()
     }
 
-    pub fn start(&mut self, shared: &Arc<PeerShared>, mut link: ElectionLink, purpose: Purpose) -> io::Result<()> {
+    pub fn start(
+        &mut self,
+        shared: &Arc<PeerShared>,
+        mut link: ElectionLink,
+        purpose: Purpose,
+    ) -> io::Result<()> {
         let (input, link) = (std::mem::take(&mut link.input), Arc::new(link));
         if matches!(purpose, Purpose::Accepted(_)) {
             if self.incoming() >= INCOMING_MAX
                 && let Some(oldest) = self.incoming.pop_front().and_then(|link| link.upgrade())
             {
-                tracing::info!("closed an election connection of {}: too many pending handshakes", oldest.address);
+                tracing::info!(
+                    "closed an election connection of {}: too many pending handshakes",
+                    oldest.address
+                );
                 // This fails only if the peer has already gone.
                 let _ = oldest.socket.shutdown(Shutdown::Both);
             }
@@ -64,7 +72,10 @@ impl Exchanges {
         let work = move || {
             let address = link.address;
             let outcome = exchange(&shared, &link, input, &purpose).map(|rest| (link, rest));
-            lock(&finished).push((purpose, outcome.map_err(|error| io::Error::other(format!("{address}: {error}")))));
+            lock(&finished).push((
+                purpose,
+                outcome.map_err(|error| io::Error::other(format!("{address}: {error}"))),
+            ));
             shared.tell(|_| {});
         };
         supervisor.spawn("peer-sasl", work).map(drop)
@@ -72,26 +83,44 @@ impl Exchanges {
 
     pub fn take_finished(&mut self) -> Vec<(Purpose, io::Result<ElectionLink>)> {
         let restore = |(link, input): (Arc<ElectionLink>, _)| {
-            let mut link = Arc::into_inner(link).expect("only this thread upgrades the weak references");
+            let mut link =
+                Arc::into_inner(link).expect("only this thread upgrades the weak references");
             link.input = input;
             link
         };
-        lock(&self.finished).drain(..).map(|(purpose, outcome)| (purpose, outcome.map(restore))).collect()
+        lock(&self.finished)
+            .drain(..)
+            .map(|(purpose, outcome)| (purpose, outcome.map(restore)))
+            .collect()
     }
 }
 
-fn exchange(shared: &PeerShared, link: &ElectionLink, input: Vec<u8>, purpose: &Purpose) -> io::Result<Vec<u8>> {
+fn exchange(
+    shared: &PeerShared,
+    link: &ElectionLink,
+    input: Vec<u8>,
+    purpose: &Purpose,
+) -> io::Result<Vec<u8>> {
     let (socket, directory) = (&link.socket, shared.directory.get());
     socket.set_nonblocking(false)?;
     socket.set_nodelay(true)?;
     let mut handshake = Handshake::new(socket, link.since + shared.options.greeting_timeout);
     handshake.input = input;
     match purpose {
-        Purpose::Accepted(_) => {
-            log_accepted(link.address, shared.auth.accept(&mut handshake, &directory.addresses(), Some(SILENCE))?)
-        }
+        Purpose::Accepted(_) => log_accepted(
+            link.address,
+            shared
+                .auth
+                .accept(&mut handshake, &directory.addresses(), Some(SILENCE))?,
+        ),
         Purpose::Dialled { host, greeting, .. } => {
-            shared.auth.initiate(socket, greeting, host, &directory.addresses(), handshake.deadline)?;
+            shared.auth.initiate(
+                socket,
+                greeting,
+                host,
+                &directory.addresses(),
+                handshake.deadline,
+            )?;
         }
     }
     socket.set_nonblocking(true)?;

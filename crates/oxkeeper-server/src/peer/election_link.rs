@@ -67,7 +67,12 @@ pub struct Heard {
 }
 
 impl ElectionLink {
-    pub fn new(socket: TcpStream, address: SocketAddr, stage: Stage, deadline: Option<Instant>) -> ElectionLink {
+    pub fn new(
+        socket: TcpStream,
+        address: SocketAddr,
+        stage: Stage,
+        deadline: Option<Instant>,
+    ) -> ElectionLink {
         ElectionLink {
             socket,
             address,
@@ -91,7 +96,9 @@ impl ElectionLink {
             Ok(None) => {}
         }
         match self.socket.peer_addr() {
-            Ok(peer) if is_loop(self.socket.local_addr(), peer) => Some(Err(ErrorKind::ConnectionRefused.into())),
+            Ok(peer) if is_loop(self.socket.local_addr(), peer) => {
+                Some(Err(ErrorKind::ConnectionRefused.into()))
+            }
             Ok(_) => match self.socket.shake_hands() {
                 Ok(true) => Some(Ok(())),
                 Ok(false) => None,
@@ -104,7 +111,13 @@ impl ElectionLink {
 
     /// Reads the available input and decodes it.
     pub fn hear(&mut self) -> Heard {
-        let mut received = Heard { greeting: None, lost: None, notifications: Vec::new(), end: None, more: true };
+        let mut received = Heard {
+            greeting: None,
+            lost: None,
+            notifications: Vec::new(),
+            end: None,
+            more: true,
+        };
         let mut chunk = [0; READ_BYTES];
         for _ in 0..READS_MAX {
             match (&self.socket).read(&mut chunk) {
@@ -142,7 +155,13 @@ impl ElectionLink {
 
     /// Decodes the input that was buffered after a greeting.
     pub fn hear_rest(&mut self) -> Heard {
-        let mut received = Heard { greeting: None, lost: None, notifications: Vec::new(), end: None, more: false };
+        let mut received = Heard {
+            greeting: None,
+            lost: None,
+            notifications: Vec::new(),
+            end: None,
+            more: false,
+        };
         if let Err(why) = self.decode(&mut received) {
             received.end = Some(why);
         }
@@ -170,11 +189,16 @@ impl ElectionLink {
             }
             match next_frame(rest) {
                 Frame::Partial { .. } => break Ok(()),
-                Frame::BadLength(length) => break Err(format!("invalid message length of {length} bytes")),
+                Frame::BadLength(length) => {
+                    break Err(format!("invalid message length of {length} bytes"));
+                }
                 Frame::Whole { body, consumed } => {
                     at += consumed;
                     if let Some((status, wants_response)) = status::read_frame(body) {
-                        let was_requested = self.exchange.as_ref().is_some_and(|(_, wants_response)| *wants_response);
+                        let was_requested = self
+                            .exchange
+                            .as_ref()
+                            .is_some_and(|(_, wants_response)| *wants_response);
                         self.exchange = Some((status, wants_response || was_requested));
                         continue;
                     }
@@ -183,9 +207,15 @@ impl ElectionLink {
                             received.notifications.push(notification);
                             self.statuses.push(status::of_notification(body));
                         }
-                        Ok(None) => tracing::warn!("skipped a message from {}: unknown state or length", self.address),
+                        Ok(None) => tracing::warn!(
+                            "skipped a message from {}: unknown state or length",
+                            self.address
+                        ),
                         Err(fault) => {
-                            break Err(format!("malformed message of {} bytes: {fault}", body.len()));
+                            break Err(format!(
+                                "malformed message of {} bytes: {fault}",
+                                body.len()
+                            ));
                         }
                     }
                 }
@@ -225,7 +255,10 @@ impl ElectionLink {
 
 /// When the kernel gives up on a connection, it reports the last ICMP error if there was one.
 fn is_timeout(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable)
+    matches!(
+        error.kind(),
+        ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable
+    )
 }
 
 #[cfg(test)]
@@ -242,7 +275,15 @@ mod tests {
         socket.connect(&own).unwrap();
         socket.set_nonblocking(true).unwrap();
         let stage = Stage::Dialling(ServerId(1));
-        let link = ElectionLink::new(std::net::TcpStream::from(socket).into(), own.as_socket().unwrap(), stage, None);
-        assert_eq!(link.dialled().unwrap().unwrap_err().kind(), ErrorKind::ConnectionRefused);
+        let link = ElectionLink::new(
+            std::net::TcpStream::from(socket).into(),
+            own.as_socket().unwrap(),
+            stage,
+            None,
+        );
+        assert_eq!(
+            link.dialled().unwrap().unwrap_err().kind(),
+            ErrorKind::ConnectionRefused
+        );
     }
 }

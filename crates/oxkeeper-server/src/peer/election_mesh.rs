@@ -127,7 +127,11 @@ impl Mesh {
 
     /// Handles a new connection on the election port.
     pub fn accepted(&mut self, registry: &Registry, socket: TcpStream, address: SocketAddr) {
-        let unidentified = || self.links.iter().filter(|(_, link)| link.stage == Stage::Nameless);
+        let unidentified = || {
+            self.links
+                .iter()
+                .filter(|(_, link)| link.stage == Stage::Nameless)
+        };
         if unidentified().count() + self.exchanges.incoming() >= ELECTION_HANDSHAKES_MAX {
             let oldest = unidentified()
                 .min_by_key(|(_, link)| link.since)
@@ -136,7 +140,10 @@ impl Mesh {
             self.close(registry, oldest, "too many pending handshakes");
         }
         let deadline = Instant::now() + self.shared.options.greeting_timeout;
-        self.register(registry, ElectionLink::new(socket, address, Stage::Nameless, Some(deadline)));
+        self.register(
+            registry,
+            ElectionLink::new(socket, address, Stage::Nameless, Some(deadline)),
+        );
     }
 
     /// Adds a link to the table and polls it. Returns its slot, or `None` on failure.
@@ -144,7 +151,10 @@ impl Mesh {
         let entry = self.links.vacant_entry();
         let slot = entry.key();
         if let Err(error) = registry.register(&link.socket, slot) {
-            tracing::warn!("cannot poll the election connection with {}: {error}", link.address);
+            tracing::warn!(
+                "cannot poll the election connection with {}: {error}",
+                link.address
+            );
             return None;
         }
         entry.insert(link);
@@ -153,7 +163,9 @@ impl Mesh {
 
     /// Handles a poll event.
     pub fn on_event(&mut self, registry: &Registry, slot: usize) {
-        let Some(link) = self.links.get_mut(slot) else { return };
+        let Some(link) = self.links.get_mut(slot) else {
+            return;
+        };
         match link.stage {
             Stage::Dialling(server) => match link.dialled() {
                 None => {}
@@ -170,11 +182,17 @@ impl Mesh {
     }
 
     fn read(&mut self, registry: &Registry, slot: usize) {
-        let Some(link) = self.links.get_mut(slot) else { return };
+        let Some(link) = self.links.get_mut(slot) else {
+            return;
+        };
         let received = link.hear();
-        if self.shared.auth.is_enabled() && (received.greeting.is_some() || received.lost.is_some()) {
+        if self.shared.auth.is_enabled() && (received.greeting.is_some() || received.lost.is_some())
+        {
             let link = self.deregister(registry, slot).expect("it was just read");
-            if let Err(error) = self.exchanges.start(&self.shared, link, Purpose::Accepted(received)) {
+            if let Err(error) =
+                self.exchanges
+                    .start(&self.shared, link, Purpose::Accepted(received))
+            {
                 tracing::warn!("cannot start a thread to authenticate a peer: {error}");
             }
             return;
@@ -211,21 +229,39 @@ impl Mesh {
             self.next_observer_id -= 1;
         }
         if server == self.me() {
-            return self.close(registry, slot, "the peer uses this server's id: two servers have the same myid");
+            return self.close(
+                registry,
+                slot,
+                "the peer uses this server's id: two servers have the same myid",
+            );
         }
         let directory = self.shared.directory.get();
         if let Err(why) = directory.check_certificate(server, &self.links[slot].socket) {
             return self.close(registry, slot, &why);
         }
-        let non_members = self.peers.keys().filter(|id| !directory.is_member(**id)).count();
-        if !directory.is_member(server) && !self.peers.contains_key(&server) && non_members >= ELECTION_STRANGERS_MAX {
-            return self.close(registry, slot, "too many connections from servers outside the membership");
+        let non_members = self
+            .peers
+            .keys()
+            .filter(|id| !directory.is_member(**id))
+            .count();
+        if !directory.is_member(server)
+            && !self.peers.contains_key(&server)
+            && non_members >= ELECTION_STRANGERS_MAX
+        {
+            return self.close(
+                registry,
+                slot,
+                "too many connections from servers outside the membership",
+            );
         }
         if server > self.me() {
             return self.open(registry, slot, server);
         }
         // The peer has no connection to this server, so any existing one is stale.
-        let places = greeting.addresses.iter().filter_map(|text| Place::parse(text));
+        let places = greeting
+            .addresses
+            .iter()
+            .filter_map(|text| Place::parse(text));
         let peer = self.peers.entry(server).or_default();
         peer.greeted = places.filter(|place| !place.is_wildcard()).collect();
         let old = peer.link.take();
@@ -240,19 +276,34 @@ impl Mesh {
     fn open(&mut self, registry: &Registry, slot: usize, server: ServerId) {
         let link = &mut self.links[slot];
         (link.stage, link.deadline) = (Stage::Open(server), None);
-        tracing::debug!("election connection with server {} at {}", server.0, link.address);
+        tracing::debug!(
+            "election connection with server {} at {}",
+            server.0,
+            link.address
+        );
         self.tune(slot);
         let peer = self.peers.entry(server).or_default();
         let old = peer.link.replace(slot);
         let dial = peer.dial.take();
-        (peer.failures, peer.redial_at, peer.dial_back_by, peer.was_connected) = (0, None, None, true);
+        (
+            peer.failures,
+            peer.redial_at,
+            peer.dial_back_by,
+            peer.was_connected,
+        ) = (0, None, None, true);
         if peer.queued.is_none() {
             peer.queued = peer.sent.clone();
         }
-        for other in old.into_iter().chain(dial.into_iter().flat_map(|dial| dial.links)) {
+        for other in old
+            .into_iter()
+            .chain(dial.into_iter().flat_map(|dial| dial.links))
+        {
             self.forget(registry, other);
         }
-        self.out.push(to_core(Input::ElectionLink { peer: server, up: true }));
+        self.out.push(to_core(Input::ElectionLink {
+            peer: server,
+            up: true,
+        }));
         self.flush(registry, slot);
         if let Some(link) = self.links.get_mut(slot) {
             let rest = link.hear_rest();
@@ -264,9 +315,16 @@ impl Mesh {
 
     /// Sends the peer's queued message.
     fn flush(&mut self, registry: &Registry, slot: usize) {
-        let Some(link) = self.links.get_mut(slot) else { return };
-        let Stage::Open(server) = link.stage else { return };
-        let peer = self.peers.get_mut(&server).expect("an open connection has a peer");
+        let Some(link) = self.links.get_mut(slot) else {
+            return;
+        };
+        let Stage::Open(server) = link.stage else {
+            return;
+        };
+        let peer = self
+            .peers
+            .get_mut(&server)
+            .expect("an open connection has a peer");
         let sent = loop {
             match link.flush() {
                 Err(error) => break Err(error),
@@ -300,9 +358,16 @@ impl Mesh {
         if places.is_empty() {
             places = peer.greeted.clone();
         }
-        let (literal, names): (Vec<_>, Vec<_>) = places.into_iter().partition(|place| place.literal().is_some());
+        let (literal, names): (Vec<_>, Vec<_>) = places
+            .into_iter()
+            .partition(|place| place.literal().is_some());
         let last_error = "no address is known".to_string();
-        peer.dial = Some(Dial { number, links: Vec::new(), names: names.len(), last_error });
+        peer.dial = Some(Dial {
+            number,
+            links: Vec::new(),
+            names: names.len(),
+            last_error,
+        });
         for place in names {
             self.look_up(server, number, place);
         }
@@ -318,25 +383,47 @@ impl Mesh {
         let (shared, host) = (self.shared.clone(), place.host.clone());
         let work = move || {
             let found = place.look_up().map_err(|error| format!("{place}: {error}"));
-            shared.tell(|inbox| inbox.resolved.push(Resolved { server, dial, host: place.host, found }));
+            shared.tell(|inbox| {
+                inbox.resolved.push(Resolved {
+                    server,
+                    dial,
+                    host: place.host,
+                    found,
+                })
+            });
         };
         if let Err(error) = self.shared.core.supervisor.spawn("name-lookup", work) {
             let found = Err(format!("cannot start a thread for the DNS lookup: {error}"));
-            self.shared.tell(|inbox| inbox.resolved.push(Resolved { server, dial, host, found }));
+            self.shared.tell(|inbox| {
+                inbox.resolved.push(Resolved {
+                    server,
+                    dial,
+                    host,
+                    found,
+                })
+            });
         }
     }
 
     /// Continues a dial after its name lookup.
     pub fn on_resolved(&mut self, registry: &Registry, resolved: Resolved) {
         let server = resolved.server;
-        let Some(dial) = self.peers.get_mut(&server).and_then(|peer| peer.dial.as_mut()) else { return };
+        let Some(dial) = self
+            .peers
+            .get_mut(&server)
+            .and_then(|peer| peer.dial.as_mut())
+        else {
+            return;
+        };
         if dial.number != resolved.dial {
             return;
         }
         dial.names -= 1;
         match resolved.found {
             Ok(addresses) => {
-                addresses.into_iter().for_each(|address| self.connect(registry, server, &resolved.host, address));
+                addresses
+                    .into_iter()
+                    .for_each(|address| self.connect(registry, server, &resolved.host, address));
             }
             Err(why) => dial.last_error = why,
         }
@@ -346,9 +433,13 @@ impl Mesh {
     fn connect(&mut self, registry: &Registry, server: ServerId, host: &str, address: SocketAddr) {
         let deadline = Instant::now() + self.shared.options.election_connect_timeout;
         let socket = TcpStream::begin_connect(address);
-        let socket = socket.and_then(|socket| self.shared.options.protect_dialled(socket, host, address));
+        let socket =
+            socket.and_then(|socket| self.shared.options.protect_dialled(socket, host, address));
         let registered = socket.map(|socket| {
-            self.register(registry, ElectionLink::new(socket, address, Stage::Dialling(server), Some(deadline)))
+            self.register(
+                registry,
+                ElectionLink::new(socket, address, Stage::Dialling(server), Some(deadline)),
+            )
         });
         let peer = self.peers.get_mut(&server).expect("a dial is in progress");
         let dial = peer.dial.as_mut().expect("a dial is in progress");
@@ -361,14 +452,24 @@ impl Mesh {
 
     /// Fails a dial that has no pending lookups or connections left.
     fn check_dial(&mut self, server: ServerId) {
-        let Some(peer) = self.peers.get_mut(&server) else { return };
-        if peer.dial.as_ref().is_none_or(|dial| dial.names > 0 || !dial.links.is_empty()) {
+        let Some(peer) = self.peers.get_mut(&server) else {
+            return;
+        };
+        if peer
+            .dial
+            .as_ref()
+            .is_none_or(|dial| dial.names > 0 || !dial.links.is_empty())
+        {
             return;
         }
         let dial = peer.dial.take().expect("checked above");
         if peer.failures == 0 {
             let places = self.shared.directory.get().election_places(server);
-            let places = if places.is_empty() { &peer.greeted } else { &places };
+            let places = if places.is_empty() {
+                &peer.greeted
+            } else {
+                &places
+            };
             tracing::warn!(
                 "Cannot open channel to {} at election address {}: {}",
                 server.0,
@@ -386,13 +487,18 @@ impl Mesh {
         if peer.was_connected {
             // A server that was never connected may still be starting. Reporting it as down could elect a leader
             // without followers, which would notice only after `initLimit`.
-            self.out.push(to_core(Input::ElectionLink { peer: server, up: false }));
+            self.out.push(to_core(Input::ElectionLink {
+                peer: server,
+                up: false,
+            }));
         }
         if !is_member {
             self.peers.remove(&server);
             return;
         }
-        let pause = REDIAL_MIN.saturating_mul(1 << peer.failures.min(16)).min(REDIAL_MAX);
+        let pause = REDIAL_MIN
+            .saturating_mul(1 << peer.failures.min(16))
+            .min(REDIAL_MAX);
         peer.failures += 1;
         peer.redial_at = peer.queued.is_some().then(|| Instant::now() + pause);
     }
@@ -400,34 +506,75 @@ impl Mesh {
     fn on_connected(&mut self, registry: &Registry, slot: usize, server: ServerId) {
         let peer = self.peers.get_mut(&server).expect("a dial is in progress");
         let dial = peer.dial.take().expect("a dialling link belongs to a dial");
-        dial.links.into_iter().filter(|other| *other != slot).for_each(|other| self.forget(registry, other));
+        dial.links
+            .into_iter()
+            .filter(|other| *other != slot)
+            .for_each(|other| self.forget(registry, other));
         let mut greeting = Vec::new();
-        let addresses = self.shared.directory.get().own_texts(self.shared.options.multi_address);
-        Greeting { server: self.me(), addresses }.write(&mut greeting);
+        let addresses = self
+            .shared
+            .directory
+            .get()
+            .own_texts(self.shared.options.multi_address);
+        Greeting {
+            server: self.me(),
+            addresses,
+        }
+        .write(&mut greeting);
         if !self.shared.auth.initiates() {
             self.links[slot].put(&greeting);
             return self.on_introduced(registry, slot, server);
         }
-        let link = self.deregister(registry, slot).expect("it has just connected");
+        let link = self
+            .deregister(registry, slot)
+            .expect("it has just connected");
         let peer = self.peers.get_mut(&server).expect("a dial is in progress");
         let places = self.shared.directory.get().election_places(server);
-        let host = places.first().or(peer.greeted.first()).map(|place| place.host.clone()).unwrap_or_default();
+        let host = places
+            .first()
+            .or(peer.greeted.first())
+            .map(|place| place.host.clone())
+            .unwrap_or_default();
         // The dial continues under a new number, so that late name lookups are ignored.
         self.dials += 1;
-        peer.dial = Some(Dial { number: self.dials, links: Vec::new(), names: 0, last_error: String::new() });
-        let purpose = Purpose::Dialled { server, host, greeting, dial: self.dials };
+        peer.dial = Some(Dial {
+            number: self.dials,
+            links: Vec::new(),
+            names: 0,
+            last_error: String::new(),
+        });
+        let purpose = Purpose::Dialled {
+            server,
+            host,
+            greeting,
+            dial: self.dials,
+        };
         if let Err(error) = self.exchanges.start(&self.shared, link, purpose) {
-            self.dial_failed(slot, server, &format!("cannot start a thread for SASL: {error}"));
+            self.dial_failed(
+                slot,
+                server,
+                &format!("cannot start a thread for SASL: {error}"),
+            );
         }
     }
 
     /// Takes back a connection whose SASL exchange has ended.
-    fn on_authenticated(&mut self, registry: &Registry, purpose: Purpose, link: io::Result<ElectionLink>) {
+    fn on_authenticated(
+        &mut self,
+        registry: &Registry,
+        purpose: Purpose,
+        link: io::Result<ElectionLink>,
+    ) {
         match (purpose, link) {
-            (Purpose::Accepted(_), Err(error)) => tracing::warn!("closed an election connection of {error}"),
+            (Purpose::Accepted(_), Err(error)) => {
+                tracing::warn!("closed an election connection of {error}")
+            }
             (Purpose::Accepted(received), Ok(link)) => {
                 // Exchanges end in any order, and a stale greeting must not replace a newer connection.
-                let open = received.greeting.as_ref().and_then(|greeting| self.peers.get(&greeting.server)?.link);
+                let open = received
+                    .greeting
+                    .as_ref()
+                    .and_then(|greeting| self.peers.get(&greeting.server)?.link);
                 if open.is_none_or(|open| self.links[open].since <= link.since)
                     && let Some(slot) = self.register(registry, link)
                 {
@@ -435,11 +582,16 @@ impl Mesh {
                 }
             }
             (Purpose::Dialled { server, dial, .. }, link) => {
-                let current = self.peers.get_mut(&server).and_then(|peer| peer.dial.take_if(|d| d.number == dial));
+                let current = self
+                    .peers
+                    .get_mut(&server)
+                    .and_then(|peer| peer.dial.take_if(|d| d.number == dial));
                 if current.is_none() {
                     return;
                 }
-                let link = link.inspect_err(|error| tracing::warn!("Cannot open channel to {} at {error}", server.0));
+                let link = link.inspect_err(|error| {
+                    tracing::warn!("Cannot open channel to {} at {error}", server.0)
+                });
                 let Some(slot) = link.ok().and_then(|link| self.register(registry, link)) else {
                     return self.on_unreachable(server);
                 };
@@ -467,7 +619,11 @@ impl Mesh {
     }
 
     fn dial_failed(&mut self, slot: usize, server: ServerId, why: &str) {
-        if let Some(dial) = self.peers.get_mut(&server).and_then(|peer| peer.dial.as_mut()) {
+        if let Some(dial) = self
+            .peers
+            .get_mut(&server)
+            .and_then(|peer| peer.dial.as_mut())
+        {
             dial.links.retain(|other| *other != slot);
             dial.last_error = why.to_owned();
         }
@@ -476,7 +632,9 @@ impl Mesh {
 
     /// Flushes the greeting to a member with a larger ID, then closes the connection.
     fn finish_greeting(&mut self, registry: &Registry, slot: usize) {
-        let Some(link) = self.links.get_mut(slot) else { return };
+        let Some(link) = self.links.get_mut(slot) else {
+            return;
+        };
         match link.flush() {
             Ok(()) if !link.is_flushed() => {}
             Ok(()) | Err(_) => self.forget(registry, slot),
@@ -487,28 +645,44 @@ impl Mesh {
 
     /// Closes a link that ended unexpectedly, and logs the reason.
     fn close(&mut self, registry: &Registry, slot: usize, why: &str) {
-        let ElectionLink { stage, address, is_timed_out, .. } = self.links[slot];
+        let ElectionLink {
+            stage,
+            address,
+            is_timed_out,
+            ..
+        } = self.links[slot];
         self.forget(registry, slot);
         match stage {
             Stage::Dialling(server) => self.dial_failed(slot, server, &format!("{address}: {why}")),
             Stage::Nameless => tracing::info!("closed an election connection of {address}: {why}"),
             Stage::Parting(_) => {}
             Stage::Open(server) => {
-                let peer = self.peers.get_mut(&server).expect("an open connection has a peer");
+                let peer = self
+                    .peers
+                    .get_mut(&server)
+                    .expect("an open connection has a peer");
                 if peer.link != Some(slot) {
                     return;
                 }
                 peer.link = None;
-                let text = format!("closed the election connection with server {} at {address}: {why}", server.0);
+                let text = format!(
+                    "closed the election connection with server {} at {address}: {why}",
+                    server.0
+                );
                 if is_timed_out {
                     // The peer may never notice, so redial until a new connection has replaced its end too.
                     peer.queued = peer.queued.take().or_else(|| peer.sent.clone());
-                    tracing::warn!("{text}. Reconnecting; if this repeats, check that server and the network");
+                    tracing::warn!(
+                        "{text}. Reconnecting; if this repeats, check that server and the network"
+                    );
                 } else {
                     tracing::info!("{text}");
                 }
                 let waits = peer.queued.is_some() || is_timed_out;
-                self.out.push(to_core(Input::ElectionLink { peer: server, up: false }));
+                self.out.push(to_core(Input::ElectionLink {
+                    peer: server,
+                    up: false,
+                }));
                 if !self.is_member(server) {
                     self.peers.remove(&server);
                 } else if waits {
@@ -546,13 +720,20 @@ impl Mesh {
             }
         }
         let due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
-        let late: Vec<usize> = self.links.iter().filter(|(_, l)| due(l.deadline)).map(|(slot, _)| slot).collect();
+        let late: Vec<usize> = self
+            .links
+            .iter()
+            .filter(|(_, l)| due(l.deadline))
+            .map(|(slot, _)| slot)
+            .collect();
         for slot in late {
             self.on_deadline(registry, slot, now);
         }
         let ids: Vec<ServerId> = self.peers.keys().copied().collect();
         for server in ids {
-            let Some(peer) = self.peers.get_mut(&server) else { continue };
+            let Some(peer) = self.peers.get_mut(&server) else {
+                continue;
+            };
             if due(peer.dial_back_by) {
                 peer.dial_back_by = None;
                 self.on_unreachable(server);
@@ -569,7 +750,11 @@ impl Mesh {
             return Some(Instant::now());
         }
         let links = self.links.iter().filter_map(|(_, link)| link.deadline);
-        let peers = self.peers.values().flat_map(|peer| [peer.dial_back_by, peer.redial_at]).flatten();
+        let peers = self
+            .peers
+            .values()
+            .flat_map(|peer| [peer.dial_back_by, peer.redial_at])
+            .flatten();
         links.chain(peers).min()
     }
 

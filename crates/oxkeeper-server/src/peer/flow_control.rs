@@ -32,9 +32,16 @@ impl FlowControl {
 
     /// Call this after each flush. `has_backlog` is whether that left anything queued.
     pub fn review(&mut self, shared: &PeerShared, has_backlog: bool, clock: Clock) {
-        let mut needed = shared.server.history.backlog.needed_pause().max(shared.core.memory.snapshot_pause.get());
-        let is_notified = shared.has_new_pause.load(Relaxed) && shared.has_new_pause.swap(false, Acquire);
-        if needed == WritePause::None && !has_backlog && !is_notified && self.next_review.is_none() {
+        let mut needed = shared
+            .server
+            .history
+            .backlog
+            .needed_pause()
+            .max(shared.core.memory.snapshot_pause.get());
+        let is_notified =
+            shared.has_new_pause.load(Relaxed) && shared.has_new_pause.swap(false, Acquire);
+        if needed == WritePause::None && !has_backlog && !is_notified && self.next_review.is_none()
+        {
             return;
         }
 
@@ -76,7 +83,10 @@ impl FlowControl {
 
         self.next_log = now + LOG_INTERVAL;
         let (_, bytes) = link.queued();
-        tracing::warn!("slowing writes: {} is {bytes} bytes behind. Check its disk and the network", link.peer());
+        tracing::warn!(
+            "slowing writes: {} is {bytes} bytes behind. Check its disk and the network",
+            link.peer()
+        );
     }
 }
 
@@ -88,14 +98,23 @@ mod tests {
     fn writes_resume_for_a_moment_before_the_next_pause() {
         let mut flow = FlowControl::default();
         let now = Millis(100);
-        assert_eq!(flow.decide(WritePause::Large, WritePause::None, now), WritePause::None);
+        assert_eq!(
+            flow.decide(WritePause::Large, WritePause::None, now),
+            WritePause::None
+        );
         assert_eq!(flow.next_deadline(), None);
 
         let later = now + RESUME_MIN;
-        assert_eq!(flow.decide(WritePause::None, WritePause::Large, now), WritePause::None);
+        assert_eq!(
+            flow.decide(WritePause::None, WritePause::Large, now),
+            WritePause::None
+        );
         assert_eq!(flow.next_deadline(), Some(later));
 
-        assert_eq!(flow.decide(WritePause::None, WritePause::Large, later), WritePause::Large);
+        assert_eq!(
+            flow.decide(WritePause::None, WritePause::Large, later),
+            WritePause::Large
+        );
         assert_eq!(flow.next_deadline(), Some(later + REVIEW_INTERVAL));
     }
 }

@@ -17,13 +17,24 @@ use oxkeeper_zab::{Input, LinkId};
 pub fn begin(shared: &Arc<PeerShared>, link: LinkId, after: Zxid) {
     let reader = shared.clone();
     let work = move || report(&reader, link, after, read(&reader, after));
-    if let Err(error) = shared.core.supervisor.spawn(format!("history-{}", link.0), work) {
-        tracing::warn!("cannot start a thread to read the log; sending a snapshot instead: {error}");
+    if let Err(error) = shared
+        .core
+        .supervisor
+        .spawn(format!("history-{}", link.0), work)
+    {
+        tracing::warn!(
+            "cannot start a thread to read the log; sending a snapshot instead: {error}"
+        );
         report(shared, link, after, Ok(None));
     }
 }
 
-fn report(shared: &PeerShared, link: LinkId, after: Zxid, read: StorageResult<Option<Vec<(Zxid, TxnBytes)>>>) {
+fn report(
+    shared: &PeerShared,
+    link: LinkId,
+    after: Zxid,
+    read: StorageResult<Option<Vec<(Zxid, TxnBytes)>>>,
+) {
     let txns = read.unwrap_or_else(|error| {
         tracing::warn!("cannot read the log after {after}; sending a snapshot instead: {error}");
         None
@@ -34,7 +45,9 @@ fn report(shared: &PeerShared, link: LinkId, after: Zxid, read: StorageResult<Op
             link.allow(bytes);
         }
     }
-    shared.core.enqueue(to_core(Input::HistoryRead { link, after, txns }));
+    shared
+        .core
+        .enqueue(to_core(Input::HistoryRead { link, after, txns }));
 }
 
 /// The durable transactions after `after`. `None` means that a snapshot must be sent: they exceed `snapshotSizeFactor`
@@ -47,7 +60,8 @@ fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, Txn
     // Both members hold all of them at once, and the leader also in encoded form.
     let mut room = shared.core.memory.lag_max() / 2;
     let through = Zxid(server.history.synced.load(Acquire));
-    let mut log = LogReader::open(server.disk.clone(), &server.files.dirs.logs, after)?.with_snapshots(&snapshots);
+    let mut log = LogReader::open(server.disk.clone(), &server.files.dirs.logs, after)?
+        .with_snapshots(&snapshots);
     let (mut txns, mut bytes, mut first) = (Vec::new(), 0, true);
     while let Some(record) = log.read_next()? {
         if record.zxid > through {
@@ -66,7 +80,9 @@ fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, Txn
         if bytes_max > 0 && bytes > bytes_max {
             return Ok(None);
         }
-        let Some(left) = room.checked_sub(held_bytes(record.body.len())) else { return Ok(None) };
+        let Some(left) = room.checked_sub(held_bytes(record.body.len())) else {
+            return Ok(None);
+        };
         room = left;
         txns.push((record.zxid, TxnBytes::copy_from_slice(&record.body)));
     }

@@ -52,7 +52,12 @@ pub struct Intake {
 impl Intake {
     pub fn new(shared: &Arc<PeerShared>, link: &Arc<PeerLink>) -> Intake {
         let (shared, link) = (shared.clone(), link.clone());
-        Intake { shared, link, decoder: Mutex::default(), taking: AtomicBool::new(false) }
+        Intake {
+            shared,
+            link,
+            decoder: Mutex::default(),
+            taking: AtomicBool::new(false),
+        }
     }
 
     /// For the reader thread: reads until the link ends, and returns the reason.
@@ -99,9 +104,19 @@ impl Intake {
     fn authenticate(&self) -> io::Result<()> {
         let Intake { shared, link, .. } = self;
         if shared.auth.is_enabled() {
-            let mut handshake = Handshake::new(&link.socket, Instant::now() + shared.options.snapshot_pause_max);
-            log_accepted(link.address, shared.auth.accept(&mut handshake, &shared.directory.get().addresses(), None)?);
-            lock(&self.decoder).buffer.extend_from_slice(&handshake.finish()?);
+            let mut handshake = Handshake::new(
+                &link.socket,
+                Instant::now() + shared.options.snapshot_pause_max,
+            );
+            log_accepted(
+                link.address,
+                shared
+                    .auth
+                    .accept(&mut handshake, &shared.directory.get().addresses(), None)?,
+            );
+            lock(&self.decoder)
+                .buffer
+                .extend_from_slice(&handshake.finish()?);
         }
         Ok(())
     }
@@ -109,7 +124,10 @@ impl Intake {
     /// Back-pressure: input stays in the socket while the log or a snapshot lags. After a long wait the peer appears silent, but by
     /// then the local disk counts as stalled too.
     fn wait_for_the_disk(&self) {
-        while self.is_disk_behind() && self.link.is_open() && self.shared.core.supervisor.sleep(DISK_PAUSE) {}
+        while self.is_disk_behind()
+            && self.link.is_open()
+            && self.shared.core.supervisor.sleep(DISK_PAUSE)
+        {}
     }
 
     /// A leader needs its learners' ACKs, so it pauses their writers instead, and stops reading only if that has no effect.
@@ -155,7 +173,11 @@ impl Guest for Intake {
             self.link.shut_down();
             return None;
         }
-        decoder.is_steady().then_some(if decoder.was_filled { Duration::ZERO } else { HOSTED_INTERVAL })
+        decoder.is_steady().then_some(if decoder.was_filled {
+            Duration::ZERO
+        } else {
+            HOSTED_INTERVAL
+        })
     }
 }
 
@@ -210,15 +232,24 @@ struct FrameDecoder {
 impl FrameDecoder {
     fn take(&mut self, shared: &PeerShared, link: &PeerLink, waits: bool) -> Result<usize, String> {
         if self.buffer.capacity() - self.buffer.len() < READ_BYTES_MIN {
-            let missing = self.wanted.saturating_sub(self.buffer.len()).min(shared.options.packet_bytes_max);
-            self.buffer.reserve(self.buffer_bytes.max(BUFFER_BYTES_MIN).max(missing + READ_BYTES_MIN));
+            let missing = self
+                .wanted
+                .saturating_sub(self.buffer.len())
+                .min(shared.options.packet_bytes_max);
+            self.buffer.reserve(
+                self.buffer_bytes
+                    .max(BUFFER_BYTES_MIN)
+                    .max(missing + READ_BYTES_MIN),
+            );
         }
         let room = (self.buffer.capacity() - self.buffer.len()).min(BUFFER_BYTES_MAX);
         self.was_filled = false;
         match link.socket.receive_into(&mut self.buffer, room, waits) {
             Ok(0) => Err("closed by the peer".into()),
             Ok(n) => {
-                let decoded = self.decode(shared, link).and_then(|()| self.update_timeout(shared, &link.socket));
+                let decoded = self
+                    .decode(shared, link)
+                    .and_then(|()| self.update_timeout(shared, &link.socket));
                 shared.core.enqueue_when_room(&mut self.events);
                 self.was_filled = !link.socket.is_emptied(n, room);
                 self.buffer_bytes = self.buffer_bytes.max(4 * n).min(BUFFER_BYTES_MAX);
@@ -255,7 +286,11 @@ impl FrameDecoder {
         }
         self.has_timeout = self.snapshot.is_some();
         let pause = shared.options.snapshot_pause_max;
-        let result = socket.set_read_timeout(self.has_timeout.then_some(pause).filter(|pause| !pause.is_zero()));
+        let result = socket.set_read_timeout(
+            self.has_timeout
+                .then_some(pause)
+                .filter(|pause| !pause.is_zero()),
+        );
         result.map_err(|error| format!("cannot set the read timeout: {error}"))
     }
 
@@ -272,7 +307,11 @@ impl FrameDecoder {
                 shared.core.enqueue_when_room(&mut self.events);
             }
             // After an incomplete packet, nothing more can be decoded.
-            self.wanted = if self.snapshot.is_some() { 0 } else { wanted(rest) };
+            self.wanted = if self.snapshot.is_some() {
+                0
+            } else {
+                wanted(rest)
+            };
             if consumed == 0 {
                 break;
             }
@@ -281,7 +320,12 @@ impl FrameDecoder {
     }
 
     /// Decodes complete packets, up to and including a SNAP. Returns the number of bytes consumed.
-    fn take_packets(&mut self, shared: &PeerShared, link: &PeerLink, stream: &Bytes) -> Result<usize, String> {
+    fn take_packets(
+        &mut self,
+        shared: &PeerShared,
+        link: &PeerLink,
+        stream: &Bytes,
+    ) -> Result<usize, String> {
         let mut rest = stream.clone();
         while !rest.is_empty() {
             let read = self.reader.read(&rest, shared.options.packet_bytes_max);
@@ -289,16 +333,24 @@ impl FrameDecoder {
                 PacketRead::Partial => break,
                 PacketRead::Whole { packet, consumed } => {
                     identify_learner(shared, link, &packet)?;
-                    if let Some(status) = oxkeeper_proto::status::of_handshake(&packet, &rest[..consumed]) {
-                        let event = AdmissionEvent::HandshakeStatus { link: link.id, status: status.into() };
+                    if let Some(status) =
+                        oxkeeper_proto::status::of_handshake(&packet, &rest[..consumed])
+                    {
+                        let event = AdmissionEvent::HandshakeStatus {
+                            link: link.id,
+                            status: status.into(),
+                        };
                         self.events.push(Event::Admission(event).into());
                     }
                     rest.advance(consumed);
                     link.stats.on_receive(&packet);
-                    if let Some(pause) = WritePause::decode(&packet).filter(|_| link.side != Side::Leader) {
+                    if let Some(pause) =
+                        WritePause::decode(&packet).filter(|_| link.side != Side::Leader)
+                    {
                         link.leader_pause.set(pause);
                         shared.has_new_pause.store(true, Release);
-                        self.events.push(CoreEvent::Input(oxkeeper_replica::Input::Tick).into());
+                        self.events
+                            .push(CoreEvent::Input(oxkeeper_replica::Input::Tick).into());
                         continue;
                     }
                     if link.side != Side::Leader && !self.held.admit(&packet, &shared.core.memory) {
@@ -310,10 +362,18 @@ impl FrameDecoder {
                         _ => None,
                     };
                     self.events.pop_if(|previous| supersedes(&packet, previous));
-                    self.events.push(to_core(Input::Packet { link: link.id, packet }));
+                    self.events.push(to_core(Input::Packet {
+                        link: link.id,
+                        packet,
+                    }));
                     if let Some(zxid) = snap {
                         let room = shared.core.memory.second_tree_max();
-                        self.snapshot = Some(SnapshotReceiver::begin_within(&shared.server, link.address, zxid, room)?);
+                        self.snapshot = Some(SnapshotReceiver::begin_within(
+                            &shared.server,
+                            link.address,
+                            zxid,
+                            room,
+                        )?);
                         break;
                     }
                 }
@@ -329,7 +389,8 @@ impl FrameDecoder {
             "there is no memory for the transactions that this server has missed; requesting a snapshot instead. If this \
              repeats, raise the memory limit or reduce the writes"
         );
-        self.events.push(Event::RequestSnapshot { abstain: false }.into());
+        self.events
+            .push(Event::RequestSnapshot { abstain: false }.into());
         "memory is short".into()
     }
 
@@ -341,9 +402,16 @@ impl FrameDecoder {
             self.held.tree_bytes = snapshot.tree_bytes();
             let snapshot = Box::new(snapshot.finish()?);
             if oxkeeper_tree::content_proof::is_pristine(&snapshot.tree) {
-                self.events.push(Event::Admission(AdmissionEvent::EmptySnapshot { link: link.id }).into());
+                self.events
+                    .push(Event::Admission(AdmissionEvent::EmptySnapshot { link: link.id }).into());
             }
-            self.events.push(CoreEvent::SnapshotReceived { link: link.id, snapshot }.into());
+            self.events.push(
+                CoreEvent::SnapshotReceived {
+                    link: link.id,
+                    snapshot,
+                }
+                .into(),
+            );
         } else {
             self.snapshot = Some(snapshot);
         }
@@ -353,18 +421,28 @@ impl FrameDecoder {
 
 /// ACKs of proposals are cumulative, so the core needs only the last of a consecutive run.
 fn supersedes(packet: &Packet, previous: &QueuedEvent) -> bool {
-    let QueuedEvent::Core(previous) = previous else { return false };
-    let CoreEvent::Input(oxkeeper_replica::Input::Peer(Input::Packet { packet: previous, .. })) = previous else {
+    let QueuedEvent::Core(previous) = previous else {
         return false;
     };
-    let (Packet::Ack { zxid: earlier }, Packet::Ack { zxid }) = (previous, packet) else { return false };
+    let CoreEvent::Input(oxkeeper_replica::Input::Peer(Input::Packet {
+        packet: previous, ..
+    })) = previous
+    else {
+        return false;
+    };
+    let (Packet::Ack { zxid: earlier }, Packet::Ack { zxid }) = (previous, packet) else {
+        return false;
+    };
     // Counter 0 acknowledges NEWLEADER or UPTODATE.
     earlier.counter() != 0 && earlier.next() == Some(*zxid)
 }
 
 fn describe_malformed(fault: &str) -> String {
-    let advice =
-        if fault.contains("Unreasonable length") { "; use the same jute.maxbuffer on all servers" } else { "" };
+    let advice = if fault.contains("Unreasonable length") {
+        "; use the same jute.maxbuffer on all servers"
+    } else {
+        ""
+    };
     format!("malformed packet: {fault}{advice}")
 }
 
@@ -372,12 +450,19 @@ fn describe_malformed(fault: &str) -> String {
 fn identify_learner(shared: &PeerShared, link: &PeerLink, packet: &Packet) -> Result<(), String> {
     if let Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } = packet {
         if let Some(server) = info.server {
-            shared.directory.get().check_certificate(server, &link.socket)?;
+            shared
+                .directory
+                .get()
+                .check_certificate(server, &link.socket)?;
         }
 
         let server = info.server.map_or(-1, |server| server.0);
         let is_follower = matches!(packet, Packet::FollowerInfo { .. });
-        link.introduced(server, is_follower, FLOW_CONTROL.any_in(info.protocol_version));
+        link.introduced(
+            server,
+            is_follower,
+            FLOW_CONTROL.any_in(info.protocol_version),
+        );
         tracing::info!("{} connected as a learner", link.peer());
     }
     Ok(())
@@ -385,7 +470,9 @@ fn identify_learner(shared: &PeerShared, link: &PeerLink, packet: &Packet) -> Re
 
 /// The minimum length of the packet that begins with `start`.
 fn wanted(start: &[u8]) -> usize {
-    let Some(length) = start.get(LENGTH_AT..LENGTH_AT + 4) else { return LENGTH_AT + 4 };
+    let Some(length) = start.get(LENGTH_AT..LENGTH_AT + 4) else {
+        return LENGTH_AT + 4;
+    };
     let data = i32::from_be_bytes(length.try_into().expect("4 bytes")).max(0);
     LENGTH_AT + 4 + data as usize + 4
 }
@@ -399,10 +486,21 @@ mod tests {
     #[test]
     fn only_the_ack_of_the_next_proposal_supersedes_an_ack() {
         let ack = |zxid| Packet::Ack { zxid: Zxid(zxid) };
-        let follows = |packet, next| supersedes(&ack(next), &to_core(Input::Packet { link: LinkId(1), packet }));
+        let follows = |packet, next| {
+            supersedes(
+                &ack(next),
+                &to_core(Input::Packet {
+                    link: LinkId(1),
+                    packet,
+                }),
+            )
+        };
         assert!(follows(ack(0x1_0000_0001), 0x1_0000_0002));
         assert!(!follows(ack(0x1_0000_0000), 0x1_0000_0001), "NEWLEADER");
-        assert!(!follows(ack(0x1_ffff_ffff), 0x2_0000_0000), "the next NEWLEADER");
+        assert!(
+            !follows(ack(0x1_ffff_ffff), 0x2_0000_0000),
+            "the next NEWLEADER"
+        );
         assert!(!follows(ack(0x1_0000_0002), 0x1_0000_0001));
         assert!(!follows(Packet::Commit { zxid: Zxid(1) }, 2));
     }

@@ -35,20 +35,41 @@ pub fn begin(shared: &Arc<PeerShared>, leader: ServerId, pause: Duration) {
 }
 
 /// With `master`, `leader` is a follower.
-pub(super) fn begin_at(shared: &Arc<PeerShared>, leader: ServerId, master: Option<MasterDial>, pause: Duration) {
+pub(super) fn begin_at(
+    shared: &Arc<PeerShared>,
+    leader: ServerId,
+    master: Option<MasterDial>,
+    pause: Duration,
+) {
     let number = {
         let mut dial = lock(&shared.dial);
         *dial += 1;
         *dial
     };
-    let limit = master.map_or(Duration::MAX, |master| MASTER_CONNECT_LIMIT_MIN * (1 << master.failures.min(16)));
-    let (observer_port, limit) = (master.map(|master| master.port), limit.min(shared.options.leader_connect_limit));
-    let dial = Dial { shared: shared.clone(), leader, observer_port, limit, number };
+    let limit = master.map_or(Duration::MAX, |master| {
+        MASTER_CONNECT_LIMIT_MIN * (1 << master.failures.min(16))
+    });
+    let (observer_port, limit) = (
+        master.map(|master| master.port),
+        limit.min(shared.options.leader_connect_limit),
+    );
+    let dial = Dial {
+        shared: shared.clone(),
+        leader,
+        observer_port,
+        limit,
+        number,
+    };
     let unreachable = shared.clone();
-    let spawned = shared.core.supervisor.spawn(format!("dial-{}", leader.0), move || dial.run(pause));
+    let spawned = shared
+        .core
+        .supervisor
+        .spawn(format!("dial-{}", leader.0), move || dial.run(pause));
     if let Err(error) = spawned {
         tracing::error!("cannot start a thread to connect to the leader: {error}");
-        unreachable.core.enqueue(to_core(Input::LeaderUnreachable { leader }));
+        unreachable
+            .core
+            .enqueue(to_core(Input::LeaderUnreachable { leader }));
     }
 }
 
@@ -77,13 +98,20 @@ impl Dial {
             return;
         }
         let mut places = self.shared.directory.get().quorum_places(self.leader);
-        places.iter_mut().for_each(|place| place.port = self.observer_port.unwrap_or(place.port));
+        places
+            .iter_mut()
+            .for_each(|place| place.port = self.observer_port.unwrap_or(place.port));
         let (found, connected) = channel();
         // All addresses are dialled in parallel and the first connection wins, because one of them may drop packets.
         for place in &places {
             let (dial, place, found) = (self.clone(), place.clone(), found.clone());
             let work = move || dial.try_address(&place, &found);
-            if let Err(error) = self.shared.core.supervisor.spawn(format!("dial-{}", self.leader.0), work) {
+            if let Err(error) = self
+                .shared
+                .core
+                .supervisor
+                .spawn(format!("dial-{}", self.leader.0), work)
+            {
                 tracing::warn!("cannot start a thread for one of the leader's addresses: {error}");
             }
         }
@@ -91,14 +119,17 @@ impl Dial {
         match connected.recv() {
             Ok((socket, address)) => self.connected(socket, address),
             Err(_) if self.is_wanted() => {
-                let (role, port) =
-                    self.observer_port.map_or(("leader", "quorum port"), |_| ("follower", "observerMasterPort"));
+                let (role, port) = self.observer_port.map_or(("leader", "quorum port"), |_| {
+                    ("follower", "observerMasterPort")
+                });
                 tracing::warn!(
                     "cannot connect to {role} {} at {}; restarting the election. If this repeats, check its {port} and certificate",
                     self.leader.0,
                     list(&places)
                 );
-                self.shared.core.enqueue(to_core(Input::LeaderUnreachable { leader: self.leader }));
+                self.shared.core.enqueue(to_core(Input::LeaderUnreachable {
+                    leader: self.leader,
+                }));
             }
             Err(_) => {}
         }
@@ -113,7 +144,13 @@ impl Dial {
                 return;
             }
             let log_in = |(socket, address)| {
-                self.shared.auth.initiate(&socket, &[], &place.host, &self.shared.directory.get().addresses(), end)?;
+                self.shared.auth.initiate(
+                    &socket,
+                    &[],
+                    &place.host,
+                    &self.shared.directory.get().addresses(),
+                    end,
+                )?;
                 Ok((socket, address))
             };
             match connect(options.tls.as_ref(), place, end).and_then(log_in) {
@@ -124,14 +161,26 @@ impl Dial {
                 }
                 Err(error) => {
                     let left = end.saturating_duration_since(Instant::now());
-                    let role = if self.observer_port.is_some() { "observer master" } else { "leader" };
-                    tracing::info!("no connection to the {role} at {place}, try {} of {TRIES_MAX}: {error}", tries + 1);
+                    let role = if self.observer_port.is_some() {
+                        "observer master"
+                    } else {
+                        "leader"
+                    };
+                    tracing::info!(
+                        "no connection to the {role} at {place}, try {} of {TRIES_MAX}: {error}",
+                        tries + 1
+                    );
                     if tries + 1 == TRIES_MAX || left <= options.leader_retry_delay {
                         return;
                     }
                 }
             }
-            if !self.shared.core.supervisor.sleep(options.leader_retry_delay) {
+            if !self
+                .shared
+                .core
+                .supervisor
+                .sleep(options.leader_retry_delay)
+            {
                 return;
             }
         }
@@ -146,15 +195,21 @@ impl Dial {
         }
         let link = shared.next_link();
         let side = Side::Learner(self.leader);
-        let started = socket.set_nodelay(shared.options.learner_no_delay).and_then(|()| {
-            link_threads::start(shared, link, socket, address, side, || {
-                shared.core.enqueue(to_core(Input::LeaderConnected { link }));
-            })
-        });
+        let started = socket
+            .set_nodelay(shared.options.learner_no_delay)
+            .and_then(|()| {
+                link_threads::start(shared, link, socket, address, side, || {
+                    shared
+                        .core
+                        .enqueue(to_core(Input::LeaderConnected { link }));
+                })
+            });
         drop(wanted);
         if let Err(error) = started {
             tracing::warn!("cannot set up the connection with the leader at {address}: {error}");
-            shared.core.enqueue(to_core(Input::LeaderUnreachable { leader: self.leader }));
+            shared.core.enqueue(to_core(Input::LeaderUnreachable {
+                leader: self.leader,
+            }));
         }
     }
 }

@@ -34,7 +34,11 @@ pub struct Learners {
 
 impl Learners {
     pub fn new(shared: Arc<PeerShared>) -> Learners {
-        Learners { shared, stage: Stage::default(), early: Vec::new() }
+        Learners {
+            shared,
+            stage: Stage::default(),
+            early: Vec::new(),
+        }
     }
 
     /// Handles a role change.
@@ -50,27 +54,44 @@ impl Learners {
 
     /// Handles a new connection on the quorum port.
     pub fn accepted(&mut self, socket: TcpStream, address: SocketAddr) {
-        let is_next_leader = self.stage == Stage::Learning && self.shared.core.transfer.is_target.load(SeqCst);
-        match if is_next_leader { Stage::Looking } else { self.stage } {
+        let is_next_leader =
+            self.stage == Stage::Learning && self.shared.core.transfer.is_target.load(SeqCst);
+        match if is_next_leader {
+            Stage::Looking
+        } else {
+            self.stage
+        } {
             Stage::Leading => self.serve(socket, address),
             Stage::Learning => {
-                tracing::info!("closed the connection of learner {address}: this server is not the leader")
+                tracing::info!(
+                    "closed the connection of learner {address}: this server is not the leader"
+                )
             }
             Stage::Looking if self.early.len() >= EARLY_LEARNERS_MAX => {
-                tracing::info!("closed the connection of learner {address}: too many are waiting for the election");
+                tracing::info!(
+                    "closed the connection of learner {address}: too many are waiting for the election"
+                );
             }
-            Stage::Looking => self.early.push(Early { socket, address, until: Instant::now() + EARLY_WAIT }),
+            Stage::Looking => self.early.push(Early {
+                socket,
+                address,
+                until: Instant::now() + EARLY_WAIT,
+            }),
         }
     }
 
     pub(super) fn serve(&self, socket: TcpStream, address: SocketAddr) {
         let options = &self.shared.options;
         self.make_room();
-        let tuned = socket.set_nonblocking(false).and_then(|()| socket.set_nodelay(options.leader_no_delay));
+        let tuned = socket
+            .set_nonblocking(false)
+            .and_then(|()| socket.set_nodelay(options.leader_no_delay));
         let link = self.shared.next_link();
         let started = tuned.and_then(|()| {
             link_threads::start(&self.shared, link, socket, address, Side::Leader, || {
-                self.shared.core.enqueue(to_core(Input::LearnerConnected { link }));
+                self.shared
+                    .core
+                    .enqueue(to_core(Input::LearnerConnected { link }));
             })
         });
         if let Err(error) = started {
@@ -93,7 +114,10 @@ impl Learners {
     pub fn on_time(&mut self, now: Instant) {
         self.early.retain(|early| {
             if early.until <= now {
-                tracing::info!("closed the connection of learner {}: no leader is elected yet", early.address);
+                tracing::info!(
+                    "closed the connection of learner {}: no leader is elected yet",
+                    early.address
+                );
             }
             early.until > now
         });

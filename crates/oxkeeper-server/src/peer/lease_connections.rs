@@ -57,7 +57,10 @@ impl LeaseConnections {
                 dialled.remove(&member);
                 return false;
             }
-            dialled = self.request_added.wait_timeout(dialled, left).unwrap_or_else(PoisonError::into_inner);
+            dialled = self
+                .request_added
+                .wait_timeout(dialled, left)
+                .unwrap_or_else(PoisonError::into_inner);
         }
         true
     }
@@ -95,14 +98,23 @@ fn submit(shared: &Arc<PeerShared>, member: ServerId, messages: Vec<LeaseMessage
     }
 
     let connections = &shared.lease_connections;
-    let has_thread = lock(&connections.dialled).insert(member, Some(messages)).is_some();
+    let has_thread = lock(&connections.dialled)
+        .insert(member, Some(messages))
+        .is_some();
     if has_thread {
         return connections.request_added.notify_all();
     }
 
     let owned = shared.clone();
-    if let Err(error) = shared.core.supervisor.spawn("lease-out", move || send_requests(&owned, member)) {
-        tracing::warn!("cannot start a thread for a lease connection to server {}: {error}", member.0);
+    if let Err(error) = shared
+        .core
+        .supervisor
+        .spawn("lease-out", move || send_requests(&owned, member))
+    {
+        tracing::warn!(
+            "cannot start a thread for a lease connection to server {}: {error}",
+            member.0
+        );
         lock(&connections.dialled).remove(&member);
     }
 }
@@ -119,13 +131,22 @@ fn send_requests(shared: &PeerShared, member: ServerId) {
 }
 
 /// Uses up a request even if the dial fails, so that the core's requests pace the attempts.
-fn exchange(shared: &PeerShared, member: ServerId, socket: Option<TcpStream>) -> io::Result<TcpStream> {
-    let request = shared.lease_connections.take_request(member).unwrap_or_default();
+fn exchange(
+    shared: &PeerShared,
+    member: ServerId,
+    socket: Option<TcpStream>,
+) -> io::Result<TcpStream> {
+    let request = shared
+        .lease_connections
+        .take_request(member)
+        .unwrap_or_default();
     let socket = socket.map_or_else(|| dial(shared, member), Ok)?;
 
     write_frame(&socket, &encode_all(&request))?;
     if let Some(response) = read_messages(&socket)?.pop() {
-        shared.core.enqueue(Event::Lease(LeaseEvent::Response(response)));
+        shared
+            .core
+            .enqueue(Event::Lease(LeaseEvent::Response(response)));
     }
     Ok(socket)
 }
@@ -149,19 +170,31 @@ fn dial_at(shared: &PeerShared, place: &Place) -> io::Result<TcpStream> {
     let mut greeting = Vec::new();
     write_lost(shared.options.me, RANGE.0, RANGE.1, &mut greeting);
     let directory = shared.directory.get();
-    shared.auth.initiate(&socket, &greeting, &place.host, &directory.addresses(), Instant::now() + TIMEOUT)?;
+    shared.auth.initiate(
+        &socket,
+        &greeting,
+        &place.host,
+        &directory.addresses(),
+        Instant::now() + TIMEOUT,
+    )?;
 
     let mut ready = [0; READY.len()];
     set_timeouts(&socket, TIMEOUT)?;
     (&socket).read_exact(&mut ready)?;
-    if ready == READY { Ok(socket) } else { Err(ErrorKind::Unsupported.into()) }
+    if ready == READY {
+        Ok(socket)
+    } else {
+        Err(ErrorKind::Unsupported.into())
+    }
 }
 
 /// Serves a connection on a new thread. The election port has authenticated it.
 pub(super) fn accept(shared: &Arc<PeerShared>, socket: TcpStream, address: SocketAddr) {
     let connections = &shared.lease_connections;
     if lock(&connections.accepted).len() >= ACCEPTED_MAX {
-        return tracing::info!("closed a lease connection of {address}: {ACCEPTED_MAX} are open already");
+        return tracing::info!(
+            "closed a lease connection of {address}: {ACCEPTED_MAX} are open already"
+        );
     }
 
     let id = connections.next_accepted.fetch_add(1, Relaxed);
@@ -193,13 +226,19 @@ fn serve(
 
     loop {
         let messages = read_messages(socket)?;
-        shared.core.enqueue(Event::Lease(LeaseEvent::Request { connection, messages }));
+        shared.core.enqueue(Event::Lease(LeaseEvent::Request {
+            connection,
+            messages,
+        }));
 
-        let response = responses.recv_timeout(TIMEOUT).map_err(|_| ErrorKind::TimedOut)?;
+        let response = responses
+            .recv_timeout(TIMEOUT)
+            .map_err(|_| ErrorKind::TimedOut)?;
         write_frame(socket, &encode_all(response.as_slice()))?;
     }
 }
 
 fn read_messages(socket: &TcpStream) -> io::Result<Vec<LeaseMessage>> {
-    decode_all(&read_frame(socket, FRAME_BYTES_MAX)?).ok_or_else(|| io::Error::other("malformed lease message"))
+    decode_all(&read_frame(socket, FRAME_BYTES_MAX)?)
+        .ok_or_else(|| io::Error::other("malformed lease message"))
 }

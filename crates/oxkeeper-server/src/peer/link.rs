@@ -163,7 +163,10 @@ impl PeerLink {
     }
     /// Evicts this unidentified connection in favour of newer ones.
     pub fn make_room(&self) {
-        tracing::info!("closed the connection of learner {}: too many pending handshakes", self.address);
+        tracing::info!(
+            "closed the connection of learner {}: too many pending handshakes",
+            self.address
+        );
         self.unidentified.store(false, Relaxed);
         self.shut_down();
     }
@@ -182,7 +185,9 @@ impl PeerLink {
             self.stats.on_send(packet);
             match packet {
                 Packet::Proposal { txn, .. } => queue.uncommitted.push_back(txn.len()),
-                Packet::Commit { .. } | Packet::CommitAndActivate { .. } => drop(queue.uncommitted.pop_front()),
+                Packet::Commit { .. } | Packet::CommitAndActivate { .. } => {
+                    drop(queue.uncommitted.pop_front())
+                }
                 Packet::UpToDate { .. } => {
                     queue.is_up_to_date = true;
                     queue.catching_up = None;
@@ -201,7 +206,9 @@ impl PeerLink {
                 return;
             }
             match status.filter(|_| is_handshake(packet)) {
-                Some(status) => write_handshake(packet, &status.for_peer(peer), queue.fresh.encoded()),
+                Some(status) => {
+                    write_handshake(packet, &status.for_peer(peer), queue.fresh.encoded())
+                }
                 None => queue.fresh.push(packet),
             }
         }
@@ -260,7 +267,10 @@ impl PeerLink {
                 Err(error) => {
                     queue.fresh.clear();
                     drop(queue);
-                    tracing::warn!("closing the connection with {}: write failed: {error}", self.peer());
+                    tracing::warn!(
+                        "closing the connection with {}: write failed: {error}",
+                        self.peer()
+                    );
                     self.shut_down();
                     return false;
                 }
@@ -314,13 +324,22 @@ impl PeerLink {
         self.shut_down();
         match why {
             LinkEnd::RoleOver => {
-                tracing::info!("closed the connection with {}: this server changed its role", self.peer())
+                tracing::info!(
+                    "closed the connection with {}: this server changed its role",
+                    self.peer()
+                )
             }
             LinkEnd::Replaced => {
-                tracing::info!("closed the connection with {}: replaced by a newer connection", self.peer())
+                tracing::info!(
+                    "closed the connection with {}: replaced by a newer connection",
+                    self.peer()
+                )
             }
             LinkEnd::Silent => {
-                tracing::warn!("closed the connection with {}: no response within initLimit or syncLimit", self.peer())
+                tracing::warn!(
+                    "closed the connection with {}: no response within initLimit or syncLimit",
+                    self.peer()
+                )
             }
             LinkEnd::Unheard => {
                 tracing::warn!(
@@ -329,13 +348,18 @@ impl PeerLink {
                 );
             }
             LinkEnd::DiskSilent => {
-                tracing::info!("closed the connection with {}: the local disk is not responding", self.peer())
+                tracing::info!(
+                    "closed the connection with {}: the local disk is not responding",
+                    self.peer()
+                )
             }
             LinkEnd::CannotTruncate => tracing::warn!(
                 "closed the connection with {}: cannot truncate the log to the leader's zxid; requesting a snapshot instead",
                 self.peer()
             ),
-            LinkEnd::Misbehaved(how) => tracing::warn!("closed the connection with {}: {how}", self.peer()),
+            LinkEnd::Misbehaved(how) => {
+                tracing::warn!("closed the connection with {}: {how}", self.peer())
+            }
         }
     }
 
@@ -359,7 +383,10 @@ impl PeerLink {
                 return Some(item);
             }
             queue.image_taken = 0;
-            queue = self.wake.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            queue = self
+                .wake
+                .wait(queue)
+                .unwrap_or_else(PoisonError::into_inner);
         }
     }
 
@@ -430,7 +457,10 @@ impl Queue {
     }
 
     fn is_progressing_follower(&self, now: Instant) -> bool {
-        self.is_follower && self.progress_at.is_some_and(|at| now - at < PROGRESS_TIMEOUT)
+        self.is_follower
+            && self
+                .progress_at
+                .is_some_and(|at| now - at < PROGRESS_TIMEOUT)
     }
 
     fn needed_pause(&self, memory: &MemoryState, now: Instant) -> WritePause {
@@ -442,11 +472,16 @@ impl Queue {
         };
         if !self.is_progressing_follower(now) {
             // A follower that is loading its snapshot shows no progress.
-            return if self.is_sending_image { WritePause::None } else { for_learner };
+            return if self.is_sending_image {
+                WritePause::None
+            } else {
+                for_learner
+            };
         }
 
         let live = self.waiting.saturating_sub(self.allowance);
-        let for_link = pause_for(live.saturating_sub(self.image_taken), LINK_BYTES_MAX).max(for_learner);
+        let for_link =
+            pause_for(live.saturating_sub(self.image_taken), LINK_BYTES_MAX).max(for_learner);
         // No memory is freed before the snapshot ends, which writers cannot wait for.
         if self.is_sending_image {
             return for_link;
@@ -458,19 +493,24 @@ impl Queue {
 
     /// Uncommitted proposals are no sign of lag: the quorum may be waiting for this very follower.
     fn limit(&self, side: Side) -> usize {
-        let live =
-            if side == Side::Leader && self.waiting > LAG_BYTES_MAX && !self.is_progressing_follower(Instant::now()) {
-                LINK_BYTES_MAX.min(LAG_BYTES_MAX + self.uncommitted.iter().sum::<usize>())
-            } else {
-                LINK_BYTES_MAX
-            };
+        let live = if side == Side::Leader
+            && self.waiting > LAG_BYTES_MAX
+            && !self.is_progressing_follower(Instant::now())
+        {
+            LINK_BYTES_MAX.min(LAG_BYTES_MAX + self.uncommitted.iter().sum::<usize>())
+        } else {
+            LINK_BYTES_MAX
+        };
         live + self.allowance + self.image_taken
     }
 
     fn lacks_memory(&self, memory: &MemoryState) -> bool {
-        let excess = (self.waiting.saturating_sub(self.allowance) as u64).saturating_sub(memory.lag_max());
+        let excess =
+            (self.waiting.saturating_sub(self.allowance) as u64).saturating_sub(memory.lag_max());
         excess > 0 && excess > self.uncommitted.iter().sum::<usize>() as u64
-            || self.catching_up.is_some_and(|(_, held)| held / 2 > memory.lag_max())
+            || self
+                .catching_up
+                .is_some_and(|(_, held)| held / 2 > memory.lag_max())
     }
 
     /// Earlier requests may still be in `fresh`, whose flush wakes the writer again.
@@ -494,7 +534,9 @@ impl Queue {
         self.waiting += rest.len();
         self.metrics.deferred(rest.len());
         match self.items.back_mut() {
-            Some(Item::Bytes(last)) if last.len() + rest.len() <= COALESCED_BYTES_MAX => last.append(&mut rest),
+            Some(Item::Bytes(last)) if last.len() + rest.len() <= COALESCED_BYTES_MAX => {
+                last.append(&mut rest)
+            }
             _ => self.items.push_back(Item::Bytes(rest)),
         }
     }
@@ -517,9 +559,18 @@ mod tests {
         let socket = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (peer, address) = listener.accept().unwrap();
         for side in [&socket, &peer] {
-            side.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+            side.set_read_timeout(Some(Duration::from_secs(60)))
+                .unwrap();
         }
-        (PeerLink::new(LinkId(1), socket.into(), address, Side::Learner(ServerId(1))), peer)
+        (
+            PeerLink::new(
+                LinkId(1),
+                socket.into(),
+                address,
+                Side::Learner(ServerId(1)),
+            ),
+            peer,
+        )
     }
     fn send(link: &PeerLink) {
         link.put(&Packet::Ack { zxid: Zxid(1) });
@@ -543,11 +594,19 @@ mod tests {
         lock(&link.queue).waiting = 2 * LINK_BYTES_MAX - 100;
         send(&link);
         peer.set_nonblocking(true).unwrap();
-        assert_eq!(peer.read(&mut [0; 1]).unwrap_err().kind(), ErrorKind::WouldBlock, "it is open");
+        assert_eq!(
+            peer.read(&mut [0; 1]).unwrap_err().kind(),
+            ErrorKind::WouldBlock,
+            "it is open"
+        );
         peer.set_nonblocking(false).unwrap();
         lock(&link.queue).waiting = 2 * LINK_BYTES_MAX;
         send(&link);
-        assert_eq!(peer.read(&mut [0; 1]).unwrap(), 0, "it reads slower than the traffic grows");
+        assert_eq!(
+            peer.read(&mut [0; 1]).unwrap(),
+            0,
+            "it reads slower than the traffic grows"
+        );
     }
 
     fn encode(packets: &[Packet]) -> Vec<u8> {
@@ -560,7 +619,9 @@ mod tests {
     fn drain(link: &PeerLink) -> Vec<u8> {
         let mut sent = Vec::new();
         while link.queued().1 > 0 {
-            let Some(Item::Bytes(bytes)) = link.next_item() else { panic!("only packets were queued") };
+            let Some(Item::Bytes(bytes)) = link.next_item() else {
+                panic!("only packets were queued")
+            };
             link.bytes_taken(bytes.len());
             sent.extend(bytes);
         }
@@ -572,8 +633,16 @@ mod tests {
         let ack = |zxid| Packet::Ack { zxid: Zxid(zxid) };
         let request = |xid, bytes| {
             let body = vec![0; bytes].into();
-            let request = Forwarded { session: SessionId(1), xid: Xid(xid), op: OpCode::SetData.number(), body };
-            Packet::Request { request, auth: [].into() }
+            let request = Forwarded {
+                session: SessionId(1),
+                xid: Xid(xid),
+                op: OpCode::SetData.number(),
+                body,
+            };
+            Packet::Request {
+                request,
+                auth: [].into(),
+            }
         };
         let large = |xid| request(xid, AHEAD_BYTES_MAX);
 
@@ -589,7 +658,11 @@ mod tests {
 
     #[test]
     fn a_pause_is_announced_once_and_only_to_a_serving_learner_that_supports_it() {
-        let packets = [Packet::UpToDate { zxid: Zxid::NONE }, WritePause::Large.encode(), WritePause::None.encode()];
+        let packets = [
+            Packet::UpToDate { zxid: Zxid::NONE },
+            WritePause::Large.encode(),
+            WritePause::None.encode(),
+        ];
         for (has_flow_control, expected) in [(true, &packets[..]), (false, &packets[..1])] {
             let (mut link, _peer) = link();
             link.side = Side::Leader;
@@ -611,27 +684,53 @@ mod tests {
     fn writers_wait_only_for_a_follower_that_makes_progress() {
         let now = Instant::now();
         let memory = MemoryState::default();
-        let mut queue = Queue { is_follower: true, ..Queue::default() };
+        let mut queue = Queue {
+            is_follower: true,
+            ..Queue::default()
+        };
         queue.record_progress(PROGRESS_BYTES, now);
-        for (mib, pause) in [(128, WritePause::None), (129, WritePause::Large), (225, WritePause::All)] {
+        for (mib, pause) in [
+            (128, WritePause::None),
+            (129, WritePause::Large),
+            (225, WritePause::All),
+        ] {
             queue.waiting = mib << 20;
             assert_eq!(queue.needed_pause(&memory, now), pause);
         }
 
         let later = now + PROGRESS_TIMEOUT;
         queue.record_progress(1, later);
-        assert_eq!(queue.needed_pause(&memory, later), WritePause::None, "a trickle");
+        assert_eq!(
+            queue.needed_pause(&memory, later),
+            WritePause::None,
+            "a trickle"
+        );
 
         queue.is_follower = false;
-        assert_eq!(queue.needed_pause(&memory, now), WritePause::None, "an observer");
+        assert_eq!(
+            queue.needed_pause(&memory, now),
+            WritePause::None,
+            "an observer"
+        );
     }
 
     #[test]
     fn writers_wait_before_memory_is_short_but_not_for_a_snapshot() {
         let now = Instant::now();
         let memory = MemoryState::default();
-        memory.set_limit(MemoryLimit { bytes: 64 << 20, source: "the test" }, 1 << 20);
-        let mut queue = Queue { is_follower: true, waiting: 16 << 20, progress_at: Some(now), ..Queue::default() };
+        memory.set_limit(
+            MemoryLimit {
+                bytes: 64 << 20,
+                source: "the test",
+            },
+            1 << 20,
+        );
+        let mut queue = Queue {
+            is_follower: true,
+            waiting: 16 << 20,
+            progress_at: Some(now),
+            ..Queue::default()
+        };
         assert_eq!(queue.needed_pause(&memory, now), WritePause::Large);
         assert!(!queue.lacks_memory(&memory));
 
@@ -645,10 +744,17 @@ mod tests {
         link.side = Side::Leader;
         lock(&link.queue).writing = true;
         lock(&link.queue).waiting = LAG_BYTES_MAX - 100;
-        link.put(&Packet::Proposal { zxid: Zxid(1), txn: vec![0; 1000].into() });
+        link.put(&Packet::Proposal {
+            zxid: Zxid(1),
+            txn: vec![0; 1000].into(),
+        });
         link.flush();
         peer.set_nonblocking(true).unwrap();
-        assert_eq!(peer.read(&mut [0; 1]).unwrap_err().kind(), ErrorKind::WouldBlock, "still open");
+        assert_eq!(
+            peer.read(&mut [0; 1]).unwrap_err().kind(),
+            ErrorKind::WouldBlock,
+            "still open"
+        );
         peer.set_nonblocking(false).unwrap();
         link.put(&Packet::Commit { zxid: Zxid(1) });
         link.flush();

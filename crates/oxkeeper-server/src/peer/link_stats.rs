@@ -46,13 +46,16 @@ impl LinkStats {
         if let Some(tracker) = &self.tracker {
             tracker.record(Direction::Received, packet);
         }
-        if matches!(packet, Packet::Request { request, .. } if OpCode::from_number(request.op).is_some()) {
+        if matches!(packet, Packet::Request { request, .. } if OpCode::from_number(request.op).is_some())
+        {
             self.requests.fetch_add(1, Relaxed);
         }
     }
 
     pub fn reset(&self) {
-        [&self.sent, &self.received, &self.requests].iter().for_each(|counter| counter.store(0, Relaxed));
+        [&self.sent, &self.received, &self.requests]
+            .iter()
+            .for_each(|counter| counter.store(0, Relaxed));
         self.last_informed.store(-1, Relaxed);
     }
 }

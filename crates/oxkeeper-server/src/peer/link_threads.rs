@@ -37,7 +37,11 @@ pub fn start(
     announce: impl FnOnce(),
 ) -> io::Result<()> {
     let mut link = PeerLink::new(id, socket, address, side);
-    link.stats.tracker = shared.tracked_messages.get().copied().map(MessageTracker::new);
+    link.stats.tracker = shared
+        .tracked_messages
+        .get()
+        .copied()
+        .map(MessageTracker::new);
     let link = Arc::new(link);
     let intake = Arc::new(Intake::new(shared, &link));
     lock(&shared.links).insert(id, link.clone());
@@ -52,7 +56,9 @@ pub fn start(
     announce();
     let writer = {
         let (shared, link) = (shared.clone(), link.clone());
-        supervisor.spawn(format!("link-{}-out", id.0), move || write_all(&shared, &link))
+        supervisor.spawn(format!("link-{}-out", id.0), move || {
+            write_all(&shared, &link)
+        })
     };
     let reader = {
         let (shared, link) = (shared.clone(), link.clone());
@@ -75,17 +81,25 @@ fn write_all(shared: &PeerShared, link: &PeerLink) {
             Item::Bytes(bytes) => write_paced(link, &bytes, None, PeerLink::bytes_taken),
             Item::Image { image, generation } => {
                 let written = write_image(shared, link, image, generation);
-                shared.core.put_one(CoreEvent::Input(ReplicaInput::ImageSent { image }));
+                shared
+                    .core
+                    .put_one(CoreEvent::Input(ReplicaInput::ImageSent { image }));
                 written
             }
         };
         match &written {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 let pause = shared.options.snapshot_pause_max.as_millis();
-                tracing::warn!("closing the connection with {}: it has read nothing for {pause} ms", link.peer());
+                tracing::warn!(
+                    "closing the connection with {}: it has read nothing for {pause} ms",
+                    link.peer()
+                );
             }
             Err(error) if link.is_open() => {
-                tracing::warn!("closing the connection with {}: write failed: {error}", link.peer());
+                tracing::warn!(
+                    "closing the connection with {}: write failed: {error}",
+                    link.peer()
+                );
             }
             _ => {}
         }
@@ -93,7 +107,9 @@ fn write_all(shared: &PeerShared, link: &PeerLink) {
     }
     for item in link.unsent() {
         if let Item::Image { image, .. } = item {
-            shared.core.put_one(CoreEvent::Input(ReplicaInput::ImageSent { image }));
+            shared
+                .core
+                .put_one(CoreEvent::Input(ReplicaInput::ImageSent { image }));
         }
     }
 }
@@ -125,9 +141,18 @@ fn write_paced(
 }
 
 /// Streams a snapshot: sessions, ACLs, nodes, the end marker, then the signature.
-fn write_image(shared: &PeerShared, link: &PeerLink, image: ImageId, generation: u64) -> io::Result<()> {
+fn write_image(
+    shared: &PeerShared,
+    link: &PeerLink,
+    image: ImageId,
+    generation: u64,
+) -> io::Result<()> {
     let server = &shared.server;
-    let gone = || io::Error::other("the snapshot was abandoned, because memory is short or the state was replaced");
+    let gone = || {
+        io::Error::other(
+            "the snapshot was abandoned, because memory is short or the state was replaced",
+        )
+    };
     // A learner that reads nothing for this long has failed. Only this thread blocks on writes.
     let timeout = Some(shared.options.snapshot_pause_max).filter(|pause| !pause.is_zero());
     link.socket.set_write_timeout(timeout)?;
@@ -139,7 +164,8 @@ fn write_image(shared: &PeerShared, link: &PeerLink, image: ImageId, generation:
         state.tree.image_cursor(image)
     };
     let piece_bytes = server.files.image_piece_bytes;
-    let (mut piece, mut progress, mut sent) = (Vec::with_capacity(2 * piece_bytes), ImageProgress::More, 0);
+    let (mut piece, mut progress, mut sent) =
+        (Vec::with_capacity(2 * piece_bytes), ImageProgress::More, 0);
     while progress != ImageProgress::Done {
         piece.clear();
         server.handover.raw_lock().yield_to_waiters();
@@ -148,7 +174,13 @@ fn write_image(shared: &PeerShared, link: &PeerLink, image: ImageId, generation:
             if server.history.generation() != generation || !state.tree.has_image(image) {
                 return Err(gone());
             }
-            progress = read_piece(&shared.core, &state.tree, &mut cursor, &mut piece, piece_bytes);
+            progress = read_piece(
+                &shared.core,
+                &state.tree,
+                &mut cursor,
+                &mut piece,
+                piece_bytes,
+            );
         }
         write_paced(link, &piece, timeout, PeerLink::image_taken)?;
         sent += piece.len();
@@ -174,6 +206,8 @@ fn finish(shared: &PeerShared, link: &PeerLink, why: &str) {
     }
     if link.end() {
         tracing::info!("the connection with {} has ended: {why}", link.peer());
-        shared.core.enqueue(to_core(Input::LinkClosed { link: link.id }));
+        shared
+            .core
+            .enqueue(to_core(Input::LinkClosed { link: link.id }));
     }
 }

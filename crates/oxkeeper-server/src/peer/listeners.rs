@@ -44,15 +44,25 @@ impl Listeners {
                 let mut failed = listeners.open(port, &options.directory, options);
                 tries += 1;
                 let is_closed = !listeners.0.keys().any(|(of, _)| *of == port);
-                let may_retry = is_closed || failed.iter().any(|error| error.kind() == ErrorKind::AddrInUse);
-                if failed.is_empty() || !may_retry || options.bind_retries_max.is_some_and(|max| tries >= max) {
+                let may_retry = is_closed
+                    || failed
+                        .iter()
+                        .any(|error| error.kind() == ErrorKind::AddrInUse);
+                if failed.is_empty()
+                    || !may_retry
+                    || options.bind_retries_max.is_some_and(|max| tries >= max)
+                {
                     if is_closed {
                         return Err(failed.swap_remove(0));
                     }
-                    failed.iter().for_each(|error| tracing::warn!("{error}; continuing with the other addresses"));
+                    failed.iter().for_each(|error| {
+                        tracing::warn!("{error}; continuing with the other addresses")
+                    });
                     break;
                 }
-                failed.iter().for_each(|error| tracing::warn!("{error}; trying again"));
+                failed
+                    .iter()
+                    .for_each(|error| tracing::warn!("{error}; trying again"));
                 oxkeeper_machine::thread::sleep(BIND_PAUSE);
             }
         }
@@ -63,15 +73,23 @@ impl Listeners {
     pub fn leave_others(&mut self, directory: &Directory, options: &PeerOptions) {
         let wanted = |port: Port| {
             let places = directory.own_places(port == Port::Election).into_iter();
-            places.filter_map(move |place| Some((port, listen_address(&place, options.listen_on_all).ok()?)))
+            places.filter_map(move |place| {
+                Some((port, listen_address(&place, options.listen_on_all).ok()?))
+            })
         };
-        let wanted: Vec<(Port, SocketAddr)> = [Port::Election, Port::Quorum].into_iter().flat_map(wanted).collect();
+        let wanted: Vec<(Port, SocketAddr)> = [Port::Election, Port::Quorum]
+            .into_iter()
+            .flat_map(wanted)
+            .collect();
         self.0.retain(|place, _| wanted.contains(place));
     }
 
     /// Opens the missing listeners of both ports, and returns the failures.
     pub fn open_all(&mut self, directory: &Directory, options: &PeerOptions) -> Vec<io::Error> {
-        [Port::Election, Port::Quorum].into_iter().flat_map(|port| self.open(port, directory, options)).collect()
+        [Port::Election, Port::Quorum]
+            .into_iter()
+            .flat_map(|port| self.open(port, directory, options))
+            .collect()
     }
 
     /// Moves the listeners whose names resolve to other addresses now. Returns whether any has moved, and the failures.
@@ -79,11 +97,14 @@ impl Listeners {
     pub(super) fn follow(&mut self, addresses: &[OwnAddress]) -> (bool, Vec<io::Error>) {
         let (mut has_moved, mut failed) = (false, Vec::new());
         for OwnAddress { port, place, found } in addresses {
-            if place.literal().is_some() || found.iter().any(|address| self.has(&(*port, *address))) {
+            if place.literal().is_some() || found.iter().any(|address| self.has(&(*port, *address)))
+            {
                 continue;
             }
             // The same choice as at start-up.
-            let Some(&address) = found.iter().min_by_key(|address| address.is_ipv6()) else { continue };
+            let Some(&address) = found.iter().min_by_key(|address| address.is_ipv6()) else {
+                continue;
+            };
             match self.open_at(*port, address) {
                 Ok(()) => {
                     tracing::warn!(
@@ -92,12 +113,16 @@ impl Listeners {
                     );
                     has_moved = true;
                 }
-                Err(error) => failed.push(io::Error::new(error.kind(), format!("{place}: {error}"))),
+                Err(error) => {
+                    failed.push(io::Error::new(error.kind(), format!("{place}: {error}")))
+                }
             }
         }
         if failed.is_empty() && addresses.iter().all(|own| !own.found.is_empty()) {
             self.0.retain(|(port, address), _| {
-                addresses.iter().any(|own| own.port == *port && own.found.contains(address))
+                addresses
+                    .iter()
+                    .any(|own| own.port == *port && own.found.contains(address))
             });
         }
         (has_moved, failed)
@@ -106,7 +131,10 @@ impl Listeners {
     /// Opens the missing listeners of one port, and returns the failures.
     fn open(&mut self, port: Port, directory: &Directory, options: &PeerOptions) -> Vec<io::Error> {
         let places = directory.own_places(port == Port::Election);
-        places.iter().filter_map(|place| self.open_one(port, place, options).err()).collect()
+        places
+            .iter()
+            .filter_map(|place| self.open_one(port, place, options).err())
+            .collect()
     }
 
     fn open_one(&mut self, port: Port, place: &Place, options: &PeerOptions) -> io::Result<()> {
@@ -118,7 +146,13 @@ impl Listeners {
             return Ok(());
         }
         let listener = TcpListener::listen(address, BACKLOG).map_err(|error| {
-            io::Error::new(error.kind(), format!("cannot listen on the {} port {address}: {error}", port.name()))
+            io::Error::new(
+                error.kind(),
+                format!(
+                    "cannot listen on the {} port {address}: {error}",
+                    port.name()
+                ),
+            )
         })?;
         self.0.insert((port, address), listener);
         Ok(())
@@ -142,18 +176,39 @@ mod tests {
     #[test]
     fn a_listener_follows_its_name_only_to_a_usable_address() {
         let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let [old, new] = ["127.0.0.1:0", "127.0.0.2:0"].map(|text| text.parse::<SocketAddr>().unwrap());
+        let [old, new] =
+            ["127.0.0.1:0", "127.0.0.2:0"].map(|text| text.parse::<SocketAddr>().unwrap());
         let mut listeners = Listeners(BTreeMap::new());
         listeners.open_at(Port::Election, old).unwrap();
         let mut follow = |found: &[SocketAddr]| {
-            let place = Place { host: "zk1".into(), port: 0 };
-            let (has_moved, failed) =
-                listeners.follow(&[OwnAddress { port: Port::Election, place, found: found.to_vec() }]);
-            (has_moved, failed.len(), listeners.iter().map(|((_, address), _)| *address).collect::<Vec<_>>())
+            let place = Place {
+                host: "zk1".into(),
+                port: 0,
+            };
+            let (has_moved, failed) = listeners.follow(&[OwnAddress {
+                port: Port::Election,
+                place,
+                found: found.to_vec(),
+            }]);
+            (
+                has_moved,
+                failed.len(),
+                listeners
+                    .iter()
+                    .map(|((_, address), _)| *address)
+                    .collect::<Vec<_>>(),
+            )
         };
         assert_eq!(follow(&[]), (false, 0, vec![old]), "the lookup failed");
-        assert_eq!(follow(&[new, old]), (false, 0, vec![old]), "the name still includes the address");
-        assert_eq!(follow(&[taken.local_addr().unwrap()]), (false, 1, vec![old]));
+        assert_eq!(
+            follow(&[new, old]),
+            (false, 0, vec![old]),
+            "the name still includes the address"
+        );
+        assert_eq!(
+            follow(&[taken.local_addr().unwrap()]),
+            (false, 1, vec![old])
+        );
         assert_eq!(follow(&[new]), (true, 0, vec![new]));
     }
 }

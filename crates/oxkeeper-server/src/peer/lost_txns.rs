@@ -34,23 +34,37 @@ pub fn fetch(shared: &Weak<PeerShared>, hole: &Hole) {
     let mut pause = PAUSE_MIN;
     while let Some(shared) = shared.upgrade() {
         let members: Vec<ServerId> = shared.directory.get().members.keys().copied().collect();
-        for member in members.into_iter().filter(|member| *member != shared.options.me) {
+        for member in members
+            .into_iter()
+            .filter(|member| *member != shared.options.me)
+        {
             if !degraded::has_hole(&*shared.server.disk, &shared.server.files.dirs) {
                 return;
             }
             match query(&shared, member, hole).map(|txns| fill_gap(&shared, hole, &txns)) {
-                Ok(Err(error)) => tracing::error!("cannot write the recovered transactions; retrying: {error}"),
-                Ok(Ok(false)) => tracing::debug!("the transactions from server {} do not fill the gap", member.0),
+                Ok(Err(error)) => {
+                    tracing::error!("cannot write the recovered transactions; retrying: {error}")
+                }
+                Ok(Ok(false)) => tracing::debug!(
+                    "the transactions from server {} do not fill the gap",
+                    member.0
+                ),
                 Ok(Ok(true)) => {
                     let (after, before) = (hole.after, hole.before);
                     let message = format!(
                         "the transactions between {after} and {before} are back in the log, recovered from server {}. Restarting",
                         member.0
                     );
-                    return shared.core.supervisor.fail(FailureKind::RestartRequired, message);
+                    return shared
+                        .core
+                        .supervisor
+                        .fail(FailureKind::RestartRequired, message);
                 }
                 Err(why) => {
-                    tracing::info!("cannot fetch the missing transactions from server {}: {why}", member.0)
+                    tracing::info!(
+                        "cannot fetch the missing transactions from server {}: {why}",
+                        member.0
+                    )
                 }
             }
         }
@@ -64,7 +78,8 @@ pub fn fetch(shared: &Weak<PeerShared>, hole: &Hole) {
 fn fill_gap(shared: &PeerShared, hole: &Hole, txns: &[bytes::Bytes]) -> StorageResult<bool> {
     let server = &shared.server;
     let _owned = server.history.own_files();
-    Ok(degraded::has_hole(&*server.disk, &server.files.dirs) && hole.fill(&*server.disk, &server.files.dirs, txns)?)
+    Ok(degraded::has_hole(&*server.disk, &server.files.dirs)
+        && hole.fill(&*server.disk, &server.files.dirs, txns)?)
 }
 
 fn query(shared: &PeerShared, member: ServerId, hole: &Hole) -> io::Result<Vec<bytes::Bytes>> {
@@ -112,7 +127,13 @@ fn query_at(shared: &PeerShared, place: &Place, hole: &Hole) -> io::Result<Vec<b
 }
 
 /// Sends the logged transactions between two zxids, on a new thread.
-pub fn answer(shared: &Arc<PeerShared>, socket: TcpStream, address: SocketAddr, after: Zxid, before: Zxid) {
+pub fn answer(
+    shared: &Arc<PeerShared>,
+    socket: TcpStream,
+    address: SocketAddr,
+    after: Zxid,
+    before: Zxid,
+) {
     // Release 0.1.1 polls with this range after a restore, and takes a closed connection for a veto.
     if (after, before) == (Zxid::NONE, Zxid::NONE) {
         return;
@@ -124,16 +145,24 @@ pub fn answer(shared: &Arc<PeerShared>, socket: TcpStream, address: SocketAddr, 
         return super::lease_connections::accept(shared, socket, address);
     }
     if shared.is_answering.swap(true, SeqCst) {
-        return tracing::info!("refused a repair request from {address}: another one is in progress");
+        return tracing::info!(
+            "refused a repair request from {address}: another one is in progress"
+        );
     }
     let busy = shared.clone();
     let work = move || {
         match send(&busy, &socket, after, before) {
             Ok(is_complete) => {
-                let what = if is_complete { "was sent" } else { "requested, but this log lacks," };
+                let what = if is_complete {
+                    "was sent"
+                } else {
+                    "requested, but this log lacks,"
+                };
                 tracing::info!("{address} {what} the transactions between {after} and {before}");
             }
-            Err(error) => tracing::info!("cannot send the missing transactions to {address}: {error}"),
+            Err(error) => {
+                tracing::info!("cannot send the missing transactions to {address}: {error}")
+            }
         }
         busy.is_answering.store(false, SeqCst);
     };
@@ -144,23 +173,40 @@ pub fn answer(shared: &Arc<PeerShared>, socket: TcpStream, address: SocketAddr, 
 }
 
 /// Returns whether the log held the whole range.
-fn send(shared: &PeerShared, socket: &TcpStream, after: Zxid, before: Zxid) -> Result<bool, String> {
+fn send(
+    shared: &PeerShared,
+    socket: &TcpStream,
+    after: Zxid,
+    before: Zxid,
+) -> Result<bool, String> {
     let server = &shared.server;
     let describe = |error: io::Error| error.to_string();
-    socket.set_nonblocking(false).and_then(|()| socket.set_write_timeout(Some(TIMEOUT))).map_err(describe)?;
+    socket
+        .set_nonblocking(false)
+        .and_then(|()| socket.set_write_timeout(Some(TIMEOUT)))
+        .map_err(describe)?;
     let (mut out, mut sent) = (BufWriter::new(socket), Ok(()));
     let generation = server.history.generation();
-    let reaches_end = txns_between(&*server.disk, &server.files.dirs, after, before, &mut |txn| {
-        let mut framed = Vec::with_capacity(4 + txn.len());
-        frame::append(&mut framed, |framed| framed.extend_from_slice(&txn));
-        sent = out.write_all(&framed);
-        sent.is_ok()
-    });
+    let reaches_end = txns_between(
+        &*server.disk,
+        &server.files.dirs,
+        after,
+        before,
+        &mut |txn| {
+            let mut framed = Vec::with_capacity(4 + txn.len());
+            frame::append(&mut framed, |framed| framed.extend_from_slice(&txn));
+            sent = out.write_all(&framed);
+            sent.is_ok()
+        },
+    );
     sent.map_err(describe)?;
     // If the log was truncated meanwhile, the transactions may no longer be part of the history.
-    let is_complete = reaches_end.map_err(|error| error.to_string())? && server.history.generation() == generation;
+    let is_complete = reaches_end.map_err(|error| error.to_string())?
+        && server.history.generation() == generation;
     if is_complete {
-        out.write_all(&[0; 4]).and_then(|()| out.flush()).map_err(describe)?;
+        out.write_all(&[0; 4])
+            .and_then(|()| out.flush())
+            .map_err(describe)?;
     }
     Ok(is_complete)
 }

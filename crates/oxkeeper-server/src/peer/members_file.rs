@@ -36,7 +36,11 @@ pub struct MembersFile(Arc<dyn MembershipStore>);
 impl MembersFile {
     /// `active`: the version of the membership that was read at startup.
     pub fn new(config_file: PathBuf, me: ServerId, active: Zxid) -> MembersFile {
-        MembersFile(Arc::new(ConfigFiles { config_file, me, active: AtomicI64::new(active.0) }))
+        MembersFile(Arc::new(ConfigFiles {
+            config_file,
+            me,
+            active: AtomicI64::new(active.0),
+        }))
     }
 
     pub fn with_store(store: Arc<dyn MembershipStore>) -> MembersFile {
@@ -76,12 +80,14 @@ impl MembershipStore for ConfigFiles {
         }
         let next = rewrite::proposed_file_name(&config);
         let Some(proposed) = proposed else {
-            return remove_if_present(&next).and_then(|()| sync_parent(&next)).map_err(at(&next));
+            return remove_if_present(&next)
+                .and_then(|()| sync_parent(&next))
+                .map_err(at(&next));
         };
         self.replace(&next, rewrite::dynamic_file(proposed, true).as_bytes())?;
         // A restart reads the proposal only if zoo.cfg names a dynamic file. The first version of an unchanged membership needs none.
-        let changes_members =
-            proposed.version().counter() != 0 || !proposed.members().keys().eq(active.members().keys());
+        let changes_members = proposed.version().counter() != 0
+            || !proposed.members().keys().eq(active.members().keys());
         if changes_members && !read(&config)?.1.has_dynamic_file().map_err(at(&config))? {
             self.write_active(&config, active)?;
         }
@@ -93,7 +99,9 @@ impl MembershipStore for ConfigFiles {
         let dir = parent(&config);
         let problem = match rustix::fs::access(dir, Access::READ_OK | Access::WRITE_OK) {
             Err(error) => format!("{} is not writable: {error}", dir.display()),
-            Ok(()) if is_mount_point(&config) => "it is mounted as a single file and cannot be replaced".to_owned(),
+            Ok(()) if is_mount_point(&config) => {
+                "it is mounted as a single file and cannot be replaced".to_owned()
+            }
             Ok(()) => return Ok(()),
         };
         Err(io::Error::other(format!(
@@ -106,9 +114,14 @@ impl MembershipStore for ConfigFiles {
 impl ConfigFiles {
     /// `dynamicConfigFile` must also work for a start from another directory.
     fn absolute_path(&self) -> io::Result<String> {
-        std::path::absolute(&self.config_file)?.into_os_string().into_string().map_err(|path| {
-            io::Error::other(format!("{path:?} is not valid UTF-8, which reconfigEnabled=true requires. Rename it"))
-        })
+        std::path::absolute(&self.config_file)?
+            .into_os_string()
+            .into_string()
+            .map_err(|path| {
+                io::Error::other(format!(
+                    "{path:?} is not valid UTF-8, which reconfigEnabled=true requires. Rename it"
+                ))
+            })
     }
 
     /// Writes the dynamic file first, so that zoo.cfg never points to a missing file.
@@ -119,8 +132,15 @@ impl ConfigFiles {
         if !file.has_dynamic_file().map_err(at(config))? {
             self.replace(&rewrite::backup_file_name(config), &bytes)?;
         }
-        let lists_client_port = members.member(self.me).is_some_and(|me| me.client.is_some() && !me.client_from_static);
-        self.replace(config, &file.pointing_to(&dynamic, lists_client_port).map_err(at(config))?)?;
+        let lists_client_port = members
+            .member(self.me)
+            .is_some_and(|me| me.client.is_some() && !me.client_from_static);
+        self.replace(
+            config,
+            &file
+                .pointing_to(&dynamic, lists_client_port)
+                .map_err(at(config))?,
+        )?;
         self.active.store(members.version().0, Relaxed);
         tracing::info!("stored the membership in {dynamic}");
         Ok(())
@@ -129,18 +149,25 @@ impl ConfigFiles {
     /// Replaces a file atomically. It gets the permissions of zoo.cfg, which may contain passwords.
     fn replace(&self, path: &str, bytes: &[u8]) -> io::Result<()> {
         let temporary = format!("{path}.tmp");
-        let permissions =
-            fs::metadata(&self.config_file).map_err(at(&self.config_file.to_string_lossy()))?.permissions();
+        let permissions = fs::metadata(&self.config_file)
+            .map_err(at(&self.config_file.to_string_lossy()))?
+            .permissions();
         let write = || {
             // One left by a crash may be read-only.
             remove_if_present(&temporary)?;
-            let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
+            let mut file = File::options()
+                .write(true)
+                .create_new(true)
+                .mode(0o600)
+                .open(&temporary)?;
             file.set_permissions(permissions)?;
             file.write_all(bytes)?;
             file.sync_all()
         };
         write().map_err(at(&temporary))?;
-        fs::rename(&temporary, path).and_then(|()| sync_parent(path)).map_err(at(path))
+        fs::rename(&temporary, path)
+            .and_then(|()| sync_parent(path))
+            .map_err(at(path))
     }
 }
 
@@ -207,7 +234,12 @@ mod tests {
         fs::set_permissions(at("zoo.cfg"), Permissions::from_mode(0o600)).unwrap();
         let file = MembersFile::new(at("zoo.cfg"), ServerId(1), Zxid::ZERO);
         let write = |active: &str, proposed: Option<&str>| {
-            file.0.write(&Members { active: list(active), proposed: proposed.map(list) }).unwrap();
+            file.0
+                .write(&Members {
+                    active: list(active),
+                    proposed: proposed.map(list),
+                })
+                .unwrap();
         };
         let pointer = |name: &str| format!("dynamicConfigFile={}\n", at(name).display());
 
@@ -216,24 +248,45 @@ mod tests {
         assert_eq!(read("zoo.cfg.dynamic.100000000").as_deref(), Some(first));
         assert_eq!(read("zoo.cfg.bak").as_deref(), Some(STATIC));
         let kept = "# ours\ntickTime=2000\nclientPort=2181\n";
-        assert_eq!(read("zoo.cfg"), Some(format!("{kept}{}", pointer("zoo.cfg.dynamic.100000000"))));
+        assert_eq!(
+            read("zoo.cfg"),
+            Some(format!("{kept}{}", pointer("zoo.cfg.dynamic.100000000")))
+        );
 
-        let next =
-            "server.1=a:1:2:participant;127.0.0.1:2182\nserver.3=c:1:2:participant;0.0.0.0:2181\nversion=100000007";
+        let next = "server.1=a:1:2:participant;127.0.0.1:2182\nserver.3=c:1:2:participant;0.0.0.0:2181\nversion=100000007";
         write(&format!("{first}\nversion=100000000"), Some(next));
         assert_eq!(read("zoo.cfg.dynamic.next").as_deref(), Some(next));
         assert_eq!(read("zoo.cfg.dynamic.100000007"), None);
 
         write(next, None);
         assert_eq!(read("zoo.cfg.dynamic.next"), None);
-        assert_eq!(read("zoo.cfg.dynamic.100000007").as_deref(), next.strip_suffix("\nversion=100000007"));
-        let text = format!("# ours\ntickTime=2000\n{}", pointer("zoo.cfg.dynamic.100000007"));
-        assert_eq!(read("zoo.cfg"), Some(text), "the member line now has the client port");
-        assert_eq!(read("zoo.cfg.bak").as_deref(), Some(STATIC), "the backup is unchanged");
+        assert_eq!(
+            read("zoo.cfg.dynamic.100000007").as_deref(),
+            next.strip_suffix("\nversion=100000007")
+        );
+        let text = format!(
+            "# ours\ntickTime=2000\n{}",
+            pointer("zoo.cfg.dynamic.100000007")
+        );
+        assert_eq!(
+            read("zoo.cfg"),
+            Some(text),
+            "the member line now has the client port"
+        );
+        assert_eq!(
+            read("zoo.cfg.bak").as_deref(),
+            Some(STATIC),
+            "the backup is unchanged"
+        );
         for entry in fs::read_dir(dir).unwrap() {
             let entry = entry.unwrap();
             let mode = entry.metadata().unwrap().permissions().mode() & 0o777;
-            assert_eq!(mode, 0o600, "{}: zoo.cfg may have passwords", entry.path().display());
+            assert_eq!(
+                mode,
+                0o600,
+                "{}: zoo.cfg may have passwords",
+                entry.path().display()
+            );
         }
     }
 
@@ -243,20 +296,45 @@ mod tests {
         let dir = temp.path().join("conf");
         let path = dir.join("zoo.cfg");
         let file = MembersFile::new(path.clone(), ServerId(1), Zxid::ZERO);
-        assert!(file.check_writable().unwrap_err().to_string().contains("is not writable"));
+        assert!(
+            file.check_writable()
+                .unwrap_err()
+                .to_string()
+                .contains("is not writable")
+        );
         fs::create_dir_all(&dir).unwrap();
-        let settings = format!("reconfigEnabled=true\ninitLimit=5\nsyncLimit=5\ndataDir={}\n", dir.display());
+        let settings = format!(
+            "reconfigEnabled=true\ninitLimit=5\nsyncLimit=5\ndataDir={}\n",
+            dir.display()
+        );
         fs::write(&path, settings + STATIC).unwrap();
         fs::write(dir.join("myid"), "1").unwrap();
         file.check_writable().unwrap();
 
         let proposed = Some(list("server.1=a:1:2\nserver.3=c:1:2\nversion=100000007"));
-        file.0.write(&Members { active: list("server.1=a:1:2\nserver.2=b:1:2"), proposed: proposed.clone() }).unwrap();
+        file.0
+            .write(&Members {
+                active: list("server.1=a:1:2\nserver.2=b:1:2"),
+                proposed: proposed.clone(),
+            })
+            .unwrap();
 
-        let main = MainSource::File { path: path.display().to_string(), text: fs::read_to_string(&path).unwrap() };
-        let config =
-            ServerConfig::load(&Inputs { main, ..Inputs::default() }, &|_| None, &mut oxkeeper_config::read_text);
+        let main = MainSource::File {
+            path: path.display().to_string(),
+            text: fs::read_to_string(&path).unwrap(),
+        };
+        let config = ServerConfig::load(
+            &Inputs {
+                main,
+                ..Inputs::default()
+            },
+            &|_| None,
+            &mut oxkeeper_config::read_text,
+        );
         let ensemble = config.unwrap().base.ensemble.unwrap();
-        assert_eq!((ensemble.members.version(), ensemble.last_seen), (Zxid::ZERO, proposed));
+        assert_eq!(
+            (ensemble.members.version(), ensemble.last_seen),
+            (Zxid::ZERO, proposed)
+        );
     }
 }

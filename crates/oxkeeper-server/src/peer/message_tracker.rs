@@ -21,7 +21,10 @@ pub(super) struct MessageTracker {
 
 impl MessageTracker {
     pub fn new(capacity: usize) -> MessageTracker {
-        MessageTracker { capacity, packets: Default::default() }
+        MessageTracker {
+            capacity,
+            packets: Default::default(),
+        }
     }
 
     #[cold]
@@ -33,10 +36,16 @@ impl MessageTracker {
 
     pub fn log(&self, peer: impl Display) {
         for (packets, direction) in self.packets.iter().zip(["sent to", "received from"]) {
-            let describe = |(at, name): &(Instant, &str)| format!("{name} {} ms ago", at.elapsed().as_millis());
+            let describe = |(at, name): &(Instant, &str)| {
+                format!("{name} {} ms ago", at.elapsed().as_millis())
+            };
             let packets: Vec<_> = lock(packets).iter().rev().map(describe).collect();
             if !packets.is_empty() {
-                tracing::warn!("last {} packets {direction} {peer}: {}", packets.len(), packets.join(", "));
+                tracing::warn!(
+                    "last {} packets {direction} {peer}: {}",
+                    packets.len(),
+                    packets.join(", ")
+                );
             }
         }
     }

@@ -29,12 +29,22 @@ impl ObserverPort {
 
     /// Follows this server's role and addresses.
     pub fn update(&mut self, shared: &PeerShared, poll: &Poll, now: Instant) {
-        let Some(port) = shared.observer_port else { return };
+        let Some(port) = shared.observer_port else {
+            return;
+        };
         let is_open = shared.is_serving_follower.load(Relaxed);
-        let own = shared.directory.get().own_places(false).into_iter().filter(|_| is_open);
+        let own = shared
+            .directory
+            .get()
+            .own_places(false)
+            .into_iter()
+            .filter(|_| is_open);
         let wanted: Vec<Place> = own.map(|place| Place { port, ..place }).collect();
         if wanted != self.wanted {
-            *self = ObserverPort { wanted: wanted.clone(), ..ObserverPort::default() };
+            *self = ObserverPort {
+                wanted: wanted.clone(),
+                ..ObserverPort::default()
+            };
         } else if self.retry_at.is_none_or(|at| now < at) {
             return;
         }

@@ -63,11 +63,20 @@ impl PeerOptions {
     /// Wraps an accepted socket in TLS, if configured. Host name verification accepts any member's host.
     pub fn protect_accepted(&self, socket: TcpStream, directory: &CurrentDirectory) -> TcpStream {
         let Some(tls) = &self.tls else { return socket };
-        let hosts = if tls.context.options.client_names { directory.get().hosts() } else { Vec::new() };
+        let hosts = if tls.context.options.client_names {
+            directory.get().hosts()
+        } else {
+            Vec::new()
+        };
         socket.secured(&tls.context, tls.plain_too, hosts)
     }
     /// Wraps an outgoing socket in TLS, if configured, without performing the handshake.
-    pub fn protect_dialled(&self, socket: TcpStream, host: &str, address: SocketAddr) -> io::Result<TcpStream> {
+    pub fn protect_dialled(
+        &self,
+        socket: TcpStream,
+        host: &str,
+        address: SocketAddr,
+    ) -> io::Result<TcpStream> {
         oxkeeper_peer::dial::secure(self.tls.as_ref(), socket, host, address)
     }
 
@@ -81,7 +90,10 @@ impl PeerOptions {
             me: ensemble.my_id,
             directory: Directory::new(
                 ensemble.my_id,
-                &Members { active: ensemble.members.clone(), proposed: ensemble.last_seen.clone() },
+                &Members {
+                    active: ensemble.members.clone(),
+                    proposed: ensemble.last_seen.clone(),
+                },
             ),
             listen_on_all: ensemble.listen_on_all_ips,
             bind_retries_max: election.bind_retries_max,
@@ -106,7 +118,13 @@ impl PeerOptions {
                 .config_file
                 .clone()
                 .filter(|_| config.reconfig_enabled)
-                .map(|file| Arc::new(MembersFile::new(file, ensemble.my_id, ensemble.members.version()))),
+                .map(|file| {
+                    Arc::new(MembersFile::new(
+                        file,
+                        ensemble.my_id,
+                        ensemble.members.version(),
+                    ))
+                }),
         })
     }
 }
@@ -124,26 +142,44 @@ mod tests {
 
     /// The options of server 1, given the active membership and one proposed before the last shutdown.
     fn options(more: &str, members: &str, proposed: &str) -> PeerOptions {
-        let text = format!("dataDir=/data\nclientPort=1\ninitLimit=5\nsyncLimit=5\ndynamicConfigFile=/c/list\n{more}");
-        let main = MainSource::File { path: "zoo.cfg".into(), text };
-        let config = ServerConfig::load(&Inputs { main, ..Inputs::default() }, &|_| None, &mut |path| {
-            Ok(Some(match path.to_str() {
-                Some("/c/list") => members.to_owned(),
-                Some("zoo.cfg.dynamic.next") => proposed.to_owned(),
-                _ => "1".to_owned(),
-            }))
-        });
+        let text = format!(
+            "dataDir=/data\nclientPort=1\ninitLimit=5\nsyncLimit=5\ndynamicConfigFile=/c/list\n{more}"
+        );
+        let main = MainSource::File {
+            path: "zoo.cfg".into(),
+            text,
+        };
+        let config = ServerConfig::load(
+            &Inputs {
+                main,
+                ..Inputs::default()
+            },
+            &|_| None,
+            &mut |path| {
+                Ok(Some(match path.to_str() {
+                    Some("/c/list") => members.to_owned(),
+                    Some("zoo.cfg.dynamic.next") => proposed.to_owned(),
+                    _ => "1".to_owned(),
+                }))
+            },
+        );
         PeerOptions::from_config(&config.unwrap()).unwrap()
     }
 
     fn dialled(options: &PeerOptions, server: i64) -> Vec<String> {
-        options.directory.election_places(ServerId(server)).iter().map(ToString::to_string).collect()
+        options
+            .directory
+            .election_places(ServerId(server))
+            .iter()
+            .map(ToString::to_string)
+            .collect()
     }
 
     #[test]
     fn member_is_dialled_at_its_active_and_proposed_addresses() {
         let members = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2";
-        let proposed = "server.1=z:1:2\nserver.2=b:1:2\nserver.3=new:1:2\nserver.4=d:1:2\nversion=5";
+        let proposed =
+            "server.1=z:1:2\nserver.2=b:1:2\nserver.3=new:1:2\nserver.4=d:1:2\nversion=5";
         let both = options("reconfigEnabled=true\n", members, proposed);
         assert_eq!(dialled(&both, 2), ["b:2"], "no address twice");
         assert_eq!(dialled(&both, 3), ["c:2", "new:2"]);
@@ -154,14 +190,20 @@ mod tests {
                 && !both.directory.is_member(ServerId(5))
         );
         assert_eq!(
-            (both.directory.own[0].host.as_str(), both.directory.own_texts(false)),
+            (
+                both.directory.own[0].host.as_str(),
+                both.directory.own_texts(false)
+            ),
             ("a", vec!["a:2".to_owned()])
         );
         // The quorum port is dialled only at its address in the active membership.
         assert_eq!(both.directory.quorum_places(ServerId(3)).len(), 1);
         let files_only = options("", members, proposed);
         assert_eq!(
-            (dialled(&files_only, 3), files_only.directory.is_member(ServerId(4))),
+            (
+                dialled(&files_only, 3),
+                files_only.directory.is_member(ServerId(4))
+            ),
             (vec!["c:2".to_owned()], false)
         );
     }
@@ -169,6 +211,11 @@ mod tests {
     #[test]
     fn greeting_lists_all_addresses_with_multi_address() {
         let members = "server.1=a:1:2|a2:3:4\nserver.2=b:1:2\nserver.3=c:1:2";
-        assert_eq!(options("multiAddress.enabled=true\n", members, "").directory.own_texts(true), ["a:2", "a2:4"]);
+        assert_eq!(
+            options("multiAddress.enabled=true\n", members, "")
+                .directory
+                .own_texts(true),
+            ["a:2", "a2:4"]
+        );
     }
 }

@@ -21,10 +21,16 @@ impl OracleFile {
         if self.last.replace(answer) != Some(answer) {
             let path = self.path.display();
             match result {
-                Ok(true) => tracing::warn!("oraclePath {path} authorises this server to serve without the other voter"),
-                Ok(false) => tracing::info!("oraclePath {path} does not authorise this server to serve alone"),
+                Ok(true) => tracing::warn!(
+                    "oraclePath {path} authorises this server to serve without the other voter"
+                ),
+                Ok(false) => tracing::info!(
+                    "oraclePath {path} does not authorise this server to serve alone"
+                ),
                 Err(error) => {
-                    tracing::warn!("oraclePath {path}: {error}. This server cannot serve alone until it reads 1")
+                    tracing::warn!(
+                        "oraclePath {path}: {error}. This server cannot serve alone until it reads 1"
+                    )
                 }
             }
         }

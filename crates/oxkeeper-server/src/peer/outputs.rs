@@ -67,11 +67,27 @@ fn warn_of_overridden_membership(shared: &PeerShared) {
         return;
     }
     let state = shared.server.handover.read();
-    let text = state.tree.node(path::CONFIG).and_then(|node| node.data().map(String::from_utf8_lossy));
-    let logged = text.and_then(|text| Ensemble::from_text(&text, MemberRules { multi_address: true }).ok());
-    let Some(logged) = logged.filter(|logged| logged.version() != Zxid::ZERO) else { return };
+    let text = state
+        .tree
+        .node(path::CONFIG)
+        .and_then(|node| node.data().map(String::from_utf8_lossy));
+    let logged = text.and_then(|text| {
+        Ensemble::from_text(
+            &text,
+            MemberRules {
+                multi_address: true,
+            },
+        )
+        .ok()
+    });
+    let Some(logged) = logged.filter(|logged| logged.version() != Zxid::ZERO) else {
+        return;
+    };
     let directory = &shared.options.directory;
-    if ![&directory.members, &directory.proposed].iter().any(|list| list.keys().eq(logged.members().keys())) {
+    if ![&directory.members, &directory.proposed]
+        .iter()
+        .any(|list| list.keys().eq(logged.members().keys()))
+    {
         tracing::warn!(
             "the configuration lists servers {:?}, but the data directory recorded {:?} (version {:x}). If the configuration is \
              out of date, stop this server and restore its dynamicConfigFile line: an old membership can lose writes",
@@ -88,7 +104,11 @@ const SKIPPED_TXN_LOG_INTERVAL: Millis = Millis(10_000);
 impl Peers {
     pub fn new(shared: Arc<PeerShared>, clock: Clock) -> Peers {
         if let Some(tls) = &shared.options.tls {
-            shared.metrics.quorum.tls.get_or_init(|| tls.context.clone());
+            shared
+                .metrics
+                .quorum
+                .tls
+                .get_or_init(|| tls.context.clone());
         }
         warn_of_overridden_membership(&shared);
         Peers {
@@ -118,9 +138,15 @@ impl Peers {
             file.store(&members, &self.shared.core.supervisor);
         }
         self.events.on_membership(&self.shared, &members.active);
-        let me = members.active.member(self.shared.options.me).filter(|me| !me.client_from_static);
+        let me = members
+            .active
+            .member(self.shared.options.me)
+            .filter(|me| !me.client_from_static);
         let client = me.and_then(|me| me.client.clone());
-        let (before, now) = (self.shared.directory.get(), self.shared.directory.get().with(&members));
+        let (before, now) = (
+            self.shared.directory.get(),
+            self.shared.directory.get().with(&members),
+        );
         let moved = now.own != before.own;
         self.shared.directory.set(now);
         if moved {
@@ -135,10 +161,18 @@ impl Peers {
 
     /// Executes `outputs` in order, then flushes each link once. The links in `last` are flushed after the others.
     pub fn carry_out(&mut self, outputs: &mut Vec<PeerOutput>, last: &[LinkId]) {
-        for run in outputs.chunk_by(|a, b| matches!((a, b), (PeerOutput::Send { .. }, PeerOutput::Send { .. }))) {
+        for run in outputs
+            .chunk_by(|a, b| matches!((a, b), (PeerOutput::Send { .. }, PeerOutput::Send { .. })))
+        {
             match run[0] {
-                PeerOutput::Notify { to, ref notification } => drop(self.frames.insert(to, frame(notification))),
-                PeerOutput::Ask { to, ref notification } => drop(self.questions.insert(to, frame(notification))),
+                PeerOutput::Notify {
+                    to,
+                    ref notification,
+                } => drop(self.frames.insert(to, frame(notification))),
+                PeerOutput::Ask {
+                    to,
+                    ref notification,
+                } => drop(self.questions.insert(to, frame(notification))),
                 PeerOutput::DialLeader { leader } => self.dial(leader),
                 PeerOutput::Send { .. } => self.send(run),
                 PeerOutput::CloseLink { link, ref why } => {
@@ -146,17 +180,34 @@ impl Peers {
                     if let Some(open) = lock(&self.shared.links).remove(&link) {
                         let start = Instant::now();
                         open.close(why);
-                        self.shared.metrics.quorum.socket_close_ms.add(start.elapsed().as_millis() as u64);
+                        self.shared
+                            .metrics
+                            .quorum
+                            .socket_close_ms
+                            .add(start.elapsed().as_millis() as u64);
                     }
                 }
-                PeerOutput::SendImage { link, image } => match lock(&self.shared.links).get(&link) {
-                    Some(open) => open.put_image(image, self.shared.server.history.generation()),
-                    None => self.shared.core.put_one(CoreEvent::Input(Input::ImageSent { image })),
-                },
-                PeerOutput::ReadHistory { link, after } => history_reader::begin(&self.shared, link, after),
+                PeerOutput::SendImage { link, image } => {
+                    match lock(&self.shared.links).get(&link) {
+                        Some(open) => {
+                            open.put_image(image, self.shared.server.history.generation())
+                        }
+                        None => self
+                            .shared
+                            .core
+                            .put_one(CoreEvent::Input(Input::ImageSent { image })),
+                    }
+                }
+                PeerOutput::ReadHistory { link, after } => {
+                    history_reader::begin(&self.shared, link, after)
+                }
                 PeerOutput::Role { role, epoch_began } => {
                     let began = epoch_began.unwrap_or(Zxid::ZERO);
-                    self.shared.metrics.peers.epoch_began.store(began.0, Relaxed);
+                    self.shared
+                        .metrics
+                        .peers
+                        .epoch_began
+                        .store(began.0, Relaxed);
                     self.enter(role);
                 }
                 PeerOutput::Tell(notice) => self.log_notice(notice),
@@ -172,12 +223,21 @@ impl Peers {
     fn send(&mut self, run: &[PeerOutput]) {
         let (links, mut senders) = (lock(&self.shared.links), Vec::new());
         for output in run {
-            let PeerOutput::Send { link, packet } = output else { unreachable!("a run has only packets") };
-            let at = senders.iter().position(|(of, _)| of == link).unwrap_or_else(|| {
-                let status = self.handshakes.iter().find(|(of, _)| of == link).map(|(_, status)| status);
-                senders.push((*link, links.get(link).map(|open| open.sender(status))));
-                senders.len() - 1
-            });
+            let PeerOutput::Send { link, packet } = output else {
+                unreachable!("a run has only packets")
+            };
+            let at = senders
+                .iter()
+                .position(|(of, _)| of == link)
+                .unwrap_or_else(|| {
+                    let status = self
+                        .handshakes
+                        .iter()
+                        .find(|(of, _)| of == link)
+                        .map(|(_, status)| status);
+                    senders.push((*link, links.get(link).map(|open| open.sender(status))));
+                    senders.len() - 1
+                });
             senders[at].1.iter_mut().for_each(|send| send(packet));
         }
         self.touched.extend(senders.iter().map(|(link, _)| link));
@@ -185,33 +245,50 @@ impl Peers {
 
     fn log_notice(&mut self, notice: Notice) {
         match notice {
-            Notice::DiskAnswers => tracing::info!("the disk is responding again; rejoining the election"),
+            Notice::DiskAnswers => {
+                tracing::info!("the disk is responding again; rejoining the election")
+            }
             Notice::DiskSilent => {
                 let text = "the transaction log's disk has not responded for syncLimit ticks, so this server leaves the quorum until it \
                             does. Check the disk; no acknowledged write is lost";
                 tracing::error!("{text}");
-                self.shared.core.incidents.journal.note(Kind::DiskStall, text);
+                self.shared
+                    .core
+                    .incidents
+                    .journal
+                    .note(Kind::DiskStall, text);
             }
             Notice::PassedOver { zxid } => {
                 let text = format!(
                     "skipped a failed transaction that reuses zxid {zxid}. ZooKeeper 3.9.0 to 3.9.6 leaders propose these for malformed \
                      requests and may then stop committing. If writes hang, restart the leader and find the client that sent the request"
                 );
-                self.skipped_txn_log.log(text, self.clock.monotonic(), |line| tracing::warn!("{line}"));
+                self.skipped_txn_log
+                    .log(text, self.clock.monotonic(), |line| {
+                        tracing::warn!("{line}")
+                    });
             }
         }
     }
 
     /// Leaves out learners that are not members: a backup, or a server that a reconfig has removed.
     pub(crate) fn record_loss(&self, event: Event) {
-        if event.member.is_some_and(|id| self.shared.directory.get().members.contains_key(&ServerId(id))) {
+        if event.member.is_some_and(|id| {
+            self.shared
+                .directory
+                .get()
+                .members
+                .contains_key(&ServerId(id))
+        }) {
             self.shared.core.incidents.journal.record(event);
         }
     }
 
     /// The sizes and waiting times of a link's send queue, if the link is open.
     pub(crate) fn send_queue_metrics(&self, link: LinkId) -> Option<(SummaryView, SummaryView)> {
-        lock(&self.shared.links).get(&link).map(|open| open.send_queue_metrics())
+        lock(&self.shared.links)
+            .get(&link)
+            .map(|open| open.send_queue_metrics())
     }
 
     /// When [`Peers::carry_out`] must be called, even without outputs.
@@ -222,14 +299,16 @@ impl Peers {
     fn flush(&mut self, last: &[LinkId]) {
         let mut has_backlog = false;
         if !self.touched.is_empty() {
-            self.touched.sort_unstable_by_key(|link| (last.contains(link), *link));
+            self.touched
+                .sort_unstable_by_key(|link| (last.contains(link), *link));
             self.touched.dedup();
             let links = lock(&self.shared.links);
             for link in self.touched.drain(..).filter_map(|link| links.get(&link)) {
                 has_backlog |= link.flush_within(&self.shared.core.memory);
             }
         }
-        self.flow_control.review(&self.shared, has_backlog, self.clock);
+        self.flow_control
+            .review(&self.shared, has_backlog, self.clock);
         if !self.frames.is_empty() || !self.questions.is_empty() {
             self.shared.tell(|inbox| {
                 inbox.frames.append(&mut self.frames);
@@ -240,11 +319,24 @@ impl Peers {
 
     fn dial(&mut self, leader: ServerId) {
         let options = &self.shared.options;
-        let again = self.shared.directory.get().is_observer && std::mem::replace(&mut self.dialled_before, true);
+        let again = self.shared.directory.get().is_observer
+            && std::mem::replace(&mut self.dialled_before, true);
         // Jitter keeps observers from all dialling at once (ZooKeeper's `Observer.waitForReconnectDelay`).
-        let pause = if again { options.observer_reconnect_delay.mul_f64(self.rng.next_f64()) } else { Duration::ZERO };
-        let observer_port = self.shared.observer_port.filter(|_| self.observed.is_some_and(|id| id != leader));
-        let master = observer_port.map(|port| MasterDial { port, failures: self.master_dials });
+        let pause = if again {
+            options
+                .observer_reconnect_delay
+                .mul_f64(self.rng.next_f64())
+        } else {
+            Duration::ZERO
+        };
+        let observer_port = self
+            .shared
+            .observer_port
+            .filter(|_| self.observed.is_some_and(|id| id != leader));
+        let master = observer_port.map(|port| MasterDial {
+            port,
+            failures: self.master_dials,
+        });
         if master.is_some() {
             self.master_dials = self.master_dials.saturating_add(1);
             tracing::info!("connecting to observer master {}", leader.0);
@@ -261,14 +353,31 @@ impl Peers {
 
     fn enter(&mut self, role: RoleChange) {
         self.events.on_role(&self.shared, role);
-        if matches!(role, RoleChange::Following { serving: true, .. } | RoleChange::Observing { serving: true, .. }) {
+        if matches!(
+            role,
+            RoleChange::Following { serving: true, .. }
+                | RoleChange::Observing { serving: true, .. }
+        ) {
             self.master_dials = 0;
         }
-        self.observed = if let RoleChange::Observing { leader, .. } = role { Some(leader) } else { None };
-        self.shared.is_serving_follower.store(matches!(role, RoleChange::Following { serving: true, .. }), Relaxed);
-        self.shared.tell(|inbox| inbox.stage = Some(Stage::of(role)));
-        let (took, metrics) = (self.looking_since.elapsed().as_millis(), &self.shared.metrics.peers);
-        if std::mem::replace(&mut self.looking, role == RoleChange::Looking) && role != RoleChange::Looking {
+        self.observed = if let RoleChange::Observing { leader, .. } = role {
+            Some(leader)
+        } else {
+            None
+        };
+        self.shared.is_serving_follower.store(
+            matches!(role, RoleChange::Following { serving: true, .. }),
+            Relaxed,
+        );
+        self.shared
+            .tell(|inbox| inbox.stage = Some(Stage::of(role)));
+        let (took, metrics) = (
+            self.looking_since.elapsed().as_millis(),
+            &self.shared.metrics.peers,
+        );
+        if std::mem::replace(&mut self.looking, role == RoleChange::Looking)
+            && role != RoleChange::Looking
+        {
             metrics.election_ms.add(took as u64);
         }
         match role {
@@ -283,20 +392,43 @@ impl Peers {
                 tracing::info!("PeerState set to LEADING");
                 tracing::info!("LEADING - LEADER ELECTION TOOK - {took} MS");
             }
-            RoleChange::Preparing { epoch: Some(epoch) } => tracing::info!("a quorum has accepted epoch {}", epoch.0),
+            RoleChange::Preparing { epoch: Some(epoch) } => {
+                tracing::info!("a quorum has accepted epoch {}", epoch.0)
+            }
             RoleChange::Leading { epoch } => {
-                metrics.leading_since.store(self.clock.monotonic().0, Relaxed);
+                metrics
+                    .leading_since
+                    .store(self.clock.monotonic().0, Relaxed);
                 tracing::info!("leading in epoch {}: a quorum is in sync", epoch.0);
             }
-            RoleChange::Following { leader, serving: false } => {
+            RoleChange::Following {
+                leader,
+                serving: false,
+            } => {
                 tracing::info!("PeerState set to FOLLOWING");
-                tracing::info!("FOLLOWING - LEADER ELECTION TOOK - {took} MS, leader {}", leader.0);
+                tracing::info!(
+                    "FOLLOWING - LEADER ELECTION TOOK - {took} MS, leader {}",
+                    leader.0
+                );
             }
-            RoleChange::Observing { leader, serving: false } => {
+            RoleChange::Observing {
+                leader,
+                serving: false,
+            } => {
                 tracing::info!("PeerState set to OBSERVING");
-                tracing::info!("OBSERVING - LEADER ELECTION TOOK - {took} MS, leader {}", leader.0);
+                tracing::info!(
+                    "OBSERVING - LEADER ELECTION TOOK - {took} MS, leader {}",
+                    leader.0
+                );
             }
-            RoleChange::Following { leader, serving: true } | RoleChange::Observing { leader, serving: true } => {
+            RoleChange::Following {
+                leader,
+                serving: true,
+            }
+            | RoleChange::Observing {
+                leader,
+                serving: true,
+            } => {
                 tracing::info!("in sync with leader {}; serving clients", leader.0);
             }
         }

@@ -23,7 +23,10 @@ pub(super) struct OwnNames {
 
 impl OwnNames {
     pub fn new(shared: &PeerShared) -> OwnNames {
-        OwnNames { due: Some(Instant::now() + shared.options.silence_limit()), finished: Arc::default() }
+        OwnNames {
+            due: Some(Instant::now() + shared.options.silence_limit()),
+            finished: Arc::default(),
+        }
     }
 
     /// Starts a lookup if one is due, and returns the result of one that has finished.
@@ -34,7 +37,10 @@ impl OwnNames {
                 let addresses = lock(&self.finished).take()?;
                 self.due = Some(next);
                 // A reconfiguration may have replaced the names meanwhile.
-                let is_current = addresses.iter().map(|own| (own.port, own.place.clone())).eq(own_places(shared));
+                let is_current = addresses
+                    .iter()
+                    .map(|own| (own.port, own.place.clone()))
+                    .eq(own_places(shared));
                 is_current.then_some(addresses)
             }
             Some(due) if due <= now => {
@@ -49,13 +55,19 @@ impl OwnNames {
     fn start(&self, shared: &Arc<PeerShared>) -> bool {
         let places = own_places(shared);
         let is_fixed = places.iter().all(|(_, place)| place.literal().is_some());
-        if is_fixed || shared.options.listen_on_all || places.iter().any(|(_, place)| place.is_wildcard()) {
+        if is_fixed
+            || shared.options.listen_on_all
+            || places.iter().any(|(_, place)| place.is_wildcard())
+        {
             return false;
         }
         let (woken, finished) = (shared.clone(), self.finished.clone());
         let work = move || {
-            let resolve =
-                |(port, place): (Port, Place)| OwnAddress { port, found: place.look_up().unwrap_or_default(), place };
+            let resolve = |(port, place): (Port, Place)| OwnAddress {
+                port,
+                found: place.look_up().unwrap_or_default(),
+                place,
+            };
             let addresses = places.into_iter().map(resolve).collect();
             *lock(&finished) = Some(addresses);
             woken.tell(|_| {});
@@ -66,6 +78,14 @@ impl OwnNames {
 
 fn own_places(shared: &PeerShared) -> Vec<(Port, Place)> {
     let directory = shared.directory.get();
-    let of_port = |port| directory.own_places(port == Port::Election).into_iter().map(move |place| (port, place));
-    [Port::Election, Port::Quorum].into_iter().flat_map(of_port).collect()
+    let of_port = |port| {
+        directory
+            .own_places(port == Port::Election)
+            .into_iter()
+            .map(move |place| (port, place))
+    };
+    [Port::Election, Port::Quorum]
+        .into_iter()
+        .flat_map(of_port)
+        .collect()
 }

@@ -43,7 +43,11 @@ pub struct PollThread {
 }
 
 impl PollThread {
-    pub fn new(shared: Arc<PeerShared>, poll: Poll, listeners: Listeners) -> io::Result<PollThread> {
+    pub fn new(
+        shared: Arc<PeerShared>,
+        poll: Poll,
+        listeners: Listeners,
+    ) -> io::Result<PollThread> {
         let mesh = Mesh::new(shared.clone());
         let learners = Learners::new(shared.clone());
         let (tokens, accept_again, bind_again) = (Vec::new(), None, None);
@@ -76,7 +80,9 @@ impl PollThread {
     fn watch_listeners(&mut self) -> io::Result<()> {
         for (place, listener) in self.listeners.iter() {
             if !self.tokens.contains(&Some(*place)) {
-                self.poll.registry().register(listener, LISTENERS + self.tokens.len())?;
+                self.poll
+                    .registry()
+                    .register(listener, LISTENERS + self.tokens.len())?;
                 self.tokens.push(Some(*place));
                 tracing::info!("{:?} port: listening at {}", place.0, place.1);
             }
@@ -87,14 +93,18 @@ impl PollThread {
     /// Moves the listeners to this server's addresses in the new membership.
     fn rebind(&mut self) {
         let directory = self.shared.directory.get();
-        self.listeners.leave_others(&directory, &self.shared.options);
+        self.listeners
+            .leave_others(&directory, &self.shared.options);
         self.retire_tokens();
         let failed = self.listeners.open_all(&directory, &self.shared.options);
         let watched = self.watch_listeners();
         for error in failed.iter().chain(watched.as_ref().err()) {
-            tracing::error!("cannot move to this server's address in the new membership: {error}; trying again");
+            tracing::error!(
+                "cannot move to this server's address in the new membership: {error}; trying again"
+            );
         }
-        self.bind_again = (!failed.is_empty() || watched.is_err()).then(|| Instant::now() + BIND_PAUSE);
+        self.bind_again =
+            (!failed.is_empty() || watched.is_err()).then(|| Instant::now() + BIND_PAUSE);
     }
 
     /// Moves the listeners to the addresses that this server's names resolve to now.
@@ -104,9 +114,15 @@ impl PollThread {
             self.observer_port = ObserverPort::default();
         }
         self.retire_tokens();
-        let failure = failed.into_iter().chain(self.watch_listeners().err()).next().map(|error| error.to_string());
+        let failure = failed
+            .into_iter()
+            .chain(self.watch_listeners().err())
+            .next()
+            .map(|error| error.to_string());
         if let Some(error) = failure.as_ref().filter(|_| failure != self.move_failure) {
-            tracing::warn!("cannot move to this server's current address {error}. Check its DNS record; trying again");
+            tracing::warn!(
+                "cannot move to this server's current address {error}. Check its DNS record; trying again"
+            );
         }
         self.move_failure = failure;
     }
@@ -152,15 +168,35 @@ impl PollThread {
     }
 
     fn poll_timeout(&self) -> Duration {
-        let times = [self.mesh.next_time(), self.learners.next_time(), self.accept_again, self.bind_again];
-        let next = times.into_iter().flatten().chain(self.observer_port.retry_at).chain(self.own_names.due).min();
-        next.map_or(POLL_TIMEOUT_MAX, |at| at.saturating_duration_since(Instant::now())).min(POLL_TIMEOUT_MAX)
+        let times = [
+            self.mesh.next_time(),
+            self.learners.next_time(),
+            self.accept_again,
+            self.bind_again,
+        ];
+        let next = times
+            .into_iter()
+            .flatten()
+            .chain(self.observer_port.retry_at)
+            .chain(self.own_names.due)
+            .min();
+        next.map_or(POLL_TIMEOUT_MAX, |at| {
+            at.saturating_duration_since(Instant::now())
+        })
+        .min(POLL_TIMEOUT_MAX)
     }
 
     /// Returns true if the server is stopping.
     fn take_inbox(&mut self) -> bool {
         let inbox = std::mem::take(&mut *lock(&self.shared.inbox));
-        let PollInbox { frames, questions, resolved, stage, moved, stopping } = inbox;
+        let PollInbox {
+            frames,
+            questions,
+            resolved,
+            stage,
+            moved,
+            stopping,
+        } = inbox;
         if moved {
             self.rebind();
         }
@@ -187,8 +223,12 @@ impl PollThread {
 
     fn accept(&mut self, place: (Port, SocketAddr)) {
         let (port, _) = place;
-        let Some(listener) = self.listeners.get(&place) else { return };
-        while let Some((socket, address)) = accept_one(&self.shared, listener, port.name(), &mut self.accept_again) {
+        let Some(listener) = self.listeners.get(&place) else {
+            return;
+        };
+        while let Some((socket, address)) =
+            accept_one(&self.shared, listener, port.name(), &mut self.accept_again)
+        {
             match port {
                 Port::Election => self.mesh.accepted(self.poll.registry(), socket, address),
                 Port::Quorum => self.learners.accepted(socket, address),
@@ -198,7 +238,9 @@ impl PollThread {
 
     fn accept_observers(&mut self) {
         for listener in self.observer_port.listeners() {
-            while let Some((socket, address)) = accept_one(&self.shared, listener, "observer", &mut self.accept_again) {
+            while let Some((socket, address)) =
+                accept_one(&self.shared, listener, "observer", &mut self.accept_again)
+            {
                 self.learners.serve(socket, address);
             }
         }
@@ -216,13 +258,22 @@ fn accept_one(
         match listener.accept() {
             Ok((socket, address)) => {
                 let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-                return Some((shared.options.protect_accepted(socket, &shared.directory), address));
+                return Some((
+                    shared.options.protect_accepted(socket, &shared.directory),
+                    address,
+                ));
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => return None,
             // The peer disconnected before the accept.
-            Err(error) if matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::Interrupted) => {}
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::ConnectionAborted | ErrorKind::Interrupted
+                ) => {}
             Err(error) => {
-                tracing::warn!("cannot accept on the {port} port: {error}; check the limit of open files (ulimit -n)");
+                tracing::warn!(
+                    "cannot accept on the {port} port: {error}; check the limit of open files (ulimit -n)"
+                );
                 *retry_at = Some(Instant::now() + ACCEPT_PAUSE);
                 return None;
             }

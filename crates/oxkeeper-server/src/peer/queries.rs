@@ -39,12 +39,22 @@ fn query_at(shared: &PeerShared, place: &Place, query: &[u8]) -> io::Result<Vec<
     let (socket, _) = connect(shared.options.tls.as_ref(), place, deadline)?;
     let (mut greeting, mut ready) = (Vec::new(), [0; READY.len()]);
     write_lost(shared.options.me, RANGE.0, RANGE.1, &mut greeting);
-    shared.auth.initiate(&socket, &greeting, &place.host, &shared.directory.get().addresses(), deadline)?;
+    shared.auth.initiate(
+        &socket,
+        &greeting,
+        &place.host,
+        &shared.directory.get().addresses(),
+        deadline,
+    )?;
     set_timeouts(&socket, TIMEOUT)?;
     match (&socket).read_exact(&mut ready) {
-        Ok(()) if ready == READY => write_frame(&socket, query).and_then(|()| read_frame(&socket, RESPONSE_BYTES_MAX)),
+        Ok(()) if ready == READY => {
+            write_frame(&socket, query).and_then(|()| read_frame(&socket, RESPONSE_BYTES_MAX))
+        }
         Ok(()) if ready == BUSY => Err(io::Error::other("it has too many queries in progress")),
-        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Err(error),
+        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+            Err(error)
+        }
         _ => Err(ErrorKind::Unsupported.into()),
     }
 }
@@ -52,7 +62,9 @@ fn query_at(shared: &PeerShared, place: &Place, query: &[u8]) -> io::Result<Vec<
 /// Serves a query on a new thread.
 pub(super) fn respond(shared: &PeerShared, socket: TcpStream, address: SocketAddr) {
     let incidents = &shared.core.incidents;
-    let Some(service) = incidents.service() else { return };
+    let Some(service) = incidents.service() else {
+        return;
+    };
     let socket = std::sync::Arc::new(socket);
     let served = socket.clone();
     let exchange = move || {
@@ -60,9 +72,13 @@ pub(super) fn respond(shared: &PeerShared, socket: TcpStream, address: SocketAdd
         served.set_nodelay(true)?;
         set_timeouts(&served, TIMEOUT)?;
         (&*served).write_all(&READY)?;
-        write_frame(&served, &service.respond_to_peer(&read_frame(&served, QUERY_BYTES_MAX)?))
+        write_frame(
+            &served,
+            &service.respond_to_peer(&read_frame(&served, QUERY_BYTES_MAX)?),
+        )
     };
-    let work = move || exchange().unwrap_or_else(|error| tracing::debug!("query of {address}: {error}"));
+    let work =
+        move || exchange().unwrap_or_else(|error| tracing::debug!("query of {address}: {error}"));
     if !incidents.peer_queries.spawn(&shared.core.supervisor, work) {
         // The socket does not block. If the write fails, the peer sees a closed connection.
         let _ = (&*socket).write_all(&BUSY);
@@ -85,7 +101,9 @@ pub(super) fn read_frame(mut socket: &TcpStream, bytes_max: usize) -> io::Result
     socket.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
     if length > bytes_max {
-        return Err(io::Error::other(format!("a message of {length} bytes exceeds the limit of {bytes_max}")));
+        return Err(io::Error::other(format!(
+            "a message of {length} bytes exceeds the limit of {bytes_max}"
+        )));
     }
     if socket.take(length as u64).read_to_end(&mut body)? < length {
         return Err(ErrorKind::UnexpectedEof.into());

@@ -48,31 +48,75 @@ impl<'a> RestoreBarrier<'a> {
     ) -> io::Result<RestoreBarrier<'a>> {
         let listen = |place: &Place| {
             let bound = TcpListener::listen(listen_address(place, options.listen_on_all)?, BACKLOG);
-            bound.map_err(|e| io::Error::new(e.kind(), format!("cannot listen on the quorum port {place}: {e}")))
+            bound.map_err(|e| {
+                io::Error::new(
+                    e.kind(),
+                    format!("cannot listen on the quorum port {place}: {e}"),
+                )
+            })
         };
-        let mut results: Vec<_> = options.directory.own_places(false).iter().map(listen).collect();
+        let mut results: Vec<_> = options
+            .directory
+            .own_places(false)
+            .iter()
+            .map(listen)
+            .collect();
         // One of several addresses is enough.
         if results.iter().any(Result::is_ok) {
             results.retain(Result::is_ok);
         }
         let [zxid, length, checksum] = pending.fingerprint;
-        let encode = |id: HistoryId| [id.cluster as i64, i64::from(id.generation) << 32 | i64::from(id.branch)];
+        let encode = |id: HistoryId| {
+            [
+                id.cluster as i64,
+                i64::from(id.generation) << 32 | i64::from(id.branch),
+            ]
+        };
         let [cluster, lineage] = pending.parent.map_or(NO_HISTORY, encode);
-        let own = [MAGIC, options.me.0, pending.epoch.0, cluster, lineage, zxid, length, checksum];
-        let offers = members.voters().map(|voter| (voter.id, (voter.id == options.me).then_some(own))).collect();
-        Ok(RestoreBarrier { options, auth, listeners: results.into_iter().collect::<Result<_, _>>()?, own, offers })
+        let own = [
+            MAGIC,
+            options.me.0,
+            pending.epoch.0,
+            cluster,
+            lineage,
+            zxid,
+            length,
+            checksum,
+        ];
+        let offers = members
+            .voters()
+            .map(|voter| (voter.id, (voter.id == options.me).then_some(own)))
+            .collect();
+        Ok(RestoreBarrier {
+            options,
+            auth,
+            listeners: results.into_iter().collect::<Result<_, _>>()?,
+            own,
+            offers,
+        })
     }
 
     /// One round of exchanges. Returns the highest epoch of all voters, or the reason to keep waiting.
     pub fn poll(&mut self) -> Result<Epoch, String> {
-        let incoming = self.listeners.iter().flat_map(|listener| (0..BACKLOG).map_while(|_| listener.accept().ok()));
+        let incoming = self
+            .listeners
+            .iter()
+            .flat_map(|listener| (0..BACKLOG).map_while(|_| listener.accept().ok()));
         let mut results: Vec<_> = incoming.map(|(socket, _)| self.greet(socket)).collect();
         // Known voters are dialled again, in case they have restarted and forgotten this one.
         let higher = self.offers.keys().filter(|id| **id > self.options.me);
-        results.extend(higher.flat_map(|id| self.options.directory.quorum_places(*id)).map(|place| self.dial(&place)));
+        results.extend(
+            higher
+                .flat_map(|id| self.options.directory.quorum_places(*id))
+                .map(|place| self.dial(&place)),
+        );
         for result in results {
             match result {
-                Ok(offer) => drop(self.offers.entry(ServerId(offer[1])).and_modify(|known| *known = Some(offer))),
+                Ok(offer) => drop(
+                    self.offers
+                        .entry(ServerId(offer[1]))
+                        .and_modify(|known| *known = Some(offer)),
+                ),
                 Err(error) => tracing::debug!("no restore offer from a peer: {error}"),
             }
         }
@@ -89,16 +133,30 @@ impl<'a> RestoreBarrier<'a> {
 
     /// The latest history of any voter. Voters differ if one has lost its files.
     pub fn parent(&self) -> Option<HistoryId> {
-        let histories = self.offers.values().flatten().map(|&[_, _, _, cluster, lineage, ..]| [cluster, lineage]);
-        let [cluster, lineage] = histories.filter(|id| *id != NO_HISTORY).max_by_key(|id| (id[1], id[0]))?;
-        Some(HistoryId { cluster: cluster as u64, generation: (lineage >> 32) as u32, branch: lineage as u32 })
+        let histories = self
+            .offers
+            .values()
+            .flatten()
+            .map(|&[_, _, _, cluster, lineage, ..]| [cluster, lineage]);
+        let [cluster, lineage] = histories
+            .filter(|id| *id != NO_HISTORY)
+            .max_by_key(|id| (id[1], id[0]))?;
+        Some(HistoryId {
+            cluster: cluster as u64,
+            generation: (lineage >> 32) as u32,
+            branch: lineage as u32,
+        })
     }
 
     fn greet(&self, socket: TcpStream) -> io::Result<Offer> {
         socket.set_nonblocking(false)?;
-        let socket = self.options.protect_accepted(socket, &CurrentDirectory::new(self.options.directory.clone()));
+        let socket = self.options.protect_accepted(
+            socket,
+            &CurrentDirectory::new(self.options.directory.clone()),
+        );
         let mut handshake = Handshake::new(&socket, Instant::now() + TIMEOUT);
-        self.auth.accept(&mut handshake, &self.options.directory.addresses(), None)?;
+        self.auth
+            .accept(&mut handshake, &self.options.directory.addresses(), None)?;
         handshake.read_exact(&mut [0; PREFACE.len()])?;
         handshake.write_all(&self.encode())?;
         handshake.flush()?;
@@ -109,7 +167,13 @@ impl<'a> RestoreBarrier<'a> {
 
     fn dial(&self, place: &Place) -> io::Result<Offer> {
         let (socket, _) = connect(self.options.tls.as_ref(), place, Instant::now() + TIMEOUT)?;
-        self.auth.initiate(&socket, &[], &place.host, &self.options.directory.addresses(), Instant::now() + TIMEOUT)?;
+        self.auth.initiate(
+            &socket,
+            &[],
+            &place.host,
+            &self.options.directory.addresses(),
+            Instant::now() + TIMEOUT,
+        )?;
         (&socket).write_all(&PREFACE)?;
         let offer = receive(&mut Handshake::new(&socket, Instant::now() + TIMEOUT))?;
         (&socket).write_all(&self.encode()).map(|()| offer)

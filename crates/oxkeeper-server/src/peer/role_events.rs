@@ -23,7 +23,13 @@ pub(super) struct RoleEvents {
 impl RoleEvents {
     /// `membership` is the version with which the server has started.
     pub fn new(me: ServerId, membership: Zxid) -> RoleEvents {
-        RoleEvents { me, leader: None, stopped_serving: Instant::now(), link_end: None, membership }
+        RoleEvents {
+            me,
+            leader: None,
+            stopped_serving: Instant::now(),
+            link_end: None,
+            membership,
+        }
     }
 
     pub fn on_link_closed(&mut self, why: &LinkEnd) {
@@ -35,35 +41,76 @@ impl RoleEvents {
     pub fn on_role(&mut self, shared: &PeerShared, role: RoleChange) {
         let (leader, epoch) = match role {
             RoleChange::Leading { epoch } => (self.me, epoch),
-            RoleChange::Following { leader, serving: true } | RoleChange::Observing { leader, serving: true } => (
+            RoleChange::Following {
                 leader,
-                lock(&shared.server.history.member.status).as_ref().map_or(Epoch(0), |status| status.current_epoch),
+                serving: true,
+            }
+            | RoleChange::Observing {
+                leader,
+                serving: true,
+            } => (
+                leader,
+                lock(&shared.server.history.member.status)
+                    .as_ref()
+                    .map_or(Epoch(0), |status| status.current_epoch),
             ),
             _ => {
-                let Some((leader, epoch)) = self.leader.take() else { return };
+                let Some((leader, epoch)) = self.leader.take() else {
+                    return;
+                };
                 self.stopped_serving = Instant::now();
                 // ZooKeeper gives up one zxid earlier.
                 let last = Zxid(shared.server.history.synced.load(Relaxed));
                 let is_rollover = last.epoch() == epoch && last.counter() >= u32::MAX - 1;
-                let rollover = || format!("epoch {} used up its zxids, which forces an election (rollover)", epoch.0);
-                let lost = Event::now(Kind::LeaderLost, if is_rollover { rollover() } else { self.cause(leader) });
-                return shared.core.incidents.journal.record(Event { leader: Some(leader.0), is_rollover, ..lost });
+                let rollover = || {
+                    format!(
+                        "epoch {} used up its zxids, which forces an election (rollover)",
+                        epoch.0
+                    )
+                };
+                let lost = Event::now(
+                    Kind::LeaderLost,
+                    if is_rollover {
+                        rollover()
+                    } else {
+                        self.cause(leader)
+                    },
+                );
+                return shared.core.incidents.journal.record(Event {
+                    leader: Some(leader.0),
+                    is_rollover,
+                    ..lost
+                });
             }
         };
         if self.leader.replace((leader, epoch)).is_none() {
             let text = format!("server {} leads epoch {}", leader.0, epoch.0);
-            let joined = Event::lasting(Kind::Election, self.stopped_serving.elapsed().as_millis() as i64, text);
-            shared.core.incidents.journal.record(Event { leader: Some(leader.0), epoch: Some(epoch.0), ..joined });
+            let joined = Event::lasting(
+                Kind::Election,
+                self.stopped_serving.elapsed().as_millis() as i64,
+                text,
+            );
+            shared.core.incidents.journal.record(Event {
+                leader: Some(leader.0),
+                epoch: Some(epoch.0),
+                ..joined
+            });
         }
     }
 
     fn cause(&self, ServerId(leader): ServerId) -> String {
         let ServerId(me) = self.me;
         match &self.link_end {
-            Some(LinkEnd::DiskSilent) => format!("the disk of server {me} did not respond for syncLimit ticks"),
-            Some(LinkEnd::Misbehaved(why)) => format!("a peer of server {me} violated the protocol: {why}"),
+            Some(LinkEnd::DiskSilent) => {
+                format!("the disk of server {me} did not respond for syncLimit ticks")
+            }
+            Some(LinkEnd::Misbehaved(why)) => {
+                format!("a peer of server {me} violated the protocol: {why}")
+            }
             _ if leader == me => format!("leader {me} lost its quorum or stepped down"),
-            Some(LinkEnd::Silent | LinkEnd::Unheard) => format!("leader {leader} stopped responding to server {me}"),
+            Some(LinkEnd::Silent | LinkEnd::Unheard) => {
+                format!("leader {leader} stopped responding to server {me}")
+            }
             _ => format!("the connection of server {me} to leader {leader} closed"),
         }
     }
@@ -73,9 +120,20 @@ impl RoleEvents {
         if active.version() > self.membership && active.version().counter() > 0 {
             self.membership = active.version();
             let voters = Quorums::of(active).voters();
-            let observers = Vec::from_iter(active.members().keys().filter(|id| !voters.contains(id)).map(|id| id.0));
-            let (version, voters) = (active.version(), Vec::from_iter(voters.iter().map(|id| id.0)));
-            let text = format!("the membership changed at {version}: voters {voters:?}, observers {observers:?}");
+            let observers = Vec::from_iter(
+                active
+                    .members()
+                    .keys()
+                    .filter(|id| !voters.contains(id))
+                    .map(|id| id.0),
+            );
+            let (version, voters) = (
+                active.version(),
+                Vec::from_iter(voters.iter().map(|id| id.0)),
+            );
+            let text = format!(
+                "the membership changed at {version}: voters {voters:?}, observers {observers:?}"
+            );
             shared.core.incidents.journal.note(Kind::Membership, text);
         }
     }

@@ -31,7 +31,11 @@ fn write_failed(error: impl std::fmt::Display) -> String {
 
 impl SnapshotReceiver {
     /// `from`: the leader's address, for the log.
-    pub fn begin(server: &StorageContext, from: SocketAddr, zxid: Zxid) -> Result<SnapshotReceiver, String> {
+    pub fn begin(
+        server: &StorageContext,
+        from: SocketAddr,
+        zxid: Zxid,
+    ) -> Result<SnapshotReceiver, String> {
         SnapshotReceiver::begin_within(server, from, zxid, u64::MAX)
     }
 
@@ -44,20 +48,37 @@ impl SnapshotReceiver {
         if zxid < Zxid::ZERO {
             return Err(format!("a snapshot at {zxid}: expected a zxid from 0"));
         }
-        tracing::info!("Getting a snapshot from leader 0x{:x}, from {}", zxid.0, from);
+        tracing::info!(
+            "Getting a snapshot from leader 0x{:x}, from {}",
+            zxid.0,
+            from
+        );
         let files = &server.files;
-        let writer = SnapshotWriter::create(server.disk.clone(), &files.dirs, zxid, files.snapshot.compression)
-            .map_err(write_failed)?;
+        let writer = SnapshotWriter::create(
+            server.disk.clone(),
+            &files.dirs,
+            zxid,
+            files.snapshot.compression,
+        )
+        .map_err(write_failed)?;
         let loader = ImageLoader::within(files.recover.tree, memory_max);
-        Ok(SnapshotReceiver { zxid, loader, writer, signature: Vec::new(), bytes: 0 })
+        Ok(SnapshotReceiver {
+            zxid,
+            loader,
+            writer,
+            signature: Vec::new(),
+            bytes: 0,
+        })
     }
 
     /// Consumes bytes of the stream, and returns how many belonged to the snapshot.
     pub fn feed(&mut self, bytes: &[u8]) -> Result<usize, String> {
         let mut taken = 0;
         if !self.loader.is_done() {
-            taken =
-                self.loader.feed(bytes).map_err(|fault| format!("the leader's snapshot cannot be loaded: {fault}"))?;
+            taken = self
+                .loader
+                .feed(bytes)
+                .map_err(|fault| format!("the leader's snapshot cannot be loaded: {fault}"))?;
             let written = self.writer.write(&bytes[..taken]);
             written.map_err(write_failed)?;
             self.bytes += taken as u64;
@@ -83,21 +104,39 @@ impl SnapshotReceiver {
     /// Checks the end of the stream.
     pub fn finish(self) -> Result<ReceivedSnapshot, String> {
         let (length, text) = self.signature.split_at(4);
-        if length != (SNAP_SIGNATURE.len() as u32).to_be_bytes() || text != SNAP_SIGNATURE.as_bytes() {
+        if length != (SNAP_SIGNATURE.len() as u32).to_be_bytes()
+            || text != SNAP_SIGNATURE.as_bytes()
+        {
             let got = String::from_utf8_lossy(text);
             return Err(format!(
                 "Missing signature behind the leader's snapshot: expected {SNAP_SIGNATURE}, got {got:?}"
             ));
         }
-        let loaded = self.loader.finish().map_err(|fault| format!("the leader's snapshot is malformed: {fault}"))?;
+        let loaded = self
+            .loader
+            .finish()
+            .map_err(|fault| format!("the leader's snapshot is malformed: {fault}"))?;
         if loaded.acls_missing > 0 && !loaded.tree.is_outline() {
-            tracing::warn!("{} nodes in the leader's snapshot refer to a missing ACL", loaded.acls_missing);
+            tracing::warn!(
+                "{} nodes in the leader's snapshot refer to a missing ACL",
+                loaded.acls_missing
+            );
         }
         let mut tree = loaded.tree;
         tree.set_last_processed(self.zxid);
-        let nodes =
-            if tree.is_outline() { "not loaded yet".to_owned() } else { format!("{} nodes", tree.node_count()) };
-        tracing::info!("received a snapshot of {} bytes, {nodes}, at {}", self.bytes, self.zxid);
-        Ok(ReceivedSnapshot { tree, writer: self.writer })
+        let nodes = if tree.is_outline() {
+            "not loaded yet".to_owned()
+        } else {
+            format!("{} nodes", tree.node_count())
+        };
+        tracing::info!(
+            "received a snapshot of {} bytes, {nodes}, at {}",
+            self.bytes,
+            self.zxid
+        );
+        Ok(ReceivedSnapshot {
+            tree,
+            writer: self.writer,
+        })
     }
 }

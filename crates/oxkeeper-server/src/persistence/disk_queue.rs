@@ -53,7 +53,9 @@ impl Waiting {
         while count > 0
             && let Some((since, waiting)) = self.arrivals.pop_front()
         {
-            metrics.queue_ms.add_many((now - since).as_millis() as u64, waiting.min(count) as u64);
+            metrics
+                .queue_ms
+                .add_many((now - since).as_millis() as u64, waiting.min(count) as u64);
             if waiting > count {
                 self.arrivals.push_front((since, waiting - count));
             }
@@ -81,7 +83,11 @@ impl DiskQueue {
     }
 
     pub(crate) fn with_budget(history: Arc<DataFiles>, space: Arc<SpaceState>) -> DiskQueue {
-        DiskQueue { history, space, ..DiskQueue::default() }
+        DiskQueue {
+            history,
+            space,
+            ..DiskQueue::default()
+        }
     }
 
     /// Queues all `requests`. `received` holds the snapshots that they install, in the same order.
@@ -97,15 +103,24 @@ impl DiskQueue {
             waiting.awaited = 0;
         }
         waiting.arrivals.push_back((Instant::now(), requests.len()));
-        waiting.requests.extend(requests.drain(..).map(|request| match request {
-            Persist::InstallSnapshot { zxid } => {
-                let snapshot = received.pop_front().expect("a snapshot is installed after it was received");
-                assert_eq!(snapshot.tree.last_processed(), zxid, "the received snapshot has another zxid");
-                DiskRequest::Install(snapshot)
-            }
-            request => DiskRequest::Persist(request),
-        }));
-        let sleeping = waiting.requests.len() >= waiting.awaited && std::mem::take(&mut waiting.sleeping);
+        waiting
+            .requests
+            .extend(requests.drain(..).map(|request| match request {
+                Persist::InstallSnapshot { zxid } => {
+                    let snapshot = received
+                        .pop_front()
+                        .expect("a snapshot is installed after it was received");
+                    assert_eq!(
+                        snapshot.tree.last_processed(),
+                        zxid,
+                        "the received snapshot has another zxid"
+                    );
+                    DiskRequest::Install(snapshot)
+                }
+                request => DiskRequest::Persist(request),
+            }));
+        let sleeping =
+            waiting.requests.len() >= waiting.awaited && std::mem::take(&mut waiting.sleeping);
         drop(waiting);
         if sleeping {
             self.wake.notify_one();
@@ -129,7 +144,11 @@ impl DiskQueue {
     /// Lets the next batch grow, and returns its size. An election's requests end the wait.
     pub(super) fn gather(&self, wait: Wait, synced: Instant) -> usize {
         let mut waiting = lock(&self.waiting);
-        if waiting.requests.iter().all(|request| matches!(request, DiskRequest::Persist(it) if is_logging(it))) {
+        if waiting
+            .requests
+            .iter()
+            .all(|request| matches!(request, DiskRequest::Persist(it) if is_logging(it)))
+        {
             waiting.awaited = wait.count;
         }
 
@@ -139,7 +158,10 @@ impl DiskQueue {
                 break;
             }
             waiting.sleeping = true;
-            waiting = self.wake.wait_timeout(waiting, timeout).unwrap_or_else(PoisonError::into_inner);
+            waiting = self
+                .wake
+                .wait_timeout(waiting, timeout)
+                .unwrap_or_else(PoisonError::into_inner);
         }
 
         waiting.sleeping = false;
@@ -155,12 +177,20 @@ impl DiskQueue {
     }
 
     /// The next batch, or `None` if the queue is stopped and empty. `synced` is when the previous batch was synced.
-    pub(super) fn take(&self, batching: &Batching, synced: Instant, metrics: &DiskMetrics) -> Option<Vec<DiskRequest>> {
+    pub(super) fn take(
+        &self,
+        batching: &Batching,
+        synced: Instant,
+        metrics: &DiskMetrics,
+    ) -> Option<Vec<DiskRequest>> {
         let batch_max = batching.transactions_max;
         let mut waiting = lock(&self.waiting);
         while waiting.requests.is_empty() && !waiting.stopped && !waiting.woken {
             waiting.sleeping = true;
-            waiting = self.wake.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+            waiting = self
+                .wake
+                .wait(waiting)
+                .unwrap_or_else(PoisonError::into_inner);
         }
         let woken = std::mem::take(&mut waiting.woken);
         if waiting.requests.is_empty() {
@@ -169,13 +199,19 @@ impl DiskQueue {
         // As in ZooKeeper's `SyncRequestProcessor`: wait until the batch is full, the delay is over, or nothing arrives for one
         // poll interval. Both times are 0 by default.
         while waiting.requests.len() < batch_max && !waiting.stopped {
-            let timeout = batching.delay.saturating_sub(synced.elapsed()).min(batching.poll);
+            let timeout = batching
+                .delay
+                .saturating_sub(synced.elapsed())
+                .min(batching.poll);
             if timeout.is_zero() {
                 break;
             }
             let before = waiting.requests.len();
             waiting.sleeping = true;
-            waiting = self.wake.wait_timeout(waiting, timeout).unwrap_or_else(PoisonError::into_inner);
+            waiting = self
+                .wake
+                .wait_timeout(waiting, timeout)
+                .unwrap_or_else(PoisonError::into_inner);
             waiting.sleeping = false;
             if waiting.requests.len() == before {
                 break;
@@ -203,16 +239,25 @@ mod tests {
         queue
     }
     fn batching(transactions_max: usize, delay: Duration, poll: Duration) -> Batching {
-        Batching { transactions_max, delay, poll }
+        Batching {
+            transactions_max,
+            delay,
+            poll,
+        }
     }
     fn taken(queue: &DiskQueue, batching: &Batching, synced: Instant) -> usize {
-        queue.take(batching, synced, &DiskMetrics::default()).map_or(0, |batch| batch.len())
+        queue
+            .take(batching, synced, &DiskMetrics::default())
+            .map_or(0, |batch| batch.len())
     }
 
     #[test]
     fn batch_without_delay_takes_the_queue_up_to_its_limit() {
         let (queue, at_once) = (queue_of(5), batching(3, Duration::ZERO, Duration::ZERO));
-        assert_eq!([0; 2].map(|_| taken(&queue, &at_once, Instant::now())), [3, 2]);
+        assert_eq!(
+            [0; 2].map(|_| taken(&queue, &at_once, Instant::now())),
+            [3, 2]
+        );
     }
 
     #[test]
@@ -228,7 +273,11 @@ mod tests {
             queue.stop();
             assert_eq!(rest.join().unwrap(), 1);
         });
-        assert!(queue.take(&delayed, Instant::now(), &DiskMetrics::default()).is_none());
+        assert!(
+            queue
+                .take(&delayed, Instant::now(), &DiskMetrics::default())
+                .is_none()
+        );
     }
 
     #[test]
@@ -256,7 +305,16 @@ mod tests {
             let queue = queue_of(1);
             std::thread::scope(|scope| {
                 scope.spawn(|| queue.put(&mut arriving, &mut VecDeque::new()));
-                assert_eq!(queue.gather(Wait { count: 3, timeout: LONG }, Instant::now()), expected);
+                assert_eq!(
+                    queue.gather(
+                        Wait {
+                            count: 3,
+                            timeout: LONG
+                        },
+                        Instant::now()
+                    ),
+                    expected
+                );
             });
         }
     }

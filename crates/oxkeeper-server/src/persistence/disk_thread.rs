@@ -70,7 +70,9 @@ impl DiskThread {
             began: Instant::now(),
         }));
 
-        let Ok(metadata_thread) = self.start_metadata_thread() else { return };
+        let Ok(metadata_thread) = self.start_metadata_thread() else {
+            return;
+        };
         let written = self.write_batches();
         self.queue.metadata.stop();
         self.core.supervisor.join(metadata_thread);
@@ -78,7 +80,9 @@ impl DiskThread {
         if written.is_ok()
             && let Err(error) = self.persister.close()
         {
-            tracing::warn!("cannot close the transaction log cleanly; the next start will recover it: {error}");
+            tracing::warn!(
+                "cannot close the transaction log cleanly; the next start will recover it: {error}"
+            );
         }
     }
 
@@ -90,9 +94,15 @@ impl DiskThread {
         self.persister.defer_last_synced();
         supervisor.on_halt(&queue, MetadataQueue::stop);
 
-        let spawned =
-            self.core.supervisor.spawn("metadata", move || metadata_thread::run(&queue, &server, &supervisor));
-        spawned.map_err(|error| self.fail(FailureKind::Disk, format!("cannot start the metadata thread: {error}")))
+        let spawned = self.core.supervisor.spawn("metadata", move || {
+            metadata_thread::run(&queue, &server, &supervisor)
+        });
+        spawned.map_err(|error| {
+            self.fail(
+                FailureKind::Disk,
+                format!("cannot start the metadata thread: {error}"),
+            )
+        })
     }
 
     /// Passes the log's progress to the metadata thread.
@@ -119,7 +129,8 @@ impl DiskThread {
         let mut synced = Instant::now();
         let mut group_commit = GroupCommit::new();
 
-        while let Some(batch) = queue.take(&self.server.files.batching, synced, &self.metrics.disk) {
+        while let Some(batch) = queue.take(&self.server.files.batching, synced, &self.metrics.disk)
+        {
             self.store_history(self.server.history.member.take_due())?;
             let mut persists = Vec::with_capacity(batch.len());
             for request in batch {
@@ -131,7 +142,9 @@ impl DiskThread {
                     DiskRequest::Persist(request @ Persist::CurrentEpoch(epoch)) => {
                         self.persist(&mut persists)?;
                         let member = &self.server.history.member;
-                        self.store_history(member.take_until(|when| when == When::BeforeEpoch(epoch)))?;
+                        self.store_history(
+                            member.take_until(|when| when == When::BeforeEpoch(epoch)),
+                        )?;
                         persists.push(request);
                     }
                     DiskRequest::Persist(request) => persists.push(request),
@@ -158,7 +171,11 @@ impl DiskThread {
     }
 
     fn check_running(&self) -> Result<(), Halted> {
-        if self.core.supervisor.is_halted() { Err(Halted) } else { Ok(()) }
+        if self.core.supervisor.is_halted() {
+            Err(Halted)
+        } else {
+            Ok(())
+        }
     }
 
     fn fail(&self, kind: FailureKind, message: String) -> Halted {
@@ -175,16 +192,25 @@ impl DiskThread {
 
     fn store_history(&self, stores: Vec<Store>) -> Result<(), Halted> {
         self.check_running()?;
-        let Some(identity) = stores.last().map(|store| store.record.identity) else { return Ok(()) };
-        history_file::store(&self.server, stores, false).map_err(|error| self.write_failed(&error))?;
-        self.core.enqueue(oxkeeper_replica::Event::Admission(AdmissionEvent::Stored(identity)));
+        let Some(identity) = stores.last().map(|store| store.record.identity) else {
+            return Ok(());
+        };
+        history_file::store(&self.server, stores, false)
+            .map_err(|error| self.write_failed(&error))?;
+        self.core
+            .enqueue(oxkeeper_replica::Event::Admission(AdmissionEvent::Stored(
+                identity,
+            )));
         Ok(())
     }
 
     /// After a truncation or a snapshot installation.
     fn bind_history(&mut self) -> StorageResult<()> {
         self.persister.take_anchor();
-        history_file::bind(&self.server, Anchor::of_files(&*self.server.disk, &self.server.files.dirs)?)
+        history_file::bind(
+            &self.server,
+            Anchor::of_files(&*self.server.disk, &self.server.files.dirs)?,
+        )
     }
 
     /// Syncs and reports once per batch. A large batch is split, so that a slow disk is not mistaken for an unresponsive one.
@@ -224,11 +250,17 @@ impl DiskThread {
         let (done, start, end) = self.metrics.disk.timed(|| self.persister.persist(batch));
         let done = done.map_err(|error| self.write_failed(&error))?;
         self.update_metadata();
-        let appends = batch.iter().filter(|request| matches!(request, Persist::Append { .. })).count() as u64;
+        let appends = batch
+            .iter()
+            .filter(|request| matches!(request, Persist::Append { .. }))
+            .count() as u64;
         if appends > 0 {
             self.metrics.core.batch_size.add(appends);
             self.metrics.disk.flush_ms.add(millis_between(start, end));
-            self.metrics.disk.append_ms.add_shared(millis_between(start, end), appends);
+            self.metrics
+                .disk
+                .append_ms
+                .add_shared(millis_between(start, end), appends);
         }
         let total = batch.iter().map(bytes).sum();
         self.server.history.backlog.shrink(total);
@@ -238,7 +270,13 @@ impl DiskThread {
         let synced = match batch.last() {
             Some(&Persist::Append { zxid, .. }) if appends == batch.len() as u64 => {
                 let duration = Duration::from_micros(end.saturating_sub(start));
-                Some(Synced { count: batch.len(), bytes: total, last: zxid, duration, queued })
+                Some(Synced {
+                    count: batch.len(),
+                    bytes: total,
+                    last: zxid,
+                    duration,
+                    queued,
+                })
             }
             _ => None,
         };
@@ -246,10 +284,15 @@ impl DiskThread {
         batch.clear();
         self.note_synced();
         if done.contains(&Persisted::Healed) {
-            tracing::warn!("repaired from the leader's snapshot: this server is no longer degraded");
+            tracing::warn!(
+                "repaired from the leader's snapshot: this server is no longer degraded"
+            );
             self.note_repair("repaired from the leader's snapshot; no longer degraded".into());
         }
-        let mut events: Vec<CoreEvent> = done.into_iter().map(|d| CoreEvent::Input(Input::Persisted(d))).collect();
+        let mut events: Vec<CoreEvent> = done
+            .into_iter()
+            .map(|d| CoreEvent::Input(Input::Persisted(d)))
+            .collect();
         if queued == 0 {
             self.core.put_and_work(&mut events);
         } else {
@@ -259,14 +302,21 @@ impl DiskThread {
     }
 
     fn note_synced(&self) {
-        self.server.history.synced.store(self.persister.last().0, Release);
+        self.server
+            .history
+            .synced
+            .store(self.persister.last().0, Release);
     }
 
     /// Truncates the log to the leader's history, and rebuilds the tree from the rest (QP040, QP057).
     fn truncate(&mut self, request: Persist) -> Result<(), Halted> {
-        let Persist::TruncateLog { zxid } = request else { unreachable!("not a truncation request") };
+        let Persist::TruncateLog { zxid } = request else {
+            unreachable!("not a truncation request")
+        };
         tracing::warn!("Truncating log to get in sync with the leader {zxid}");
-        self.note_repair(format!("truncating the uncommitted transactions after {zxid}"));
+        self.note_repair(format!(
+            "truncating the uncommitted transactions after {zxid}"
+        ));
         self.flush_metadata()?;
         let history = self.server.history.clone();
         let _files = history.end_generation();
@@ -285,11 +335,14 @@ impl DiskThread {
         match truncated.and_then(|event| self.bind_history().map(|()| event)) {
             Ok(event) => self.core.put_one(event),
             Err(error) if self.server.files.recover.heals && is_loss(&error) => {
-                let message = format!("the truncated log is unreadable; restarting to be repaired by peers: {error}");
+                let message = format!(
+                    "the truncated log is unreadable; restarting to be repaired by peers: {error}"
+                );
                 return Err(self.fail(FailureKind::RestartRequired, message));
             }
             Err(error) => {
-                let message = format!("Not able to truncate the log {zxid}: {error}. The server stops");
+                let message =
+                    format!("Not able to truncate the log {zxid}: {error}. The server stops");
                 return Err(self.fail(FailureKind::Truncation, message));
             }
         }
@@ -298,7 +351,9 @@ impl DiskThread {
 
     /// Waits until the core has freed the tree. From then on, this thread must either replace it or end the server.
     fn drop_tree(&self, source: &str) -> Result<(), Halted> {
-        tracing::info!("there is no memory for two trees; dropping the old one before loading {source}");
+        tracing::info!(
+            "there is no memory for two trees; dropping the old one before loading {source}"
+        );
         self.core.enqueue(oxkeeper_replica::Event::DropTree);
 
         while !self.server.handover.read().tree.is_outline() {
@@ -314,13 +369,19 @@ impl DiskThread {
     fn load_in_place(&self, file: &SnapshotFile) -> Result<Tree, Halted> {
         self.drop_tree("the leader's snapshot")?;
 
-        let loaded = snapshot::load(&*self.server.disk, file, self.server.files.recover.tree).map_err(|error| {
-            let message =
-                format!("the received snapshot is unusable; restarting with the previous data: {}", error.fact());
-            self.fail(FailureKind::RestartRequired, message)
-        })?;
+        let loaded = snapshot::load(&*self.server.disk, file, self.server.files.recover.tree)
+            .map_err(|error| {
+                let message = format!(
+                    "the received snapshot is unusable; restarting with the previous data: {}",
+                    error.fact()
+                );
+                self.fail(FailureKind::RestartRequired, message)
+            })?;
         if loaded.acls_missing > 0 {
-            tracing::warn!("{} nodes in the leader's snapshot refer to a missing ACL", loaded.acls_missing);
+            tracing::warn!(
+                "{} nodes in the leader's snapshot refer to a missing ACL",
+                loaded.acls_missing
+            );
         }
 
         self.check_running()?;
@@ -330,7 +391,9 @@ impl DiskThread {
     fn recover_truncated(&mut self, done: &[Persisted]) -> StorageResult<CoreEvent> {
         match done[..] {
             [Persisted::Truncated { .. }] => {}
-            [cannot @ Persisted::CannotTruncate { .. }] => return Ok(CoreEvent::Input(Input::Persisted(cannot))),
+            [cannot @ Persisted::CannotTruncate { .. }] => {
+                return Ok(CoreEvent::Input(Input::Persisted(cannot)));
+            }
             _ => unreachable!("unexpected result of a truncation: {done:?}"),
         }
         let options = RecoverOptions {
@@ -343,12 +406,17 @@ impl DiskThread {
         let recovered = recover(self.server.disk.clone(), &self.server.files.dirs, &options)?;
         self.persister.restart_after(recovered.last)?;
         self.note_synced();
-        Ok(CoreEvent::Input(Input::StateReplaced { tree: Box::new(recovered.tree) }))
+        Ok(CoreEvent::Input(Input::StateReplaced {
+            tree: Box::new(recovered.tree),
+        }))
     }
 
     /// Nothing of the old history may be replayed on top of the snapshot (BG013).
     fn install(&mut self, snapshot: ReceivedSnapshot) -> Result<(), Halted> {
-        let ReceivedSnapshot { mut tree, mut writer } = snapshot;
+        let ReceivedSnapshot {
+            mut tree,
+            mut writer,
+        } = snapshot;
         let zxid = tree.last_processed();
         let trailers = self.server.files.snapshot.trailers(zxid, tree.digest());
         self.flush_metadata()?;
@@ -358,7 +426,10 @@ impl DiskThread {
         let space = self.queue.space.clone();
         let _waits = space.installing();
 
-        let unloaded = tree.is_outline().then(|| writer.seal(&trailers)).transpose();
+        let unloaded = tree
+            .is_outline()
+            .then(|| writer.seal(&trailers))
+            .transpose();
         let unloaded = unloaded.map_err(|error| self.write_failed(&error))?;
         let plan = Plan::new(&self.server, Some(&tree), unloaded.as_ref(), zxid);
         if let Some(file) = &unloaded {
@@ -370,12 +441,17 @@ impl DiskThread {
         match installed.and_then(|file| self.bind_history().map(|()| file)) {
             Ok(file) => {
                 tracing::info!("installed the leader's snapshot as {}", file.path.display());
-                self.note_repair(format!("replaced its data with the leader's snapshot at {}", file.zxid));
+                self.note_repair(format!(
+                    "replaced its data with the leader's snapshot at {}",
+                    file.zxid
+                ));
             }
             Err(error) => return Err(self.write_failed(&error)),
         }
         self.note_synced();
-        self.core.put_one(CoreEvent::Input(Input::StateReplaced { tree: Box::new(tree) }));
+        self.core.put_one(CoreEvent::Input(Input::StateReplaced {
+            tree: Box::new(tree),
+        }));
         Ok(())
     }
 }
@@ -400,8 +476,15 @@ impl SyncObserver for SlowSyncs {
         self.metrics.disk.fsync.add(took.as_micros() as u64, 1);
         if took_ms > self.threshold_ms {
             bump(&self.metrics.core.slow_syncs, 1);
-            tracing::warn!("{}", slow_sync_text(&self.thread, took_ms as u64, file_bytes));
-            let stall = Event::lasting(Kind::DiskStall, took_ms as i64, "a sync of the transaction log was slow");
+            tracing::warn!(
+                "{}",
+                slow_sync_text(&self.thread, took_ms as u64, file_bytes)
+            );
+            let stall = Event::lasting(
+                Kind::DiskStall,
+                took_ms as i64,
+                "a sync of the transaction log was slow",
+            );
             self.core.incidents.journal.record(stall);
         }
     }
@@ -444,7 +527,11 @@ mod tests {
 
     #[test]
     fn slow_sync_is_counted_and_logged_with_zookeepers_text() {
-        let (lines, metrics, log) = (Lines::default(), Arc::new(Metrics::new(1)), Path::new("log.1"));
+        let (lines, metrics, log) = (
+            Lines::default(),
+            Arc::new(Metrics::new(1)),
+            Path::new("log.1"),
+        );
         let thread = "SyncThread:3".to_owned();
         let mut syncs = SlowSyncs {
             core: Arc::default(),
@@ -463,13 +550,23 @@ mod tests {
             syncs.sync_ended(log, 8208);
         });
         let logged = lock(&lines.0).join("\n");
-        let rest = logged.strip_prefix("fsync-ing the write ahead log in SyncThread:3 took ").expect(&logged);
+        let rest = logged
+            .strip_prefix("fsync-ing the write ahead log in SyncThread:3 took ")
+            .expect(&logged);
         let took_ms: u64 = rest.split("ms").next().unwrap().parse().unwrap();
         assert!(took_ms >= 1500, "{logged}");
         assert!(
-            logged.contains("ms which will adversely effect operation latency.File size is 8208 bytes. "),
+            logged.contains(
+                "ms which will adversely effect operation latency.File size is 8208 bytes. "
+            ),
             "{logged}"
         );
-        assert_eq!(metrics.core.slow_syncs.load(std::sync::atomic::Ordering::Relaxed), 1);
+        assert_eq!(
+            metrics
+                .core
+                .slow_syncs
+                .load(std::sync::atomic::Ordering::Relaxed),
+            1
+        );
     }
 }

@@ -46,12 +46,17 @@ pub(super) struct GroupCommit {
 
 impl GroupCommit {
     pub fn new() -> GroupCommit {
-        GroupCommit { small_syncs: [Duration::ZERO; 2], credit: RETRY_CREDIT }
+        GroupCommit {
+            small_syncs: [Duration::ZERO; 2],
+            credit: RETRY_CREDIT,
+        }
     }
 
     /// The time that one more sync would take.
     fn latency(&self, synced: &Synced) -> Duration {
-        self.small_syncs.into_iter().fold(synced.duration, Duration::min)
+        self.small_syncs
+            .into_iter()
+            .fold(synced.duration, Duration::min)
     }
 
     pub fn on_synced(&mut self, synced: &Synced, batch_max: usize) -> Option<Wait> {
@@ -70,8 +75,10 @@ impl GroupCommit {
         let count = in_flight.min(batch_max);
         let can_grow = count > synced.queued.max(1);
 
-        (can_grow && latency >= SLOW_SYNC && self.credit > 0)
-            .then(|| Wait { count, timeout: WAIT_MAX.min(latency / 2) })
+        (can_grow && latency >= SLOW_SYNC && self.credit > 0).then(|| Wait {
+            count,
+            timeout: WAIT_MAX.min(latency / 2),
+        })
     }
 
     /// The wait after `synced` has ended with `queued` transactions. Without any, it delayed nothing.
@@ -80,8 +87,10 @@ impl GroupCommit {
             return;
         }
 
-        let rate = |count: usize, extra: Duration| count as f64 / (synced.duration + extra).as_secs_f64();
-        let is_faster = rate(queued, waited) > rate(synced.count + synced.queued, self.latency(synced));
+        let rate =
+            |count: usize, extra: Duration| count as f64 / (synced.duration + extra).as_secs_f64();
+        let is_faster =
+            rate(queued, waited) > rate(synced.count + synced.queued, self.latency(synced));
         let most_returned = 2 * (queued - synced.queued) > synced.count;
 
         self.credit = if is_faster && most_returned {
@@ -109,8 +118,15 @@ mod tests {
 
     impl Model {
         fn new(clients: u32) -> Model {
-            let arrivals = (0..clients).map(|client| Duration::from_micros(100) * client).collect();
-            Model { rule: GroupCommit::new(), now: Duration::ZERO, zxid: 0, arrivals }
+            let arrivals = (0..clients)
+                .map(|client| Duration::from_micros(100) * client)
+                .collect();
+            Model {
+                rule: GroupCommit::new(),
+                now: Duration::ZERO,
+                zxid: 0,
+                arrivals,
+            }
         }
 
         fn queued(&self) -> usize {
@@ -131,7 +147,13 @@ mod tests {
                 self.arrivals[..count].fill(self.now + Duration::from_micros(return_micros));
                 self.arrivals.sort();
 
-                let synced = Synced { count, bytes: 0, last: Zxid(self.zxid), duration, queued: self.queued() };
+                let synced = Synced {
+                    count,
+                    bytes: 0,
+                    last: Zxid(self.zxid),
+                    duration,
+                    queued: self.queued(),
+                };
                 if let Some(wait) = self.rule.on_synced(&synced, 1000) {
                     let waited = wait.timeout.min(self.arrivals[wait.count - 1] - self.now);
                     self.now += waited;
@@ -170,8 +192,20 @@ mod tests {
     fn a_stall_or_a_large_batch_does_not_make_a_disk_slow() {
         let mut rule = GroupCommit::new();
 
-        for (bytes, micros) in [(100, 200), (100, 5_000_000), (100, 200), (1 << 20, 9000), (1 << 20, 9000)] {
-            let synced = Synced { count: 4, bytes, last: Zxid(9), duration: Duration::from_micros(micros), queued: 4 };
+        for (bytes, micros) in [
+            (100, 200),
+            (100, 5_000_000),
+            (100, 200),
+            (1 << 20, 9000),
+            (1 << 20, 9000),
+        ] {
+            let synced = Synced {
+                count: 4,
+                bytes,
+                last: Zxid(9),
+                duration: Duration::from_micros(micros),
+                queued: 4,
+            };
             assert_eq!(rule.on_synced(&synced, 1000), None);
         }
     }

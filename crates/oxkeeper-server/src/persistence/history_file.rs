@@ -13,7 +13,8 @@ use oxkeeper_types::Zxid;
 pub(super) fn record_of(stored: &HistoryRecord) -> Record {
     let mut record = Record::default();
     (record.directory, record.directories) = (stored.directory, stored.peers.clone());
-    (record.identity, record.terms, record.epoch) = (stored.identity, stored.terms.clone(), stored.epoch);
+    (record.identity, record.terms, record.epoch) =
+        (stored.identity, stored.terms.clone(), stored.epoch);
     (record.committed, record.unverified_after) = (stored.committed, stored.unverified_after);
     (record.is_trusted, record.is_chosen) = (stored.is_trusted, stored.is_chosen);
     record.chosen_at = stored.chosen_at;
@@ -21,15 +22,22 @@ pub(super) fn record_of(stored: &HistoryRecord) -> Record {
 }
 
 /// Writes the markers, and then the last of the records.
-pub(super) fn store(server: &StorageContext, stores: Vec<Store>, drops_anchor: bool) -> StorageResult<()> {
+pub(super) fn store(
+    server: &StorageContext,
+    stores: Vec<Store>,
+    drops_anchor: bool,
+) -> StorageResult<()> {
     for why in stores.iter().filter_map(|store| store.marker.as_ref()) {
         degraded::mark(&*server.disk, &server.files.dirs, why)?;
     }
     change(server, |stored| {
         stored.anchor.take_if(|_| drops_anchor);
-        let Some(Store { record, .. }) = stores.into_iter().next_back() else { return };
+        let Some(Store { record, .. }) = stores.into_iter().next_back() else {
+            return;
+        };
         (stored.directory, stored.peers) = (record.directory, record.directories);
-        (stored.identity, stored.terms, stored.epoch) = (record.identity, record.terms, record.epoch);
+        (stored.identity, stored.terms, stored.epoch) =
+            (record.identity, record.terms, record.epoch);
         (stored.committed, stored.unverified_after) = (record.committed, record.unverified_after);
         (stored.is_trusted, stored.is_chosen) = (record.is_trusted, record.is_chosen);
     })
@@ -53,10 +61,17 @@ pub(super) fn before_snapshot(server: &StorageContext, zxid: Zxid) -> StorageRes
 }
 
 fn change(server: &StorageContext, change: impl FnOnce(&mut HistoryRecord)) -> StorageResult<()> {
-    let (stored, _storing) = (&server.history.member.stored, lock(&server.history.member.storing));
-    let Some(before) = lock(stored).clone() else { return Ok(()) };
+    let (stored, _storing) = (
+        &server.history.member.stored,
+        lock(&server.history.member.storing),
+    );
+    let Some(before) = lock(stored).clone() else {
+        return Ok(());
+    };
     let mut record = before.clone();
-    record.anchor = lock(&server.history.member.new_log).take().or(record.anchor);
+    record.anchor = lock(&server.history.member.new_log)
+        .take()
+        .or(record.anchor);
     change(&mut record);
     if record != before {
         record.store(&*server.disk, &server.files.dirs)?;
@@ -82,32 +97,83 @@ mod tests {
 
     /// Restarts a member whose snapshot is ahead of its log. Returns whether it has kept its directory ID.
     fn keeps_its_record(is_own_snapshot: bool) -> bool {
-        let main = MainSource::File { path: "test.cfg".into(), text: "clientPort=0\ndataDir=/data\n".into() };
-        let config = ServerConfig::load(&Inputs { main, ..Inputs::default() }, &|_| None, &mut |_| Ok(None)).unwrap();
-        let (mut files, disk) = (crate::settings::files(&config, 7), Arc::new(FaultDisk::new()));
+        let main = MainSource::File {
+            path: "test.cfg".into(),
+            text: "clientPort=0\ndataDir=/data\n".into(),
+        };
+        let config = ServerConfig::load(
+            &Inputs {
+                main,
+                ..Inputs::default()
+            },
+            &|_| None,
+            &mut |_| Ok(None),
+        )
+        .unwrap();
+        let (mut files, disk) = (
+            crate::settings::files(&config, 7),
+            Arc::new(FaultDisk::new()),
+        );
         files.recover.epochs = true;
-        let (Loaded { mut state, mut persister, .. }, first) = load_and_classify(disk.clone(), &files, None).unwrap();
+        let (
+            Loaded {
+                mut state,
+                mut persister,
+                ..
+            },
+            first,
+        ) = load_and_classify(disk.clone(), &files, None).unwrap();
         let zxid = |counter| Zxid::new(Epoch(0), counter);
         for counter in 1..=3 {
-            let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: zxid(counter), time: 0 };
-            let (entry, mut txn) = (TxnEntry { header, txn: Txn::Error { code: -1 }, digest: None }, Vec::new());
+            let header = TxnHeader {
+                session: SessionId(1),
+                cxid: 0,
+                zxid: zxid(counter),
+                time: 0,
+            };
+            let (entry, mut txn) = (
+                TxnEntry {
+                    header,
+                    txn: Txn::Error { code: -1 },
+                    digest: None,
+                },
+                Vec::new(),
+            );
             entry.write(&mut txn);
             state.tree.apply(&entry, &mut Vec::new());
             if counter == 1 {
-                persister.persist(&[Persist::Append { zxid: zxid(1), txn: txn.into() }]).unwrap();
+                persister
+                    .persist(&[Persist::Append {
+                        zxid: zxid(1),
+                        txn: txn.into(),
+                    }])
+                    .unwrap();
             }
         }
         write_frozen(disk.clone(), &files.dirs, &mut state.tree, &files.snapshot).unwrap();
-        let (handover, history) = (Arc::new(SharedState::new(state)), Arc::new(DataFiles::default()));
+        let (handover, history) = (
+            Arc::new(SharedState::new(state)),
+            Arc::new(DataFiles::default()),
+        );
         *lock(&history.member.stored) = Some(first.history.clone());
         history.synced.store(zxid(1).0, SeqCst);
-        let server = StorageContext { handover, history, disk: disk.clone(), files };
+        let server = StorageContext {
+            handover,
+            history,
+            disk: disk.clone(),
+            files,
+        };
         bind(&server, persister.take_anchor()).unwrap();
         if is_own_snapshot {
             before_snapshot(&server, zxid(3)).unwrap();
         }
         let (_, second) = load_and_classify(disk.clone(), &server.files, None).unwrap();
-        assert!(list_logs(&*disk, &server.files.dirs.logs).unwrap().is_empty(), "recovery moves the log aside");
+        assert!(
+            list_logs(&*disk, &server.files.dirs.logs)
+                .unwrap()
+                .is_empty(),
+            "recovery moves the log aside"
+        );
         second.history.directory == first.history.directory
     }
 

@@ -37,7 +37,10 @@ impl MetadataQueue {
     pub fn flush(&self) {
         let mut state = lock(&self.state);
         while (state.waiting.is_some() || state.is_writing) && !state.is_stopped {
-            state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            state = self
+                .changed
+                .wait(state)
+                .unwrap_or_else(PoisonError::into_inner);
         }
     }
 
@@ -58,7 +61,10 @@ impl MetadataQueue {
                 state.is_writing = true;
                 return Some(update);
             }
-            state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            state = self
+                .changed
+                .wait(state)
+                .unwrap_or_else(PoisonError::into_inner);
         }
         None
     }

@@ -59,13 +59,23 @@ pub(crate) fn load_and_classify(
     let history = load_history(&*disk, files, &recovered, me)?;
     let mut admission = AdmissionSetup::default();
     (admission.record, admission.seed) = (record_of(&history), random::from_system());
-    (admission.has_no_files, admission.can_abstain) = (!identity::has_data(&*disk, &files.dirs)?, files.recover.heals);
+    (admission.has_no_files, admission.can_abstain) = (
+        !identity::has_data(&*disk, &files.dirs)?,
+        files.recover.heals,
+    );
     if let DataState::RolledBack(last) = data_state {
         admission.rolled_back_to = Some(last);
-        admission.may_resume = !lacks_logs(&*disk, &files.dirs) && !is_permanent(&*disk, &files.dirs);
+        admission.may_resume =
+            !lacks_logs(&*disk, &files.dirs) && !is_permanent(&*disk, &files.dirs);
     }
     admission.config_file = command_target().to_owned();
-    let Recovered { tree, last, epochs, recent, report } = recovered;
+    let Recovered {
+        tree,
+        last,
+        epochs,
+        recent,
+        report,
+    } = recovered;
     log_findings(&report);
     if report.wound.is_some() {
         log_manual_recovery(&disk, files, data_state);
@@ -78,7 +88,12 @@ pub(crate) fn load_and_classify(
         tree.sessions().len(),
         took.as_millis(),
     );
-    let mut log = LogWriter::new(disk, files.dirs.clone(), files.log.clone(), tree.last_processed());
+    let mut log = LogWriter::new(
+        disk,
+        files.dirs.clone(),
+        files.log.clone(),
+        tree.last_processed(),
+    );
     match epochs.filter(|_| files.recover.heals && files.keeps_log && files.log.force_sync) {
         Some(epochs) if report.wound.is_some() => log.preserve_last_synced(epochs.accepted)?,
         Some(Epochs { accepted, current }) => log.keep_last_synced(accepted, current)?,
@@ -92,10 +107,29 @@ pub(crate) fn load_and_classify(
         recent: recent.txns,
         recent_after: recent.after,
     });
-    let persister = if files.keeps_log { Persister::new(log) } else { Persister::without_log(log) };
+    let persister = if files.keeps_log {
+        Persister::new(log)
+    } else {
+        Persister::without_log(log)
+    };
     let state = State { tree };
-    let loaded = Loaded { state, persister, replayed, snapshot_wanted, durable, hole: report.hole, took };
-    Ok((loaded, Classified { replay_time: report.replay_time, history, admission }))
+    let loaded = Loaded {
+        state,
+        persister,
+        replayed,
+        snapshot_wanted,
+        durable,
+        hole: report.hole,
+        took,
+    };
+    Ok((
+        loaded,
+        Classified {
+            replay_time: report.replay_time,
+            history,
+            admission,
+        },
+    ))
 }
 
 fn load_history(
@@ -106,17 +140,32 @@ fn load_history(
 ) -> StorageResult<HistoryRecord> {
     let dirs = &files.dirs;
     let stored = HistoryRecord::load(disk, &dirs.snapshots)?;
-    if stored.is_none() && !dirs.are_one() && recovered.last > Zxid::ZERO && recovered.report.log.last_logged.is_none()
+    if stored.is_none()
+        && !dirs.are_one()
+        && recovered.last > Zxid::ZERO
+        && recovered.report.log.last_logged.is_none()
     {
-        tracing::warn!("there are snapshots, but no logs in {}; check that it is mounted", dirs.logs.display());
+        tracing::warn!(
+            "there are snapshots, but no logs in {}; check that it is mounted",
+            dirs.logs.display()
+        );
     }
     // A degraded member's files may be those of another volume for the moment, so it leaves the record as it is.
     let is_degraded = recovered.report.wound.is_some();
-    let mut matching = if is_degraded { stored.clone() } else { HistoryRecord::load_matching(disk, dirs)? };
-    if let Some(copy) = matching.as_mut().filter(|record| record.server.zip(me).is_some_and(|(user, me)| user != me)) {
+    let mut matching = if is_degraded {
+        stored.clone()
+    } else {
+        HistoryRecord::load_matching(disk, dirs)?
+    };
+    if let Some(copy) = matching
+        .as_mut()
+        .filter(|record| record.server.zip(me).is_some_and(|(user, me)| user != me))
+    {
         (copy.directory, copy.is_trusted) = (0, false);
     }
-    let mut record = identity::reconcile(matching, recovered, dirs, &mut || random::from_system().max(1));
+    let mut record = identity::reconcile(matching, recovered, dirs, &mut || {
+        random::from_system().max(1)
+    });
     identity::note_unlisted_logs(disk, dirs, &mut record)?;
     record.server = me.or(record.server);
     // Release 0.1.1 would take an outdated list for a membership override.
@@ -124,10 +173,15 @@ fn load_history(
     if !is_degraded {
         (record.anchor, record.snapshot_ahead) = (Anchor::of_files(disk, dirs)?, None);
     }
-    if stored.as_ref() != Some(&record) || (!dirs.are_one() && !disk.exists(&dirs.logs.join(PAIRING_FILE))) {
+    if stored.as_ref() != Some(&record)
+        || (!dirs.are_one() && !disk.exists(&dirs.logs.join(PAIRING_FILE)))
+    {
         record.store(disk, dirs)?;
     }
-    record.identity.iter().for_each(|identity| tracing::info!("the data belongs to history {}", identity.id));
+    record
+        .identity
+        .iter()
+        .for_each(|identity| tracing::info!("the data belongs to history {}", identity.id));
     Ok(record)
 }
 
@@ -139,7 +193,9 @@ fn log_manual_recovery(disk: &Arc<dyn Disk>, files: &FileOptions, state: DataSta
     };
     match last {
         Ok(Zxid::NONE) => {
-            tracing::warn!("this server has no data and db.autocreate=false; restore a backup if no leader is elected")
+            tracing::warn!(
+                "this server has no data and db.autocreate=false; restore a backup if no leader is elected"
+            )
         }
         Ok(last) => tracing::warn!(
             "start the other members: their leader repairs this server. {}",

@@ -23,8 +23,16 @@ pub(super) struct Plan {
 
 impl Plan {
     /// Changes no file. Without a `snapshot`, the log is about to be truncated to `new_last`. An outline comes with its `file`.
-    pub fn new(server: &StorageContext, snapshot: Option<&Tree>, file: Option<&SnapshotFile>, new_last: Zxid) -> Plan {
-        let stores = server.history.member.take_until(|when| matches!(when, When::BeforeReplacement(_)));
+    pub fn new(
+        server: &StorageContext,
+        snapshot: Option<&Tree>,
+        file: Option<&SnapshotFile>,
+        new_last: Zxid,
+    ) -> Plan {
+        let stores = server
+            .history
+            .member
+            .take_until(|when| matches!(when, When::BeforeReplacement(_)));
         let retention = match stores.last().map(|store| store.when) {
             Some(When::BeforeReplacement(retention)) => retention,
             _ => Retention::default(),
@@ -32,11 +40,20 @@ impl Plan {
 
         let old = &server.handover.read().tree;
         let compare = |new: &Tree| match file {
-            Some(file) => compare_file(server, Comparison::new(old, retention.has_same_leader), file),
+            Some(file) => compare_file(
+                server,
+                Comparison::new(old, retention.has_same_leader),
+                file,
+            ),
             None => unproven_after(old, new, retention.has_same_leader),
         };
         let shared = retention.kept_after_with(old, snapshot, new_last, compare);
-        Plan { stores, new_last, shared, has_nodes: !is_pristine(old) }
+        Plan {
+            stores,
+            new_last,
+            shared,
+            has_nodes: !is_pristine(old),
+        }
     }
 
     /// The caller owns the files, and binds `.history` to them again afterwards.
@@ -47,7 +64,11 @@ impl Plan {
 }
 
 /// An unreadable file proves nothing.
-fn compare_file(server: &StorageContext, mut comparison: Comparison, file: &SnapshotFile) -> Option<Zxid> {
+fn compare_file(
+    server: &StorageContext,
+    mut comparison: Comparison,
+    file: &SnapshotFile,
+) -> Option<Zxid> {
     let read = read_items(&*server.disk, file, &mut |item| {
         if let Item::Node { path, stat, .. } = item {
             comparison.add(&path, &stat);
@@ -57,15 +78,29 @@ fn compare_file(server: &StorageContext, mut comparison: Comparison, file: &Snap
 }
 
 fn keep_copy(server: &StorageContext, plan: &Plan) -> StorageResult<()> {
-    let StorageContext { history, disk, files, .. } = server;
-    let Plan { new_last, shared, has_nodes, .. } = *plan;
+    let StorageContext {
+        history,
+        disk,
+        files,
+        ..
+    } = server;
+    let Plan {
+        new_last,
+        shared,
+        has_nodes,
+        ..
+    } = *plan;
     let Some(shared) = shared else { return Ok(()) };
     if !has_nodes && !identity::has_data(&**disk, &files.dirs)? {
         return Ok(());
     }
     if let Some(copy) = replaced::keep_after(disk, &files.dirs, shared, new_last)? {
         history.member.copies_kept.fetch_add(1, Relaxed);
-        let what = if shared == Zxid::NONE { "data".to_owned() } else { format!("transactions after zxid {shared}") };
+        let what = if shared == Zxid::NONE {
+            "data".to_owned()
+        } else {
+            format!("transactions after zxid {shared}")
+        };
         tracing::warn!(
             "the leader's history replaces this server's {what}, which may include committed writes. A copy is in {copy}; \
              delete it when you no longer need it"

@@ -44,7 +44,11 @@ struct Held {
 
 impl Held {
     fn shrink_to(&mut self, bytes: u64) -> bool {
-        let has_shrunk = bytes < self.bytes && self.file.as_ref().is_some_and(|file| file.set_length(bytes).is_ok());
+        let has_shrunk = bytes < self.bytes
+            && self
+                .file
+                .as_ref()
+                .is_some_and(|file| file.set_length(bytes).is_ok());
         if has_shrunk {
             self.bytes = bytes;
         }
@@ -53,8 +57,13 @@ impl Held {
 
     /// Allocates `bytes` more, which stay only if `keeps`.
     fn allocate(&mut self, bytes: u64, keeps: bool) -> io::Result<()> {
-        let file = self.file.as_ref().filter(|_| self.bytes + bytes <= file_size_limit());
-        let result = file.ok_or(ErrorKind::Unsupported)?.reserve(self.bytes, bytes);
+        let file = self
+            .file
+            .as_ref()
+            .filter(|_| self.bytes + bytes <= file_size_limit());
+        let result = file
+            .ok_or(ErrorKind::Unsupported)?
+            .reserve(self.bytes, bytes);
         if keeps && result.is_ok() {
             self.bytes += bytes;
         } else if let Some(file) = file {
@@ -86,20 +95,37 @@ pub(crate) enum Writer {
 
 impl Reserves {
     pub fn new(disk: Arc<dyn Disk>, dirs: Dirs, state: Arc<SpaceState>) -> Arc<Reserves> {
-        Arc::new(Reserves { disk, state, dirs, held: Mutex::default() })
+        Arc::new(Reserves {
+            disk,
+            state,
+            dirs,
+            held: Mutex::default(),
+        })
     }
 
     pub fn measure(&self, dir: &Path) -> Option<Measurement> {
         let mut all = lock(&self.held);
-        let (mut space, held) = (self.disk.space(dir)?, all.entry(dir.to_owned()).or_default());
+        let (mut space, held) = (
+            self.disk.space(dir)?,
+            all.entry(dir.to_owned()).or_default(),
+        );
         let mut lack = held.create_failure;
         if let Some(quota) = held.quota {
             let free = quota.saturating_sub(self.used(dir, held));
             lack = lack.or((free < space.free).then_some(Lack::Quota));
-            space = Space { total: space.total.min(quota), free: space.free.min(free), ..space };
+            space = Space {
+                total: space.total.min(quota),
+                free: space.free.min(free),
+                ..space
+            };
         }
         let (can_create, lack) = (held.create_failure.is_none(), lack.unwrap_or(Lack::Blocks));
-        Some(Measurement { space, held: held.bytes, can_create, lack })
+        Some(Measurement {
+            space,
+            held: held.bytes,
+            can_create,
+            lack,
+        })
     }
 
     fn used(&self, dir: &Path, held: &Held) -> u64 {
@@ -108,7 +134,9 @@ impl Reserves {
 
     fn create_unlinked(&self, dir: &Path) -> io::Result<Box<dyn DiskFile>> {
         let path = dir.join(FILE_NAME);
-        self.disk.create(&path).and_then(|file| self.disk.remove(&path).map(|()| file))
+        self.disk
+            .create(&path)
+            .and_then(|file| self.disk.remove(&path).map(|()| file))
     }
 
     /// Replaces the inodes that were used, and finds out whether there are more.
@@ -124,11 +152,16 @@ impl Reserves {
             while held.inodes.len() < SPARE_INODES {
                 held.inodes.push(self.create_unlinked(dir)?);
             }
-            if needs_proof { self.create_unlinked(dir).map(drop) } else { Ok(()) }
+            if needs_proof {
+                self.create_unlinked(dir).map(drop)
+            } else {
+                Ok(())
+            }
         };
         let failure = create().err().filter(is_out_of_space);
         held.create_failure = failure.map(|error| Lack::of_failed_create(&*self.disk, dir, &error));
-        held.ignores_inode_count |= is_doubtful && held.create_failure.is_none() && self.disk.reports_no_inodes(dir);
+        held.ignores_inode_count |=
+            is_doubtful && held.create_failure.is_none() && self.disk.reports_no_inodes(dir);
     }
 
     /// Reserves `wanted` bytes in `dir`, but at most `growth_max` more. On failure, or on a file system without `fallocate`,
@@ -136,10 +169,14 @@ impl Reserves {
     pub fn hold(&self, dir: &Path, wanted: u64, growth_max: u64) {
         let mut all = lock(&self.held);
         let Some(held) = all.get_mut(dir) else { return };
-        let bytes = wanted.min(held.bytes + growth_max).min(file_size_limit()) / BLOCK_BYTES * BLOCK_BYTES;
+        let bytes =
+            wanted.min(held.bytes + growth_max).min(file_size_limit()) / BLOCK_BYTES * BLOCK_BYTES;
         if bytes <= held.bytes {
             held.shrink_to(bytes);
-        } else if held.allocate(bytes - held.bytes, true).is_err_and(|error| error.kind() == ErrorKind::QuotaExceeded) {
+        } else if held
+            .allocate(bytes - held.bytes, true)
+            .is_err_and(|error| error.kind() == ErrorKind::QuotaExceeded)
+        {
             (held.quota, held.probed_at) = (Some(self.used(dir, held)), None);
             self.probe(dir, held);
         }
@@ -147,12 +184,19 @@ impl Reserves {
 
     /// Finds out whether the quota of `dir` has been raised, or other files have left it.
     pub fn probe_quota(&self, dir: &Path) {
-        lock(&self.held).get_mut(dir).into_iter().for_each(|held| self.probe(dir, held));
+        lock(&self.held)
+            .get_mut(dir)
+            .into_iter()
+            .for_each(|held| self.probe(dir, held));
     }
 
     fn probe(&self, dir: &Path, held: &mut Held) {
-        let is_due = held.probed_at.is_none_or(|at| at.elapsed() >= PROBE_INTERVAL);
-        let Some(quota) = held.quota.filter(|_| is_due) else { return };
+        let is_due = held
+            .probed_at
+            .is_none_or(|at| at.elapsed() >= PROBE_INTERVAL);
+        let Some(quota) = held.quota.filter(|_| is_due) else {
+            return;
+        };
         let (used, mut step) = (self.used(dir, held), *PROBE_STEPS.start());
         let free = quota.saturating_sub(used);
         while PROBE_STEPS.contains(&step) {
@@ -173,12 +217,23 @@ impl Reserves {
 
     /// Frees what a write to `path` has lacked: an inode if `bytes` is 0, or else only about `bytes`, because another program may
     /// take whatever is left over. Returns whether it has freed anything.
-    pub(super) fn release(&self, path: &Path, error: &io::Error, (space, bytes): (Space, u64), writer: Writer) -> bool {
+    pub(super) fn release(
+        &self,
+        path: &Path,
+        error: &io::Error,
+        (space, bytes): (Space, u64),
+        writer: Writer,
+    ) -> bool {
         let Dirs { snapshots, logs } = &self.dirs;
-        let dir =
-            if path.ancestors().find(|dir| dir == snapshots || dir == logs) == Some(logs) { logs } else { snapshots };
+        let dir = if path.ancestors().find(|dir| dir == snapshots || dir == logs) == Some(logs) {
+            logs
+        } else {
+            snapshots
+        };
         let mut all = lock(&self.held);
-        let Some(held) = all.get_mut(dir) else { return false };
+        let Some(held) = all.get_mut(dir) else {
+            return false;
+        };
         let is_log = writer == Writer::Log;
         self.state.measure_now();
         if bytes == 0 && held.inodes.len() > if is_log { 0 } else { SPARE_INODES / 2 } {
@@ -194,8 +249,15 @@ impl Reserves {
         if error.kind() == ErrorKind::QuotaExceeded {
             (held.quota, held.probed_at) = (Some(self.used(dir, held)), Some(Instant::now()));
         }
-        let floor = if is_log { 0 } else { space.reserve().min(held.quota.unwrap_or(u64::MAX) / 16) / 2 };
-        let step = bytes.max(space.reserve() / 256).next_multiple_of(BLOCK_BYTES) + BLOCK_BYTES;
+        let floor = if is_log {
+            0
+        } else {
+            space.reserve().min(held.quota.unwrap_or(u64::MAX) / 16) / 2
+        };
+        let step = bytes
+            .max(space.reserve() / 256)
+            .next_multiple_of(BLOCK_BYTES)
+            + BLOCK_BYTES;
         held.shrink_to(held.bytes.saturating_sub(step).max(floor))
     }
 }

@@ -20,7 +20,10 @@ const RELEASES_MAX: usize = 512;
 
 impl Reserves {
     pub fn disk_for(self: &Arc<Self>, writer: Writer) -> Arc<dyn Disk> {
-        Arc::new(ReserveDisk { reserves: self.clone(), writer })
+        Arc::new(ReserveDisk {
+            reserves: self.clone(),
+            writer,
+        })
     }
 }
 
@@ -40,21 +43,34 @@ impl ReserveDisk {
     }
 
     /// Repeats `operation`, which needs about `bytes` for `path`, until it has the space.
-    fn retry<T>(&self, path: &Path, bytes: u64, operation: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    fn retry<T>(
+        &self,
+        path: &Path,
+        bytes: u64,
+        operation: impl Fn() -> io::Result<T>,
+    ) -> io::Result<T> {
         let (state, mut stalled, mut failures) = (&self.reserves.state, None, 0);
         loop {
             let error = match operation() {
                 Err(error) if is_out_of_space(&error) => error,
                 other => return other,
             };
-            let Some(space) = self.space_for(path) else { return Err(error) };
+            let Some(space) = self.space_for(path) else {
+                return Err(error);
+            };
             failures += 1;
             if failures == 1 {
                 self.reserves.wait_for_probe();
                 continue;
             }
-            let writer = if state.is_installing() { Writer::Log } else { self.writer };
-            if self.reserves.release(path, &error, (space, bytes), writer) && failures <= RELEASES_MAX {
+            let writer = if state.is_installing() {
+                Writer::Log
+            } else {
+                self.writer
+            };
+            if self.reserves.release(path, &error, (space, bytes), writer)
+                && failures <= RELEASES_MAX
+            {
                 continue;
             }
             if writer == Writer::Snapshots || state.is_stopped() {
@@ -72,10 +88,20 @@ impl ReserveDisk {
         }
     }
 
-    fn writable(&self, path: &Path, open: impl Fn() -> io::Result<Box<dyn DiskFile>>) -> io::Result<Box<dyn DiskFile>> {
+    fn writable(
+        &self,
+        path: &Path,
+        open: impl Fn() -> io::Result<Box<dyn DiskFile>>,
+    ) -> io::Result<Box<dyn DiskFile>> {
         let file = self.retry(path, 0, open)?;
         let (claimed, is_unsynced) = Default::default();
-        Ok(Box::new(ReserveFile { file, path: path.to_owned(), disk: self.clone(), claimed, is_unsynced }))
+        Ok(Box::new(ReserveFile {
+            file,
+            path: path.to_owned(),
+            disk: self.clone(),
+            claimed,
+            is_unsynced,
+        }))
     }
 }
 
@@ -154,25 +180,35 @@ impl DiskFile for ReserveFile {
     }
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.is_unsynced.store(true, Relaxed);
-        self.disk.retry(&self.path, bytes.len() as u64, || self.file.write_at(offset, bytes))
+        self.disk.retry(&self.path, bytes.len() as u64, || {
+            self.file.write_at(offset, bytes)
+        })
     }
     fn write_durable_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let length = bytes.len() as u64;
         if offset + length > self.claimed.load(Relaxed) {
-            self.disk.retry(&self.path, length, || self.claim(offset, length))?;
+            self.disk
+                .retry(&self.path, length, || self.claim(offset, length))?;
             self.claimed.store(offset + length, Relaxed);
         }
         // On a copy-on-write file system, rewriting a claimed block needs space again.
         let write = || self.file.write_durable_at(offset, bytes);
-        let result = if self.is_unsynced.load(Relaxed) { write() } else { self.disk.retry(&self.path, length, write) };
+        let result = if self.is_unsynced.load(Relaxed) {
+            write()
+        } else {
+            self.disk.retry(&self.path, length, write)
+        };
         result.inspect(|()| self.is_unsynced.store(false, Relaxed))
     }
     fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data().inspect(|()| self.is_unsynced.store(false, Relaxed))
+        self.file
+            .sync_data()
+            .inspect(|()| self.is_unsynced.store(false, Relaxed))
     }
     fn set_length(&self, length: u64) -> io::Result<()> {
         self.claimed.fetch_min(length, Relaxed);
-        self.disk.retry(&self.path, 0, || self.file.set_length(length))
+        self.disk
+            .retry(&self.path, 0, || self.file.set_length(length))
     }
     fn allocate(&self, length: u64) -> io::Result<()> {
         self.file.allocate(length)
@@ -196,8 +232,15 @@ mod tests {
         let (inner, path) = (FaultDisk::new(), Path::new("/data/log.1"));
         inner.create_dir_all(Path::new("/data")).unwrap();
         // The real disk reports free space, which enables retries.
-        let reserves = Reserves::new(Arc::new(RealDisk), Dirs::new(Path::new("/data"), None), Arc::default());
-        let disk = ReserveDisk { reserves, writer: Writer::Log };
+        let reserves = Reserves::new(
+            Arc::new(RealDisk),
+            Dirs::new(Path::new("/data"), None),
+            Arc::default(),
+        );
+        let disk = ReserveDisk {
+            reserves,
+            writer: Writer::Log,
+        };
         let file = disk.writable(path, || inner.create(path)).unwrap();
         let fail = |nth| inner.fail_call(nth, Fault::Once(io::ErrorKind::StorageFull));
 

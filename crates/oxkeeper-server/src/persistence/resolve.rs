@@ -19,14 +19,22 @@ use oxkeeper_zab::quorum::Quorums;
 const CORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Refuses a decision that would harm a working quorum.
-pub(crate) fn admit(decision: Decision, server: &ServerState, core: &CoreQueue) -> Result<(), String> {
+pub(crate) fn admit(
+    decision: Decision,
+    server: &ServerState,
+    core: &CoreQueue,
+) -> Result<(), String> {
     let reason = match (server.role(), decision) {
         (Mode::Looking | Mode::ReadOnly, _) => return Ok(()),
-        (Mode::Standalone, _) => "this standalone server is serving, so there is nothing to resolve",
+        (Mode::Standalone, _) => {
+            "this standalone server is serving, so there is nothing to resolve"
+        }
         (_, Decision::Discard) => match is_dispensable(server, core) {
             Some(true) => return Ok(()),
             Some(false) => "this server is serving, and the other voters are no quorum without it",
-            None => "this server is serving, and cannot tell whether the other voters are a quorum without it",
+            None => {
+                "this server is serving, and cannot tell whether the other voters are a quorum without it"
+            }
         },
         _ => {
             "this server is serving with a quorum, so its history has already won. Use --discard on members that differ"
@@ -40,9 +48,22 @@ fn is_dispensable(server: &ServerState, core: &CoreQueue) -> Option<bool> {
     let (to, from) = channel();
     core.put_one(CoreEvent::Report(to));
     let zab = from.recv_timeout(CORE_TIMEOUT).ok()?.zab?;
-    let text = String::from_utf8_lossy(server.handover.read().tree.node(CONFIG)?.data()?).into_owned();
-    let quorums = Quorums::of(&Ensemble::from_text(&text, MemberRules { multi_address: true }).ok()?);
-    let is_synced = |id| zab.learners.iter().any(|learner| learner.server == id && learner.synced);
+    let text =
+        String::from_utf8_lossy(server.handover.read().tree.node(CONFIG)?.data()?).into_owned();
+    let quorums = Quorums::of(
+        &Ensemble::from_text(
+            &text,
+            MemberRules {
+                multi_address: true,
+            },
+        )
+        .ok()?,
+    );
+    let is_synced = |id| {
+        zab.learners
+            .iter()
+            .any(|learner| learner.server == id && learner.synced)
+    };
     let present = lock(&server.history.member.present).clone();
     let is_running = |id| match zab.is_established_leader() {
         true => is_synced(id),
@@ -53,7 +74,9 @@ fn is_dispensable(server: &ServerState, core: &CoreQueue) -> Option<bool> {
 
 /// Restarts the server if a command has left a request that it admits.
 pub(super) fn poll(disk: &dyn Disk, dirs: &Dirs, server: &ServerState, core: &CoreQueue) {
-    let Some(request) = pending(disk, dirs).filter(|request| request.is_awaited && !server.is_stopping()) else {
+    let Some(request) =
+        pending(disk, dirs).filter(|request| request.is_awaited && !server.is_stopping())
+    else {
         return;
     };
     match admit(request.decision, server, core) {
@@ -63,13 +86,20 @@ pub(super) fn poll(disk: &dyn Disk, dirs: &Dirs, server: &ServerState, core: &Co
 }
 
 pub(crate) fn restart(decision: Decision, core: &CoreQueue) {
-    core.supervisor.fail(FailureKind::RestartRequired, format!("restarting to apply `resolve {decision}`"));
+    core.supervisor.fail(
+        FailureKind::RestartRequired,
+        format!("restarting to apply `resolve {decision}`"),
+    );
 }
 
 /// Applies the request that caused this start, if there is one.
 pub(crate) fn finish(disk: &Arc<dyn Disk>, FileOptions { dirs, recover, .. }: &FileOptions) {
     if let Some(request) = pending(&**disk, dirs) {
-        conclude(request, &**disk, dirs, || request.decision.apply_at(Some(request.time), disk.clone(), dirs, recover));
+        conclude(request, &**disk, dirs, || {
+            request
+                .decision
+                .apply_at(Some(request.time), disk.clone(), dirs, recover)
+        });
     }
 }
 
@@ -83,7 +113,9 @@ fn pending(disk: &dyn Disk, dirs: &Dirs) -> Option<Request> {
             tracing::warn!("removed and ignored {problem}");
         }
     };
-    Request::find(disk, dirs, Clock::wall())?.inspect_err(ignore).ok()
+    Request::find(disk, dirs, Clock::wall())?
+        .inspect_err(ignore)
+        .ok()
 }
 
 /// Does nothing if the command has withdrawn the request meanwhile.

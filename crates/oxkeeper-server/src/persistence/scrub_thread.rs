@@ -21,14 +21,24 @@ const FIRST_DELAY: Duration = Duration::from_secs(60);
 const SLEEP_MAX: Duration = Duration::from_millis(500);
 
 /// Runs until the server is dropped.
-pub fn run(disk: Arc<dyn Disk>, dirs: &Dirs, core: Weak<CoreQueue>, metrics: Weak<Metrics>, bytes_per_second: u64) {
-    let Some(supervisor) = core.upgrade().map(|core| core.supervisor.clone()) else { return };
+pub fn run(
+    disk: Arc<dyn Disk>,
+    dirs: &Dirs,
+    core: Weak<CoreQueue>,
+    metrics: Weak<Metrics>,
+    bytes_per_second: u64,
+) {
+    let Some(supervisor) = core.upgrade().map(|core| core.supervisor.clone()) else {
+        return;
+    };
     let pace = pace(supervisor.clone(), metrics.clone(), bytes_per_second);
     let (mut next, mut known) = (Instant::now() + FIRST_DELAY, BTreeSet::new());
     while sleep_until(next, &supervisor, &metrics) {
         next = Instant::now() + ROUND_MIN;
         let found = scrub(disk.clone(), dirs, pace.clone());
-        let (Some(core), Some(metrics)) = (core.upgrade(), metrics.upgrade()) else { return };
+        let (Some(core), Some(metrics)) = (core.upgrade(), metrics.upgrade()) else {
+            return;
+        };
         match found {
             // A halt fails the reads, which says nothing about the files.
             _ if supervisor.is_halted() => return,
@@ -39,21 +49,31 @@ pub fn run(disk: Arc<dyn Disk>, dirs: &Dirs, core: Weak<CoreQueue>, metrics: Wea
                     core.put_one(CoreEvent::Input(Input::SnapshotWanted));
                 }
             }
-            Err(error) => tracing::warn!("cannot check old snapshots and logs for corruption: {error}"),
+            Err(error) => {
+                tracing::warn!("cannot check old snapshots and logs for corruption: {error}")
+            }
         }
     }
 }
 
 /// Logs each corrupt file once.
 fn log_corrupt(found: &[CorruptFile], known: &mut BTreeSet<PathBuf>) {
-    for CorruptFile { path, what, is_needed } in found {
+    for CorruptFile {
+        path,
+        what,
+        is_needed,
+    } in found
+    {
         if known.insert(path.clone()) {
             let then = if *is_needed {
                 "Writing a new snapshot so that recovery does not need it"
             } else {
                 "Recovery does not need it"
             };
-            tracing::error!("{} is corrupt or unreadable: {what}. {then}. Check the disk", path.display());
+            tracing::error!(
+                "{} is corrupt or unreadable: {what}. {then}. Check the disk",
+                path.display()
+            );
         }
     }
 }

@@ -41,7 +41,13 @@ pub struct SnapshotJobs(pub Sender<Job>);
 
 impl SnapshotJobs {
     pub fn begin(&self, image: ImageId, zxid: Zxid, generation: u64) {
-        self.0.send(Job { image, zxid, generation }).expect("the snapshot thread lives as long as the core");
+        self.0
+            .send(Job {
+                image,
+                zxid,
+                generation,
+            })
+            .expect("the snapshot thread lives as long as the core");
     }
 }
 
@@ -61,7 +67,10 @@ pub fn run(
                 let zxid = write(&server, serving, &core, &metrics.core, &job);
                 core.put_one(CoreEvent::Input(Input::SnapshotDone { zxid }));
                 // After the event, because the core drops snapshot requests while it considers one to be in progress.
-                server.history.last_snapshot.store(zxid.unwrap_or(Zxid::NONE).0, SeqCst);
+                server
+                    .history
+                    .last_snapshot
+                    .store(zxid.unwrap_or(Zxid::NONE).0, SeqCst);
                 server.history.snapshots_finished.fetch_add(1, SeqCst);
             }
             Err(RecvTimeoutError::Disconnected) => return,
@@ -84,15 +93,22 @@ pub struct PurgeTimer {
 
 impl PurgeTimer {
     pub fn new(interval: Option<Duration>) -> PurgeTimer {
-        PurgeTimer { interval: interval.filter(|interval| !interval.is_zero()), next: Duration::ZERO }
+        PurgeTimer {
+            interval: interval.filter(|interval| !interval.is_zero()),
+            next: Duration::ZERO,
+        }
     }
     /// How long the thread may sleep.
     pub fn wait(&self, now: Duration) -> Duration {
-        self.interval.map_or(Duration::MAX, |_| self.next.saturating_sub(now)).min(WAIT_MAX)
+        self.interval
+            .map_or(Duration::MAX, |_| self.next.saturating_sub(now))
+            .min(WAIT_MAX)
     }
     /// Whether a purge is due. If so, schedules the next at a multiple of the interval, skipping any that were missed.
     pub fn is_due(&mut self, now: Duration) -> bool {
-        let Some(interval) = self.interval.filter(|_| now >= self.next) else { return false };
+        let Some(interval) = self.interval.filter(|_| now >= self.next) else {
+            return false;
+        };
         let passed = (now - self.next).as_nanos() / interval.as_nanos() + 1;
         self.next += interval.saturating_mul(u32::try_from(passed).unwrap_or(u32::MAX));
         true
@@ -116,7 +132,10 @@ fn write(
             Some(job.zxid)
         }
         Err(SnapshotError::Stopping) => {
-            tracing::info!("abandoned the snapshot at {} for shutdown; the log has all transactions", job.zxid);
+            tracing::info!(
+                "abandoned the snapshot at {} for shutdown; the log has all transactions",
+                job.zxid
+            );
             None
         }
         Err(reason @ SnapshotError::Replaced) => {
@@ -125,7 +144,9 @@ fn write(
         }
         Err(error) => {
             bump(&metrics.snapshot_errors, 1);
-            tracing::error!("no snapshot was written; the next one is tried after snapCount transactions. {error}");
+            tracing::error!(
+                "no snapshot was written; the next one is tried after snapCount transactions. {error}"
+            );
             None
         }
     }
@@ -150,7 +171,12 @@ fn write_image(
     core: &CoreQueue,
     job: &Job,
 ) -> Result<PathBuf, SnapshotError> {
-    let StorageContext { handover, history, disk, files } = server;
+    let StorageContext {
+        handover,
+        history,
+        disk,
+        files,
+    } = server;
     super::history_file::before_snapshot(server, job.zxid)?;
     let _files = history.own_files();
     let read = |visit: &mut dyn FnMut(&Tree)| {
@@ -171,14 +197,21 @@ fn write_image(
     let mut begun = None;
     read(&mut |tree| begun = Some((tree.image_cursor(job.image), tree.image_digest(job.image))))?;
     let (mut cursor, digest) = begun.expect("read above");
-    let mut writer = SnapshotWriter::create(disk.clone(), &files.dirs, job.zxid, files.snapshot.compression)?;
+    let mut writer = SnapshotWriter::create(
+        disk.clone(),
+        &files.dirs,
+        job.zxid,
+        files.snapshot.compression,
+    )?;
     let mut piece = Vec::with_capacity(2 * files.image_piece_bytes);
     let mut progress = ImageProgress::More;
     let (mut synced, mut synced_at) = (history.synced.load(SeqCst), None);
     while progress != ImageProgress::Done {
         let began = Instant::now();
         piece.clear();
-        read(&mut |tree| progress = read_piece(core, tree, &mut cursor, &mut piece, files.image_piece_bytes))?;
+        read(&mut |tree| {
+            progress = read_piece(core, tree, &mut cursor, &mut piece, files.image_piece_bytes)
+        })?;
         writer.write(&piece)?;
         let latest = history.synced.load(SeqCst);
         if latest != synced {
@@ -190,14 +223,24 @@ fn write_image(
             oxkeeper_machine::thread::sleep(began.elapsed().min(PAUSE_MAX));
         }
     }
-    Ok(writer.finish(&files.snapshot.trailers(job.zxid, digest))?.path)
+    Ok(writer
+        .finish(&files.snapshot.trailers(job.zxid, digest))?
+        .path)
 }
 
 pub(crate) fn clean_up(server: &StorageContext) {
-    let StorageContext { history, disk, files, .. } = server;
+    let StorageContext {
+        history,
+        disk,
+        files,
+        ..
+    } = server;
     let _files = history.own_files();
     match purge(&**disk, &files.dirs, files.snapshots_kept) {
-        Ok(purged) => purged.removed.iter().for_each(|path| tracing::info!("removed {}", path.display())),
+        Ok(purged) => purged
+            .removed
+            .iter()
+            .for_each(|path| tracing::info!("removed {}", path.display())),
         Err(error) => tracing::warn!("cannot purge old snapshots and logs: {error}"),
     }
 }
@@ -223,10 +266,16 @@ mod tests {
     #[test]
     fn purges_run_at_start_and_at_every_interval() {
         let mut daily = PurgeTimer::new(Some(HOUR * 24));
-        assert_eq!(purges(&mut daily, 24 * 10), (0..=10).map(|day| day * 24).collect::<Vec<_>>());
+        assert_eq!(
+            purges(&mut daily, 24 * 10),
+            (0..=10).map(|day| day * 24).collect::<Vec<_>>()
+        );
         assert!(purges(&mut PurgeTimer::new(None), 24 * 10).is_empty());
         assert!(purges(&mut PurgeTimer::new(Some(Duration::ZERO)), 24).is_empty());
-        assert_eq!(purges(&mut PurgeTimer::new(Some(HOUR)), 5), [0, 1, 2, 3, 4, 5]);
+        assert_eq!(
+            purges(&mut PurgeTimer::new(Some(HOUR)), 5),
+            [0, 1, 2, 3, 4, 5]
+        );
     }
 
     #[test]

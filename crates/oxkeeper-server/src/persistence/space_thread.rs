@@ -14,7 +14,8 @@ use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::Input;
 use oxkeeper_storage::names::SnapshotFile;
 use oxkeeper_storage::space::{
-    Lack, Space, newest_snapshot, pinned_log_bytes, purge_while, purgeable_bytes, snapshot_bytes, unfinished_snapshots,
+    Lack, Space, newest_snapshot, pinned_log_bytes, purge_while, purgeable_bytes, snapshot_bytes,
+    unfinished_snapshots,
 };
 use oxkeeper_storage::{Compression, Persister, StorageResult};
 use oxkeeper_types::Zxid;
@@ -35,7 +36,9 @@ pub(crate) fn start(
     (reserves, margin): (Arc<Reserves>, Option<u64>),
     persister: &mut Persister,
 ) -> io::Result<Option<Member>> {
-    let Some(volume) = storage.disk.space(&storage.files.dirs.logs) else { return Ok(None) };
+    let Some(volume) = storage.disk.space(&storage.files.dirs.logs) else {
+        return Ok(None);
+    };
     persister.fit_to_volume(storage.disk.clone(), volume);
     let mut monitor = Monitor {
         storage,
@@ -54,7 +57,12 @@ pub(crate) fn start(
     monitor.estimate_snapshot();
     monitor.examine();
     monitor.publish();
-    monitor.core.supervisor.clone().spawn("space", move || monitor.run(&server)).map(Some)
+    monitor
+        .core
+        .supervisor
+        .clone()
+        .spawn("space", move || monitor.run(&server))
+        .map(Some)
 }
 
 struct Monitor {
@@ -91,7 +99,11 @@ struct Volume {
 impl Volume {
     /// What is left for growth.
     fn room(&self) -> u64 {
-        if self.can_create { self.available.saturating_sub(self.set_aside + self.margin) } else { 0 }
+        if self.can_create {
+            self.available.saturating_sub(self.set_aside + self.margin)
+        } else {
+            0
+        }
     }
 
     /// What small writes may take of a full disk. Half of the reserve remains for deletes and session changes.
@@ -126,7 +138,12 @@ impl Monitor {
             if self.publish() {
                 self.core.put_one(CoreEvent::Input(Input::Tick));
             }
-            resolve::poll(&*self.storage.disk, &self.storage.files.dirs, server, &self.core);
+            resolve::poll(
+                &*self.storage.disk,
+                &self.storage.files.dirs,
+                server,
+                &self.core,
+            );
             space.wait(INTERVAL);
         }
     }
@@ -143,7 +160,9 @@ impl Monitor {
             && let Some(newest) = self.newest_snapshot()
         {
             let scale = newest.length as f64 / plain;
-            if previous.is_some() && newest.zxid.0 == self.storage.history.last_snapshot.load(SeqCst) {
+            if previous.is_some()
+                && newest.zxid.0 == self.storage.history.last_snapshot.load(SeqCst)
+            {
                 // A small tree's snapshot is mostly headers, which must not be scaled up as it grows.
                 self.scale = scale.min(2.0);
             } else if previous.is_none() && newest.compression != Compression::None {
@@ -155,7 +174,9 @@ impl Monitor {
 
     fn dirs(&self) -> impl Iterator<Item = &Path> {
         let dirs = &self.storage.files.dirs;
-        [&*dirs.snapshots].into_iter().chain((!dirs.are_one()).then_some(&*dirs.logs))
+        [&*dirs.snapshots]
+            .into_iter()
+            .chain((!dirs.are_one()).then_some(&*dirs.logs))
     }
 
     /// Looks for what the free space does not show: inodes, and a quota that has grown.
@@ -170,16 +191,39 @@ impl Monitor {
 
     fn volume(&self, dir: &Path) -> Option<Volume> {
         let (disk, dirs) = (&*self.reserves.disk, &self.storage.files.dirs);
-        let Measurement { space, held, can_create, lack } = self.reserves.measure(dir)?;
-        let snapshot = if dir == dirs.snapshots { self.snapshot_bytes } else { 0 };
+        let Measurement {
+            space,
+            held,
+            can_create,
+            lack,
+        } = self.reserves.measure(dir)?;
+        let snapshot = if dir == dirs.snapshots {
+            self.snapshot_bytes
+        } else {
+            0
+        };
         let (available, margin) = (space.free + held, self.margin.unwrap_or(space.margin()));
-        let mut volume = Volume { space, available, set_aside: space.reserve() + snapshot, margin, can_create, lack };
+        let mut volume = Volume {
+            space,
+            available,
+            set_aside: space.reserve() + snapshot,
+            margin,
+            can_create,
+            lack,
+        };
         // These need a listing, and can only add room.
         if volume.is_low() {
-            let written: u64 = unfinished_snapshots(disk, dirs).iter().map(|file| file.length).sum();
-            let used = disk.used_bytes(dir).map_or(space, |used| space.for_data(used + snapshot));
-            (volume.set_aside, volume.margin) =
-                (volume.set_aside - written.min(snapshot), self.margin.unwrap_or(used.margin()));
+            let written: u64 = unfinished_snapshots(disk, dirs)
+                .iter()
+                .map(|file| file.length)
+                .sum();
+            let used = disk
+                .used_bytes(dir)
+                .map_or(space, |used| space.for_data(used + snapshot));
+            (volume.set_aside, volume.margin) = (
+                volume.set_aside - written.min(snapshot),
+                self.margin.unwrap_or(used.margin()),
+            );
         }
         Some(volume)
     }
@@ -188,32 +232,65 @@ impl Monitor {
     fn measure(&self) -> Option<[Volume; 2]> {
         let dirs = &self.storage.files.dirs;
         let data = self.volume(&dirs.snapshots)?;
-        Some([if dirs.are_one() { data } else { self.volume(&dirs.logs)? }, data])
+        Some([
+            if dirs.are_one() {
+                data
+            } else {
+                self.volume(&dirs.logs)?
+            },
+            data,
+        ])
     }
 
     /// Returns whether the disk has become full, or has room again.
     fn publish(&mut self) -> bool {
         let (state, dirs) = (&self.core.space, &self.storage.files.dirs);
         let (written, was_full) = (state.written(), state.is_full());
-        let Some([log, data]) = self.measure() else { return false };
+        let Some([log, data]) = self.measure() else {
+            return false;
+        };
         for (dir, volume) in self.dirs().zip([data, log]) {
-            self.reserves.hold(dir, volume.set_aside, volume.space.free.saturating_sub(volume.margin));
+            self.reserves.hold(
+                dir,
+                volume.set_aside,
+                volume.space.free.saturating_sub(volume.margin),
+            );
         }
-        let volumes = [("dataLogDir", &dirs.logs, log), ("dataDir", &dirs.snapshots, data)];
-        *lock(&state.free) = volumes.iter().map(|(key, _, volume)| (*key, volume.space.free)).collect();
+        let volumes = [
+            ("dataLogDir", &dirs.logs, log),
+            ("dataDir", &dirs.snapshots, data),
+        ];
+        *lock(&state.free) = volumes
+            .iter()
+            .map(|(key, _, volume)| (*key, volume.space.free))
+            .collect();
         // Hysteresis: resuming needs more free space than stopping, so that the state does not flap.
-        let is_short = |volume: &Volume| volume.room() <= if self.is_full { volume.margin / 2 } else { 0 };
+        let is_short =
+            |volume: &Volume| volume.room() <= if self.is_full { volume.margin / 2 } else { 0 };
         let short = volumes.into_iter().find(|(.., volume)| is_short(volume));
         let was_short = std::mem::replace(&mut self.is_full, short.is_some());
         // The replica's budget only catches bursts. With some slack, a measurement usually stops the writes first.
-        let room = if self.is_full { 0 } else { log.room() + log.margin / 4 };
+        let room = if self.is_full {
+            0
+        } else {
+            log.room() + log.margin / 4
+        };
         // A purge cannot free the newest log, so it stays within a margin even while an unseen quota seems far away.
         if written >= self.roll.1 + self.roll.0 {
             let used = self.reserves.disk.used_bytes(&dirs.logs);
-            self.roll = (used.map_or(log.space, |used| log.space.for_data(used)).margin(), written);
+            self.roll = (
+                used.map_or(log.space, |used| log.space.for_data(used))
+                    .margin(),
+                written,
+            );
         }
         state.set_write_reserve(log.write_reserve());
-        state.publish(written, room, log.margin / 8, self.roll.0.min(log.space.margin()));
+        state.publish(
+            written,
+            room,
+            log.margin / 8,
+            self.roll.0.min(log.space.margin()),
+        );
 
         // After publishing, so that the state is in effect when the log announces it.
         match short {
@@ -226,18 +303,42 @@ impl Monitor {
 
     /// Purges if autopurge is on. A full server writes a snapshot even without it, so that `cleanup` can remove the logs.
     fn reclaim(&mut self) -> StorageResult<()> {
-        let StorageContext { disk, files, history, .. } = &self.storage;
-        let may_purge = files.purge_interval.is_some_and(|interval| !interval.is_zero());
-        let is_low = || self.measure().is_some_and(|volumes| volumes.iter().any(Volume::is_low));
-        if !(may_purge || self.is_full) || !is_low() || !unfinished_snapshots(&**disk, &files.dirs).is_empty() {
+        let StorageContext {
+            disk,
+            files,
+            history,
+            ..
+        } = &self.storage;
+        let may_purge = files
+            .purge_interval
+            .is_some_and(|interval| !interval.is_zero());
+        let is_low = || {
+            self.measure()
+                .is_some_and(|volumes| volumes.iter().any(Volume::is_low))
+        };
+        if !(may_purge || self.is_full)
+            || !is_low()
+            || !unfinished_snapshots(&**disk, &files.dirs).is_empty()
+        {
             return Ok(());
         }
         // Older files are worth keeping unless their removal makes a difference.
-        let bytes = if may_purge { purgeable_bytes(&**disk, &files.dirs)? } else { 0 };
-        let helps = |volume: &Volume| volume.is_low() && (bytes >= volume.margin / 4 || !volume.can_create);
-        if bytes > 0 && self.measure().is_some_and(|volumes| volumes.iter().any(helps)) {
+        let bytes = if may_purge {
+            purgeable_bytes(&**disk, &files.dirs)?
+        } else {
+            0
+        };
+        let helps =
+            |volume: &Volume| volume.is_low() && (bytes >= volume.margin / 4 || !volume.can_create);
+        if bytes > 0
+            && self
+                .measure()
+                .is_some_and(|volumes| volumes.iter().any(helps))
+        {
             let _files = history.own_files();
-            let log = &mut |path: &Path| tracing::info!("removing {}: the disk is nearly full", path.display());
+            let log = &mut |path: &Path| {
+                tracing::info!("removing {}: the disk is nearly full", path.display())
+            };
             purge_while(&**disk, &files.dirs, &is_low, log)?;
         }
         if self.would_snapshot_help()? {
@@ -247,10 +348,17 @@ impl Monitor {
     }
 
     fn would_snapshot_help(&self) -> StorageResult<bool> {
-        let Some([log, data]) = self.measure() else { return Ok(false) };
-        let (newest, applied) = (self.newest_snapshot(), self.storage.handover.read().tree.last_processed());
-        let (newest_zxid, newest_bytes) = newest.map_or((Zxid::NONE, 0), |file| (file.zxid, file.length));
-        if applied <= newest_zxid || data.available < self.snapshot_bytes + data.space.reserve() / 2 {
+        let Some([log, data]) = self.measure() else {
+            return Ok(false);
+        };
+        let (newest, applied) = (
+            self.newest_snapshot(),
+            self.storage.handover.read().tree.last_processed(),
+        );
+        let (newest_zxid, newest_bytes) =
+            newest.map_or((Zxid::NONE, 0), |file| (file.zxid, file.length));
+        if applied <= newest_zxid || data.available < self.snapshot_bytes + data.space.reserve() / 2
+        {
             return Ok(false);
         }
         let logs = if log.is_low() || log.is_shared_with(&data) {
@@ -259,9 +367,11 @@ impl Monitor {
             0
         };
         Ok(if log.is_shared_with(&data) {
-            (log.is_low() || data.is_low()) && logs + newest_bytes >= self.snapshot_bytes + data.margin / 2
+            (log.is_low() || data.is_low())
+                && logs + newest_bytes >= self.snapshot_bytes + data.margin / 2
         } else {
-            logs >= log.margin / 2 || (data.is_low() && newest_bytes >= self.snapshot_bytes + data.margin / 2)
+            logs >= log.margin / 2
+                || (data.is_low() && newest_bytes >= self.snapshot_bytes + data.margin / 2)
         })
     }
 
@@ -269,8 +379,12 @@ impl Monitor {
     fn request_snapshot(&mut self) {
         let history = &self.storage.history;
         let finished = history.snapshots_finished.load(SeqCst);
-        let has_succeeded = |before| finished > before && history.last_snapshot.load(SeqCst) != Zxid::NONE.0;
-        if self.requested.is_none_or(|(at, before)| has_succeeded(before) || at.elapsed() >= BACKOFF) {
+        let has_succeeded =
+            |before| finished > before && history.last_snapshot.load(SeqCst) != Zxid::NONE.0;
+        if self
+            .requested
+            .is_none_or(|(at, before)| has_succeeded(before) || at.elapsed() >= BACKOFF)
+        {
             self.requested = Some((Instant::now(), finished));
             self.core.put_one(CoreEvent::Input(Input::SnapshotWanted));
         }
@@ -278,14 +392,21 @@ impl Monitor {
 }
 
 fn log_full(dir: &Path, volume: Volume) {
-    let (left, needed) = (volume.available >> 10, (volume.set_aside + volume.margin) >> 10);
+    let (left, needed) = (
+        volume.available >> 10,
+        (volume.set_aside + volume.margin) >> 10,
+    );
     let detail = match volume.can_create {
         true => format!(
             "{left} KiB are left, and {needed} KiB are needed for the next snapshot, deletes and session changes"
         ),
         false => "no file can be created".to_owned(),
     };
-    let remedy = if volume.lack == Lack::Quota { "raise the quota" } else { "grow the volume" };
+    let remedy = if volume.lack == Lack::Quota {
+        "raise the quota"
+    } else {
+        "grow the volume"
+    };
     let (dir, cause) = (dir.display(), volume.lack.suffix());
     tracing::error!(
         "the disk of {dir} is full{cause}: {detail}. Run `oxkeeper cleanup`, remove other files or {remedy}"

@@ -57,6 +57,8 @@ impl Features {
     }
 
     pub fn observer_master_bytes(&self, limit: MemoryLimit) -> Option<usize> {
-        self.topology.observer_master_bytes().map(|bytes| bytes.min(limit.backlog()))
+        self.topology
+            .observer_master_bytes()
+            .map(|bytes| bytes.min(limit.backlog()))
     }
 }

@@ -13,14 +13,24 @@ const YEAR: Duration = Duration::from_secs(365 * 86_400);
 
 impl HttpOptions {
     /// `jvm_properties` are the `-D` options, which `system_properties` reports. Fails if HTTPS cannot be set up as configured.
-    pub fn new(config: &ServerConfig, jvm_properties: &BTreeMap<String, String>) -> io::Result<HttpOptions> {
+    pub fn new(
+        config: &ServerConfig,
+        jvm_properties: &BTreeMap<String, String>,
+    ) -> io::Result<HttpOptions> {
         let mut system_properties: BTreeMap<String, String> = jvm_properties
             .iter()
-            .map(|(key, value)| (key.clone(), masked(options::find_property(key), key, value).to_owned()))
+            .map(|(key, value)| {
+                (
+                    key.clone(),
+                    masked(options::find_property(key), key, value).to_owned(),
+                )
+            })
             .collect();
         // Rebuilt from the entries, because comments and overridden lines can hold passwords too.
         let mut initial_configuration = String::new();
-        for entry in properties::parse(config.config_text.as_deref().unwrap_or_default()).unwrap_or_default() {
+        for entry in
+            properties::parse(config.config_text.as_deref().unwrap_or_default()).unwrap_or_default()
+        {
             let row = options::find(&entry.key);
             let value = masked(row, &entry.key, &entry.value);
             initial_configuration.extend([&entry.key, "=", value, "\n"]);
@@ -38,7 +48,10 @@ impl HttpOptions {
             move_leader_enabled: config.move_leader_enabled,
             client_trust: tls::of_admin_clients(config)?,
             console: config.console.clone(),
-            idle_timeout: config.admin.idle_timeout_ms.map_or(YEAR, Duration::from_millis),
+            idle_timeout: config
+                .admin
+                .idle_timeout_ms
+                .map_or(YEAR, Duration::from_millis),
             trust_forwarded_for: config.security.use_x_forwarded_for,
             initial_configuration,
             system_properties,
@@ -47,7 +60,8 @@ impl HttpOptions {
 }
 
 fn admin(config: &ServerConfig) -> io::Result<Endpoint> {
-    if config.console.is_some() && !config.admin.force_https && !config.admin.address.is_loopback() {
+    if config.console.is_some() && !config.admin.force_https && !config.admin.address.is_loopback()
+    {
         tracing::warn!(
             "the web console accepts passwords over plain HTTP; set admin.forceHttps=true or admin.serverAddress=127.0.0.1"
         );
@@ -64,5 +78,9 @@ fn admin(config: &ServerConfig) -> io::Result<Endpoint> {
 
 /// An unknown key is masked as well: it may be a misspelt password key, or another program's token.
 fn masked<'a>(row: Option<&OptionDef>, key: &str, value: &'a str) -> &'a str {
-    if row.is_none_or(OptionDef::is_secret) || key.to_ascii_lowercase().ends_with("password") { "***" } else { value }
+    if row.is_none_or(OptionDef::is_secret) || key.to_ascii_lowercase().ends_with("password") {
+        "***"
+    } else {
+        value
+    }
 }

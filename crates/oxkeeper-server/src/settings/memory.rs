@@ -14,7 +14,10 @@ impl MemoryLimit {
     pub fn of(config: &ServerConfig) -> Option<MemoryLimit> {
         match config.budgets.memory_bytes {
             Some(0) => None,
-            Some(bytes) => Some(MemoryLimit { bytes, source: "memoryLimitInMb" }),
+            Some(bytes) => Some(MemoryLimit {
+                bytes,
+                source: "memoryLimitInMb",
+            }),
             None => MemoryLimit::of_system(),
         }
     }
@@ -34,14 +37,22 @@ pub(crate) struct SystemLimit {
 impl SystemLimit {
     pub fn find() -> SystemLimit {
         let all = read_lossy(Path::new("/proc/self/mountinfo")).unwrap_or_default();
-        SystemLimit { mounts: all.split_inclusive('\n').filter(|line| line.contains(" - cgroup")).collect() }
+        SystemLimit {
+            mounts: all
+                .split_inclusive('\n')
+                .filter(|line| line.contains(" - cgroup"))
+                .collect(),
+        }
     }
 
     /// Also `None` while descriptors or memory are short, which must not look as if a limit had been removed.
     pub fn read(&self) -> Option<MemoryLimit> {
         let is_incomplete = Cell::new(false);
         let note = |error: io::Error| {
-            if matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM)) {
+            if matches!(
+                Errno::from_io_error(&error),
+                Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM)
+            ) {
                 is_incomplete.set(true);
             }
         };
@@ -59,18 +70,30 @@ fn detect(mounts: &str, read: Read) -> Option<MemoryLimit> {
     let text = |path: &str| read(Path::new(path)).unwrap_or_default();
     let meminfo = text("/proc/meminfo");
     let groups = text("/proc/self/cgroup");
-    let host_kib = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next());
-    let host = host_kib.and_then(|kib| kib.parse::<u64>().ok()).map(|kib| (kib << 10, "the host"));
-    let files = mounts.lines().filter_map(|mount| limit_files(mount, &groups)).flatten();
+    let host_kib = meminfo
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next());
+    let host = host_kib
+        .and_then(|kib| kib.parse::<u64>().ok())
+        .map(|kib| (kib << 10, "the host"));
+    let files = mounts
+        .lines()
+        .filter_map(|mount| limit_files(mount, &groups))
+        .flatten();
     // Without a limit, version 2 has `max`, and version 1 a number above any host's memory.
     let cgroups = files.filter_map(|file| Some((parse_limit(&read(&file)?)?, "the cgroup")));
-    let (bytes, source) = host.into_iter().chain(cgroups).min_by_key(|(bytes, _)| *bytes)?;
+    let (bytes, source) = host
+        .into_iter()
+        .chain(cgroups)
+        .min_by_key(|(bytes, _)| *bytes)?;
     Some(MemoryLimit { bytes, source })
 }
 
 /// Takes a file with one number, or `memory.stat`.
 fn parse_limit(text: &str) -> Option<u64> {
-    let inherited = text.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+    let inherited = text
+        .lines()
+        .find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
     inherited.unwrap_or(text).trim().parse().ok()
 }
 
@@ -86,57 +109,94 @@ fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
     };
     let group = groups.lines().find_map(|line| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        (if is_v2 { controllers.is_empty() } else { has_memory(controllers) }).then_some(path)
+        (if is_v2 {
+            controllers.is_empty()
+        } else {
+            has_memory(controllers)
+        })
+        .then_some(path)
     })?;
-    let mut fields = paths.split(' ').skip(3).map(|field| field.replace("\\040", " ").replace("\\134", "\\"));
+    let mut fields = paths
+        .split(' ')
+        .skip(3)
+        .map(|field| field.replace("\\040", " ").replace("\\134", "\\"));
     let (root, point) = (fields.next()?, PathBuf::from(fields.next()?));
     // A container may see only its own part of the hierarchy.
     let below = Path::new(group).strip_prefix(root).unwrap_or(Path::new(""));
     let dirs = below.ancestors().map(|dir| point.join(dir));
     // Version 1 also reports the limits of the ancestors that it hides.
     let inherited = (!is_v2).then(|| point.join(below).join("memory.stat"));
-    Some(dirs.flat_map(|dir| files.iter().map(move |file| dir.join(file))).chain(inherited).collect())
+    Some(
+        dirs.flat_map(|dir| files.iter().map(move |file| dir.join(file)))
+            .chain(inherited)
+            .collect(),
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const V1: &str = "40 36 0:36 /docker/1 /sys/fs/cgroup/memory rw shared:9 - cgroup cgroup rw,memory";
+    const V1: &str =
+        "40 36 0:36 /docker/1 /sys/fs/cgroup/memory rw shared:9 - cgroup cgroup rw,memory";
     const V2: &str = "46 36 0:42 / /sys/fs/cgroup rw,relatime - cgroup2 cgroup2 rw";
 
     fn limit(mounts: &str, groups: &str, files: &[(&str, &str)]) -> (u64, &'static str) {
         let proc = [("/proc/meminfo", "MemTotal:   4000 kB\n")];
         let all = [&proc[..], &[("/proc/self/cgroup", groups)], files].concat();
-        let read = |path: &Path| all.iter().find(|(name, _)| path == Path::new(name)).map(|(_, text)| text.to_string());
-        detect(mounts, &read).map(|limit| (limit.bytes, limit.source)).unwrap()
+        let read = |path: &Path| {
+            all.iter()
+                .find(|(name, _)| path == Path::new(name))
+                .map(|(_, text)| text.to_string())
+        };
+        detect(mounts, &read)
+            .map(|limit| (limit.bytes, limit.source))
+            .unwrap()
     }
 
     #[test]
     fn the_lowest_limit_of_any_ancestor_applies() {
-        let files = [("/sys/fs/cgroup/pod/zk/memory.max", "max\n"), ("/sys/fs/cgroup/pod/memory.max", "2000\n")];
+        let files = [
+            ("/sys/fs/cgroup/pod/zk/memory.max", "max\n"),
+            ("/sys/fs/cgroup/pod/memory.max", "2000\n"),
+        ];
         assert_eq!(limit(V2, "0::/pod/zk\n", &files), (2000, "the cgroup"));
-        assert_eq!(limit(V2, "0::/\n", &[("/sys/fs/cgroup/memory.high", "3000\n")]), (3000, "the cgroup"));
+        assert_eq!(
+            limit(V2, "0::/\n", &[("/sys/fs/cgroup/memory.high", "3000\n")]),
+            (3000, "the cgroup")
+        );
         assert_eq!(limit(V2, "0::/other\n", &files), (4_096_000, "the host"));
     }
 
     #[test]
     fn version_1_is_read_at_the_root_of_a_container() {
-        let (groups, file) = ("5:cpu:/x\n4:memory:/docker/1\n0::/\n", "/sys/fs/cgroup/memory/memory.limit_in_bytes");
+        let (groups, file) = (
+            "5:cpu:/x\n4:memory:/docker/1\n0::/\n",
+            "/sys/fs/cgroup/memory/memory.limit_in_bytes",
+        );
         assert_eq!(limit(V1, groups, &[(file, "1000\n")]), (1000, "the cgroup"));
-        assert_eq!(limit(V1, groups, &[(file, "9223372036854771712\n")]), (4_096_000, "the host"));
+        assert_eq!(
+            limit(V1, groups, &[(file, "9223372036854771712\n")]),
+            (4_096_000, "the host")
+        );
         assert_eq!(detect("", &|_| None), None);
     }
 
     #[test]
     fn version_1_reports_the_limit_of_a_hidden_parent() {
         let files = [
-            ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            (
+                "/sys/fs/cgroup/memory/memory.limit_in_bytes",
+                "9223372036854771712\n",
+            ),
             (
                 "/sys/fs/cgroup/memory/memory.stat",
                 "rss 7\nhierarchical_memory_limit 5000\nhierarchical_memsw_limit 9000\n",
             ),
         ];
-        assert_eq!(limit(V1, "4:memory:/docker/1\n", &files), (5000, "the cgroup"));
+        assert_eq!(
+            limit(V1, "4:memory:/docker/1\n", &files),
+            (5000, "the cgroup")
+        );
     }
 }

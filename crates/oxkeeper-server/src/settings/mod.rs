@@ -23,7 +23,8 @@ use crate::peer::PeerOptions;
 use crate::peer::address::resolve;
 use crate::shared::options::{Batching, ClientPortOptions, FileOptions, ThrottleOptions, Weights};
 use oxkeeper_config::{
-    Compression as ConfigCompression, Config, ConnectionThrottle, EnsembleConfig, Security, ServerConfig,
+    Compression as ConfigCompression, Config, ConnectionThrottle, EnsembleConfig, Security,
+    ServerConfig,
 };
 use oxkeeper_machine::time::Duration;
 use oxkeeper_proto::frame::FourLetterWord;
@@ -68,13 +69,17 @@ impl ServerSettings {
     /// `seed` should differ for each start. Fails if a client address does not resolve or credentials cannot be loaded.
     pub fn new(config: &ServerConfig, seed: u64) -> io::Result<ServerSettings> {
         let settings = ServerSettings::basic(config, seed)?;
-        Ok(ServerSettings { features: Features::new(config)?, ..settings })
+        Ok(ServerSettings {
+            features: Features::new(config)?,
+            ..settings
+        })
     }
 
     /// For the simulator: the bytes that a second tree and the saved nodes of snapshots may take.
     #[doc(hidden)]
     pub fn set_memory_shares(&mut self, second_tree: u64, saved: u64) {
-        self.features.fixed_shares = Some(crate::shared::memory::FixedShares { second_tree, saved });
+        self.features.fixed_shares =
+            Some(crate::shared::memory::FixedShares { second_tree, saved });
     }
 
     /// For a server that has its process to itself, so that all resident memory counts against its limit. `purge` returns the
@@ -88,7 +93,11 @@ impl ServerSettings {
     /// Leaves all [`Features`] off.
     pub(crate) fn basic(config: &ServerConfig, seed: u64) -> io::Result<ServerSettings> {
         Ok(ServerSettings {
-            ensemble: config.ensemble.as_ref().map(|of| ensemble(config, of, seed)).transpose()?,
+            ensemble: config
+                .ensemble
+                .as_ref()
+                .map(|of| ensemble(config, of, seed))
+                .transpose()?,
             replica: replica(config, seed),
             client: client_ports(config)?,
             files: files(config, seed),
@@ -101,8 +110,14 @@ impl ServerSettings {
 
 fn ensemble(config: &ServerConfig, of: &EnsembleConfig, seed: u64) -> io::Result<EnsembleSettings> {
     let peers = PeerOptions::from_config(config).expect("the configuration has an ensemble");
-    let peers = PeerOptions { tls: tls::of_peers(config, of)?, ..peers };
-    Ok(EnsembleSettings { zab: zab(config, of, seed), peers })
+    let peers = PeerOptions {
+        tls: tls::of_peers(config, of)?,
+        ..peers
+    };
+    Ok(EnsembleSettings {
+        zab: zab(config, of, seed),
+        peers,
+    })
 }
 
 fn zab(config: &Config, of: &EnsembleConfig, seed: u64) -> ZabOptions {
@@ -139,7 +154,10 @@ fn pause_monitor(config: &Config) -> Option<PauseMonitor> {
 
 fn audit(config: &Config) -> Option<AuditOptions> {
     let file = config.audit.file.clone()?;
-    Some(AuditOptions { file, auth: auth(&config.security) })
+    Some(AuditOptions {
+        file,
+        auth: auth(&config.security),
+    })
 }
 
 fn millis(ms: impl Into<u64>) -> Millis {
@@ -148,7 +166,10 @@ fn millis(ms: impl Into<u64>) -> Millis {
 
 fn owner_rules(config: &Config) -> OwnerRules {
     let tree = &config.tree;
-    OwnerRules { extended_types: tree.extended_types, emulate_353_ttl: tree.emulate_353_ttl_nodes }
+    OwnerRules {
+        extended_types: tree.extended_types,
+        emulate_353_ttl: tree.emulate_353_ttl_nodes,
+    }
 }
 
 fn replica(config: &Config, seed: u64) -> Options {
@@ -156,7 +177,10 @@ fn replica(config: &Config, seed: u64) -> Options {
     let keeps_files = keeps_files(config);
     Options {
         // A standalone server is server 1 regardless of myid (ZooKeeper's `ZooKeeperServer.createSessionTracker`).
-        server: config.ensemble.as_ref().map_or(ServerId(1), |ensemble| ensemble.my_id),
+        server: config
+            .ensemble
+            .as_ref()
+            .map_or(ServerId(1), |ensemble| ensemble.my_id),
         tick: millis(sessions.tick_time_ms),
         session_timeout_min: millis(sessions.timeout_min_ms),
         session_timeout_max: millis(sessions.timeout_max_ms),
@@ -169,14 +193,24 @@ fn replica(config: &Config, seed: u64) -> Options {
         eager_acl_check: config.ensemble.is_some() && config.tree.eager_acl_check,
         reconfig_enabled: config.reconfig_enabled,
         standalone_enabled: config.standalone_enabled,
-        multi_address: config.ensemble.as_ref().is_some_and(|ensemble| ensemble.multi_address),
-        snap_count: if keeps_files { storage.snap_count.into() } else { u64::MAX },
+        multi_address: config
+            .ensemble
+            .as_ref()
+            .is_some_and(|ensemble| ensemble.multi_address),
+        snap_count: if keeps_files {
+            storage.snap_count.into()
+        } else {
+            u64::MAX
+        },
         snap_size_limit_bytes: storage.snap_size_limit_bytes.filter(|_| keeps_files),
         container_check_interval: millis(tree.container_check_interval_ms),
         containers_per_minute_max: tree.containers_per_minute_max,
         container_never_used_max: tree.container_never_used_ms_max.map(millis),
         read_only_enabled: config.client.read_only_mode,
-        leader_serves: config.ensemble.as_ref().is_none_or(|ensemble| ensemble.leader_serves),
+        leader_serves: config
+            .ensemble
+            .as_ref()
+            .is_none_or(|ensemble| ensemble.leader_serves),
         record_bytes_max: config.client.record_bytes_max as usize,
         auth: auth(&config.security),
         audit: config.audit.file.is_some(),
@@ -193,7 +227,10 @@ fn auth(security: &Security) -> AuthOptions {
     AuthOptions {
         digest_enabled: security.digest_enabled,
         digest_algorithm: digest_algorithm(&security.digest_algorithm),
-        super_digest: security.super_digest.as_ref().map(|s| s.reveal().to_owned()),
+        super_digest: security
+            .super_digest
+            .as_ref()
+            .map(|s| s.reveal().to_owned()),
         x509_super_user: security.x509_super_user.clone(),
         x509_enabled: security.knows_scheme("x509"),
         sasl_enabled: security.knows_scheme("sasl"),
@@ -219,9 +256,17 @@ fn digest_algorithm(name: &str) -> DigestAlgorithm {
 fn client_ports(config: &ServerConfig) -> io::Result<ClientPortOptions> {
     let (client, limits) = (&config.client, &config.limits);
     let defaults = ClientPortOptions::default();
-    let words = FourLetterWord::ALL.iter().copied().filter(|w| client.four_letter_words.allows(w.text())).collect();
+    let words = FourLetterWord::ALL
+        .iter()
+        .copied()
+        .filter(|w| client.four_letter_words.allows(w.text()))
+        .collect();
     Ok(ClientPortOptions {
-        client_address: client.client_address.as_ref().map(|at| resolve("clientPortAddress", at)).transpose()?,
+        client_address: client
+            .client_address
+            .as_ref()
+            .map(|at| resolve("clientPortAddress", at))
+            .transpose()?,
         secure_client_address: client
             .secure_client_address
             .as_ref()
@@ -240,7 +285,10 @@ fn client_ports(config: &ServerConfig) -> io::Result<ClientPortOptions> {
         outstanding_max: outstanding_max(config),
         large_request_bytes: limits.large_request_bytes.map(|n| n as usize),
         large_requests_bytes_max: limits.large_requests_bytes_max as usize,
-        requests_max: limits.request_throttle.requests_max.map_or(0, |max| max as usize),
+        requests_max: limits
+            .request_throttle
+            .requests_max
+            .map_or(0, |max| max as usize),
         stall_time: millis(limits.request_throttle.stall_time_ms),
         throttled_op_wait: limits.request_throttle.throttled_op_wait_ms.map(millis),
         drop_stale: limits.request_throttle.drop_stale,
@@ -254,7 +302,10 @@ fn client_ports(config: &ServerConfig) -> io::Result<ClientPortOptions> {
 
 /// `globalOutstandingLimit` is divided among the followers (OP016, ZooKeeper's `getGlobalOutstandingLimit`).
 fn outstanding_max(config: &Config) -> usize {
-    let voters = config.ensemble.as_ref().map_or(1, |ensemble| ensemble.members.voters().count());
+    let voters = config
+        .ensemble
+        .as_ref()
+        .map_or(1, |ensemble| ensemble.members.voters().count());
     let share = if voters > 2 { voters - 1 } else { 1 };
     config.limits.requests_outstanding_max as usize / share
 }
@@ -277,14 +328,17 @@ fn throttle(config: &ConnectionThrottle) -> ThrottleOptions {
 
 /// With `syncEnabled=false` an observer writes no log and no snapshots (OP006), unless a reconfiguration could make it a voter.
 fn keeps_files(config: &Config) -> bool {
-    let skips = |of: &EnsembleConfig| !of.sync_enabled && of.role == Role::Observer && !config.reconfig_enabled;
+    let skips = |of: &EnsembleConfig| {
+        !of.sync_enabled && of.role == Role::Observer && !config.reconfig_enabled
+    };
     !config.ensemble.as_ref().is_some_and(skips)
 }
 
 /// The storage options, which are also all that an offline tool needs.
 pub fn files(config: &Config, seed: u64) -> FileOptions {
     let storage = &config.storage;
-    let separate_log_dir = (storage.data_log_dir != storage.data_dir).then_some(storage.data_log_dir.as_path());
+    let separate_log_dir =
+        (storage.data_log_dir != storage.data_dir).then_some(storage.data_log_dir.as_path());
     let snapshot = SnapshotOptions {
         compression: match storage.compression {
             ConfigCompression::None => Compression::None,
@@ -317,14 +371,20 @@ pub fn files(config: &Config, seed: u64) -> FileOptions {
             directory_autocreate: storage.data_dir_autocreate,
             epochs: config.ensemble.is_some(),
             heals: config.ensemble.as_ref().is_some_and(others_can_repair),
-            recent_max: if config.ensemble.is_some() { storage.commit_log_count as usize } else { 0 },
+            recent_max: if config.ensemble.is_some() {
+                storage.commit_log_count as usize
+            } else {
+                0
+            },
             record_bytes_max: config.client.record_bytes_max as usize,
         },
         snapshot,
         image_piece_bytes: crate::shared::options::SLICE_BYTES,
         slow_sync: Duration::from_millis(storage.fsync_warning_threshold_ms),
         batching: Batching {
-            transactions_max: storage.batch_transactions_max.map_or(usize::MAX, |n| n as usize),
+            transactions_max: storage
+                .batch_transactions_max
+                .map_or(usize::MAX, |n| n as usize),
             delay: Duration::from_millis(storage.flush_delay_ms),
             poll: Duration::from_millis(storage.write_queue_poll_ms_max),
         },

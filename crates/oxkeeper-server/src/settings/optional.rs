@@ -42,16 +42,23 @@ impl OptionalFeatures {
         setup.keep_connections = self.keep_connections;
         setup.proportional_snapshots = self.proportional_snapshots;
         setup.session_passwords = self.session_passwords.clone();
-        (setup.local_sessions, setup.local_session_upgrading) = (self.local_sessions, self.session_upgrading);
+        (setup.local_sessions, setup.local_session_upgrading) =
+            (self.local_sessions, self.session_upgrading);
     }
 
     /// Must run before the ports accept connections.
-    pub fn configure_ports(&self, clients: &ClientPort, peers: Option<&Arc<PeerShared>>) -> io::Result<()> {
+    pub fn configure_ports(
+        &self,
+        clients: &ClientPort,
+        peers: Option<&Arc<PeerShared>>,
+    ) -> io::Result<()> {
         if self.keeper_extensions {
             clients.keeper.enable();
         }
         if self.local_sessions {
-            lock(&clients.throttle).throttle.set_local_session_weight(self.local_session_weight);
+            lock(&clients.throttle)
+                .throttle
+                .set_local_session_weight(self.local_session_weight);
         }
         if let Some(options) = self.path_stats.clone() {
             let stats = PathStats::start(options, &clients.core.supervisor)?;

@@ -11,14 +11,18 @@ impl ClientSasl {
     /// `None` without a JAAS file, or if it has no `Server` section: it may serve only peers or the shell.
     pub fn from_config(config: &Config) -> io::Result<Option<ClientSasl>> {
         let load = || -> io::Result<_> {
-            let Some(path) = &config.security.jaas_file else { return Ok(None) };
+            let Some(path) = &config.security.jaas_file else {
+                return Ok(None);
+            };
             let jaas = Jaas::load(path, &config.properties)?;
             match config.security.sasl_server_section.as_str() {
                 DEFAULT_SECTION if jaas.section(DEFAULT_SECTION).is_none() => Ok(None),
                 name => from_section(config, jaas.require(name)?).map(Some),
             }
         };
-        let sasl = load().map_err(|error| io::Error::new(error.kind(), format!("cannot set up SASL: {error}")))?;
+        let sasl = load().map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot set up SASL: {error}"))
+        })?;
         match (&sasl, config.security.knows_scheme("sasl")) {
             (None, true) => tracing::warn!(
                 "no client can log in with SASL: set java.security.auth.login.config to a JAAS file with a {} section",
@@ -40,10 +44,16 @@ fn from_section(config: &Config, section: &Section) -> io::Result<ClientSasl> {
         && let Some(path) = config.properties.get("java.security.krb5.conf")
         && let Err(error) = std::fs::File::open(path)
     {
-        return Err(io::Error::new(error.kind(), format!("cannot read java.security.krb5.conf={path}: {error}")));
+        return Err(io::Error::new(
+            error.kind(),
+            format!("cannot read java.security.krb5.conf={path}: {error}"),
+        ));
     }
     let mut acceptor = Acceptor::from_section(section, Service::Client)?;
-    match (&config.security.sasl_super_password, section.option("user_super")) {
+    match (
+        &config.security.sasl_super_password,
+        section.option("user_super"),
+    ) {
         (Some(password), Some(_)) => acceptor = acceptor.with_user("super", password.reveal()),
         (Some(_), None) => {
             tracing::warn!(
@@ -53,8 +63,15 @@ fn from_section(config: &Config, section: &Section) -> io::Result<ClientSasl> {
         (None, _) => {}
     }
     let names = NameMapper::from_properties(&config.properties)?;
-    if let Some(warning) = names.warning().filter(|_| section.mechanism() == Mechanism::Gssapi) {
+    if let Some(warning) = names
+        .warning()
+        .filter(|_| section.mechanism() == Mechanism::Gssapi)
+    {
         tracing::warn!("{warning}");
     }
-    Ok(ClientSasl { acceptor, names, keep_failed_clients: config.security.allow_sasl_failed_clients })
+    Ok(ClientSasl {
+        acceptor,
+        names,
+        keep_failed_clients: config.security.allow_sasl_failed_clients,
+    })
 }

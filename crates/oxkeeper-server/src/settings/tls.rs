@@ -18,7 +18,11 @@ pub fn of_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
         return Ok(None);
     }
     let of = &security.client_tls;
-    let setting = if client.port_unification { "client.portUnification=true" } else { "secureClientPort" };
+    let setting = if client.port_unification {
+        "client.portUnification=true"
+    } else {
+        "secureClientPort"
+    };
     check(setting, "ssl.", of)?;
     check_scheme(setting, config)?;
     let mut options = options("ssl.", of);
@@ -30,57 +34,105 @@ pub fn of_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
     }
     options.client_names = of.hostname_verification && of.client_hostname_verification;
     if options.client_names && of.allow_reverse_dns_lookup {
-        tracing::warn!("ssl.allowReverseDnsLookup=true is ignored: a client's certificate must contain its IP address");
+        tracing::warn!(
+            "ssl.allowReverseDnsLookup=true is ignored: a client's certificate must contain its IP address"
+        );
     }
-    let reload = if client.reload_certificates { Reload::WhenChanged } else { Reload::Never };
+    let reload = if client.reload_certificates {
+        Reload::WhenChanged
+    } else {
+        Reload::Never
+    };
     // No fallback to `javax.net.ssl.trustStore` here: ZooKeeper authenticates no client by it, and it may hold public CAs.
     let context = with_revocation(config, of, Context::for_server(options, reload));
-    finish(setting, context.map(|context| context.with_one_frame_per_record().with_localhost_clients())).map(Some)
+    finish(
+        setting,
+        context.map(|context| context.with_one_frame_per_record().with_localhost_clients()),
+    )
+    .map(Some)
 }
 
 /// For the AdminServer, which uses the quorum's stores as in ZooKeeper. `None` without HTTPS.
 pub fn of_admin(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
     let (admin, tls) = (&config.admin, &config.security.quorum_tls);
-    let setting = match (admin.force_https, admin.port_unification, admin.need_client_auth) {
+    let setting = match (
+        admin.force_https,
+        admin.port_unification,
+        admin.need_client_auth,
+    ) {
         (true, ..) => "admin.forceHttps=true",
         (_, true, _) => "admin.portUnification=true",
         (.., true) => {
-            return Err(refused("admin.needClientAuth=true requires HTTPS; set admin.forceHttps=true".into()));
+            return Err(refused(
+                "admin.needClientAuth=true requires HTTPS; set admin.forceHttps=true".into(),
+            ));
         }
         _ => return Ok(None),
     };
     if admin.need_client_auth && !admin.force_https {
-        tracing::warn!("admin.needClientAuth does not apply to plain HTTP requests; set admin.forceHttps=true");
+        tracing::warn!(
+            "admin.needClientAuth does not apply to plain HTTP requests; set admin.forceHttps=true"
+        );
     }
     check(setting, "ssl.quorum.", tls)?;
-    let client_auth =
-        if admin.need_client_auth { oxkeeper_tls::ClientAuth::Need } else { oxkeeper_tls::ClientAuth::None };
-    let mut options = Options { client_auth, ..options("ssl.quorum.", tls) };
+    let client_auth = if admin.need_client_auth {
+        oxkeeper_tls::ClientAuth::Need
+    } else {
+        oxkeeper_tls::ClientAuth::None
+    };
+    let mut options = Options {
+        client_auth,
+        ..options("ssl.quorum.", tls)
+    };
     if !tls.enabled_protocols.is_empty() {
         options.protocols.clone_from(&tls.enabled_protocols);
     }
-    finish(setting, with_revocation(config, tls, Context::for_server(options, Reload::WhenChanged))).map(Some)
+    finish(
+        setting,
+        with_revocation(
+            config,
+            tls,
+            Context::for_server(options, Reload::WhenChanged),
+        ),
+    )
+    .map(Some)
 }
 
 /// The client trust store alone, for `x509` logins over HTTPS when no client port has loaded it. ZooKeeper's provider does the same.
 pub fn of_admin_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
-    let (client, security, tls) = (&config.client, &config.security, &config.security.client_tls);
+    let (client, security, tls) = (
+        &config.client,
+        &config.security,
+        &config.security.client_tls,
+    );
     let has_tls_port = client.secure_client_address.is_some() || client.port_unification;
-    let has_logins = config.admin.enabled && config.admin.need_client_auth && security.knows_scheme("x509");
+    let has_logins =
+        config.admin.enabled && config.admin.need_client_auth && security.knows_scheme("x509");
     if has_tls_port || !has_logins || tls.trust_store.location.is_none() {
         return Ok(None);
     }
     let setting = "admin.needClientAuth=true";
     check(setting, "ssl.", tls)?;
     let client_names = tls.hostname_verification && tls.client_hostname_verification;
-    let options = Options { key_store: None, client_names, ..options("ssl.", tls) };
-    let context = with_revocation(config, tls, Context::for_client(options, Reload::WhenChanged));
+    let options = Options {
+        key_store: None,
+        client_names,
+        ..options("ssl.", tls)
+    };
+    let context = with_revocation(
+        config,
+        tls,
+        Context::for_client(options, Reload::WhenChanged),
+    );
     finish(setting, context.map(Context::with_localhost_clients)).map(Some)
 }
 
 /// A client's identity is always its certificate's subject, so only the built-in provider is accepted.
 fn check_scheme(setting: &str, config: &ServerConfig) -> io::Result<()> {
-    let (scheme, providers) = (&config.security.tls_auth_scheme, &config.security.auth_providers);
+    let (scheme, providers) = (
+        &config.security.tls_auth_scheme,
+        &config.security.auth_providers,
+    );
     match providers.get(scheme) {
         Some(class) if class.rsplit('.').next() != Some(X509_PROVIDER) => Err(refused(format!(
             "{setting}: ssl.authProvider={scheme}: its class {class} cannot be loaded; only {X509_PROVIDER} is built in, as x509"

@@ -14,11 +14,14 @@ pub(crate) struct Topology {
 
 impl Topology {
     pub fn from_config(config: &ServerConfig) -> Topology {
-        config.ensemble.as_ref().map_or_else(Topology::default, |ensemble| Topology {
-            observer_port: ensemble.observer_master_port,
-            retained_bytes: ensemble.observer_master_limit_bytes as usize,
-            oracle_path: config.oracle_path.clone(),
-        })
+        config
+            .ensemble
+            .as_ref()
+            .map_or_else(Topology::default, |ensemble| Topology {
+                observer_port: ensemble.observer_master_port,
+                retained_bytes: ensemble.observer_master_limit_bytes as usize,
+                oracle_path: config.oracle_path.clone(),
+            })
     }
 
     pub fn observer_master_bytes(&self) -> Option<usize> {

@@ -57,15 +57,30 @@ pub enum Who {
 
 impl<E> Queue<E> {
     fn append(&mut self, events: impl Iterator<Item = E>) {
-        if self.state == State::Closed { events.for_each(drop) } else { self.events.extend(events) }
+        if self.state == State::Closed {
+            events.for_each(drop)
+        } else {
+            self.events.extend(events)
+        }
     }
 }
 
 impl<E> Default for Combiner<E> {
     fn default() -> Combiner<E> {
         let (events, deadline) = (Vec::new(), Millis(0));
-        let queue = Queue { events, state: State::Free, is_shared: false, deadline, sleeps_until: None, blocked: 0 };
-        Combiner { queue: Mutex::new(queue), wake: Condvar::new(), room: Condvar::new() }
+        let queue = Queue {
+            events,
+            state: State::Free,
+            is_shared: false,
+            deadline,
+            sleeps_until: None,
+            blocked: 0,
+        };
+        Combiner {
+            queue: Mutex::new(queue),
+            wake: Condvar::new(),
+            room: Condvar::new(),
+        }
     }
 }
 
@@ -94,7 +109,10 @@ impl<E> Combiner<E> {
                 self.wake.notify_one();
             }
             queue.blocked += 1;
-            queue = self.room.wait(queue).unwrap_or_else(|poisoned| poisoned.into_inner());
+            queue = self
+                .room
+                .wait(queue)
+                .unwrap_or_else(|poisoned| poisoned.into_inner());
             queue.blocked -= 1;
         }
         queue.append(events.drain(..));
@@ -151,8 +169,14 @@ impl<E> Combiner<E> {
         if !queue.events.is_empty() && wants_more {
             return true;
         }
-        queue.state = if queue.events.is_empty() { State::Free } else { State::Reserved };
-        if queue.state == State::Reserved || queue.sleeps_until.is_some_and(|until| deadline < until) {
+        queue.state = if queue.events.is_empty() {
+            State::Free
+        } else {
+            State::Reserved
+        };
+        if queue.state == State::Reserved
+            || queue.sleeps_until.is_some_and(|until| deadline < until)
+        {
             self.wake_core(queue);
         }
         false
@@ -199,7 +223,10 @@ impl<E> Combiner<E> {
                 break;
             }
             queue.sleeps_until = Some(deadline);
-            queue = self.wake.wait_timeout(queue, timeout).unwrap_or_else(|poisoned| poisoned.into_inner());
+            queue = self
+                .wake
+                .wait_timeout(queue, timeout)
+                .unwrap_or_else(|poisoned| poisoned.into_inner());
             queue.sleeps_until = None;
         }
         queue.state = State::Taken;
@@ -212,6 +239,8 @@ impl<E> Combiner<E> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Queue<E>> {
-        self.queue.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+        self.queue
+            .lock()
+            .unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }

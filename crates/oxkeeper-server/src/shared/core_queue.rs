@@ -60,7 +60,10 @@ impl QueuedEvent {
 /// A released exhaustive enum: new kinds belong in [`Event`] or [`QueuedEvent`].
 pub enum CoreEvent {
     /// A connect request, which registers the connection with the core.
-    Opened(Arc<ConnectionHandle>, oxkeeper_proto::client::ConnectRequest),
+    Opened(
+        Arc<ConnectionHandle>,
+        oxkeeper_proto::client::ConnectRequest,
+    ),
     Input(Input),
     /// A leader's snapshot has been received completely.
     SnapshotReceived {
@@ -76,9 +79,14 @@ pub enum CoreEvent {
 impl CoreEvent {
     /// Whether this is a leader's packet that commits a transaction.
     fn commits(&self) -> bool {
-        let CoreEvent::Input(Input::Peer(oxkeeper_zab::Input::Packet { packet, .. })) = self else { return false };
+        let CoreEvent::Input(Input::Peer(oxkeeper_zab::Input::Packet { packet, .. })) = self else {
+            return false;
+        };
         use Packet::{Commit, CommitAndActivate, Inform, InformAndActivate};
-        matches!(packet, Commit { .. } | CommitAndActivate { .. } | Inform { .. } | InformAndActivate { .. })
+        matches!(
+            packet,
+            Commit { .. } | CommitAndActivate { .. } | Inform { .. } | InformAndActivate { .. }
+        )
     }
 }
 
@@ -132,7 +140,10 @@ struct Worker {
 impl CoreQueue {
     /// A queue that closes when the server halts.
     pub(crate) fn supervised(supervisor: &Supervisor) -> Arc<CoreQueue> {
-        let queue = Arc::new(CoreQueue { supervisor: supervisor.clone(), ..CoreQueue::default() });
+        let queue = Arc::new(CoreQueue {
+            supervisor: supervisor.clone(),
+            ..CoreQueue::default()
+        });
         supervisor.on_halt(&queue, |queue| queue.combiner.close());
         queue
     }
@@ -148,7 +159,9 @@ impl CoreQueue {
     }
     /// Like [`CoreQueue::put`], for any events.
     pub(crate) fn enqueue_all(&self, events: impl IntoIterator<Item: Into<QueuedEvent>>) {
-        let has_role = self.combiner.put_all(events.into_iter().map(Into::into), Who::CoreThread);
+        let has_role = self
+            .combiner
+            .put_all(events.into_iter().map(Into::into), Who::CoreThread);
         assert!(!has_role, "the role must go to the core thread");
     }
     /// Queues `event`, and waits briefly until its packets have been sent.
@@ -171,7 +184,11 @@ impl CoreQueue {
     }
     /// Like [`CoreQueue::put_and_work`], for any events.
     pub(crate) fn enqueue_and_work(&self, events: &mut Vec<impl Into<QueuedEvent>>) {
-        if !events.is_empty() && self.combiner.put_all(events.drain(..).map(Into::into), Who::Bringer) {
+        if !events.is_empty()
+            && self
+                .combiner
+                .put_all(events.drain(..).map(Into::into), Who::Bringer)
+        {
             self.work(1);
         }
     }
@@ -191,7 +208,9 @@ impl CoreQueue {
         if events.is_empty() {
             return;
         }
-        let commits = events.iter().any(|event| matches!(event, QueuedEvent::Core(event) if event.commits()));
+        let commits = events
+            .iter()
+            .any(|event| matches!(event, QueuedEvent::Core(event) if event.commits()));
         self.combiner.leave_when_room(events, CORE_EVENTS_MAX, || {
             if commits {
                 self.rounds.commit_arrived();
@@ -204,7 +223,10 @@ impl CoreQueue {
     }
     /// Unregisters the connection to the leader, if it is `link`.
     pub fn close_inlet(&self, link: LinkId) {
-        self.inlet.write().unwrap_or_else(PoisonError::into_inner).take_if(|(open, _)| *open == link);
+        self.inlet
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take_if(|(open, _)| *open == link);
     }
     /// Breaks the reference cycle between the inlet, the core and the queue. Call it after all threads have ended.
     pub fn abandon(&self) {
@@ -225,9 +247,15 @@ impl CoreQueue {
 
     /// Runs the core thread until the core stops.
     pub fn run(&self, core: Box<dyn Core>, clock: Clock) {
-        *lock(&self.worker) = Some(Worker { core, events: Vec::new() });
+        *lock(&self.worker) = Some(Worker {
+            core,
+            events: Vec::new(),
+        });
         self.combiner.share();
-        while self.combiner.wait(|deadline| clock.until(deadline).min(SLEEP_MAX)) {
+        while self
+            .combiner
+            .wait(|deadline| clock.until(deadline).min(SLEEP_MAX))
+        {
             self.work(usize::MAX);
         }
         *lock(&self.worker) = None;
@@ -237,13 +265,18 @@ impl CoreQueue {
     fn work(&self, rounds_max: usize) {
         let mut worker = lock(&self.worker);
         // A halt may have removed the core since the caller took the role.
-        let Some(Worker { core, events }) = worker.as_mut() else { return };
+        let Some(Worker { core, events }) = worker.as_mut() else {
+            return;
+        };
         for round in 1.. {
             self.combiner.take(events, || self.rounds.begin());
             if core.round_queued(events) {
                 return self.combiner.end();
             }
-            if !self.combiner.goes_on(core.next_deadline(), round < rounds_max) {
+            if !self
+                .combiner
+                .goes_on(core.next_deadline(), round < rounds_max)
+            {
                 return;
             }
         }

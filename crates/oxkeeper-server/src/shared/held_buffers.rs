@@ -55,7 +55,10 @@ impl HeldBuffers {
     /// What holding these buffers would add, if the tree then dropped them.
     pub fn cost<'a>(&self, buffers: impl Iterator<Item = &'a SharedBytes>) -> usize {
         let table = lock(&self.table);
-        buffers.filter(|buffer| !table.by_address.contains_key(&address(buffer))).map(|buffer| buffer.capacity()).sum()
+        buffers
+            .filter(|buffer| !table.by_address.contains_key(&address(buffer)))
+            .map(|buffer| buffer.capacity())
+            .sum()
     }
 
     /// The counted bytes that each connection holds, alone or with others.
@@ -72,14 +75,21 @@ impl HeldBuffers {
     pub fn hold(self: &Arc<Self>, buffer: &SharedBytes, conn: ConnId) -> Hold {
         let address = address(buffer);
         let mut table = lock(&self.table);
-        let held =
-            table.by_address.entry(address).or_insert_with(|| Held { buffer: buffer.clone(), holds: 0, counted: 0 });
+        let held = table.by_address.entry(address).or_insert_with(|| Held {
+            buffer: buffer.clone(),
+            holds: 0,
+            counted: 0,
+        });
 
         held.holds += 1;
         self.recount(held);
         *table.by_holder.entry((conn, address)).or_default() += 1;
 
-        Hold { address, conn, all: self.clone() }
+        Hold {
+            address,
+            conn,
+            all: self.clone(),
+        }
     }
 
     /// Finds the buffers that the tree has dropped. Returns whether the count has grown.
@@ -92,17 +102,25 @@ impl HeldBuffers {
 
         let before = self.bytes();
         table.unused_visits = 0;
-        table.by_address.values_mut().for_each(|held| self.recount(held));
+        table
+            .by_address
+            .values_mut()
+            .for_each(|held| self.recount(held));
         self.bytes() > before
     }
 
     fn recount(&self, held: &mut Held) {
         // The table has a reference too.
         let has_other_owner = SharedBytes::strong_count(&held.buffer) > held.holds + 1;
-        let counted = if has_other_owner { 0 } else { held.buffer.capacity() };
+        let counted = if has_other_owner {
+            0
+        } else {
+            held.buffer.capacity()
+        };
 
         if counted != held.counted {
-            self.bytes.fetch_add(counted.wrapping_sub(held.counted), Relaxed);
+            self.bytes
+                .fetch_add(counted.wrapping_sub(held.counted), Relaxed);
             held.counted = counted;
         }
     }
@@ -111,7 +129,10 @@ impl HeldBuffers {
 impl Drop for Hold {
     fn drop(&mut self) {
         let mut table = lock(&self.all.table);
-        let held = table.by_address.get_mut(&self.address).expect("each hold is counted");
+        let held = table
+            .by_address
+            .get_mut(&self.address)
+            .expect("each hold is counted");
 
         held.holds -= 1;
         if held.holds == 0 {
@@ -120,7 +141,10 @@ impl Drop for Hold {
         }
 
         let holder = (self.conn, self.address);
-        let holds = table.by_holder.get_mut(&holder).expect("each hold is counted");
+        let holds = table
+            .by_holder
+            .get_mut(&holder)
+            .expect("each hold is counted");
         *holds -= 1;
         if *holds == 0 {
             table.by_holder.remove(&holder);
@@ -141,7 +165,10 @@ mod tests {
         let first = (in_tree.clone(), all.hold(&in_tree, ConnId(1)));
         let second = (in_tree.clone(), all.hold(&in_tree, ConnId(2)));
         assert!(!all.on_tree_changed());
-        assert_eq!((all.bytes(), all.cost([&in_tree, &other].into_iter())), (0, 7));
+        assert_eq!(
+            (all.bytes(), all.cost([&in_tree, &other].into_iter())),
+            (0, 7)
+        );
         assert_eq!(all.by_connection(), [(ConnId(1), 0), (ConnId(2), 0)].into());
 
         drop(in_tree);

@@ -41,7 +41,10 @@ pub struct Backlog {
 
 impl Default for Backlog {
     fn default() -> Backlog {
-        Backlog { bytes: AtomicUsize::new(0), bytes_max: AtomicUsize::new(DISK_BYTES_MAX) }
+        Backlog {
+            bytes: AtomicUsize::new(0),
+            bytes_max: AtomicUsize::new(DISK_BYTES_MAX),
+        }
     }
 }
 
@@ -143,7 +146,9 @@ mod tests {
     impl Core for ForwardingCore {
         fn round(&mut self, events: &mut Vec<CoreEvent>) -> bool {
             let is_last = events.iter().any(|event| matches!(event, CoreEvent::Stop));
-            events.drain(..).for_each(|event| self.0.send(event).unwrap());
+            events
+                .drain(..)
+                .for_each(|event| self.0.send(event).unwrap());
             is_last
         }
         fn next_deadline(&self) -> Millis {
@@ -160,8 +165,12 @@ mod tests {
     impl Guarded {
         fn check(&self, path: &Path) {
             let name = path.file_name().unwrap().to_str().unwrap();
-            let is_protected = !is_tmp_name(name) && (name.starts_with("snapshot.") || name.starts_with("log."));
-            assert!(!is_protected || self.history.are_files_owned(), "{name} was changed without the file lock");
+            let is_protected =
+                !is_tmp_name(name) && (name.starts_with("snapshot.") || name.starts_with("log."));
+            assert!(
+                !is_protected || self.history.are_files_owned(),
+                "{name} was changed without the file lock"
+            );
         }
     }
 
@@ -202,36 +211,86 @@ mod tests {
 
     /// A server with five snapshots and nine logged transactions.
     fn server() -> (StorageContext, Persister, FaultDisk) {
-        let main = MainSource::File { path: "test.cfg".into(), text: "clientPort=0\ndataDir=/data\n".into() };
-        let config = ServerConfig::load(&Inputs { main, ..Inputs::default() }, &|_| None, &mut |_| Ok(None)).unwrap();
+        let main = MainSource::File {
+            path: "test.cfg".into(),
+            text: "clientPort=0\ndataDir=/data\n".into(),
+        };
+        let config = ServerConfig::load(
+            &Inputs {
+                main,
+                ..Inputs::default()
+            },
+            &|_| None,
+            &mut |_| Ok(None),
+        )
+        .unwrap();
         let files = crate::settings::files(&config, 7);
         let inner = FaultDisk::new();
-        let Loaded { mut state, mut persister, .. } = recovery::load(Arc::new(inner.clone()), &files).unwrap();
+        let Loaded {
+            mut state,
+            mut persister,
+            ..
+        } = recovery::load(Arc::new(inner.clone()), &files).unwrap();
         for zxid in 1..=9 {
-            let header = oxkeeper_proto::txn::TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(zxid), time: 0 };
+            let header = oxkeeper_proto::txn::TxnHeader {
+                session: SessionId(1),
+                cxid: 0,
+                zxid: Zxid(zxid),
+                time: 0,
+            };
             let (txn, digest) = (oxkeeper_proto::txn::Txn::Error { code: -1 }, None);
-            let entry = oxkeeper_proto::txn::TxnEntry { header, txn, digest };
+            let entry = oxkeeper_proto::txn::TxnEntry {
+                header,
+                txn,
+                digest,
+            };
             let mut txn = Vec::new();
             entry.write(&mut txn);
-            persister.persist(&[Persist::Append { zxid: Zxid(zxid), txn: txn.into() }]).unwrap();
+            persister
+                .persist(&[Persist::Append {
+                    zxid: Zxid(zxid),
+                    txn: txn.into(),
+                }])
+                .unwrap();
             state.tree.apply(&entry, &mut Vec::new());
             if zxid % 2 == 0 {
-                write_frozen(Arc::new(inner.clone()), &files.dirs, &mut state.tree, &files.snapshot).unwrap();
+                write_frozen(
+                    Arc::new(inner.clone()),
+                    &files.dirs,
+                    &mut state.tree,
+                    &files.snapshot,
+                )
+                .unwrap();
                 persister.persist(&[Persist::RollLog]).unwrap();
             }
         }
         let history = Arc::new(DataFiles::default());
-        let disk = Arc::new(Guarded { inner: inner.clone(), history: history.clone() });
+        let disk = Arc::new(Guarded {
+            inner: inner.clone(),
+            history: history.clone(),
+        });
         let handover = Arc::new(SharedState::new(state));
-        (StorageContext { handover, history, disk, files }, persister, inner)
+        (
+            StorageContext {
+                handover,
+                history,
+                disk,
+                files,
+            },
+            persister,
+            inner,
+        )
     }
 
     #[test]
     fn purge_holds_the_file_lock() {
         let (server, _, disk) = server();
         clean_up(&server);
-        let kept: Vec<i64> =
-            list_snapshots(&disk, &server.files.dirs.snapshots).unwrap().iter().map(|s| s.zxid.0).collect();
+        let kept: Vec<i64> = list_snapshots(&disk, &server.files.dirs.snapshots)
+            .unwrap()
+            .iter()
+            .map(|s| s.zxid.0)
+            .collect();
         assert_eq!(kept, [8, 6, 4]);
         assert!(!server.history.are_files_owned());
     }
@@ -241,13 +300,28 @@ mod tests {
         let (server, persister, disk) = server();
         let unfinished = server.files.dirs.snapshots.join(".snapshot.9.77.tmp");
         disk.create(&unfinished).unwrap();
-        let (core, metrics, queue) = (Arc::new(CoreQueue::default()), Arc::new(Metrics::new(1)), Arc::default());
+        let (core, metrics, queue) = (
+            Arc::new(CoreQueue::default()),
+            Arc::new(Metrics::new(1)),
+            Arc::default(),
+        );
         let (dirs, history) = (server.files.dirs.clone(), server.history.clone());
         // The persister uses the unguarded disk; the recovery after the truncation uses the guarded one.
         let waiting: Arc<DiskQueue> = queue;
-        waiting.put(&mut vec![Persist::TruncateLog { zxid: Zxid(5) }], &mut Default::default());
+        waiting.put(
+            &mut vec![Persist::TruncateLog { zxid: Zxid(5) }],
+            &mut Default::default(),
+        );
         waiting.stop();
-        DiskThread { core: core.clone(), metrics, server, queue: waiting, persister, server_id: 1 }.run();
+        DiskThread {
+            core: core.clone(),
+            metrics,
+            server,
+            queue: waiting,
+            persister,
+            server_id: 1,
+        }
+        .run();
         core.put_one(CoreEvent::Stop);
         let (sender, events) = channel();
         core.run(Box::new(ForwardingCore(sender)), Clock::default());
@@ -256,8 +330,16 @@ mod tests {
             _ => None,
         });
         assert_eq!(replaced, Some(Zxid(5)));
-        assert!(disk.exists(&unfinished), "a snapshot being received keeps its file");
-        assert!(list_logs(&disk, &dirs.logs).unwrap().iter().all(|log| log.first <= Zxid(5)));
+        assert!(
+            disk.exists(&unfinished),
+            "a snapshot being received keeps its file"
+        );
+        assert!(
+            list_logs(&disk, &dirs.logs)
+                .unwrap()
+                .iter()
+                .all(|log| log.first <= Zxid(5))
+        );
         assert!(!history.are_files_owned());
     }
 
@@ -269,7 +351,11 @@ mod tests {
             let server = server.clone();
             move || clean_up(&server)
         });
-        let snapshots = || list_snapshots(&disk, &server.files.dirs.snapshots).unwrap().len();
+        let snapshots = || {
+            list_snapshots(&disk, &server.files.dirs.snapshots)
+                .unwrap()
+                .len()
+        };
         // Give the purge time to run. It must remove nothing.
         oxkeeper_machine::thread::sleep(Duration::from_millis(50));
         assert_eq!(snapshots(), 5);

@@ -45,14 +45,21 @@ impl Hosting {
     /// Blocks while the host runs `guest`. Returns at once if it has no room for that much load.
     pub fn visit(&self, guest: Arc<dyn Guest>, load_percent: u32) {
         let admit = |room: u32| room.checked_sub(load_percent).filter(|left| *left > 0);
-        if self.room_percent.fetch_update(Relaxed, Relaxed, admit).is_err() {
+        if self
+            .room_percent
+            .fetch_update(Relaxed, Relaxed, admit)
+            .is_err()
+        {
             return;
         }
         let (sender, ended) = channel();
         match &mut *lock(&self.arrivals) {
             None => return,
             Some((waker, arrivals)) => {
-                arrivals.push(Visit { guest, _blocks_owner: sender });
+                arrivals.push(Visit {
+                    guest,
+                    _blocks_owner: sender,
+                });
                 if let Err(error) = waker.wake() {
                     tracing::warn!("cannot wake an I/O thread: {error}");
                 }
@@ -71,7 +78,10 @@ impl Hosting {
     }
 
     pub fn take_arrivals(&self) -> Vec<Visit> {
-        lock(&self.arrivals).as_mut().map(|(_, arrivals)| std::mem::take(arrivals)).unwrap_or_default()
+        lock(&self.arrivals)
+            .as_mut()
+            .map(|(_, arrivals)| std::mem::take(arrivals))
+            .unwrap_or_default()
     }
 
     pub fn set_room(&self, percent: u32) {
@@ -87,13 +97,19 @@ pub(crate) struct LoadMeter {
 
 impl LoadMeter {
     pub fn new() -> LoadMeter {
-        LoadMeter { since: Instant::now(), cpu_time: thread_cpu_time() }
+        LoadMeter {
+            since: Instant::now(),
+            cpu_time: thread_cpu_time(),
+        }
     }
 
     /// The load in percent of a core, once per interval.
     pub fn sample(&mut self) -> Option<u32> {
         let elapsed = Some(self.since.elapsed()).filter(|elapsed| *elapsed >= LOAD_INTERVAL)?;
         let before = std::mem::replace(self, LoadMeter::new());
-        Some((100 * self.cpu_time.saturating_sub(before.cpu_time).as_micros() / elapsed.as_micros()) as u32)
+        Some(
+            (100 * self.cpu_time.saturating_sub(before.cpu_time).as_micros() / elapsed.as_micros())
+                as u32,
+        )
     }
 }

@@ -71,7 +71,8 @@ impl QueryThreads {
             work();
             running.fetch_sub(1, Relaxed);
         };
-        let is_started = self.0.fetch_add(1, Relaxed) < QUERY_THREADS_MAX && supervisor.spawn("query", counted).is_ok();
+        let is_started = self.0.fetch_add(1, Relaxed) < QUERY_THREADS_MAX
+            && supervisor.spawn("query", counted).is_ok();
         if !is_started {
             self.0.fetch_sub(1, Relaxed);
         }
@@ -79,7 +80,13 @@ impl QueryThreads {
     }
 }
 
-pub(crate) const EACH_PERMISSION: [Perms; 5] = [Perms::READ, Perms::WRITE, Perms::CREATE, Perms::DELETE, Perms::ADMIN];
+pub(crate) const EACH_PERMISSION: [Perms; 5] = [
+    Perms::READ,
+    Perms::WRITE,
+    Perms::CREATE,
+    Perms::DELETE,
+    Perms::ADMIN,
+];
 
 /// What makes an administrator, when `acl` is that of `/`.
 pub(crate) fn has_all_permissions(options: &Options, acl: &[Acl], ids: &[Id]) -> bool {
@@ -89,7 +96,12 @@ pub(crate) fn has_all_permissions(options: &Options, acl: &[Acl], ids: &[Id]) ->
 
 /// Whether no ACL can keep these identities from reading, as for the super user.
 pub(crate) fn reads_everything(options: &Options, ids: &[Id]) -> bool {
-    auth::allowed(options, Some(&[Acl::new(Perms(0), Id::anyone())]), Perms::READ, ids)
+    auth::allowed(
+        options,
+        Some(&[Acl::new(Perms(0), Id::anyone())]),
+        Perms::READ,
+        ids,
+    )
 }
 
 /// One line such as `digest:ann, sasl:ops`. It leaves out addresses, passwords and their hashes.
@@ -108,7 +120,13 @@ pub(crate) fn identity_text(options: &AuthOptions, ids: &[Id]) -> Option<String>
 
 impl ServerState {
     /// Records who is behind a connection. Call it whenever its session or its identities change.
-    pub(crate) fn identify(&self, incidents: &Incidents, link: &ConnectionHandle, session: SessionId, ids: &[Id]) {
+    pub(crate) fn identify(
+        &self,
+        incidents: &Incidents,
+        link: &ConnectionHandle,
+        session: SessionId,
+        ids: &[Id],
+    ) {
         let journal = &incidents.journal;
         if !journal.is_enabled() {
             return;
@@ -116,12 +134,23 @@ impl ServerState {
         let identity = identity_text(&self.options.auth, ids);
         let mut client = lock(&link.client);
         // Repeating an auth packet must not push other clients out of the journal.
-        if client.as_ref().is_some_and(|known| known.session == session && known.identity == identity) {
+        if client
+            .as_ref()
+            .is_some_and(|known| known.session == session && known.identity == identity)
+        {
             return;
         }
-        *client = Some(Arc::new(Client { session, address: link.peer, identity: identity.clone() }));
+        *client = Some(Arc::new(Client {
+            session,
+            address: link.peer,
+            identity: identity.clone(),
+        }));
         if session != SessionId::NONE {
-            let after = self.history.synced.load(Relaxed).max(link.figures.last_zxid.load(Relaxed));
+            let after = self
+                .history
+                .synced
+                .load(Relaxed)
+                .max(link.figures.last_zxid.load(Relaxed));
             journal.record_client(ClientRecord {
                 session: session.0,
                 after,
@@ -134,5 +163,9 @@ impl ServerState {
 
 /// The console's sessions have no port.
 pub(crate) fn address_text(peer: SocketAddr) -> String {
-    if peer.port() == 0 { peer.ip().to_string() } else { socket_text(peer) }
+    if peer.port() == 0 {
+        peer.ip().to_string()
+    } else {
+        socket_text(peer)
+    }
 }

@@ -36,12 +36,23 @@ impl Target {
     /// All that a client matches.
     pub fn all_of(options: &AuthOptions, session: SessionId, ids: &[Id]) -> Vec<Target> {
         let of = |id: &Id| match &*id.scheme {
-            "ip" => {
-                id.id.split('%').next()?.parse().ok().map(|address: IpAddr| Target::Address(address.to_canonical()))
-            }
-            scheme => Some(Target::Identity(format!("{scheme}:{}", public_user_name(options, id)))),
+            "ip" => id
+                .id
+                .split('%')
+                .next()?
+                .parse()
+                .ok()
+                .map(|address: IpAddr| Target::Address(address.to_canonical())),
+            scheme => Some(Target::Identity(format!(
+                "{scheme}:{}",
+                public_user_name(options, id)
+            ))),
         };
-        let mut targets = Vec::from_iter(ids.iter().filter_map(of).chain([Target::Session(session.0)]));
+        let mut targets = Vec::from_iter(
+            ids.iter()
+                .filter_map(of)
+                .chain([Target::Session(session.0)]),
+        );
         targets.sort();
         targets.dedup();
         targets
@@ -52,7 +63,9 @@ impl Target {
     }
 
     fn range(&self) -> Option<IpNet> {
-        let Target::Identity(identity) = self else { return None };
+        let Target::Identity(identity) = self else {
+            return None;
+        };
         identity.strip_prefix("ip:")?.parse().ok()
     }
 
@@ -132,13 +145,22 @@ impl Limit {
     pub fn reserve(&self, now_micros: u64) -> u64 {
         let slot = |next: u64| next.max(now_micros.saturating_sub(BURST_MICROS));
         let interval = 1_000_000_u64.div_ceil(self.entry.rate.max(1).into());
-        slot(self.next_slot.fetch_update(Relaxed, Relaxed, |next| Some(slot(next) + interval)).unwrap_or_default())
+        slot(
+            self.next_slot
+                .fetch_update(Relaxed, Relaxed, |next| Some(slot(next) + interval))
+                .unwrap_or_default(),
+        )
     }
 
     fn at(&self, now: Millis) -> Entry {
         let left = |millis: i64| (millis - (now - self.received).0.max(0)).max(0);
-        let (remaining_ms, retained_ms) = (left(self.entry.remaining_ms), left(self.entry.retained_ms));
-        Entry { remaining_ms, retained_ms, ..self.entry.clone() }
+        let (remaining_ms, retained_ms) =
+            (left(self.entry.remaining_ms), left(self.entry.retained_ms));
+        Entry {
+            remaining_ms,
+            retained_ms,
+            ..self.entry.clone()
+        }
     }
 }
 
@@ -163,46 +185,79 @@ impl Limits {
 
     /// Including those that have ended.
     pub fn entries(&self, now: Millis) -> Vec<Entry> {
-        lock(&self.table).limits.values().map(|limit| limit.at(now)).collect()
+        lock(&self.table)
+            .limits
+            .values()
+            .map(|limit| limit.at(now))
+            .collect()
     }
 
     pub fn matching(&self, targets: &[Target]) -> Vec<Arc<Limit>> {
         let table = lock(&self.table);
-        let found = table.limits.values().filter(|limit| targets.iter().any(limit.target().matcher()));
-        found.filter(|limit| limit.entry.remaining_ms > 0).cloned().collect()
+        let found = table
+            .limits
+            .values()
+            .filter(|limit| targets.iter().any(limit.target().matcher()));
+        found
+            .filter(|limit| limit.entry.remaining_ms > 0)
+            .cloned()
+            .collect()
     }
 
     /// The block that has matched this session earlier.
     pub fn blocking(&self, session: SessionId) -> Option<Arc<Limit>> {
-        lock(&self.table).limits.values().find(|limit| lock(&limit.sessions).contains(&session)).cloned()
+        lock(&self.table)
+            .limits
+            .values()
+            .find(|limit| lock(&limit.sessions).contains(&session))
+            .cloned()
     }
 
     /// Adopts the newer entries, and ends those whose time is over. Returns whether the limits in force have changed.
     pub fn update(&self, entries: Vec<Entry>, now: Millis) -> bool {
         let (mut table, mut has_changed) = (lock(&self.table), false);
-        let new =
-            |entry| Arc::new(Limit { entry, received: now, next_slot: AtomicU64::new(0), sessions: Mutex::default() });
+        let new = |entry| {
+            Arc::new(Limit {
+                entry,
+                received: now,
+                next_slot: AtomicU64::new(0),
+                sessions: Mutex::default(),
+            })
+        };
         for mut entry in entries {
             let known = table.limits.get(&entry.target).map(|limit| limit.at(now));
             // Two members may each have filled their table at the same time.
-            if known.as_ref().map_or(table.limits.len() < 2 * LIMITS_MAX, |known| known.version < entry.version) {
+            if known
+                .as_ref()
+                .map_or(table.limits.len() < 2 * LIMITS_MAX, |known| {
+                    known.version < entry.version
+                })
+            {
                 entry.remaining_ms = entry.remaining_ms.clamp(0, DURATION_MAX.0);
-                let retained_ms = entry.retained_ms.max(known.map_or(0, |known| known.retained_ms));
+                let retained_ms = entry
+                    .retained_ms
+                    .max(known.map_or(0, |known| known.retained_ms));
                 entry.retained_ms = retained_ms.clamp(entry.remaining_ms, DURATION_MAX.0);
                 table.limits.insert(entry.target.clone(), new(entry));
                 has_changed = true;
             }
         }
         table.limits.retain(|_, limit| {
-            if limit.entry.remaining_ms > 0 && now - limit.received >= Millis(limit.entry.remaining_ms) {
+            if limit.entry.remaining_ms > 0
+                && now - limit.received >= Millis(limit.entry.remaining_ms)
+            {
                 (*limit, has_changed) = (new(limit.at(now)), true);
             }
             now - limit.received < Millis(limit.entry.retained_ms)
         });
         if has_changed {
             table.changes += 1;
-            let is_any = table.limits.values().any(|limit| limit.entry.remaining_ms > 0);
-            self.generation.store(if is_any { table.changes } else { 0 }, Relaxed);
+            let is_any = table
+                .limits
+                .values()
+                .any(|limit| limit.entry.remaining_ms > 0);
+            self.generation
+                .store(if is_any { table.changes } else { 0 }, Relaxed);
         }
         has_changed
     }
@@ -215,15 +270,28 @@ mod tests {
     const TARGET: Target = Target::Session(1);
 
     fn entry(version: i64, remaining_ms: i64) -> Vec<Entry> {
-        vec![Entry { target: TARGET, rate: 10, version: (version, 1), by: String::new(), remaining_ms, retained_ms: 0 }]
+        vec![Entry {
+            target: TARGET,
+            rate: 10,
+            version: (version, 1),
+            by: String::new(),
+            remaining_ms,
+            retained_ms: 0,
+        }]
     }
 
     #[test]
     fn a_removed_limit_does_not_return_from_a_member_that_missed_it() {
         let (limits, stale) = (Limits::default(), Limits::default());
-        assert!(limits.update(entry(1, 1000), Millis(0)) && stale.update(limits.entries(Millis(100)), Millis(5000)));
+        assert!(
+            limits.update(entry(1, 1000), Millis(0))
+                && stale.update(limits.entries(Millis(100)), Millis(5000))
+        );
         assert!(limits.update(entry(2, 0), Millis(200)) && limits.generation() == 0);
-        assert!(!limits.update(stale.entries(Millis(5200)), Millis(300)) && limits.matching(&[TARGET]).is_empty());
+        assert!(
+            !limits.update(stale.entries(Millis(5200)), Millis(300))
+                && limits.matching(&[TARGET]).is_empty()
+        );
         assert!(!stale.update(Vec::new(), Millis(5899)) && stale.generation() != 0);
         assert!(stale.update(Vec::new(), Millis(5900)) && stale.generation() == 0);
         limits.update(Vec::new(), Millis(1000));
@@ -235,6 +303,9 @@ mod tests {
         let limits = Limits::default();
         limits.update(entry(1, 1000), Millis(0));
         let limit = limits.matching(&[TARGET]).remove(0);
-        assert_eq!([0; 3].map(|_| limit.reserve(5_000_000)), [4_900_000, 5_000_000, 5_100_000]);
+        assert_eq!(
+            [0; 3].map(|_| limit.reserve(5_000_000)),
+            [4_900_000, 5_000_000, 5_100_000]
+        );
     }
 }

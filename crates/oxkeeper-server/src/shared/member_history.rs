@@ -45,11 +45,17 @@ impl fmt::Debug for MemberHistory {
 
 impl MemberHistory {
     pub fn id(&self) -> Option<HistoryId> {
-        lock(&self.stored).as_ref()?.identity.filter(|identity| identity.confirmed).map(|identity| identity.id)
+        lock(&self.stored)
+            .as_ref()?
+            .identity
+            .filter(|identity| identity.confirmed)
+            .map(|identity| identity.id)
     }
 
     pub fn status_for(&self, peer: ServerId) -> Option<MemberStatus> {
-        lock(&self.status).as_ref().map(|status| status.for_peer(peer))
+        lock(&self.status)
+            .as_ref()
+            .map(|status| status.for_peer(peer))
     }
 
     pub fn publish(&self, condition: Condition) {
@@ -72,7 +78,10 @@ impl MemberHistory {
             return Vec::new();
         }
         let mut unstored = lock(&self.unstored);
-        let count = unstored.iter().take_while(|store| store.when == When::Soon).count();
+        let count = unstored
+            .iter()
+            .take_while(|store| store.when == When::Soon)
+            .count();
         self.has_unstored.store(count < unstored.len(), SeqCst);
         unstored.drain(..count).collect()
     }
@@ -80,7 +89,10 @@ impl MemberHistory {
     /// The records up to and including the first that waits for this request.
     pub fn take_until(&self, is_for_request: impl Fn(When) -> bool) -> Vec<Store> {
         let mut unstored = lock(&self.unstored);
-        let count = unstored.iter().position(|store| is_for_request(store.when)).map_or(0, |at| at + 1);
+        let count = unstored
+            .iter()
+            .position(|store| is_for_request(store.when))
+            .map_or(0, |at| at + 1);
         unstored.drain(..count).collect()
     }
 }

@@ -128,14 +128,24 @@ impl MemoryState {
         let buffers_min = 4 * frame_bytes_max as u64;
         self.resize(limit.bytes);
         self.set_backstop(None);
-        self.settings.get_or_init(|| Settings { first_limit: limit, buffers_min });
+        self.settings.get_or_init(|| Settings {
+            first_limit: limit,
+            buffers_min,
+        });
     }
 
     #[inline]
     pub fn limit(&self) -> Option<MemoryLimit> {
         let first = self.settings.get()?.first_limit;
         let bytes = self.limit_bytes.load(Relaxed);
-        Some(MemoryLimit { bytes, source: if bytes == first.bytes { first.source } else { "a resize" } })
+        Some(MemoryLimit {
+            bytes,
+            source: if bytes == first.bytes {
+                first.source
+            } else {
+                "a resize"
+            },
+        })
     }
 
     pub fn resize(&self, limit_bytes: u64) {
@@ -166,7 +176,11 @@ impl MemoryState {
     /// What counts against [`MemoryLimit::budget`], by use.
     pub fn uses(&self) -> [(&'static str, u64); 3] {
         let (tree, watches) = (self.needed.load(Relaxed), self.watches.load(Relaxed));
-        [("tree", tree), ("watches", watches), ("connections", self.connection_bytes())]
+        [
+            ("tree", tree),
+            ("watches", watches),
+            ("connections", self.connection_bytes()),
+        ]
     }
 
     pub fn used(&self) -> u64 {
@@ -179,7 +193,11 @@ impl MemoryState {
 
     /// What the others leave to the tree.
     pub fn tree_budget(&self) -> Option<u64> {
-        Some(self.limit()?.budget().saturating_sub(self.watches.load(Relaxed) + self.connection_bytes()))
+        Some(
+            self.limit()?
+                .budget()
+                .saturating_sub(self.watches.load(Relaxed) + self.connection_bytes()),
+        )
     }
 
     /// What small writes may add to a full tree.
@@ -195,7 +213,10 @@ impl MemoryState {
     /// Watches and connections each leave the other at least a sixth of their reserve.
     pub fn watches_max(&self) -> Option<u64> {
         let limit = self.limit()?;
-        Some(self.clients_max(limit).saturating_sub(self.connection_bytes().max(limit.client_reserve() / 6)))
+        Some(
+            self.clients_max(limit)
+                .saturating_sub(self.connection_bytes().max(limit.client_reserve() / 6)),
+        )
     }
 
     /// For the tree's encoded listings.
@@ -212,7 +233,9 @@ impl MemoryState {
 
     /// The spare memory that listings leave.
     fn spare(&self, limit: MemoryLimit) -> u64 {
-        limit.divisible().saturating_sub(self.used() + self.listings.load(Relaxed))
+        limit
+            .divisible()
+            .saturating_sub(self.used() + self.listings.load(Relaxed))
     }
 
     /// Half of the spare memory that saved nodes leave.
@@ -229,13 +252,19 @@ impl MemoryState {
     pub fn second_tree_max(&self) -> u64 {
         match self.fixed_shares.get() {
             Some(fixed) => fixed.second_tree,
-            None => self.part_of_spare(|limit, spare| spare.saturating_sub(self.saved() + limit.bytes / 8)),
+            None => self
+                .part_of_spare(|limit, spare| spare.saturating_sub(self.saved() + limit.bytes / 8)),
         }
     }
 
     /// For the transactions that a learner holds until it is synchronised, alongside a tree of this size.
     pub fn catch_up_max(&self, tree_bytes: u64) -> u64 {
-        self.part_of_spare(|limit, _| limit.divisible().saturating_sub(tree_bytes).max(limit.bytes / 8))
+        self.part_of_spare(|limit, _| {
+            limit
+                .divisible()
+                .saturating_sub(tree_bytes)
+                .max(limit.bytes / 8)
+        })
     }
 
     pub fn saved(&self) -> u64 {
@@ -262,7 +291,9 @@ impl MemoryState {
         }
 
         let saved_max = self.saved_max();
-        let margin = self.limit().map_or(saved_max, |limit| saved_max.min(limit.bytes / 8));
+        let margin = self
+            .limit()
+            .map_or(saved_max, |limit| saved_max.min(limit.bytes / 8));
         match saved_max.saturating_sub(self.saved()) {
             left if left < margin / 2 => WritePause::All,
             left if left < margin / 4 * 3 => WritePause::Large,
@@ -275,8 +306,12 @@ impl MemoryState {
     }
 
     fn part_of_spare(&self, part: impl FnOnce(MemoryLimit, u64) -> u64) -> u64 {
-        let Some((settings, limit)) = self.settings.get().zip(self.limit()) else { return u64::MAX };
-        part(limit, self.spare(limit)).max(limit.bytes / 32).max(settings.buffers_min)
+        let Some((settings, limit)) = self.settings.get().zip(self.limit()) else {
+            return u64::MAX;
+        };
+        part(limit, self.spare(limit))
+            .max(limit.bytes / 32)
+            .max(settings.buffers_min)
     }
 
     /// Whether the connections' buffers exceed this fraction of their limit.
@@ -287,7 +322,10 @@ impl MemoryState {
 
     #[inline]
     pub fn window(&self) -> Window {
-        match (self.in_flight.load(Relaxed), self.limit().map_or(usize::MAX, |limit| limit.window())) {
+        match (
+            self.in_flight.load(Relaxed),
+            self.limit().map_or(usize::MAX, |limit| limit.window()),
+        ) {
             (bytes, window) if bytes <= window => Window::Open,
             (bytes, window) if bytes / 2 <= window => Window::Busy,
             _ => Window::Full,
@@ -319,13 +357,17 @@ impl Buffered {
     }
 
     pub fn is_stuck(&self, now: u64) -> bool {
-        let idle = self.age(now).min(now.saturating_sub(self.progress_at.load(Relaxed)));
+        let idle = self
+            .age(now)
+            .min(now.saturating_sub(self.progress_at.load(Relaxed)));
         if idle < STUCK_MICROS {
             return false;
         }
 
         // A socket becomes writable only once much of its buffer is free, and its thread may be late, so ask the kernel.
-        let socket = lock(&self.socket).upgrade().filter(|_| self.has_unsent.load(Relaxed));
+        let socket = lock(&self.socket)
+            .upgrade()
+            .filter(|_| self.has_unsent.load(Relaxed));
         !socket.is_some_and(|socket| socket.is_draining(Duration::from_micros(STUCK_MICROS)))
     }
 
@@ -344,23 +386,41 @@ impl Buffered {
         self.set(&self.own, memory, bytes, now)
     }
 
-    pub fn set_backlog(&self, memory: &MemoryState, bytes: usize, now: impl FnOnce() -> u64) -> bool {
+    pub fn set_backlog(
+        &self,
+        memory: &MemoryState,
+        bytes: usize,
+        now: impl FnOnce() -> u64,
+    ) -> bool {
         self.set(&self.backlog, memory, bytes, now)
     }
 
-    pub fn set_outbox(&self, memory: &MemoryState, bytes: usize, now: impl FnOnce() -> u64) -> bool {
+    pub fn set_outbox(
+        &self,
+        memory: &MemoryState,
+        bytes: usize,
+        now: impl FnOnce() -> u64,
+    ) -> bool {
         self.set(&self.outbox, memory, bytes, now)
     }
 
     #[inline]
-    fn set(&self, part: &AtomicUsize, memory: &MemoryState, bytes: usize, now: impl FnOnce() -> u64) -> bool {
+    fn set(
+        &self,
+        part: &AtomicUsize,
+        memory: &MemoryState,
+        bytes: usize,
+        now: impl FnOnce() -> u64,
+    ) -> bool {
         let before = part.load(Relaxed);
         if before != bytes {
             if self.bytes() == 0 {
                 self.since.store(now(), Relaxed);
             }
             part.store(bytes, Relaxed);
-            memory.buffers.fetch_add(bytes.wrapping_sub(before), Relaxed);
+            memory
+                .buffers
+                .fetch_add(bytes.wrapping_sub(before), Relaxed);
         }
         bytes > before
     }

@@ -2,4 +2,6 @@
 //! module with loom's types.
 
 pub use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-pub use oxkeeper_machine::sync::{Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+pub use oxkeeper_machine::sync::{
+    Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard,
+};

@@ -21,24 +21,32 @@ pub struct ReadBarrier<W> {
 impl<W> Default for ReadBarrier<W> {
     fn default() -> ReadBarrier<W> {
         let [begun, wanted, over] = [0; 3].map(AtomicU64::new);
-        ReadBarrier { begun, wanted, over, waiting: Mutex::new(Vec::new()) }
+        ReadBarrier {
+            begun,
+            wanted,
+            over,
+            waiting: Mutex::new(Vec::new()),
+        }
     }
 }
 
 impl<W> ReadBarrier<W> {
     /// Records that a commit was queued. The caller holds the queue's lock.
     pub fn commit_arrived(&self) {
-        self.wanted.fetch_max(self.begun.load(Ordering::Relaxed) + 1, Ordering::AcqRel);
+        self.wanted
+            .fetch_max(self.begun.load(Ordering::Relaxed) + 1, Ordering::AcqRel);
     }
 
     /// Begins a round, as the core takes the pending events. The caller holds the queue's lock.
     pub fn begin(&self) {
-        self.begun.store(self.begun.load(Ordering::Relaxed) + 1, Ordering::Release);
+        self.begun
+            .store(self.begun.load(Ordering::Relaxed) + 1, Ordering::Release);
     }
 
     /// Records a commit made in the current round. The core must call this before it announces the commit.
     pub fn committed_here(&self) {
-        self.wanted.fetch_max(self.begun.load(Ordering::Relaxed), Ordering::AcqRel);
+        self.wanted
+            .fetch_max(self.begun.load(Ordering::Relaxed), Ordering::AcqRel);
     }
 
     /// Ends the round, once the core has applied all commits, and passes the readers waiting for it to `wake`.
@@ -47,7 +55,10 @@ impl<W> ReadBarrier<W> {
         let mut waiting = self.lock();
         self.over.store(round, Ordering::Release);
         if !waiting.is_empty() {
-            waiting.extract_if(.., |(until, _)| *until <= round).map(|(_, reader)| reader).for_each(wake);
+            waiting
+                .extract_if(.., |(until, _)| *until <= round)
+                .map(|(_, reader)| reader)
+                .for_each(wake);
         }
     }
 
@@ -72,6 +83,8 @@ impl<W> ReadBarrier<W> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<(u64, W)>> {
-        self.waiting.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+        self.waiting
+            .lock()
+            .unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }

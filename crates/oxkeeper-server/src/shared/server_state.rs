@@ -66,11 +66,15 @@ impl ServerState {
         match self.role() {
             _ if self.is_stopping() => Err(NotServing::Stopping),
             Mode::Looking => Err(NotServing::NoLeader),
-            Mode::ReadOnly if self.history.member.is_excluded.load(Relaxed) => Err(NotServing::OtherHistory),
+            Mode::ReadOnly if self.history.member.is_excluded.load(Relaxed) => {
+                Err(NotServing::OtherHistory)
+            }
             _ if self.lacks_lease(self.options.session_timeout_max) => Err(NotServing::NoLease),
             _ if self.history.member.is_withheld.load(Relaxed) => Err(NotServing::DigestMismatch),
             Mode::Leader if !self.options.leader_serves => Err(NotServing::DedicatedLeader),
-            Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer | Mode::ReadOnly => Ok(()),
+            Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer | Mode::ReadOnly => {
+                Ok(())
+            }
         }
     }
     /// Whether the leases keep clients with this session timeout away.
@@ -137,12 +141,16 @@ impl SharedMode {
 
     #[inline]
     pub(crate) fn session_lease(&self) -> ServerLease {
-        ServerLease { base: Millis(self.lease_base.load(SeqCst)) }
+        ServerLease {
+            base: Millis(self.lease_base.load(SeqCst)),
+        }
     }
 
     /// Returns the previous lease.
     pub(crate) fn set_session_lease(&self, lease: ServerLease) -> ServerLease {
-        ServerLease { base: Millis(self.lease_base.swap(lease.base.0, SeqCst)) }
+        ServerLease {
+            base: Millis(self.lease_base.swap(lease.base.0, SeqCst)),
+        }
     }
 
     /// Returns the previous end.
@@ -156,9 +164,19 @@ impl SharedMode {
     }
     #[inline]
     pub fn get(&self) -> Mode {
-        let modes = [Mode::Standalone, Mode::Leader, Mode::Follower, Mode::Observer, Mode::ReadOnly, Mode::Looking];
+        let modes = [
+            Mode::Standalone,
+            Mode::Leader,
+            Mode::Follower,
+            Mode::Observer,
+            Mode::ReadOnly,
+            Mode::Looking,
+        ];
         let stored = self.current.load(Acquire);
-        modes.into_iter().find(|mode| *mode as u8 == stored).unwrap_or_else(|| panic!("mode {stored} was never set"))
+        modes
+            .into_iter()
+            .find(|mode| *mode as u8 == stored)
+            .unwrap_or_else(|| panic!("mode {stored} was never set"))
     }
 }
 
@@ -178,12 +196,26 @@ mod tests {
 
     #[test]
     fn a_dedicated_leader_keeps_its_role_and_admits_no_clients() {
-        let state = Arc::new(SharedState::new(State { tree: Tree::new(TreeOptions::default()) }));
-        let options = Options { leader_serves: false, ..Options::default() };
-        let server = ServerState::new(state, Arc::default(), options, Clock::default(), Mode::Looking);
+        let state = Arc::new(SharedState::new(State {
+            tree: Tree::new(TreeOptions::default()),
+        }));
+        let options = Options {
+            leader_serves: false,
+            ..Options::default()
+        };
+        let server = ServerState::new(
+            state,
+            Arc::default(),
+            options,
+            Clock::default(),
+            Mode::Looking,
+        );
         assert_eq!(server.admission(), Err(NotServing::NoLeader));
         server.mode.set(Mode::Leader);
-        assert_eq!((server.role(), server.admission()), (Mode::Leader, Err(NotServing::DedicatedLeader)));
+        assert_eq!(
+            (server.role(), server.admission()),
+            (Mode::Leader, Err(NotServing::DedicatedLeader))
+        );
         server.mode.set(Mode::Follower);
         assert_eq!(server.admission(), Ok(()));
         server.stopping.store(true, Relaxed);

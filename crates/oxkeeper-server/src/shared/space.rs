@@ -52,8 +52,15 @@ impl SpaceState {
     pub fn room(&self) -> Option<u64> {
         // The flag comes first: before the first measurement the limit is 0, which would read as a full disk.
         self.is_measured.load(Acquire).then(|| {
-            let room = self.limit.load(Relaxed).saturating_sub(self.queued.load(Relaxed));
-            if self.stalled.load(Relaxed) > 0 { 0 } else { room }
+            let room = self
+                .limit
+                .load(Relaxed)
+                .saturating_sub(self.queued.load(Relaxed));
+            if self.stalled.load(Relaxed) > 0 {
+                0
+            } else {
+                room
+            }
         })
     }
 
@@ -79,7 +86,14 @@ impl SpaceState {
     /// Publishes a measurement that began at `written`. The next one is due after `step` more bytes.
     pub fn publish(&self, written: u64, room: u64, step: u64, roll_bytes: u64) {
         self.roll_bytes.store(roll_bytes, Relaxed);
-        self.limit.store(if room == 0 { 0 } else { written.saturating_add(room) }, Relaxed);
+        self.limit.store(
+            if room == 0 {
+                0
+            } else {
+                written.saturating_add(room)
+            },
+            Relaxed,
+        );
         self.measure_at.store(written + step, Relaxed);
         self.is_measured.store(true, Release);
     }
@@ -93,12 +107,17 @@ impl SpaceState {
     /// The reserve for small writes, if it has changed.
     #[inline]
     pub fn take_write_reserve(&self) -> Option<u64> {
-        let is_new = self.has_new_write_reserve.load(Relaxed) && self.has_new_write_reserve.swap(false, Acquire);
+        let is_new = self.has_new_write_reserve.load(Relaxed)
+            && self.has_new_write_reserve.swap(false, Acquire);
         is_new.then(|| self.write_reserve.load(Relaxed))
     }
 
     pub fn roll_bytes(&self) -> u64 {
-        if self.is_measured.load(Acquire) { self.roll_bytes.load(Relaxed) } else { u64::MAX }
+        if self.is_measured.load(Acquire) {
+            self.roll_bytes.load(Relaxed)
+        } else {
+            u64::MAX
+        }
     }
 
     /// The disk counts as full while a write waits for space.
@@ -136,7 +155,10 @@ impl SpaceState {
     pub fn wait(&self, interval: Duration) {
         let mut is_due = lock(&self.is_due);
         if !*is_due {
-            is_due = self.wake.wait_timeout(is_due, interval).unwrap_or_else(PoisonError::into_inner);
+            is_due = self
+                .wake
+                .wait_timeout(is_due, interval)
+                .unwrap_or_else(PoisonError::into_inner);
         }
         *is_due = false;
     }
@@ -144,6 +166,8 @@ impl SpaceState {
 
 impl std::fmt::Debug for SpaceState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SpaceState").field("room", &self.room()).finish_non_exhaustive()
+        f.debug_struct("SpaceState")
+            .field("room", &self.room())
+            .finish_non_exhaustive()
     }
 }

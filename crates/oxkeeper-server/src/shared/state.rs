@@ -6,7 +6,9 @@
 //! it reads. `tests/state_model.rs` checks every interleaving; locks come from `super::primitives` so that it can
 //! substitute loom's.
 
-use super::primitives::{AtomicBool, Mutex, MutexGuard, Ordering, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use super::primitives::{
+    AtomicBool, Mutex, MutexGuard, Ordering, RwLock, RwLockReadGuard, RwLockWriteGuard,
+};
 use oxkeeper_proto::splice::Splices;
 
 /// The state that readers share and the core changes.
@@ -51,7 +53,13 @@ pub(crate) struct ReadResponses {
 
 impl<N> Default for Waiting<N> {
     fn default() -> Waiting<N> {
-        Waiting { bytes: Vec::new(), frames: 0, replies: 0, notices: Vec::new(), overflowed: false }
+        Waiting {
+            bytes: Vec::new(),
+            frames: 0,
+            replies: 0,
+            notices: Vec::new(),
+            overflowed: false,
+        }
     }
 }
 
@@ -69,7 +77,9 @@ const KEPT_BYTES_MAX: usize = 512;
 
 impl<S> SharedState<S> {
     pub fn new(state: S) -> SharedState<S> {
-        SharedState { state: RwLock::new(state) }
+        SharedState {
+            state: RwLock::new(state),
+        }
     }
 
     /// Takes the read lock, then drains `outbox` into `out`. Responses may be appended until the guard is dropped.
@@ -86,7 +96,9 @@ impl<S> SharedState<S> {
     /// The read lock, for uses that respond to no client: prep, reports, snapshots.
     pub fn read(&self) -> RwLockReadGuard<'_, S> {
         // In an embedded server a panic unwinds, and no client may see the half-applied transaction.
-        self.state.read().unwrap_or_else(|_| panic!("the core panicked while it changed the tree"))
+        self.state
+            .read()
+            .unwrap_or_else(|_| panic!("the core panicked while it changed the tree"))
     }
 
     /// The read lock, if it is available without blocking.
@@ -100,7 +112,9 @@ impl<S> SharedState<S> {
 
     /// The write lock. The core must fill the outboxes before it releases it.
     pub fn write(&self) -> RwLockWriteGuard<'_, S> {
-        self.state.write().unwrap_or_else(|poisoned| poisoned.into_inner())
+        self.state
+            .write()
+            .unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }
 
@@ -123,13 +137,18 @@ impl<T> Lent<T> {
         self.lock().as_mut().map(using)
     }
     fn lock(&self) -> MutexGuard<'_, Option<T>> {
-        self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+        self.0
+            .lock()
+            .unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }
 
 impl<N> Default for Outbox<N> {
     fn default() -> Outbox<N> {
-        Outbox { waiting: Mutex::new(Default::default()), any: AtomicBool::new(false) }
+        Outbox {
+            waiting: Mutex::new(Default::default()),
+            any: AtomicBool::new(false),
+        }
     }
 }
 
@@ -139,7 +158,10 @@ impl<N> Outbox<N> {
         self.put_with_reads(|waiting, _| fill(waiting))
     }
 
-    pub(crate) fn put_with_reads(&self, fill: impl FnOnce(&mut Waiting<N>, &mut ReadResponses)) -> bool {
+    pub(crate) fn put_with_reads(
+        &self,
+        fill: impl FnOnce(&mut Waiting<N>, &mut ReadResponses),
+    ) -> bool {
         let (waiting, reads) = &mut *self.lock();
         fill(waiting, reads);
         // Relaxed would suffice for client reads: the read lock orders them after stores made under the write lock.
@@ -157,7 +179,12 @@ impl<N> Outbox<N> {
     /// Like [`Outbox::drain`], and adds the shared buffers to the `splices` of `out`.
     pub(crate) fn drain_spliced(&self, out: &mut Vec<u8>, splices: &mut Splices) -> Drained<N> {
         if !self.any.load(Ordering::Acquire) {
-            return Drained { frames: 0, replies: 0, notices: Vec::new(), overflowed: false };
+            return Drained {
+                frames: 0,
+                replies: 0,
+                notices: Vec::new(),
+                overflowed: false,
+            };
         }
         let (waiting, reads) = &mut *self.lock();
         if reads.bytes > 0 && !waiting.overflowed {
@@ -199,6 +226,8 @@ impl<N> Outbox<N> {
     }
 
     fn lock(&self) -> MutexGuard<'_, (Waiting<N>, ReadResponses)> {
-        self.waiting.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+        self.waiting
+            .lock()
+            .unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }

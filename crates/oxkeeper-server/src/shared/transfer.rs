@@ -30,7 +30,8 @@ pub struct Leadership(pub(crate) Arc<CoreQueue>);
 impl Leadership {
     /// Blocks until `target` leads, or the transfer is refused or fails. The caller checks authorisation.
     pub fn move_to(&self, target: ServerId) -> Result<(), TransferError> {
-        self.request(TransferGoal::Server(target), MOVE_WAIT_MAX).map(drop)
+        self.request(TransferGoal::Server(target), MOVE_WAIT_MAX)
+            .map(drop)
     }
 
     pub(crate) fn transfer_before_stop(&self) {
@@ -45,6 +46,8 @@ impl Leadership {
         lock(&self.0.transfer.requests).push((goal, sender));
         // The core opens the mailbox only for a queued tick, so other rounds take no extra lock.
         self.0.put_one(CoreEvent::Input(Input::Tick));
-        result.recv_timeout(limit).unwrap_or(Err(TransferError::Interrupted))
+        result
+            .recv_timeout(limit)
+            .unwrap_or(Err(TransferError::Interrupted))
     }
 }

@@ -22,7 +22,10 @@ impl Views {
     /// The same for a caller that has held a lock since it took the ID.
     pub fn pin_id(&self, id: ViewId) -> ViewGuard {
         lock(&self.0).push(id);
-        ViewGuard { id, views: self.clone() }
+        ViewGuard {
+            id,
+            views: self.clone(),
+        }
     }
 
     /// For the core, each time it takes the write lock.
@@ -34,7 +37,10 @@ impl Views {
 impl Drop for ViewGuard {
     fn drop(&mut self) {
         let mut pinned = lock(&self.views.0);
-        let at = pinned.iter().position(|id| *id == self.id).expect("each guard has an entry");
+        let at = pinned
+            .iter()
+            .position(|id| *id == self.id)
+            .expect("each guard has an entry");
         pinned.swap_remove(at);
     }
 }

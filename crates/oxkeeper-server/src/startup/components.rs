@@ -69,10 +69,21 @@ impl Context {
         let reserves = Reserves::new(host.disk.clone(), files.dirs.clone(), core.space.clone());
         let disk = reserves.disk_for(Writer::Snapshots);
         Context {
-            server: Arc::new(ServerState::new(state.clone(), history.clone(), options, clock, role)),
+            server: Arc::new(ServerState::new(
+                state.clone(),
+                history.clone(),
+                options,
+                clock,
+                role,
+            )),
             disk: Arc::new(DiskQueue::with_budget(history.clone(), core.space.clone())),
             core,
-            storage: StorageContext { handover: state, history, disk, files },
+            storage: StorageContext {
+                handover: state,
+                history,
+                disk,
+                files,
+            },
             metrics: Arc::new(Metrics::new(io_threads)),
             io_threads,
             reserves,
@@ -101,7 +112,10 @@ impl Context {
         lock(&self.server.watches).limits_mut().paths_max = features.budgets.session_watches_max;
         let Some(limit) = features.memory else { return };
         let (mib, budget) = (limit.bytes >> 20, limit.budget() >> 20);
-        tracing::info!("the memory limit is {mib} MiB, set by {}; the budget for data is {budget} MiB", limit.source);
+        tracing::info!(
+            "the memory limit is {mib} MiB, set by {}; the budget for data is {budget} MiB",
+            limit.source
+        );
         self.core.memory.set_limit(limit, clients.frame_bytes_max);
         self.server.history.backlog.limit(limit.backlog());
     }
@@ -113,8 +127,18 @@ impl Context {
         ensemble: Option<&EnsembleSettings>,
         margin: Option<u64>,
     ) -> io::Result<Member> {
-        let Context { storage, core, disk, metrics, reserves, .. } = self.clone();
-        let storage = StorageContext { disk: reserves.disk_for(Writer::Log), ..storage };
+        let Context {
+            storage,
+            core,
+            disk,
+            metrics,
+            reserves,
+            ..
+        } = self.clone();
+        let storage = StorageContext {
+            disk: reserves.disk_for(Writer::Log),
+            ..storage
+        };
         self.supervisor().on_halt(&disk, DiskQueue::stop);
         let space = space_thread::start(
             self.server.clone(),
@@ -124,7 +148,14 @@ impl Context {
             &mut persister,
         )?;
         let server_id = ensemble.map_or(0, |ensemble| ensemble.zab.me.0);
-        let thread = DiskThread { core, metrics, server: storage, queue: disk, persister, server_id };
+        let thread = DiskThread {
+            core,
+            metrics,
+            server: storage,
+            queue: disk,
+            persister,
+            server_id,
+        };
         let supervisor = self.supervisor().clone();
         self.supervisor().spawn("disk", move || {
             thread.run();
@@ -133,17 +164,25 @@ impl Context {
     }
 
     pub fn start_snapshots(&self) -> io::Result<(Member, SnapshotJobs)> {
-        let Context { server, storage, core, metrics, .. } = self.clone();
+        let Context {
+            server,
+            storage,
+            core,
+            metrics,
+            ..
+        } = self.clone();
         let (sender, jobs) = channel();
-        let thread =
-            self.supervisor().spawn("snapshot", move || snapshot_thread::run(storage, &server, core, metrics, jobs))?;
+        let thread = self.supervisor().spawn("snapshot", move || {
+            snapshot_thread::run(storage, &server, core, metrics, jobs)
+        })?;
         Ok((thread, SnapshotJobs(sender)))
     }
 
     pub fn start_audit_log(&self, options: AuditOptions) -> io::Result<Arc<AuditQueue>> {
         let queue = Arc::new(AuditQueue::new(self.metrics.clone()));
         let (log, entries) = (AuditLog::new(options), queue.clone());
-        self.supervisor().spawn("audit", move || log.run(&entries))?;
+        self.supervisor()
+            .spawn("audit", move || log.run(&entries))?;
         self.supervisor().on_halt(&queue, AuditQueue::end);
         Ok(queue)
     }
@@ -156,25 +195,49 @@ impl Context {
         peers: Option<&Arc<PeerShared>>,
         audit: Option<&Arc<AuditQueue>>,
     ) -> io::Result<Member> {
-        let Context { server, core, disk, metrics, .. } = self.clone();
+        let Context {
+            server,
+            core,
+            disk,
+            metrics,
+            ..
+        } = self.clone();
         let peers = peers.map(|peers| Peers::new(peers.clone(), server.clock));
-        let share =
-            CoreShare { serving: server, port: port.clone(), queue: core, metrics, disk, audit: audit.cloned() };
+        let share = CoreShare {
+            serving: server,
+            port: port.clone(),
+            queue: core,
+            metrics,
+            disk,
+            audit: audit.cloned(),
+        };
         let core = EventLoop::new(share, replica, snapshots, peers);
         self.supervisor().spawn("core", move || core.run())
     }
 
     pub fn start_pause_monitor(&self, monitor: Option<PauseMonitor>) -> io::Result<()> {
-        let Some(monitor) = monitor else { return Ok(()) };
+        let Some(monitor) = monitor else {
+            return Ok(());
+        };
         let (metrics, supervisor) = (Arc::downgrade(&self.metrics), self.supervisor().clone());
-        self.supervisor().spawn("stall-watch", move || monitor.monitor(&metrics, &supervisor)).map(drop)
+        self.supervisor()
+            .spawn("stall-watch", move || {
+                monitor.monitor(&metrics, &supervisor)
+            })
+            .map(drop)
     }
 
     pub fn start_scrubber(&self) -> io::Result<()> {
         let StorageContext { disk, files, .. } = self.storage.clone();
-        let Some(rate) = files.scrub_rate.filter(|_| files.keeps_log) else { return Ok(()) };
+        let Some(rate) = files.scrub_rate.filter(|_| files.keeps_log) else {
+            return Ok(());
+        };
         let (core, metrics) = (Arc::downgrade(&self.core), Arc::downgrade(&self.metrics));
-        self.supervisor().spawn("scrub", move || scrub_thread::run(disk, &files.dirs, core, metrics, rate)).map(drop)
+        self.supervisor()
+            .spawn("scrub", move || {
+                scrub_thread::run(disk, &files.dirs, core, metrics, rate)
+            })
+            .map(drop)
     }
 
     pub fn incident_service(
@@ -185,9 +248,26 @@ impl Context {
         peers: Option<&Arc<PeerShared>>,
         audit: Option<&Arc<AuditQueue>>,
     ) -> Arc<incident::Service> {
-        let Context { server, storage, core, metrics, .. } = self.clone();
-        let reporter = Arc::new(Reporter { serving: server, port: port.clone(), core, metrics });
-        incident::Service::new(reporter, info.clone(), (storage, host.disk.clone()), peers.cloned(), audit.cloned())
+        let Context {
+            server,
+            storage,
+            core,
+            metrics,
+            ..
+        } = self.clone();
+        let reporter = Arc::new(Reporter {
+            serving: server,
+            port: port.clone(),
+            core,
+            metrics,
+        });
+        incident::Service::new(
+            reporter,
+            info.clone(),
+            (storage, host.disk.clone()),
+            peers.cloned(),
+            audit.cloned(),
+        )
     }
 
     pub fn http_backend(
@@ -196,7 +276,11 @@ impl Context {
         peers: Option<&Arc<PeerShared>>,
         audit: Option<&Arc<AuditQueue>>,
     ) -> Backend {
-        let (reporter, info, incidents) = (incidents.reporter.clone(), incidents.info.clone(), incidents.clone());
+        let (reporter, info, incidents) = (
+            incidents.reporter.clone(),
+            incidents.info.clone(),
+            incidents.clone(),
+        );
         Backend {
             reporter,
             info,
@@ -207,15 +291,41 @@ impl Context {
         }
     }
 
-    pub fn start_admin(&self, port: &Arc<ClientPort>, info: ServerInfo, commands: Receiver<Command>) -> io::Result<()> {
-        let Context { server, core, metrics, .. } = self.clone();
-        let reporter = Reporter { serving: server, port: port.clone(), core, metrics };
+    pub fn start_admin(
+        &self,
+        port: &Arc<ClientPort>,
+        info: ServerInfo,
+        commands: Receiver<Command>,
+    ) -> io::Result<()> {
+        let Context {
+            server,
+            core,
+            metrics,
+            ..
+        } = self.clone();
+        let reporter = Reporter {
+            serving: server,
+            port: port.clone(),
+            core,
+            metrics,
+        };
         // The thread itself keeps its channel open, so only a command can wake it.
         self.supervisor().on_halt(port, |port| {
-            let link = Arc::new(ConnectionHandle::new(ConnId(0), 0, ([0; 4], 0).into(), Millis(0)));
-            drop(port.admin.send(Command { link, word: FourLetterWord::Ruok, mask: None }));
+            let link = Arc::new(ConnectionHandle::new(
+                ConnId(0),
+                0,
+                ([0; 4], 0).into(),
+                Millis(0),
+            ));
+            drop(port.admin.send(Command {
+                link,
+                word: FourLetterWord::Ruok,
+                mask: None,
+            }));
         });
-        self.supervisor().spawn("admin", move || admin::run(reporter, info, commands)).map(drop)
+        self.supervisor()
+            .spawn("admin", move || admin::run(reporter, info, commands))
+            .map(drop)
     }
 }
 
@@ -226,10 +336,16 @@ pub(super) fn server_info(
     ensemble: Option<(&EnsembleSettings, &Arc<PeerShared>)>,
     audited: bool,
 ) -> ServerInfo {
-    let (options, client_options, dirs) = (&context.server.options, &clients.port.options, &context.storage.files.dirs);
+    let (options, client_options, dirs) = (
+        &context.server.options,
+        &clients.port.options,
+        &context.storage.files.dirs,
+    );
     let absolute = |dir: &Path| std::path::absolute(dir).unwrap_or_else(|_| dir.to_path_buf());
     ServerInfo {
-        secure_client_port: clients.secure_client_address.map_or(-1, |address| i32::from(address.port())),
+        secure_client_port: clients
+            .secure_client_address
+            .map_or(-1, |address| i32::from(address.port())),
         data_dir: absolute(&dirs.snapshots),
         data_log_dir: absolute(&dirs.logs),
         listen_backlog: client_options.listen_backlog,

@@ -10,7 +10,10 @@ pub enum StartError {
     #[error("{0}")]
     Storage(#[from] StorageError),
     #[error("cannot listen on {address}: {error}{}", bind_advice(.error))]
-    Listen { address: SocketAddr, error: io::Error },
+    Listen {
+        address: SocketAddr,
+        error: io::Error,
+    },
     #[error("{0}{advice}", advice = bind_advice(.0))]
     PeerPort(io::Error),
     #[error("{0}")]
@@ -47,7 +50,13 @@ mod tests {
     #[test]
     fn the_advice_fits_the_bind_error() {
         let address = SocketAddr::from(([127, 0, 0, 1], 80));
-        let text = |kind: ErrorKind| StartError::Listen { address, error: kind.into() }.to_string();
+        let text = |kind: ErrorKind| {
+            StartError::Listen {
+                address,
+                error: kind.into(),
+            }
+            .to_string()
+        };
         assert!(text(ErrorKind::AddrInUse).ends_with("is another server running there?"));
         assert!(text(ErrorKind::AddrNotAvailable).ends_with("belongs to this host"));
         assert!(text(ErrorKind::PermissionDenied).ends_with("CAP_NET_BIND_SERVICE"));

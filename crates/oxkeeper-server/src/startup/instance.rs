@@ -104,10 +104,14 @@ impl Instance {
             supervisor.join(http.stop(workers));
         }
         self.port.io.iter().for_each(|io| io.wake());
-        self.io_threads.iter().for_each(|thread| supervisor.join(*thread));
+        self.io_threads
+            .iter()
+            .for_each(|thread| supervisor.join(*thread));
         self.port.sasl_workers.stop();
         if let Some((peers, thread)) = &self.peers {
-            self.context.core.run_to_completion(Event::Lease(LeaseEvent::Stopping));
+            self.context
+                .core
+                .run_to_completion(Event::Lease(LeaseEvent::Stopping));
             peers.stop();
             supervisor.join(*thread);
         }

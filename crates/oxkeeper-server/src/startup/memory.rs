@@ -11,16 +11,27 @@ use std::io;
 const RESIZE_INTERVAL: Millis = Millis(1000);
 
 pub(super) fn start(context: &Context, features: &Features) -> io::Result<()> {
-    let Some(limit) = features.memory.filter(|_| !oxkeeper_machine::is_simulated()) else { return Ok(()) };
+    let Some(limit) = features
+        .memory
+        .filter(|_| !oxkeeper_machine::is_simulated())
+    else {
+        return Ok(());
+    };
     let supervisor = context.supervisor();
     let context = context.clone();
     let features = features.clone();
 
-    supervisor.spawn("memory", move || run(&context, &features, limit)).map(drop)
+    supervisor
+        .spawn("memory", move || run(&context, &features, limit))
+        .map(drop)
 }
 
 fn run(context: &Context, features: &Features, mut limit: MemoryLimit) {
-    let system = features.budgets.memory_bytes.is_none().then(SystemLimit::find);
+    let system = features
+        .budgets
+        .memory_bytes
+        .is_none()
+        .then(SystemLimit::find);
     let purge = features.heap.map(|heap| heap.purge);
     let mut reclaimer = Reclaimer::new(context.server.clone(), context.core.clone(), purge);
     let mut next_reading = Millis(0);
@@ -32,7 +43,11 @@ fn run(context: &Context, features: &Features, mut limit: MemoryLimit) {
         }
 
         next_reading = now + RESIZE_INTERVAL;
-        if let Some(new) = system.as_ref().and_then(SystemLimit::read).filter(|new| new.bytes != limit.bytes) {
+        if let Some(new) = system
+            .as_ref()
+            .and_then(SystemLimit::read)
+            .filter(|new| new.bytes != limit.bytes)
+        {
             limit = new;
             resize(context, features, limit);
         }

@@ -10,7 +10,8 @@ mod restore;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use crate::legacy::startup::{
-    Running, lock_directory, reserve, start, start_extended, start_watched, start_watched_extended, start_with_http,
+    Running, lock_directory, reserve, start, start_extended, start_watched, start_watched_extended,
+    start_with_http,
 };
 pub use crate::shared::transfer::Leadership;
 pub use error::StartError;
@@ -65,24 +66,68 @@ fn start_components<R: CoreReplica + 'static>(
     created: &mut Option<Context>,
 ) -> Result<Instance, StartError> {
     crate::persistence::resolve::finish(&host.disk, &settings.files);
-    let restored = if http.is_some() { restore::finish(&settings, &host.disk, host.is_interrupted)? } else { None };
+    let restored = if http.is_some() {
+        restore::finish(&settings, &host.disk, host.is_interrupted)?
+    } else {
+        None
+    };
     let http = http.filter(|http| http.ports() > 0);
-    let ServerSettings { replica: options, client: client_options, files, pause_monitor, ensemble, audit, features } =
-        settings;
+    let ServerSettings {
+        replica: options,
+        client: client_options,
+        files,
+        pause_monitor,
+        ensemble,
+        audit,
+        features,
+    } = settings;
 
     let clock = Clock::default();
-    let (Loaded { state, persister, replayed, snapshot_wanted, durable, hole, took }, classified) =
-        recovery::load_and_classify(host.disk.clone(), &files, ensemble.as_ref().map(|of| of.zab.me))?;
-    let Classified { replay_time, history, admission } = classified;
+    let (
+        Loaded {
+            state,
+            persister,
+            replayed,
+            snapshot_wanted,
+            durable,
+            hole,
+            took,
+        },
+        classified,
+    ) = recovery::load_and_classify(
+        host.disk.clone(),
+        &files,
+        ensemble.as_ref().map(|of| of.zab.me),
+    )?;
+    let Classified {
+        replay_time,
+        history,
+        admission,
+    } = classified;
     let mut setup = Setup::new(options.clone());
-    setup.ensemble = ensemble.as_ref().map(|ensemble| ensemble.zab.clone()).zip(durable);
+    setup.ensemble = ensemble
+        .as_ref()
+        .map(|ensemble| ensemble.zab.clone())
+        .zip(durable);
     setup.admission = Some(admission);
     (setup.replayed, setup.snapshot_wanted) = (replayed, snapshot_wanted);
     features.configure_replica(&mut setup);
     let replica = build(setup, &state, clock.now());
     let ensemble = ensemble.as_ref();
-    let role = if ensemble.is_some() { Mode::Looking } else { Mode::Standalone };
-    let context = Context::new(state, role, options, clock, host, files, client_options.threads.max(1));
+    let role = if ensemble.is_some() {
+        Mode::Looking
+    } else {
+        Mode::Standalone
+    };
+    let context = Context::new(
+        state,
+        role,
+        options,
+        clock,
+        host,
+        files,
+        client_options.threads.max(1),
+    );
     *created = Some(context.clone());
     *lock(&context.storage.history.member.stored) = Some(history);
     context.metrics.recovered(took, replay_time, replayed);
@@ -92,28 +137,57 @@ fn start_components<R: CoreReplica + 'static>(
     }
 
     // Binding the peer ports may take retries. Until it succeeds, clients are refused instead of left waiting.
-    let peer_ports = ensemble.map(|ensemble| PeerPorts::bind(&context, ensemble, &features)).transpose()?;
+    let peer_ports = ensemble
+        .map(|ensemble| PeerPorts::bind(&context, ensemble, &features))
+        .transpose()?;
     let peers = peer_ports.as_ref().map(|ports| &ports.shared);
     let http_descriptors = http.as_ref().map_or(0, http::descriptors_needed);
-    let (client_ports, commands) =
-        ClientPorts::bind(&context, client_options, features.client_sasl.clone(), http_descriptors)?;
-    let ClientPorts { client_address, secure_client_address, .. } = client_ports;
-    features.optional.configure_ports(&client_ports.port, peers)?;
-    let info = server_info(&context, &client_ports, ensemble.zip(peers), audit.is_some());
+    let (client_ports, commands) = ClientPorts::bind(
+        &context,
+        client_options,
+        features.client_sasl.clone(),
+        http_descriptors,
+    )?;
+    let ClientPorts {
+        client_address,
+        secure_client_address,
+        ..
+    } = client_ports;
+    features
+        .optional
+        .configure_ports(&client_ports.port, peers)?;
+    let info = server_info(
+        &context,
+        &client_ports,
+        ensemble.zip(peers),
+        audit.is_some(),
+    );
 
-    let disk_thread = context.start_disk(persister, ensemble, features.budgets.disk_margin_bytes)?;
+    let disk_thread =
+        context.start_disk(persister, ensemble, features.budgets.disk_margin_bytes)?;
     let (snapshot_thread, snapshots) = context.start_snapshots()?;
-    let audit = audit.map(|options| context.start_audit_log(options)).transpose()?;
-    let incidents = context.incident_service(&client_ports.port, &info, host, peers, audit.as_ref());
+    let audit = audit
+        .map(|options| context.start_audit_log(options))
+        .transpose()?;
+    let incidents =
+        context.incident_service(&client_ports.port, &info, host, peers, audit.as_ref());
     if features.incident_commands {
         incidents.start()?;
     }
-    let core_thread = context.start_core(replica, &client_ports.port, snapshots, peers, audit.as_ref())?;
+    let core_thread = context.start_core(
+        replica,
+        &client_ports.port,
+        snapshots,
+        peers,
+        audit.as_ref(),
+    )?;
     context.start_pause_monitor(pause_monitor)?;
     context.start_scrubber()?;
     memory::start(&context, &features)?;
     let backend = || context.http_backend(&incidents, peers, audit.as_ref());
-    let http = http.map(|options| HttpServer::start(options, backend(), restored)).transpose()?;
+    let http = http
+        .map(|options| HttpServer::start(options, backend(), restored))
+        .transpose()?;
     context.start_admin(&client_ports.port, info, commands)?;
     // Before the I/O threads, so that this record precedes those of clients.
     if let Some(audit) = &audit {

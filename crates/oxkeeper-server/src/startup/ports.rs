@@ -40,15 +40,27 @@ impl ClientPorts {
         sasl: Option<ClientSasl>,
         http_descriptors: u64,
     ) -> Result<(ClientPorts, Receiver<Command>), StartError> {
-        let Context { server, core, metrics, io_threads, .. } = context.clone();
-        let pollers = (0..io_threads).map(|_| io_poller()).collect::<io::Result<_>>();
+        let Context {
+            server,
+            core,
+            metrics,
+            io_threads,
+            ..
+        } = context.clone();
+        let pollers = (0..io_threads)
+            .map(|_| io_poller())
+            .collect::<io::Result<_>>();
         let (polls, handles) = pollers.map_err(|error| {
             let text = format!(
                 "cannot set up {io_threads} I/O threads: {error}. Lower nio.numSelectorThreads or raise ulimit -n"
             );
             io::Error::new(error.kind(), text)
         })?;
-        let plain_mode = if options.port_unification { TlsMode::Either } else { TlsMode::None };
+        let plain_mode = if options.port_unification {
+            TlsMode::Either
+        } else {
+            TlsMode::None
+        };
         let plain = bind_listener(&options, options.client_address, plain_mode)?;
         let secure = bind_listener(&options, options.secure_client_address, TlsMode::Tls)?;
         let client_address = plain.as_ref().map(ClientListener::address).transpose()?;
@@ -59,7 +71,8 @@ impl ClientPorts {
         let mut port = ClientPort::new(server, core, metrics, options, handles, admin);
         port.turn_work_max = context.storage.files.image_piece_bytes;
         port.descriptors.set_aside(http_descriptors);
-        port.sasl = sasl.inspect(|sasl| tracing::info!("clients can log in with SASL {}", sasl.mechanism()));
+        port.sasl = sasl
+            .inspect(|sasl| tracing::info!("clients can log in with SASL {}", sasl.mechanism()));
         let port = Arc::new(port);
         context.supervisor().on_halt(&port, |port| {
             port.serving.stopping.store(true, Relaxed);
@@ -68,12 +81,23 @@ impl ClientPorts {
         });
         // Keep the configured IP, so that a membership with the same address does not move the port.
         let addresses = port.options.client_address.zip(client_address);
-        port.listens_at(addresses.map(|(configured, bound)| SocketAddr::new(configured.ip(), bound.port())));
+        port.listens_at(
+            addresses.map(|(configured, bound)| SocketAddr::new(configured.ip(), bound.port())),
+        );
         if let Some(limit) = descriptors::limit() {
             let max = port.descriptors.connections_max(limit);
             tracing::info!("the open file limit of {limit} allows up to {max} client connections");
         }
-        Ok((ClientPorts { port, client_address, secure_client_address, listeners, polls }, commands))
+        Ok((
+            ClientPorts {
+                port,
+                client_address,
+                secure_client_address,
+                listeners,
+                polls,
+            },
+            commands,
+        ))
     }
 
     /// Starts the I/O threads. The first one owns the listeners.
@@ -81,8 +105,18 @@ impl ClientPorts {
         Workers::start(&self.port)?;
         let mut threads = Vec::new();
         for (index, poll) in self.polls.into_iter().enumerate() {
-            let thread = IoThread::new(self.port.clone(), index, poll, std::mem::take(&mut self.listeners))?;
-            threads.push(self.port.core.supervisor.spawn(format!("io-{index}"), move || thread.run())?);
+            let thread = IoThread::new(
+                self.port.clone(),
+                index,
+                poll,
+                std::mem::take(&mut self.listeners),
+            )?;
+            threads.push(
+                self.port
+                    .core
+                    .supervisor
+                    .spawn(format!("io-{index}"), move || thread.run())?,
+            );
         }
         Ok((self.port, threads))
     }
@@ -91,18 +125,33 @@ impl ClientPorts {
 /// Binds every port and releases it again. Listening during a long recovery would leave clients and peers waiting, where a
 /// refusal sends them to another server.
 pub(super) fn check_free(settings: &ServerSettings) -> Result<(), StartError> {
-    let peers = settings.ensemble.as_ref().map(|ensemble| Listeners::bind(&ensemble.peers));
+    let peers = settings
+        .ensemble
+        .as_ref()
+        .map(|ensemble| Listeners::bind(&ensemble.peers));
     let _peers = peers.transpose().map_err(StartError::PeerPort)?;
     let options = &settings.client;
-    let bind = |address| listen(address, options).map_err(|error| StartError::Listen { address, error });
-    options.client_address.into_iter().chain(options.secure_client_address).map(bind).collect::<Result<Vec<_>, _>>()?;
+    let bind =
+        |address| listen(address, options).map_err(|error| StartError::Listen { address, error });
+    options
+        .client_address
+        .into_iter()
+        .chain(options.secure_client_address)
+        .map(bind)
+        .collect::<Result<Vec<_>, _>>()?;
     Ok(())
 }
 
 fn io_poller() -> io::Result<(Poll, IoHandle)> {
     let poll = Poll::new(io_thread::EVENTS_MAX)?;
     let waker = Waker::new(poll.registry(), io_thread::WAKER)?;
-    Ok((poll, IoHandle { inbox: Mutex::default(), waker }))
+    Ok((
+        poll,
+        IoHandle {
+            inbox: Mutex::default(),
+            waker,
+        },
+    ))
 }
 
 fn bind_listener(
@@ -110,15 +159,25 @@ fn bind_listener(
     address: Option<SocketAddr>,
     mode: TlsMode,
 ) -> Result<Option<ClientListener>, StartError> {
-    let Some(address) = address else { return Ok(None) };
-    let listener = listen(address, options).map_err(|error| StartError::Listen { address, error })?;
+    let Some(address) = address else {
+        return Ok(None);
+    };
+    let listener =
+        listen(address, options).map_err(|error| StartError::Listen { address, error })?;
     let suffix = match mode {
         TlsMode::None => "",
         TlsMode::Either => ", with TLS and without",
         TlsMode::Tls => ", with TLS",
     };
-    tracing::info!("binding to port {}{suffix}", listener_text(listener.local_addr()?));
-    Ok(Some(ClientListener { listener: Some(listener), demand: mode, failed: false }))
+    tracing::info!(
+        "binding to port {}{suffix}",
+        listener_text(listener.local_addr()?)
+    );
+    Ok(Some(ClientListener {
+        listener: Some(listener),
+        demand: mode,
+        failed: false,
+    }))
 }
 
 /// The election and quorum ports, bound but not accepting yet.
@@ -128,9 +187,18 @@ pub(super) struct PeerPorts {
 }
 
 impl PeerPorts {
-    pub fn bind(context: &Context, ensemble: &EnsembleSettings, features: &Features) -> Result<PeerPorts, StartError> {
+    pub fn bind(
+        context: &Context,
+        ensemble: &EnsembleSettings,
+        features: &Features,
+    ) -> Result<PeerPorts, StartError> {
         let options = ensemble.peers.clone();
-        let Context { storage, core, metrics, .. } = context.clone();
+        let Context {
+            storage,
+            core,
+            metrics,
+            ..
+        } = context.clone();
         let listeners = Listeners::bind(&options).map_err(StartError::PeerPort)?;
         let poll = Poll::new(poll_thread::EVENTS_MAX)?;
         let waker = Waker::new(poll.registry(), poll_thread::WAKER)?;
@@ -147,10 +215,16 @@ impl PeerPorts {
     /// Starts accepting peers. If recovery found a `hole` in the log, also starts fetching it from them.
     pub fn start(self, hole: Option<Hole>) -> io::Result<(Arc<PeerShared>, Member)> {
         let PeerPorts { shared, thread } = self;
-        let thread = shared.core.supervisor.spawn("peers", move || thread.run())?;
+        let thread = shared
+            .core
+            .supervisor
+            .spawn("peers", move || thread.run())?;
         if let Some(hole) = hole {
             let peers = Arc::downgrade(&shared);
-            shared.core.supervisor.spawn("lost-txns", move || lost_txns::fetch(&peers, &hole))?;
+            shared
+                .core
+                .supervisor
+                .spawn("lost-txns", move || lost_txns::fetch(&peers, &hole))?;
         }
         Ok((shared, thread))
     }

@@ -19,11 +19,18 @@ pub(super) fn finish(
     disk: &Arc<dyn Disk>,
     is_interrupted: &dyn Fn() -> bool,
 ) -> Result<Option<Duration>, StartError> {
-    let (start, dirs, options) = (Instant::now(), &settings.files.dirs, &settings.files.recover);
+    let (start, dirs, options) = (
+        Instant::now(),
+        &settings.files.dirs,
+        &settings.files.recover,
+    );
     let mut installed = install(&**disk, dirs, options.epochs)?;
     let pending = Pending::find(&**disk, dirs, options.tree).inspect_err(|_| {
         let path = dirs.snapshots.join(PENDING);
-        tracing::error!("cannot restore {}; delete it to start with the previous data", path.display())
+        tracing::error!(
+            "cannot restore {}; delete it to start with the previous data",
+            path.display()
+        )
     })?;
     if let Some(mut pending) = pending
         && let Some(highest) = wait_for_voters(settings, &**disk, &mut pending, is_interrupted)?
@@ -32,7 +39,11 @@ pub(super) fn finish(
         installed = install(&**disk, dirs, options.epochs)?;
     }
     Ok(installed.map(|installed| {
-        tracing::warn!("restored the uploaded snapshot as zxid {}; {}", installed.zxid, installed.describe_replaced());
+        tracing::warn!(
+            "restored the uploaded snapshot as zxid {}; {}",
+            installed.zxid,
+            installed.describe_replaced()
+        );
         start.elapsed()
     }))
 }
@@ -45,10 +56,16 @@ fn wait_for_voters(
     pending: &mut Pending,
     is_interrupted: &dyn Fn() -> bool,
 ) -> Result<Option<Epoch>, StartError> {
-    let Some(ensemble) = &settings.ensemble else { return Ok(Some(pending.epoch)) };
-    let mut barrier =
-        RestoreBarrier::bind(&ensemble.peers, &settings.features.peer_auth, &ensemble.zab.ensemble, pending)
-            .map_err(StartError::PeerPort)?;
+    let Some(ensemble) = &settings.ensemble else {
+        return Ok(Some(pending.epoch));
+    };
+    let mut barrier = RestoreBarrier::bind(
+        &ensemble.peers,
+        &settings.features.peer_auth,
+        &ensemble.zab.ensemble,
+        pending,
+    )
+    .map_err(StartError::PeerPort)?;
     let (path, mut logged) = (settings.files.dirs.snapshots.join(PENDING), String::new());
     while disk.exists(&path) {
         match barrier.poll() {
@@ -67,7 +84,10 @@ fn wait_for_voters(
             Err(_) => {}
         }
         if is_interrupted() {
-            return Err(io::Error::other("stopped by a signal; the restore continues at the next start").into());
+            return Err(io::Error::other(
+                "stopped by a signal; the restore continues at the next start",
+            )
+            .into());
         }
         thread::sleep(POLL_INTERVAL);
     }

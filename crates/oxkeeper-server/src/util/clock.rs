@@ -12,7 +12,9 @@ pub struct Clock {
 
 impl Default for Clock {
     fn default() -> Clock {
-        Clock { start: Instant::now() }
+        Clock {
+            start: Instant::now(),
+        }
     }
 }
 
@@ -39,10 +41,19 @@ impl Clock {
     }
     pub(crate) fn moment(&self) -> Moment {
         let micros = self.micros();
-        Moment { now: Now { monotonic: to_millis(micros), wall: Clock::wall() }, micros }
+        Moment {
+            now: Now {
+                monotonic: to_millis(micros),
+                wall: Clock::wall(),
+            },
+            micros,
+        }
     }
     pub fn now(&self) -> Now {
-        Now { monotonic: self.monotonic(), wall: Clock::wall() }
+        Now {
+            monotonic: self.monotonic(),
+            wall: Clock::wall(),
+        }
     }
     pub fn monotonic(&self) -> Millis {
         Millis(self.start.elapsed().as_millis() as i64)

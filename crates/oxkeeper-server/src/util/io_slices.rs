@@ -3,7 +3,10 @@
 use std::io::IoSlice;
 
 /// The first `bytes` of `parts`.
-pub(crate) fn prefix<'a>(parts: impl Iterator<Item = &'a [u8]>, mut bytes: usize) -> Vec<IoSlice<'a>> {
+pub(crate) fn prefix<'a>(
+    parts: impl Iterator<Item = &'a [u8]>,
+    mut bytes: usize,
+) -> Vec<IoSlice<'a>> {
     let mut prefix = Vec::new();
 
     for part in parts {

@@ -7,14 +7,23 @@ use std::fmt::{Result, Write};
 pub fn write_time(at: Timestamp, zone: &TimeZone, out: &mut impl Write) -> Result {
     let time = at.to_zoned(zone.clone()).datetime();
     let (date, time) = (time.date(), time.time());
-    let (h, m, s, ms) = (time.hour(), time.minute(), time.second(), time.millisecond());
+    let (h, m, s, ms) = (
+        time.hour(),
+        time.minute(),
+        time.second(),
+        time.millisecond(),
+    );
     write!(out, "{date} {h:02}:{m:02}:{s:02},{ms:03}")
 }
 
 /// Escapes control characters, so that untrusted text cannot forge a log line.
 pub fn write_within_line(text: &str, out: &mut impl Write) -> Result {
     for c in text.chars() {
-        if c.is_control() { write!(out, "\\u{:04x}", u32::from(c))? } else { out.write_char(c)? }
+        if c.is_control() {
+            write!(out, "\\u{:04x}", u32::from(c))?
+        } else {
+            out.write_char(c)?
+        }
     }
     Ok(())
 }

@@ -18,7 +18,10 @@ struct Last {
 
 impl RateLog {
     pub fn new(interval: Millis) -> RateLog {
-        RateLog { interval, last: None }
+        RateLog {
+            interval,
+            last: None,
+        }
     }
 
     /// Passes the lines that are due to `emit`: at most the repetitions of the previous message, and this one.
@@ -36,7 +39,11 @@ impl RateLog {
                     before.emit_repeats(&mut emit);
                 }
                 emit(&text);
-                *other = Some(Last { text, logged: now, repeats: 0 });
+                *other = Some(Last {
+                    text,
+                    logged: now,
+                    repeats: 0,
+                });
             }
         }
     }
@@ -60,9 +67,22 @@ mod tests {
     fn repeats_are_logged_once_per_interval_with_a_count() {
         let mut log = RateLog::new(Millis(100));
         let mut logged = Vec::new();
-        for (text, at) in [("a", 0), ("a", 10), ("a", 99), ("a", 100), ("a", 110), ("b", 111), ("a", 112)] {
-            log.log(text.into(), Millis(at), |line| logged.push(format!("{at}: {line}")));
+        for (text, at) in [
+            ("a", 0),
+            ("a", 10),
+            ("a", 99),
+            ("a", 100),
+            ("a", 110),
+            ("b", 111),
+            ("a", 112),
+        ] {
+            log.log(text.into(), Millis(at), |line| {
+                logged.push(format!("{at}: {line}"))
+            });
         }
-        assert_eq!(logged, ["0: a", "100: [3 times] a", "111: a", "111: b", "112: a"]);
+        assert_eq!(
+            logged,
+            ["0: a", "100: [3 times] a", "111: a", "111: b", "112: a"]
+        );
     }
 }

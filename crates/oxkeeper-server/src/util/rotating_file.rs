@@ -17,7 +17,12 @@ pub struct RotatingFile {
 impl RotatingFile {
     /// Rotates after the line that reaches `bytes_max`, and keeps `files_kept` archives.
     pub fn new(path: PathBuf, bytes_max: u64, files_kept: usize) -> RotatingFile {
-        RotatingFile { path, bytes_max, files_kept, open: None }
+        RotatingFile {
+            path,
+            bytes_max,
+            files_kept,
+            open: None,
+        }
     }
 
     pub fn path(&self) -> &Path {
@@ -43,7 +48,10 @@ impl RotatingFile {
         if let Some(dir) = self.path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
             create_dir_all(dir)?;
         }
-        let file = OpenOptions::new().create(true).append(true).open(&self.path)?;
+        let file = OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(&self.path)?;
         let bytes = file.metadata()?.len();
         Ok((file, bytes))
     }
@@ -51,7 +59,9 @@ impl RotatingFile {
     /// Shifts archives only up to the first free number and stops at the first error, so that repeated attempts
     /// overwrite nothing but the oldest archive, once.
     fn rotate(&self) -> io::Result<()> {
-        let free = (1..self.files_kept).find(|number| !self.numbered(*number).exists()).unwrap_or(self.files_kept);
+        let free = (1..self.files_kept)
+            .find(|number| !self.numbered(*number).exists())
+            .unwrap_or(self.files_kept);
         for number in (1..free).rev() {
             rename(self.numbered(number), self.numbered(number + 1))?;
         }
@@ -84,7 +94,8 @@ mod tests {
         for line in ["a\n", "b\n", "c\n"] {
             file.append(line.as_bytes()).unwrap();
         }
-        let texts = ["x.log.1", "x.log"].map(|name| std::fs::read_to_string(dir.join(name)).unwrap());
+        let texts =
+            ["x.log.1", "x.log"].map(|name| std::fs::read_to_string(dir.join(name)).unwrap());
         assert_eq!(texts, ["old\n", "a\nb\nc\n"]);
     }
 
@@ -96,7 +107,9 @@ mod tests {
         let text = |name: &str| std::fs::read_to_string(path.with_file_name(name)).ok();
         for line in ["one 4567\n", "two\n", "three 89\n", "four 789\n", "five\n"] {
             // A new instance each time: the existing file's size must count.
-            RotatingFile::new(path.clone(), 9, 2).append(line.as_bytes()).unwrap();
+            RotatingFile::new(path.clone(), 9, 2)
+                .append(line.as_bytes())
+                .unwrap();
         }
         let mut file = RotatingFile::new(path.clone(), 9, 2);
         for line in ["six 4567\n", "seven 89\n", "eight 89\n", "nine\n", "ten\n"] {

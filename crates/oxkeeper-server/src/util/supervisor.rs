@@ -70,17 +70,28 @@ struct Shared {
 
 impl Supervisor {
     pub fn new(handler: Option<FailureHandler>) -> Supervisor {
-        Supervisor(Arc::new(Shared { handler: handler.map(AssertUnwindSafe), ..Shared::default() }))
+        Supervisor(Arc::new(Shared {
+            handler: handler.map(AssertUnwindSafe),
+            ..Shared::default()
+        }))
     }
 
-    pub fn spawn(&self, name: impl Into<String>, work: impl FnOnce() + Send + 'static) -> io::Result<Member> {
+    pub fn spawn(
+        &self,
+        name: impl Into<String>,
+        work: impl FnOnce() + Send + 'static,
+    ) -> io::Result<Member> {
         let supervisor = self.clone();
-        self.0.threads.spawn(name, move || supervisor.catch_panic(work).unwrap_or_default())
+        self.0.threads.spawn(name, move || {
+            supervisor.catch_panic(work).unwrap_or_default()
+        })
     }
 
     /// If `work` panics, fails the server and returns `None`.
     pub fn catch_panic<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
-        thread::catch_panic(work).map_err(|panic| self.fail(FailureKind::Panic, format!("{panic}. {BUG_ADVICE}"))).ok()
+        thread::catch_panic(work)
+            .map_err(|panic| self.fail(FailureKind::Panic, format!("{panic}. {BUG_ADVICE}")))
+            .ok()
     }
 
     /// Returns false, without delay, once the server is halted.
@@ -90,9 +101,15 @@ impl Supervisor {
     }
 
     /// Registers how to make a component's threads end. `target` is held weakly, because it usually owns this supervisor.
-    pub fn on_halt<T: Send + Sync + 'static>(&self, target: &Arc<T>, action: impl FnOnce(&T) + Send + 'static) {
+    pub fn on_halt<T: Send + Sync + 'static>(
+        &self,
+        target: &Arc<T>,
+        action: impl FnOnce(&T) + Send + 'static,
+    ) {
         let target = Arc::downgrade(target);
-        self.0.threads.on_cancel(move || target.upgrade().map_or((), |target| action(&target)));
+        self.0
+            .threads
+            .on_cancel(move || target.upgrade().map_or((), |target| action(&target)));
     }
 
     /// Logs `message`, calls the failure handler and halts the server. The caller must then abandon its work.
@@ -138,4 +155,5 @@ impl Supervisor {
     }
 }
 
-const BUG_ADVICE: &str = "This is a bug in Oxkeeper, and the server stops. Restart it and report this message";
+const BUG_ADVICE: &str =
+    "This is a bug in Oxkeeper, and the server stops. Restart it and report this message";

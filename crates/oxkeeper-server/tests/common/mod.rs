@@ -36,23 +36,42 @@ impl<const IS_TLS: bool> ServerOver<IS_TLS> {
         Self::start_with(disk, lines, Some(my_id as i64))
     }
     fn start_with(disk: Arc<dyn Disk>, lines: &str, my_id: Option<i64>) -> Self {
-        let secure = if IS_TLS { tls::port_lines() + "ssl.clientAuth=want\n" } else { String::new() };
+        let secure = if IS_TLS {
+            tls::port_lines() + "ssl.clientAuth=want\n"
+        } else {
+            String::new()
+        };
         let mut builder = Server::builder()
-            .config_text(&format!("dataDir=/data\ntickTime=2000\nmaxClientCnxns=60\n{secure}{lines}\n"))
+            .config_text(&format!(
+                "dataDir=/data\ntickTime=2000\nmaxClientCnxns=60\n{secure}{lines}\n"
+            ))
             .disk(disk.clone())
             // As the binary does; `disk.rs` checks the exit status.
             .on_failure(|failure| std::process::exit(failure.exit_code()));
         if lines.contains("admin.serverPort") {
             builder = builder.set("admin.enableServer", true);
         }
-        if let Some(id) = my_id.filter(|_| lines.lines().any(|line| line.trim_start().starts_with("server."))) {
+        if let Some(id) = my_id.filter(|_| {
+            lines
+                .lines()
+                .any(|line| line.trim_start().starts_with("server."))
+        }) {
             builder = builder.server_id(id);
         }
         let server = builder.start().unwrap();
         let secure_address = server.secure_client_address();
-        let address = if IS_TLS { secure_address } else { server.client_address() };
+        let address = if IS_TLS {
+            secure_address
+        } else {
+            server.client_address()
+        };
         let address = SocketAddr::from(([127, 0, 0, 1], address.unwrap().port()));
-        Self { server, address, secure_address, disk }
+        Self {
+            server,
+            address,
+            secure_address,
+            disk,
+        }
     }
     pub fn stop(mut self) -> Arc<dyn Disk> {
         self.server.stop().unwrap();
@@ -60,7 +79,11 @@ impl<const IS_TLS: bool> ServerOver<IS_TLS> {
     }
     pub fn socket(&self) -> TcpStream {
         let socket = TcpStream::connect(self.address).unwrap();
-        let socket = if IS_TLS { tls::relayed(socket, &tls::client(None)) } else { socket };
+        let socket = if IS_TLS {
+            tls::relayed(socket, &tls::client(None))
+        } else {
+            socket
+        };
         socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket.set_nodelay(true).unwrap();
         socket
@@ -84,8 +107,11 @@ impl<const IS_TLS: bool> ServerOver<IS_TLS> {
     /// A metric from `mntr`.
     pub fn metric(&self, name: &str) -> String {
         let all = self.query("mntr");
-        let line = all.lines().find_map(|l| l.strip_prefix(&format!("zk_{name}\t")));
-        line.unwrap_or_else(|| panic!("mntr has no {name}")).to_string()
+        let line = all
+            .lines()
+            .find_map(|l| l.strip_prefix(&format!("zk_{name}\t")));
+        line.unwrap_or_else(|| panic!("mntr has no {name}"))
+            .to_string()
     }
 }
 
@@ -95,5 +121,7 @@ pub fn free_port() -> u16 {
 
 /// The `server.N` lines of three members.
 pub fn three_members() -> String {
-    (1..=3).map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port())).collect()
+    (1..=3)
+        .map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port()))
+        .collect()
 }

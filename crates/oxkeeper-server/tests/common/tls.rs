@@ -10,16 +10,25 @@ use std::thread;
 
 /// A key store from the tests of `oxkeeper-tls`.
 pub fn store(name: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../oxkeeper-tls/tests/stores").join(name)
+    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
+        .join("../oxkeeper-tls/tests/stores")
+        .join(name)
 }
 
 /// The zoo.cfg lines for a secure client port.
 pub fn port_lines() -> String {
-    format!("secureClientPort=0\nsecureClientPortAddress=127.0.0.1\n{}", store_lines())
+    format!(
+        "secureClientPort=0\nsecureClientPortAddress=127.0.0.1\n{}",
+        store_lines()
+    )
 }
 pub fn store_lines() -> String {
     let (own, others) = (store("member.pem"), store("ca.pem"));
-    format!("ssl.keyStore.location={}\nssl.trustStore.location={}\n", own.display(), others.display())
+    format!(
+        "ssl.keyStore.location={}\nssl.trustStore.location={}\n",
+        own.display(),
+        others.display()
+    )
 }
 
 /// A client that presents this store's certificate; `member.pem` has the subject `CN=member,O=Example\, Inc.`
@@ -32,7 +41,13 @@ pub fn client(own: Option<&str>) -> Arc<Context> {
 
 /// A plaintext connection that is relayed over this one with TLS.
 pub fn relayed(socket: TcpStream, context: &Arc<Context>) -> TcpStream {
-    let secured = Stream::connect(socket, context, "localhost", Some(IpAddr::from([127, 0, 0, 1]))).unwrap();
+    let secured = Stream::connect(
+        socket,
+        context,
+        "localhost",
+        Some(IpAddr::from([127, 0, 0, 1])),
+    )
+    .unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let plain = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     let (near, _) = listener.accept().unwrap();

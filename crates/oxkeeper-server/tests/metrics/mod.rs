@@ -14,31 +14,89 @@ use std::sync::Arc;
 
 const DATA: &str = "/data/version-2";
 /// Nothing times out, however slow the machine is.
-const PATIENT: &str = "initLimit=100\nsyncLimit=100\nminSessionTimeout=600000\nmaxSessionTimeout=600000\n";
+const PATIENT: &str =
+    "initLimit=100\nsyncLimit=100\nminSessionTimeout=600000\nmaxSessionTimeout=600000\n";
 
 /// Metrics that the tests of their own feature move, by file from this crate's root.
 const MOVED_ELSEWHERE: &[(&str, &str)] = &[
-    ("tests/connections.rs", "large_requests_rejected request_throttle_wait_count throttled_ops"),
-    ("tests/connections.rs", "stale_replies stale_requests stale_requests_dropped sessionless_connections_expired"),
-    ("tests/tls.rs", "non_mtls_local_conn_count outstanding_tls_handshake"),
-    ("tests/tls.rs", "tls_handshake_exceeded unsuccessful_handshake"),
-    ("tests/metrics/mod.rs", "oxkeeper_damaged_files damaged_files"),
+    (
+        "tests/connections.rs",
+        "large_requests_rejected request_throttle_wait_count throttled_ops",
+    ),
+    (
+        "tests/connections.rs",
+        "stale_replies stale_requests stale_requests_dropped sessionless_connections_expired",
+    ),
+    (
+        "tests/tls.rs",
+        "non_mtls_local_conn_count outstanding_tls_handshake",
+    ),
+    (
+        "tests/tls.rs",
+        "tls_handshake_exceeded unsuccessful_handshake",
+    ),
+    (
+        "tests/metrics/mod.rs",
+        "oxkeeper_damaged_files damaged_files",
+    ),
     ("src/client/accounting.rs", "non_mtls_remote_conn_count"),
-    ("src/core/probe/quorum.rs", "quit_leading_due_to_disloyal_voter"),
-    ("../oxkeeper/tests/observer_masters.rs", "om_commit_process_time_ms om_proposal_process_time_ms"),
-    ("../oxkeeper/tests/full_disks.rs", "oxkeeper_disk_full oxkeeper_disk_free_bytes"),
-    ("../../tests/server/budgets/test_budget.py", "oxkeeper_memory_buffered_bytes"),
-    ("../oxkeeper/tests/mistakes.rs", "oxkeeper_history_info oxkeeper_foreign_messages_total"),
-    ("../oxkeeper/tests/mistakes.rs", "oxkeeper_divergences_total oxkeeper_replaced_copies_total"),
-    ("../oxkeeper/tests/routines.rs", "oxkeeper_possible_losses_total"),
+    (
+        "src/core/probe/quorum.rs",
+        "quit_leading_due_to_disloyal_voter",
+    ),
+    (
+        "../oxkeeper/tests/observer_masters.rs",
+        "om_commit_process_time_ms om_proposal_process_time_ms",
+    ),
+    (
+        "../oxkeeper/tests/full_disks.rs",
+        "oxkeeper_disk_full oxkeeper_disk_free_bytes",
+    ),
+    (
+        "../../tests/server/budgets/test_budget.py",
+        "oxkeeper_memory_buffered_bytes",
+    ),
+    (
+        "../oxkeeper/tests/mistakes.rs",
+        "oxkeeper_history_info oxkeeper_foreign_messages_total",
+    ),
+    (
+        "../oxkeeper/tests/mistakes.rs",
+        "oxkeeper_divergences_total oxkeeper_replaced_copies_total",
+    ),
+    (
+        "../oxkeeper/tests/routines.rs",
+        "oxkeeper_possible_losses_total",
+    ),
     ("../oxkeeper/tests/local_sessions.rs", "local_sessions"),
-    ("../oxkeeper/tests/scripted_leaders.rs", "digest_mismatches_count"),
-    ("../../tests/ensemble/test_digests.py", "oxkeeper_recovery_digest_mismatch"),
-    ("../../tests/server/admin/test_transfer.py", "oxkeeper_leader_transfers_total"),
-    ("../../tests/ensemble/failover/test_failover.py", "oxkeeper_leader_changes_total"),
-    ("../../tests/server/admin/test_http.py", "insecure_admin_count"),
-    ("../../tests/server/admin/test_backup.py", "restore_time restore_error_count"),
-    ("../../tests/server/admin/test_backup.py", "restore_rate_limited_count snapshot_rate_limited_count"),
+    (
+        "../oxkeeper/tests/scripted_leaders.rs",
+        "digest_mismatches_count",
+    ),
+    (
+        "../../tests/ensemble/test_digests.py",
+        "oxkeeper_recovery_digest_mismatch",
+    ),
+    (
+        "../../tests/server/admin/test_transfer.py",
+        "oxkeeper_leader_transfers_total",
+    ),
+    (
+        "../../tests/ensemble/failover/test_failover.py",
+        "oxkeeper_leader_changes_total",
+    ),
+    (
+        "../../tests/server/admin/test_http.py",
+        "insecure_admin_count",
+    ),
+    (
+        "../../tests/server/admin/test_backup.py",
+        "restore_time restore_error_count",
+    ),
+    (
+        "../../tests/server/admin/test_backup.py",
+        "restore_rate_limited_count snapshot_rate_limited_count",
+    ),
 ];
 
 type Moved = BTreeSet<String>;
@@ -57,7 +115,9 @@ fn every_applicable_metric_moves() {
         .map(run)
         .into_iter()
         .for_each(|thread| moved.extend(thread.join().unwrap()));
-    let read = |file: &str| std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).unwrap();
+    let read = |file: &str| {
+        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).unwrap()
+    };
     for (file, names) in MOVED_ELSEWHERE {
         for name in names.split(' ') {
             assert!(read(file).contains(name), "{file} no longer tests {name}");
@@ -67,9 +127,14 @@ fn every_applicable_metric_moves() {
     // The page's tables are generated from the catalogue.
     let page = read("../../docs/reference/metrics.md");
     let rows = page.split_once("<!-- Generated").unwrap().1.lines();
-    let names: Vec<_> = rows.filter_map(|row| row.strip_prefix("| `")?.split(['`', '{']).next()).collect();
+    let names: Vec<_> = rows
+        .filter_map(|row| row.strip_prefix("| `")?.split(['`', '{']).next())
+        .collect();
     assert!(names.len() > 150, "{names:?}");
-    let idle: Vec<_> = names.into_iter().filter(|name| !moved.contains(*name) && is_available(name)).collect();
+    let idle: Vec<_> = names
+        .into_iter()
+        .filter(|name| !moved.contains(*name) && is_available(name))
+        .collect();
     assert_eq!(idle, [""; 0], "no test moves these metrics");
 }
 
@@ -91,11 +156,19 @@ fn exceed_a_quota(client: &mut Client) {
     for (path, data, error) in [
         ("/q", "x", 0),
         ("/zookeeper/quota/q", "", 0),
-        ("/zookeeper/quota/q/zookeeper_limits", "count=9,bytes=100=;countHardLimit=1", 0),
+        (
+            "/zookeeper/quota/q/zookeeper_limits",
+            "count=9,bytes=100=;countHardLimit=1",
+            0,
+        ),
         ("/zookeeper/quota/q/zookeeper_stats", "count=0,bytes=0", 0),
         ("/q/refused", "", -125),
     ] {
-        assert_eq!(client.call(&create(1, path, data.as_bytes(), 0)).error, error, "{path}");
+        assert_eq!(
+            client.call(&create(1, path, data.as_bytes(), 0)).error,
+            error,
+            "{path}"
+        );
     }
     assert_eq!(client.call(&get(2, "/q", false)).error, 0);
 }
@@ -119,9 +192,15 @@ fn clients(moved: &mut Moved) {
         moved.extend(target.moved());
         assert_eq!((writer.call(&change).error, watcher.receive().xid), (0, -1));
     }
-    target.wait_for(r#"oxkeeper_request_duration_seconds_count{op="getData"}"#, 2);
+    target.wait_for(
+        r#"oxkeeper_request_duration_seconds_count{op="getData"}"#,
+        2,
+    );
     target.wait_for(r#"oxkeeper_request_duration_seconds_count{op="create"}"#, 2);
-    target.wait_for(r#"oxkeeper_request_stage_duration_seconds_count{stage="apply"}"#, 7);
+    target.wait_for(
+        r#"oxkeeper_request_stage_duration_seconds_count{stage="apply"}"#,
+        7,
+    );
 
     for (name, counter) in [("ours", "success"), ("", "skip"), ("theirs", "fail")] {
         watcher.send(&auth("ensemble", name));
@@ -136,7 +215,9 @@ fn clients(moved: &mut Moved) {
     target.wait_for("connection_token_deficit_sum", 1 + 2 + 3);
     eventually("the throttle starts dropping", || {
         let mut socket = target.server.socket();
-        socket.write_all(&connect_request(10_000, 0, &[0; 16])).unwrap();
+        socket
+            .write_all(&connect_request(10_000, 0, &[0; 16]))
+            .unwrap();
         is_closed(&mut socket) && target.value("connection_drop_probability") > Some(0.0)
     });
     target.wait_for_positive("jvm_pause_time_ms_count");
@@ -151,7 +232,13 @@ fn ttl_nodes(moved: &mut Moved) {
     let lines = format!("{PATIENT}extendedTypesEnabled=true\nznode.container.checkIntervalMs=10");
     let target = Target::standalone(&lines);
     let mut client = target.server.client();
-    let with_ttl = |path, ms: i64| request(1, 21, &[&create(1, path, b"", 5)[12..], &ms.to_be_bytes()].concat());
+    let with_ttl = |path, ms: i64| {
+        request(
+            1,
+            21,
+            &[&create(1, path, b"", 5)[12..], &ms.to_be_bytes()].concat(),
+        )
+    };
     let delete = |path| request(1, 2, &[text(path), vec![255; 4]].concat());
     let creates = [
         with_ttl("/kept", 1 << 30),
@@ -159,11 +246,16 @@ fn ttl_nodes(moved: &mut Moved) {
         with_ttl("/expires", 1),
         create(1, "/plain", b"", 0),
     ];
-    for request in creates.into_iter().chain([delete("/deleted"), delete("/plain")]) {
+    for request in creates
+        .into_iter()
+        .chain([delete("/deleted"), delete("/plain")])
+    {
         assert_eq!(client.call(&request).error, 0);
     }
     assert_eq!(client.call(&with_ttl("/kept", 1)).error, -110);
-    eventually("the node expires", || client.call(&get(1, "/expires", false)).error == -101);
+    eventually("the node expires", || {
+        client.call(&get(1, "/expires", false)).error == -101
+    });
     expect_in_mntr(&target, "ttl_node_created_count", "3", moved);
     expect_in_mntr(&target, "ttl_node_deleted_count", "2", moved);
 }
@@ -180,11 +272,16 @@ fn failures(moved: &mut Moved) {
     // Snapshots fail once their directory is gone, while the log goes on.
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path();
-    let lines = format!("{PATIENT}snapCount=4\ndataDir={0}/data\ndataLogDir={0}/log", dir.display());
+    let lines = format!(
+        "{PATIENT}snapCount=4\ndataDir={0}/data\ndataLogDir={0}/log",
+        dir.display()
+    );
     let target = Target::start(Arc::new(oxkeeper_storage::RealDisk), &lines, 1);
     let mut client = target.server.client();
     let mut write_until = |series| {
-        eventually(series, || client.call(&set(1, "/", b"")).error == 0 && target.value(series) > Some(0.0));
+        eventually(series, || {
+            client.call(&set(1, "/", b"")).error == 0 && target.value(series) > Some(0.0)
+        });
     };
     write_until("snapshottime_count");
     target.wait_for("oxkeeper_snapshot_failures_total", 0);
@@ -197,38 +294,81 @@ fn failures(moved: &mut Moved) {
 /// `server.N` lines; the fourth member is an observer.
 fn members(count: usize) -> Vec<String> {
     let line = |(ports, id): (&[u16], usize)| {
-        format!("server.{id}=127.0.0.1:{}:{}{}\n", ports[0], ports[1], if id == 4 { ":observer" } else { "" })
+        format!(
+            "server.{id}=127.0.0.1:{}:{}{}\n",
+            ports[0],
+            ports[1],
+            if id == 4 { ":observer" } else { "" }
+        )
     };
     free_ports(2 * count).chunks(2).zip(1..).map(line).collect()
 }
 
 fn ensemble(moved: &mut Moved) {
     let (members, gates) = (members(5), [(); 5].map(|()| Gate::default()));
-    let lines = format!("{PATIENT}{}enforceQuota=true\nslowRequestThresholdMs=5\n", members[..4].concat());
+    let lines = format!(
+        "{PATIENT}{}enforceQuota=true\nslowRequestThresholdMs=5\n",
+        members[..4].concat()
+    );
     let lines = lines + "commitLogCount=500\nsnapshotSizeFactor=-1\n";
-    let start = |id: usize, more: &str| Target::start(Arc::new(gates[id - 1].disk()), &format!("{lines}{more}"), id);
+    let start = |id: usize, more: &str| {
+        Target::start(
+            Arc::new(gates[id - 1].disk()),
+            &format!("{lines}{more}"),
+            id,
+        )
+    };
 
-    let follower = start(1, &(tls::port_lines() + "netty.server.earlyDropSecureConnectionHandshakes=true"));
-    assert_eq!((follower.value("oxkeeper_has_leader"), follower.value("oxkeeper_serving")), (Some(0.0), Some(0.0)));
-    let expiry = follower.value(r#"oxkeeper_certificate_expiry_timestamp_seconds{port="client"}"#).unwrap();
-    assert_eq!(jiff::Timestamp::from_second(expiry as i64).unwrap().strftime("%Y").to_string(), "2126");
+    let follower = start(
+        1,
+        &(tls::port_lines() + "netty.server.earlyDropSecureConnectionHandshakes=true"),
+    );
+    assert_eq!(
+        (
+            follower.value("oxkeeper_has_leader"),
+            follower.value("oxkeeper_serving")
+        ),
+        (Some(0.0), Some(0.0))
+    );
+    let expiry = follower
+        .value(r#"oxkeeper_certificate_expiry_timestamp_seconds{port="client"}"#)
+        .unwrap();
+    assert_eq!(
+        jiff::Timestamp::from_second(expiry as i64)
+            .unwrap()
+            .strftime("%Y")
+            .to_string(),
+        "2126"
+    );
     let _dropped = TcpStream::connect(follower.server.secure_address.unwrap()).unwrap();
     follower.wait_for("cnxn_closed_without_zk_server_running", 1);
 
     let leader = start(2, "");
     leader.wait_for(r#"oxkeeper_role{role="leader"}"#, 1);
     let third = start(3, "");
-    [&follower, &third].into_iter().for_each(|target| target.wait_for("oxkeeper_serving", 1));
+    [&follower, &third]
+        .into_iter()
+        .for_each(|target| target.wait_for("oxkeeper_serving", 1));
     let mut client = leader.server.client();
     exceed_a_quota(&mut client);
     // Once per transaction, not once per follower.
-    for series in ["proposal_count", "commit_count", "quorum_ack_latency_count", r#"ack_latency_count{key="1"}"#] {
+    for series in [
+        "proposal_count",
+        "commit_count",
+        "quorum_ack_latency_count",
+        r#"ack_latency_count{key="1"}"#,
+    ] {
         leader.wait_for(series, 6);
     }
     follower.wait_for("learner_proposal_received_count", 6);
     follower.wait_for("learner_commit_received_count", 6);
 
-    let mut remote = Client::resume(follower.server.socket(), client.timeout, client.session, &client.password);
+    let mut remote = Client::resume(
+        follower.server.socket(),
+        client.timeout,
+        client.session,
+        &client.password,
+    );
     leader.wait_for("revalidate_count", 1);
     stalled_disks(&leader, &follower, &mut remote, &gates, moved);
 
@@ -238,19 +378,28 @@ fn ensemble(moved: &mut Moved) {
     let (observer, non_voter) = (start(4, "peerType=observer"), start(5, &members[4]));
     observer.wait_for("observer_sync_time_count", 1);
     leader.wait_for("synced_non_voting_followers", 1);
-    for (name, value) in
-        [("observer_master_id", "2"), ("server_state", "observer"), ("peer_state", "observing - broadcast")]
-    {
+    for (name, value) in [
+        ("observer_master_id", "2"),
+        ("server_state", "observer"),
+        ("peer_state", "observing - broadcast"),
+    ] {
         expect_in_mntr(&observer, name, value, moved);
     }
-    [&leader, &follower, &observer].into_iter().for_each(|target| moved.extend(target.moved()));
+    [&leader, &follower, &observer]
+        .into_iter()
+        .for_each(|target| moved.extend(target.moved()));
 
     let disk = follower.server.stop();
     drop((non_voter, third));
     leader.wait_for("oxkeeper_has_leader", 0);
     moved.extend(leader.moved());
     drop((leader, observer));
-    for log in disk.list(Path::new(DATA)).unwrap().iter().filter(|file| file.name.starts_with("log.")) {
+    for log in disk
+        .list(Path::new(DATA))
+        .unwrap()
+        .iter()
+        .filter(|file| file.name.starts_with("log."))
+    {
         disk.remove(&Path::new(DATA).join(&log.name)).unwrap();
     }
     let degraded = Target::start(disk, &lines, 1);
@@ -260,31 +409,59 @@ fn ensemble(moved: &mut Moved) {
 }
 
 /// While the followers' disks hang, they lag and requests wait in the commit stage.
-fn stalled_disks(leader: &Target, follower: &Target, remote: &mut Client, gates: &[Gate], moved: &mut Moved) {
+fn stalled_disks(
+    leader: &Target,
+    follower: &Target,
+    remote: &mut Client,
+    gates: &[Gate],
+    moved: &mut Moved,
+) {
     const LAG: &str = r#"oxkeeper_follower_lag_transactions{server="1"}"#;
     const LAG_SECONDS: &str = r#"oxkeeper_follower_lag_seconds{server="1"}"#;
     const STALL_SECONDS: f64 = 0.05;
     leader.wait_for(LAG, 0);
     follower.server.query("srst");
     let shut = [gates[0].shut(), gates[2].shut()];
-    remote.send(&[set(1, "/", b""), set(2, "/", b""), request(3, 9, &text("/")), get(4, "/", false)].concat());
+    remote.send(
+        &[
+            set(1, "/", b""),
+            set(2, "/", b""),
+            request(3, 9, &text("/")),
+            get(4, "/", false),
+        ]
+        .concat(),
+    );
     leader.wait_for(LAG, 2);
     leader.wait_for("pending_syncs", 1);
-    eventually("the sync hangs", || follower.value("oxkeeper_fsync_in_progress_seconds") > Some(2.0 * STALL_SECONDS));
+    eventually("the sync hangs", || {
+        follower.value("oxkeeper_fsync_in_progress_seconds") > Some(2.0 * STALL_SECONDS)
+    });
     assert!(leader.value(LAG_SECONDS) > Some(STALL_SECONDS));
     moved.extend([leader.moved(), follower.moved()].concat());
     drop(shut);
     (1..=4).for_each(|xid| assert_eq!(remote.receive().xid, xid));
-    [LAG, LAG_SECONDS, "pending_syncs"].into_iter().for_each(|series| leader.wait_for(series, 0));
+    [LAG, LAG_SECONDS, "pending_syncs"]
+        .into_iter()
+        .for_each(|series| leader.wait_for(series, 0));
     follower.wait_for("oxkeeper_fsync_in_progress_seconds", 0);
     for (series, least) in [
-        (r#"oxkeeper_request_stage_duration_seconds_sum{stage="commit"}"#, 3.0 * STALL_SECONDS),
-        (r#"oxkeeper_request_duration_seconds_sum{op="getData"}"#, STALL_SECONDS),
+        (
+            r#"oxkeeper_request_stage_duration_seconds_sum{stage="commit"}"#,
+            3.0 * STALL_SECONDS,
+        ),
+        (
+            r#"oxkeeper_request_duration_seconds_sum{op="getData"}"#,
+            STALL_SECONDS,
+        ),
         (r#"updatelatency{quantile="0.5"}"#, 1000.0 * STALL_SECONDS),
         ("propagation_latency_sum", 2000.0 * STALL_SECONDS),
         ("oxkeeper_slow_requests_total", 4.0),
     ] {
-        assert!(follower.value(series) >= Some(least), "{series} is {:?}", follower.value(series));
+        assert!(
+            follower.value(series) >= Some(least),
+            "{series} is {:?}",
+            follower.value(series)
+        );
     }
     moved.extend(follower.moved());
 }
@@ -292,29 +469,56 @@ fn stalled_disks(leader: &Target, follower: &Target, remote: &mut Client, gates:
 #[test]
 fn a_leader_reports_zookeepers_names_types_labels_and_quantiles() {
     let lines = format!("{PATIENT}{}enforceQuota=true", members(2).concat());
-    let [_follower, leader] = [1, 2].map(|id| Target::start(Arc::new(FaultDisk::new()), &lines, id));
+    let [_follower, leader] =
+        [1, 2].map(|id| Target::start(Arc::new(FaultDisk::new()), &lines, id));
     leader.wait_for("synced_followers", 1);
     exceed_a_quota(&mut leader.server.client());
     let is_shared = |shape: &&str| {
         is_available(shape)
-            && !["#", "oxkeeper_", "ttl_node_", "process_threads"].iter().any(|own| shape.starts_with(own))
+            && !["#", "oxkeeper_", "ttl_node_", "process_threads"]
+                .iter()
+                .any(|own| shape.starts_with(own))
     };
     let shapes = leader.shapes();
-    let ours: BTreeSet<_> = shapes.iter().map(String::as_str).filter(is_shared).collect();
-    let theirs = include_str!("../prometheus-3.9.5.txt").lines().filter(is_shared).collect();
-    assert_eq!((&ours - &theirs, &theirs - &ours), Default::default(), "(only ours, only ZooKeeper's)");
+    let ours: BTreeSet<_> = shapes
+        .iter()
+        .map(String::as_str)
+        .filter(is_shared)
+        .collect();
+    let theirs = include_str!("../prometheus-3.9.5.txt")
+        .lines()
+        .filter(is_shared)
+        .collect();
+    assert_eq!(
+        (&ours - &theirs, &theirs - &ours),
+        Default::default(),
+        "(only ours, only ZooKeeper's)"
+    );
 }
 
 #[test]
 fn node_names_in_labels_are_escaped_and_only_the_busiest_are_kept() {
     let target = Target::standalone(PATIENT);
     let mut client = target.server.client();
-    let mut requests: Vec<_> = (0..600).map(|n| create(1, &format!("/{n}"), b"", 0)).collect();
+    let mut requests: Vec<_> = (0..600)
+        .map(|n| create(1, &format!("/{n}"), b"", 0))
+        .collect();
     requests.extend([create(1, r#"/z"\é"#, b"", 0), set(1, r#"/z"\é"#, b"")]);
     client.send(&requests.concat());
-    requests.iter().for_each(|_| assert_eq!(client.receive().error, 0));
-    assert_eq!(target.value(r#"write_per_namespace_count{key="z\"\\é"}"#), Some(2.0));
-    assert_eq!(target.scrape("").matches("\nwrite_per_namespace_count{").count(), 500);
+    requests
+        .iter()
+        .for_each(|_| assert_eq!(client.receive().error, 0));
+    assert_eq!(
+        target.value(r#"write_per_namespace_count{key="z\"\\é"}"#),
+        Some(2.0)
+    );
+    assert_eq!(
+        target
+            .scrape("")
+            .matches("\nwrite_per_namespace_count{")
+            .count(),
+        500
+    );
     assert_eq!(target.scrape("?name%5B%5D=znode_count").lines().count(), 3);
 }
 
@@ -324,15 +528,35 @@ fn an_outlier_does_not_move_the_median_of_sizes_or_triggered_watches() {
     let mut clients = [(); 7].map(|()| target.server.client());
     assert_eq!(clients[0].call(&create(1, "/a", b"", 0)).error, 0);
     for (watchers, bytes) in [(1, 10), (7, 10), (2, 50_000)] {
-        clients[..watchers].iter_mut().for_each(|client| assert_eq!(client.call(&get(1, "/a", true)).error, 0));
-        assert_eq!(target.server.client().call(&set(1, "/a", &vec![0; bytes])).error, 0);
-        clients[..watchers].iter_mut().for_each(|client| assert_eq!(client.receive().xid, -1));
+        clients[..watchers]
+            .iter_mut()
+            .for_each(|client| assert_eq!(client.call(&get(1, "/a", true)).error, 0));
+        assert_eq!(
+            target
+                .server
+                .client()
+                .call(&set(1, "/a", &vec![0; bytes]))
+                .error,
+            0
+        );
+        clients[..watchers]
+            .iter_mut()
+            .for_each(|client| assert_eq!(client.receive().xid, -1));
     }
     assert_eq!(clients[0].call(&get(1, "/a", false)).error, 0);
     // Sizes include the path, and for reads 68 bytes of stat.
-    assert_eq!(target.value(r#"write_per_namespace{key="a",quantile="0.5"}"#), Some(12.0));
-    assert_eq!(target.value(r#"read_per_namespace{key="a",quantile="0.5"}"#), Some(80.0));
-    assert_eq!(target.value(r#"node_changed_watch_count{quantile="0.5"}"#), Some(2.0));
+    assert_eq!(
+        target.value(r#"write_per_namespace{key="a",quantile="0.5"}"#),
+        Some(12.0)
+    );
+    assert_eq!(
+        target.value(r#"read_per_namespace{key="a",quantile="0.5"}"#),
+        Some(80.0)
+    );
+    assert_eq!(
+        target.value(r#"node_changed_watch_count{quantile="0.5"}"#),
+        Some(2.0)
+    );
 }
 
 #[test]

@@ -30,7 +30,11 @@ impl Target {
              metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={port}\n\
              metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
         );
-        Target { server: TestServer::start_member(disk, &lines, id), port, admin_port }
+        Target {
+            server: TestServer::start_member(disk, &lines, id),
+            port,
+            admin_port,
+        }
     }
 
     pub fn scrape(&self, query: &str) -> String {
@@ -44,7 +48,9 @@ impl Target {
     fn get(port: u16, path: &str) -> String {
         let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
         socket.set_read_timeout(Some(TIMEOUT)).unwrap();
-        socket.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).unwrap();
+        socket
+            .write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())
+            .unwrap();
         let mut response = String::new();
         socket.read_to_string(&mut response).unwrap();
         let (head, body) = response.split_once("\r\n\r\n").unwrap();
@@ -54,33 +60,62 @@ impl Target {
 
     /// The value of one series, written with its labels.
     pub fn value(&self, series: &str) -> Option<f64> {
-        let text = self.scrape(&format!("?name%5B%5D={}", series.split('{').next().unwrap()));
-        samples(&text).find(|sample| sample.series == series).map(|sample| sample.value)
+        let text = self.scrape(&format!(
+            "?name%5B%5D={}",
+            series.split('{').next().unwrap()
+        ));
+        samples(&text)
+            .find(|sample| sample.series == series)
+            .map(|sample| sample.value)
     }
 
     pub fn wait_for(&self, series: &str, value: u32) {
-        eventually(&format!("{series} is {value}"), || self.value(series) == Some(value.into()));
+        eventually(&format!("{series} is {value}"), || {
+            self.value(series) == Some(value.into())
+        });
     }
 
     pub fn wait_for_positive(&self, series: &str) {
-        eventually(&format!("{series} is positive"), || self.value(series) > Some(0.0));
+        eventually(&format!("{series} is positive"), || {
+            self.value(series) > Some(0.0)
+        });
     }
 
     /// The metrics that have a positive sample.
     pub fn moved(&self) -> Vec<String> {
-        samples(&self.scrape("")).filter(|sample| sample.value > 0.0).map(|sample| sample.metric.to_owned()).collect()
+        samples(&self.scrape(""))
+            .filter(|sample| sample.value > 0.0)
+            .map(|sample| sample.metric.to_owned())
+            .collect()
     }
 
     /// One line per metric: its name, type, quantiles and label names.
     pub fn shapes(&self) -> BTreeSet<String> {
         let text = self.scrape("");
         let mut shapes: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-        for Sample { metric, kind, series, .. } in samples(&text) {
-            let labels = series.split(['{', ',', '}']).filter_map(|label| label.split_once('='));
-            let parts = labels.map(|(name, value)| if name == "quantile" { value.trim_matches('"') } else { name });
+        for Sample {
+            metric,
+            kind,
+            series,
+            ..
+        } in samples(&text)
+        {
+            let labels = series
+                .split(['{', ',', '}'])
+                .filter_map(|label| label.split_once('='));
+            let parts = labels.map(|(name, value)| {
+                if name == "quantile" {
+                    value.trim_matches('"')
+                } else {
+                    name
+                }
+            });
             shapes.entry([metric, kind]).or_default().extend(parts);
         }
-        shapes.into_iter().map(|(head, parts)| Vec::from_iter(head.into_iter().chain(parts)).join(" ")).collect()
+        shapes
+            .into_iter()
+            .map(|(head, parts)| Vec::from_iter(head.into_iter().chain(parts)).join(" "))
+            .collect()
     }
 }
 
@@ -97,7 +132,12 @@ fn samples(text: &str) -> impl Iterator<Item = Sample<'_>> {
         let (metric, kind) = lines.next().unwrap().split_once(' ').unwrap();
         lines.map(move |line| {
             let (series, value) = line.rsplit_once(' ').unwrap();
-            Sample { metric, kind, series, value: value.parse().unwrap() }
+            Sample {
+                metric,
+                kind,
+                series,
+                value: value.parse().unwrap(),
+            }
         })
     })
 }

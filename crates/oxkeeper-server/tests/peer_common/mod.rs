@@ -60,7 +60,11 @@ pub fn free_port() -> u16 {
 }
 
 pub fn address(quorum_port: u16, election_port: u16) -> MemberAddress {
-    MemberAddress { host: "127.0.0.1".into(), quorum_port, election_port }
+    MemberAddress {
+        host: "127.0.0.1".into(),
+        quorum_port,
+        election_port,
+    }
 }
 
 pub fn options(me: i64, members: &[(i64, MemberAddress)]) -> PeerOptions {
@@ -69,9 +73,16 @@ pub fn options(me: i64, members: &[(i64, MemberAddress)]) -> PeerOptions {
         me: ServerId(me),
         directory: Directory {
             me: ServerId(me),
-            own: members.iter().filter(|(id, _)| *id == me).map(|(_, address)| address.clone()).collect(),
+            own: members
+                .iter()
+                .filter(|(id, _)| *id == me)
+                .map(|(_, address)| address.clone())
+                .collect(),
             is_observer: false,
-            members: members.iter().map(|(id, a)| (ServerId(*id), vec![a.clone()])).collect::<BTreeMap<_, _>>(),
+            members: members
+                .iter()
+                .map(|(id, a)| (ServerId(*id), vec![a.clone()]))
+                .collect::<BTreeMap<_, _>>(),
             proposed: BTreeMap::new(),
         },
         listen_on_all: false,
@@ -94,31 +105,56 @@ pub fn options(me: i64, members: &[(i64, MemberAddress)]) -> PeerOptions {
 
 impl Member {
     pub fn start(options: PeerOptions) -> Member {
-        let (core, disk): (Arc<CoreQueue>, Arc<dyn Disk>) = (Arc::default(), Arc::new(FaultDisk::new()));
-        let handover = Arc::new(SharedState::new(State { tree: Tree::new(TreeOptions::default()) }));
+        let (core, disk): (Arc<CoreQueue>, Arc<dyn Disk>) =
+            (Arc::default(), Arc::new(FaultDisk::new()));
+        let handover = Arc::new(SharedState::new(State {
+            tree: Tree::new(TreeOptions::default()),
+        }));
         let files = file_options();
         disk.create_dir_all(&files.dirs.snapshots).unwrap();
         let history = Arc::new(DataFiles::default());
-        let server = StorageContext { handover, history, disk, files };
+        let server = StorageContext {
+            handover,
+            history,
+            disk,
+            files,
+        };
         let listeners = Listeners::bind(&options).unwrap();
         let poll = oxkeeper_machine::net::Poll::new(64).unwrap();
         let waker = oxkeeper_machine::net::Waker::new(poll.registry(), WAKER).unwrap();
-        let shared = Arc::new(PeerShared::new(options, core.clone(), Arc::default(), server, waker));
+        let shared = Arc::new(PeerShared::new(
+            options,
+            core.clone(),
+            Arc::default(),
+            server,
+            waker,
+        ));
         let thread = PollThread::new(shared.clone(), poll, listeners).unwrap();
         let (forwarded, events) = channel();
         let queue = core.clone();
-        let core_thread = std::thread::spawn(move || queue.run(Box::new(Forwarder(forwarded)), Clock::default()));
+        let core_thread =
+            std::thread::spawn(move || queue.run(Box::new(Forwarder(forwarded)), Clock::default()));
         let threads = vec![std::thread::spawn(move || thread.run()), core_thread];
         let peers = Peers::new(shared.clone(), Default::default());
-        Member { shared, core, peers, events, threads }
+        Member {
+            shared,
+            core,
+            peers,
+            events,
+            threads,
+        }
     }
 
     /// The next event for which `choose` has something; others are dropped.
     pub fn wait<T>(&mut self, what: &str, mut choose: impl FnMut(CoreEvent) -> Option<T>) -> T {
         let end = Instant::now() + TIMEOUT;
         loop {
-            let event = self.events.recv_timeout(end.saturating_duration_since(Instant::now()));
-            if let Some(found) = choose(event.unwrap_or_else(|_| panic!("timed out waiting for: {what}"))) {
+            let event = self
+                .events
+                .recv_timeout(end.saturating_duration_since(Instant::now()));
+            if let Some(found) =
+                choose(event.unwrap_or_else(|_| panic!("timed out waiting for: {what}")))
+            {
                 return found;
             }
         }
@@ -131,7 +167,9 @@ impl Member {
     }
     pub fn wait_link(&mut self, peer: i64, up: bool) {
         self.wait_peer(&format!("server {peer} up: {up}"), |input| match input {
-            Input::ElectionLink { peer: of, up: now } if of == ServerId(peer) && now == up => Some(()),
+            Input::ElectionLink { peer: of, up: now } if of == ServerId(peer) && now == up => {
+                Some(())
+            }
             _ => None,
         });
     }
@@ -161,7 +199,11 @@ pub fn file_options() -> FileOptions {
         recover: Default::default(),
         snapshot: Default::default(),
         slow_sync: Duration::from_secs(1),
-        batching: Batching { transactions_max: 1000, delay: Duration::ZERO, poll: Duration::ZERO },
+        batching: Batching {
+            transactions_max: 1000,
+            delay: Duration::ZERO,
+            poll: Duration::ZERO,
+        },
         scrub_rate: None,
         image_piece_bytes: 256 << 10,
         snapshots_kept: 3,
@@ -183,7 +225,11 @@ pub fn vote(leader: i64, round: i64) -> Notification {
 
 pub fn greeting(server: i64, port: u16) -> Vec<u8> {
     let mut bytes = Vec::new();
-    Greeting { server: ServerId(server), addresses: vec![format!("127.0.0.1:{port}")] }.write(&mut bytes);
+    Greeting {
+        server: ServerId(server),
+        addresses: vec![format!("127.0.0.1:{port}")],
+    }
+    .write(&mut bytes);
     bytes
 }
 pub fn frame(notification: &Notification) -> Vec<u8> {
@@ -204,8 +250,13 @@ pub fn read_greeting(socket: &mut TcpStream) -> (i64, String) {
     assert_eq!(i64::from_be_bytes(head[..8].try_into().unwrap()), -65536);
     let mut text = vec![0; i32::from_be_bytes(head[16..].try_into().unwrap()) as usize];
     socket.read_exact(&mut text).unwrap();
-    (i64::from_be_bytes(head[8..16].try_into().unwrap()), String::from_utf8(text).unwrap())
+    (
+        i64::from_be_bytes(head[8..16].try_into().unwrap()),
+        String::from_utf8(text).unwrap(),
+    )
 }
 pub fn read_vote(socket: &mut TcpStream) -> Notification {
-    Notification::read(&read_frame(socket).unwrap()).unwrap().unwrap()
+    Notification::read(&read_frame(socket).unwrap())
+        .unwrap()
+        .unwrap()
 }

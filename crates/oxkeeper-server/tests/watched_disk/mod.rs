@@ -35,7 +35,9 @@ struct WatchedFile {
 impl WatchedFile {
     fn count_call(&self) -> io::Result<()> {
         match &self.log_calls_left {
-            Some(left) if left.fetch_sub(1, Relaxed) == 1 => Err(io::Error::other("injected failure")),
+            Some(left) if left.fetch_sub(1, Relaxed) == 1 => {
+                Err(io::Error::other("injected failure"))
+            }
             _ => Ok(()),
         }
     }
@@ -43,7 +45,11 @@ impl WatchedFile {
 
 impl WatchedDisk {
     pub fn new(before: impl Fn(Call) + Send + Sync + 'static) -> WatchedDisk {
-        WatchedDisk { disk: FaultDisk::new(), before: Arc::new(before), log_calls_left: Arc::new(i64::MAX.into()) }
+        WatchedDisk {
+            disk: FaultDisk::new(),
+            before: Arc::new(before),
+            log_calls_left: Arc::new(i64::MAX.into()),
+        }
     }
 
     /// Fails one write or sync of the log. Other files are written in the background, and no response depends on them.
@@ -55,10 +61,18 @@ impl WatchedDisk {
         self.log_calls_left.load(Relaxed) <= 0
     }
 
-    fn watched(&self, path: &Path, file: io::Result<Box<dyn DiskFile>>) -> io::Result<Box<dyn DiskFile>> {
+    fn watched(
+        &self,
+        path: &Path,
+        file: io::Result<Box<dyn DiskFile>>,
+    ) -> io::Result<Box<dyn DiskFile>> {
         let is_log = path.file_stem().is_some_and(|stem| stem == "log");
         let log_calls_left = is_log.then(|| self.log_calls_left.clone());
-        Ok(Box::new(WatchedFile { file: file?, before: self.before.clone(), log_calls_left }))
+        Ok(Box::new(WatchedFile {
+            file: file?,
+            before: self.before.clone(),
+            log_calls_left,
+        }))
     }
 }
 

@@ -20,13 +20,26 @@ struct RequestLabel<'a> {
 
 impl fmt::Display for RequestLabel<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "client {} (session {}), {:?}", self.client + 1, self.session, self.op)
+        write!(
+            f,
+            "client {} (session {}), {:?}",
+            self.client + 1,
+            self.session,
+            self.op
+        )
     }
 }
 
 impl Checks {
     /// Checks a response. `seen` is the latest zxid that the session saw before it.
-    pub fn on_reply(&mut self, client: usize, session: SessionId, seen: Zxid, pending: &Pending, reply: &Reply) {
+    pub fn on_reply(
+        &mut self,
+        client: usize,
+        session: SessionId,
+        seen: Zxid,
+        pending: &Pending,
+        reply: &Reply,
+    ) {
         self.on_any_reply(client, session, seen, (pending, None), reply);
     }
 
@@ -40,12 +53,20 @@ impl Checks {
         reply: &Reply,
     ) {
         let Reply { zxid, error, .. } = *reply;
-        let label = RequestLabel { client, session, op: &pending.asked };
-        if error == ErrorCode::SessionExpired.number() || error == ErrorCode::SessionMoved.number() {
+        let label = RequestLabel {
+            client,
+            session,
+            op: &pending.asked,
+        };
+        if error == ErrorCode::SessionExpired.number() || error == ErrorCode::SessionMoved.number()
+        {
             return;
         }
         if zxid < seen {
-            self.fail("SessionOrder", format!("{label} gets a response at {zxid} after {seen}"));
+            self.fail(
+                "SessionOrder",
+                format!("{label} gets a response at {zxid} after {seen}"),
+            );
         }
         if pending.asked == Operation::Close && self.is_local(session) {
             // Closing a local session has no transaction.
@@ -56,22 +77,31 @@ impl Checks {
         }
         if pending.asked.is_write() {
             if zxid == seen {
-                self.fail("SessionOrder", format!("{label} is committed at {zxid}, which an earlier request has seen"));
+                self.fail(
+                    "SessionOrder",
+                    format!("{label} is committed at {zxid}, which an earlier request has seen"),
+                );
             }
             self.on_write(&label, session, pending, reply);
         } else if matches!(pending.asked, Operation::Sync { .. }) {
             self.counts.syncs_checked += 1;
             if zxid < pending.acked_before && !self.has_foreign_led {
-                let text =
-                    format!("{label} gets a response at {zxid}; {} was visible before it began", pending.acked_before);
+                let text = format!(
+                    "{label} gets a response at {zxid}; {} was visible before it began",
+                    pending.acked_before
+                );
                 self.fail("LinearizableSync", text);
             }
         } else {
             if zxid < pending.synced_before && !self.has_foreign_led {
-                let text = format!("{label} reads at {zxid} after a sync that began after {}", pending.synced_before);
+                let text = format!(
+                    "{label} reads at {zxid} after a sync that began after {}",
+                    pending.synced_before
+                );
                 self.fail("LinearizableRead", text);
             }
-            self.counts.linearizable_reads += u64::from(pending.synced_before > Zxid::ZERO && !self.has_foreign_led);
+            self.counts.linearizable_reads +=
+                u64::from(pending.synced_before > Zxid::ZERO && !self.has_foreign_led);
             self.read_max = self.read_max.max(self.last_txn(zxid));
             if keeper.is_none() {
                 self.on_read(&label, pending, reply);
@@ -83,11 +113,31 @@ impl Checks {
     }
 
     /// Checks a response from a read-only server, which accepts no writes and may expose uncommitted state.
-    pub fn on_read_only_reply(&mut self, client: usize, session: SessionId, pending: &Pending, reply: &Reply) {
-        let label = RequestLabel { client, session, op: &pending.asked };
-        let needs_leader = pending.asked.is_write() || matches!(pending.asked, Operation::Sync { .. });
-        if needs_leader && pending.asked != Operation::Close && reply.error != ErrorCode::NotReadOnly.number() {
-            self.fail("ReadOnly", format!("{label} gets the code {} by a server without a leader", reply.error));
+    pub fn on_read_only_reply(
+        &mut self,
+        client: usize,
+        session: SessionId,
+        pending: &Pending,
+        reply: &Reply,
+    ) {
+        let label = RequestLabel {
+            client,
+            session,
+            op: &pending.asked,
+        };
+        let needs_leader =
+            pending.asked.is_write() || matches!(pending.asked, Operation::Sync { .. });
+        if needs_leader
+            && pending.asked != Operation::Close
+            && reply.error != ErrorCode::NotReadOnly.number()
+        {
+            self.fail(
+                "ReadOnly",
+                format!(
+                    "{label} gets the code {} by a server without a leader",
+                    reply.error
+                ),
+            );
         }
         self.counts.read_only += 1;
         if !needs_leader && self.model.digests.contains_key(&reply.zxid) {
@@ -95,15 +145,24 @@ impl Checks {
         }
     }
 
-    fn on_write(&mut self, label: &RequestLabel, session: SessionId, pending: &Pending, reply: &Reply) {
+    fn on_write(
+        &mut self,
+        label: &RequestLabel,
+        session: SessionId,
+        pending: &Pending,
+        reply: &Reply,
+    ) {
         let Reply { zxid, error, .. } = *reply;
         self.counts.writes_acked += 1;
         let Some(entry) = self.committed.get(&zxid) else {
-            return self
-                .fail("Durability", format!("{label} is acknowledged at {zxid}, which no server has delivered"));
+            return self.fail(
+                "Durability",
+                format!("{label} is acknowledged at {zxid}, which no server has delivered"),
+            );
         };
         if entry.header.session != session || !matches_txn(&pending.asked, entry, error) {
-            let text = format!("{label} is acknowledged at {zxid} with {error}, which is {entry:?}");
+            let text =
+                format!("{label} is acknowledged at {zxid} with {error}, which is {entry:?}");
             return self.fail("Integrity", text);
         }
         if zxid <= pending.acked_before {
@@ -120,7 +179,10 @@ impl Checks {
             let actual = read_stat(&mut Reader::unbounded(&reply.body)).ok();
             let expected = self.model.stat(path, zxid);
             if actual != expected {
-                self.fail("WriteResult", format!("{label} at {zxid} gets {actual:?}, the model has {expected:?}"));
+                self.fail(
+                    "WriteResult",
+                    format!("{label} at {zxid} gets {actual:?}, the model has {expected:?}"),
+                );
             }
         }
     }
@@ -128,29 +190,48 @@ impl Checks {
     fn on_read(&mut self, label: &RequestLabel, pending: &Pending, reply: &Reply) {
         let Reply { zxid, error, .. } = *reply;
         if self.last_txn(zxid) > self.model.last {
-            return self.fail("ReadUncommitted", format!("{label} reads at {zxid}; nothing is delivered there"));
+            return self.fail(
+                "ReadUncommitted",
+                format!("{label} reads at {zxid}; nothing is delivered there"),
+            );
         }
         let mut r = Reader::unbounded(&reply.body);
         let no_node = ErrorCode::NoNode.number();
         let wrong: Option<(String, String)> = match &pending.asked {
             Operation::Get { path, .. } => {
-                let expected = self.model.node(path, zxid).map(|n| (n.data.clone(), self.model.stat(path, zxid)));
-                let actual =
-                    (error == 0).then(|| (r.buffer().ok().flatten().map(<[u8]>::to_vec), read_stat(&mut r).ok()));
+                let expected = self
+                    .model
+                    .node(path, zxid)
+                    .map(|n| (n.data.clone(), self.model.stat(path, zxid)));
+                let actual = (error == 0).then(|| {
+                    (
+                        r.buffer().ok().flatten().map(<[u8]>::to_vec),
+                        read_stat(&mut r).ok(),
+                    )
+                });
                 difference(error, no_node, actual, expected)
             }
             Operation::Exists { path, .. } => {
-                let actual: Option<Stat> = if error == 0 { read_stat(&mut r).ok() } else { None };
+                let actual: Option<Stat> = if error == 0 {
+                    read_stat(&mut r).ok()
+                } else {
+                    None
+                };
                 difference(error, no_node, actual, self.model.stat(path, zxid))
             }
             Operation::Children { path, .. } => {
                 let actual = (error == 0).then(|| {
-                    let mut names: Vec<String> =
-                        r.strings().map(|l| l.into_iter().map(|n| n.into_owned()).collect()).unwrap_or_default();
+                    let mut names: Vec<String> = r
+                        .strings()
+                        .map(|l| l.into_iter().map(|n| n.into_owned()).collect())
+                        .unwrap_or_default();
                     names.sort();
                     (names, read_stat(&mut r).ok())
                 });
-                let expected = self.model.stat(path, zxid).map(|stat| (self.model.children(path, zxid), Some(stat)));
+                let expected = self
+                    .model
+                    .stat(path, zxid)
+                    .map(|stat| (self.model.children(path, zxid), Some(stat)));
                 difference(error, no_node, actual, expected)
             }
             op => match self.rare_read(label.session, op, reply) {
@@ -160,46 +241,77 @@ impl Checks {
         };
         self.counts.reads_checked += 1;
         if let Some((actual, expected)) = wrong {
-            self.fail("Read", format!("{label} at {zxid} gets {actual}, the model has {expected}"));
+            self.fail(
+                "Read",
+                format!("{label} at {zxid} gets {actual}, the model has {expected}"),
+            );
         }
     }
 }
 
 impl Checks {
     /// The actual and the expected result, as text.
-    fn rare_read(&self, session: SessionId, op: &Operation, reply: &Reply) -> Option<(String, String)> {
+    fn rare_read(
+        &self,
+        session: SessionId,
+        op: &Operation,
+        reply: &Reply,
+    ) -> Option<(String, String)> {
         let (zxid, error, no_node) = (reply.zxid, reply.error, ErrorCode::NoNode.number());
         let mut r = Reader::unbounded(&reply.body);
         Some(match op {
             Operation::GetAcl { path } => {
-                let actual = (error == 0).then(|| (read_acl_list(&mut r).ok().flatten(), read_stat(&mut r).ok()));
-                let expected = self.model.node(path, zxid).map(|n| (Some(n.acl.clone()), self.model.stat(path, zxid)));
-                (describe(error, no_node, &actual), describe(error, no_node, &expected))
+                let actual = (error == 0)
+                    .then(|| (read_acl_list(&mut r).ok().flatten(), read_stat(&mut r).ok()));
+                let expected = self
+                    .model
+                    .node(path, zxid)
+                    .map(|n| (Some(n.acl.clone()), self.model.stat(path, zxid)));
+                (
+                    describe(error, no_node, &actual),
+                    describe(error, no_node, &expected),
+                )
             }
             Operation::Count { path } => {
                 let actual = (error == 0).then(|| r.int().ok());
-                let expected = self.model.node(path, zxid).map(|_| Some(self.model.descendants(path, zxid)));
-                (describe(error, no_node, &actual), describe(error, no_node, &expected))
+                let expected = self
+                    .model
+                    .node(path, zxid)
+                    .map(|_| Some(self.model.descendants(path, zxid)));
+                (
+                    describe(error, no_node, &actual),
+                    describe(error, no_node, &expected),
+                )
             }
             Operation::Ephemerals { prefix } => {
-                let mut actual: Vec<String> =
-                    r.strings().map(|l| l.into_iter().map(|n| n.into_owned()).collect()).unwrap_or_default();
+                let mut actual: Vec<String> = r
+                    .strings()
+                    .map(|l| l.into_iter().map(|n| n.into_owned()).collect())
+                    .unwrap_or_default();
                 actual.sort();
                 let mut expected = self.model.ephemerals_at(session, zxid);
                 expected.retain(|path| path.starts_with(prefix.as_str()));
                 (format!("{error} {actual:?}"), format!("0 {expected:?}"))
             }
             Operation::MultiRead { parts } => {
-                let actual = read_multi_results(&mut r).unwrap_or_default().into_iter().map(|result| match result {
-                    MultiResult::GetChildren { mut names } => {
-                        names.sort();
-                        MultiResult::GetChildren { names }
-                    }
-                    other => other,
-                });
-                let expected: Vec<MultiResult> =
-                    parts.iter().map(|(data, path)| self.part(*data, path, zxid)).collect();
-                (format!("{error} {:?}", actual.collect::<Vec<_>>()), format!("0 {expected:?}"))
+                let actual = read_multi_results(&mut r)
+                    .unwrap_or_default()
+                    .into_iter()
+                    .map(|result| match result {
+                        MultiResult::GetChildren { mut names } => {
+                            names.sort();
+                            MultiResult::GetChildren { names }
+                        }
+                        other => other,
+                    });
+                let expected: Vec<MultiResult> = parts
+                    .iter()
+                    .map(|(data, path)| self.part(*data, path, zxid))
+                    .collect();
+                (
+                    format!("{error} {:?}", actual.collect::<Vec<_>>()),
+                    format!("0 {expected:?}"),
+                )
             }
             _ => return None,
         })
@@ -207,8 +319,13 @@ impl Checks {
 
     fn part(&self, data: bool, path: &str, at: Zxid) -> MultiResult {
         match (self.model.node(path, at), self.model.stat(path, at)) {
-            (Some(node), Some(stat)) if data => MultiResult::GetData { data: node.data.clone(), stat },
-            (Some(_), _) => MultiResult::GetChildren { names: self.model.children(path, at) },
+            (Some(node), Some(stat)) if data => MultiResult::GetData {
+                data: node.data.clone(),
+                stat,
+            },
+            (Some(_), _) => MultiResult::GetChildren {
+                names: self.model.children(path, at),
+            },
             _ => MultiResult::Error(ErrorCode::NoNode.number()),
         }
     }
@@ -216,7 +333,11 @@ impl Checks {
 
 /// Formats one side of a comparison, including any unexpected error code.
 fn describe<T: std::fmt::Debug>(error: i32, no_node: i32, value: &Option<T>) -> String {
-    let code = if error == 0 || error == no_node { 0 } else { error };
+    let code = if error == 0 || error == no_node {
+        0
+    } else {
+        error
+    };
     format!("{code} {value:?}")
 }
 
@@ -227,7 +348,12 @@ fn difference<T: PartialEq + fmt::Debug>(
     actual: Option<T>,
     expected: Option<T>,
 ) -> Option<(String, String)> {
-    (actual != expected).then(|| (describe(error, no_node, &actual), describe(error, no_node, &expected)))
+    (actual != expected).then(|| {
+        (
+            describe(error, no_node, &actual),
+            describe(error, no_node, &expected),
+        )
+    })
 }
 
 /// Whether the transaction and the error code match the request.
@@ -237,24 +363,56 @@ fn matches_txn(op: &Operation, entry: &TxnEntry, error: i32) -> bool {
     }
     match (op, &entry.txn) {
         (
-            Operation::Create { path, data, sequential },
-            Txn::Create { path: made, data: with, .. }
-            | Txn::CreateContainer { path: made, data: with, .. }
-            | Txn::CreateTtl { path: made, data: with, .. },
+            Operation::Create {
+                path,
+                data,
+                sequential,
+            },
+            Txn::Create {
+                path: made,
+                data: with,
+                ..
+            }
+            | Txn::CreateContainer {
+                path: made,
+                data: with,
+                ..
+            }
+            | Txn::CreateTtl {
+                path: made,
+                data: with,
+                ..
+            },
         ) => {
-            let named =
-                if *sequential { made.starts_with(path) && made.len() == path.len() + 10 } else { made == path };
+            let named = if *sequential {
+                made.starts_with(path) && made.len() == path.len() + 10
+            } else {
+                made == path
+            };
             error == 0 && named && with.as_deref() == Some(data)
         }
-        (Operation::Set { path, data }, Txn::SetData { path: set, data: with, .. }) => {
-            error == 0 && path == set && with.as_deref() == Some(data)
+        (
+            Operation::Set { path, data },
+            Txn::SetData {
+                path: set,
+                data: with,
+                ..
+            },
+        ) => error == 0 && path == set && with.as_deref() == Some(data),
+        (Operation::Delete { path }, Txn::Delete { path: deleted, .. }) => {
+            error == 0 && path == deleted
         }
-        (Operation::Delete { path }, Txn::Delete { path: deleted, .. }) => error == 0 && path == deleted,
         (Operation::SetAcl { path, list }, Txn::SetAcl { path: set, acl, .. }) => {
             error == 0 && path == set && list == acl
         }
         (Operation::Multi { parts }, Txn::Multi(txns)) => txns.len() == *parts,
-        (Operation::Reconfig, Txn::SetData { op: OpCode::Reconfig, .. }) => error == 0,
+        (
+            Operation::Reconfig,
+            Txn::SetData {
+                op: OpCode::Reconfig,
+                ..
+            },
+        ) => error == 0,
         (Operation::Close, Txn::CloseSession { .. }) => error == 0,
         _ => false,
     }

@@ -51,7 +51,11 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub fn new(server: usize, number: u64) -> Connection {
-        Connection { server, number, ..Connection::default() }
+        Connection {
+            server,
+            number,
+            ..Connection::default()
+        }
     }
 }
 
@@ -126,22 +130,36 @@ impl Ledger {
 
     fn record(&mut self, connection: &mut Connection, session: SessionId, request: Request) {
         let needs_no_space = |write: &Request| write.op == Some(OpCode::Delete) || !self.may_refuse;
-        let previous = connection.last_write.replace(request).filter(needs_no_space).map(|write| write.xid);
-        let write = Write { server: connection.server, connection: connection.number, previous };
+        let previous = connection
+            .last_write
+            .replace(request)
+            .filter(needs_no_space)
+            .map(|write| write.xid);
+        let write = Write {
+            server: connection.server,
+            connection: connection.number,
+            previous,
+        };
         self.arrived.insert((session, request.xid), write);
     }
 
     /// When the session first had a fence on a connection after this one.
     fn superseded_at(&self, session: SessionId, connection: u64) -> Option<u64> {
-        self.fences.range((session, connection + 1)..=(session, u64::MAX)).map(|(_, at)| *at).min()
+        self.fences
+            .range((session, connection + 1)..=(session, u64::MAX))
+            .map(|(_, at)| *at)
+            .min()
     }
 
     /// Whether the session's last write on this server is uncommitted and must stay so.
     pub fn has_stale_write(&self, h: usize, session: SessionId) -> bool {
         let mut writes = self.arrived.range((session, 0)..=(session, i32::MAX));
-        writes.rfind(|(_, write)| write.server == h).is_some_and(|(key, write)| {
-            !self.committed.contains_key(key) && self.superseded_at(session, write.connection).is_some()
-        })
+        writes
+            .rfind(|(_, write)| write.server == h)
+            .is_some_and(|(key, write)| {
+                !self.committed.contains_key(key)
+                    && self.superseded_at(session, write.connection).is_some()
+            })
     }
 }
 
@@ -155,9 +173,18 @@ impl Checks {
         bytes: usize,
     ) {
         self.check_progress(connection);
-        let (round, leaderless_since) =
-            (self.ledger.rounds[connection.server], self.leaderless_since(connection.server));
-        let request = Request { xid, op, bytes, round, arrived_at: self.now, leaderless_since };
+        let (round, leaderless_since) = (
+            self.ledger.rounds[connection.server],
+            self.leaderless_since(connection.server),
+        );
+        let request = Request {
+            xid,
+            op,
+            bytes,
+            round,
+            arrived_at: self.now,
+            leaderless_since,
+        };
         if xid < 0 {
             return connection.reserved.push_back(request);
         }
@@ -172,27 +199,48 @@ impl Checks {
 
     /// Runs whenever the client sends something, be it a ping or its FIN.
     pub(crate) fn check_progress(&mut self, connection: &Connection) {
-        if connection.session.is_some_and(|session| self.ledger.paced.contains(&(connection.server, session))) {
+        if connection
+            .session
+            .is_some_and(|session| self.ledger.paced.contains(&(connection.server, session)))
+        {
             return;
         }
 
-        let is_large_write = |request: &Request| request.is_write() && request.bytes > SMALL_WRITE_BYTES;
-        if self.ledger.may_pause_large_writes && connection.pending.front().is_some_and(is_large_write) {
+        let is_large_write =
+            |request: &Request| request.is_write() && request.bytes > SMALL_WRITE_BYTES;
+        if self.ledger.may_pause_large_writes
+            && connection.pending.front().is_some_and(is_large_write)
+        {
             return;
         }
 
         let rounds = self.ledger.rounds[connection.server] - connection.waits_since;
-        if let Some(request) = connection.pending.front().filter(|_| rounds > ROUNDS_MAX && !connection.is_blocked) {
-            let text = format!("{} has no response after {rounds} later writes in a row", label(connection, request));
+        if let Some(request) = connection
+            .pending
+            .front()
+            .filter(|_| rounds > ROUNDS_MAX && !connection.is_blocked)
+        {
+            let text = format!(
+                "{} has no response after {rounds} later writes in a row",
+                label(connection, request)
+            );
             self.fail("Stalled", text);
         }
     }
 
-    pub(crate) fn on_handshake_sent(&mut self, connection: &mut Connection, response: &ConnectResponse) {
-        let Some(request) = connection.pending.pop_front() else { return };
-        (connection.waits_since, connection.answered) = (self.ledger.rounds[connection.server], request.arrived_at);
+    pub(crate) fn on_handshake_sent(
+        &mut self,
+        connection: &mut Connection,
+        response: &ConnectResponse,
+    ) {
+        let Some(request) = connection.pending.pop_front() else {
+            return;
+        };
+        (connection.waits_since, connection.answered) =
+            (self.ledger.rounds[connection.server], request.arrived_at);
         // A refusal does not show whether the server is read-only.
-        connection.is_read_only = response.read_only == Some(true) || self.is_read_only(connection.server);
+        connection.is_read_only =
+            response.read_only == Some(true) || self.is_read_only(connection.server);
         self.check_has_leader(connection, &request);
         if response.timeout_ms <= 0 || connection.is_read_only {
             return;
@@ -200,8 +248,14 @@ impl Checks {
         let session = response.session;
         connection.session = Some(session);
         // A local session is resumed without the leader.
-        connection.is_move_logged = self.ledger.commits_handshakes && !self.is_mixed && !self.is_local(session);
-        for request in connection.pending.clone().into_iter().filter(Request::is_write) {
+        connection.is_move_logged =
+            self.ledger.commits_handshakes && !self.is_mixed && !self.is_local(session);
+        for request in connection
+            .pending
+            .clone()
+            .into_iter()
+            .filter(Request::is_write)
+        {
             self.ledger.record(connection, session, request);
         }
     }
@@ -214,25 +268,40 @@ impl Checks {
             if header.zxid > self.model.last && !self.is_mixed {
                 self.fail(
                     "Watch",
-                    format!("server {} sends an event of {}, which is not committed", h + 1, header.zxid),
+                    format!(
+                        "server {} sends an event of {}, which is not committed",
+                        h + 1,
+                        header.zxid
+                    ),
                 );
             }
             return;
         }
-        let queue = if header.xid.0 < 0 { &mut connection.reserved } else { &mut connection.pending };
+        let queue = if header.xid.0 < 0 {
+            &mut connection.reserved
+        } else {
+            &mut connection.pending
+        };
         let position = queue.iter().position(|request| request.xid == header.xid.0);
-        let Some(request) = position.and_then(|position| queue.remove(position)) else { return };
+        let Some(request) = position.and_then(|position| queue.remove(position)) else {
+            return;
+        };
         self.check_has_leader(connection, &request);
         connection.answered = connection.answered.max(request.arrived_at);
         if header.xid.0 > 0 {
             connection.waits_since = self.ledger.rounds[h];
         }
-        let Some(session) = connection.session else { return };
+        let Some(session) = connection.session else {
+            return;
+        };
 
         // A lone Keeper write has no standard op. The client checks that the write has failed.
         let may_be_refused = self.ledger.may_refuse
             && (request.is_write() || request.op.is_none())
-            && !matches!(request.op, Some(OpCode::Delete | OpCode::CloseSession | OpCode::Reconfig));
+            && !matches!(
+                request.op,
+                Some(OpCode::Delete | OpCode::CloseSession | OpCode::Reconfig)
+            );
         if may_be_refused && !self.ledger.committed.contains_key(&(session, request.xid)) {
             self.ledger.unlogged.insert((session, header.zxid));
             self.ledger.refused.insert((session, request.xid));
@@ -240,14 +309,27 @@ impl Checks {
         }
 
         let is_sync = request.op == Some(OpCode::Sync) && !self.has_foreign_led;
-        let shows_state = header.xid.0 > 0 && (header.error == 0 || header.error == ErrorCode::NoNode.number());
-        if (header.error == 0 && (is_sync || request.is_write())) || (shows_state && connection.is_move_logged) {
-            self.ledger.fences.entry((session, connection.number)).or_insert(self.now);
+        let shows_state =
+            header.xid.0 > 0 && (header.error == 0 || header.error == ErrorCode::NoNode.number());
+        if (header.error == 0 && (is_sync || request.is_write()))
+            || (shows_state && connection.is_move_logged)
+        {
+            self.ledger
+                .fences
+                .entry((session, connection.number))
+                .or_insert(self.now);
         }
-        let is_read = request.op.is_some_and(|op| matches!(route(op.number()), Route::Read(_)));
+        let is_read = request
+            .op
+            .is_some_and(|op| matches!(route(op.number()), Route::Read(_)));
         if shows_state && is_read && !std::mem::replace(&mut connection.has_read, true) {
-            self.ledger.first_reads.insert((session, connection.number), (h, header.zxid));
-            let earlier = self.ledger.last_writes.range((session, 0)..(session, connection.number));
+            self.ledger
+                .first_reads
+                .insert((session, connection.number), (h, header.zxid));
+            let earlier = self
+                .ledger
+                .last_writes
+                .range((session, 0)..(session, connection.number));
             for write in Vec::from_iter(earlier.map(|(_, write)| *write)) {
                 self.check_not_overtaken(session, write, (h, header.zxid));
             }
@@ -258,7 +340,12 @@ impl Checks {
     }
 
     /// The write's connection is older than the read's. Under a ZooKeeper leader, only one server can order the two.
-    fn check_not_overtaken(&mut self, session: SessionId, write: (usize, Zxid), read: (usize, Zxid)) {
+    fn check_not_overtaken(
+        &mut self,
+        session: SessionId,
+        write: (usize, Zxid),
+        read: (usize, Zxid),
+    ) {
         if write.1 > read.1 && (write.0 == read.0 || !self.has_foreign_led) {
             let text = format!(
                 "session {session} reads at {} on server {}; its earlier write through server {} takes effect at {}",
@@ -276,7 +363,10 @@ impl Checks {
             return;
         }
         if request.leaderless_since == self.leaderless_since(connection.server) {
-            let text = format!("{} gets a response, although the server has no leader", label(connection, request));
+            let text = format!(
+                "{} gets a response, although the server has no leader",
+                label(connection, request)
+            );
             self.fail("Leaderless", text);
         }
         self.count("requests held");
@@ -290,51 +380,114 @@ impl Checks {
         header: ReplyHeader,
     ) {
         let h = connection.server;
-        let committed = self.ledger.committed.get(&(session, request.xid)).map(|(zxid, _)| *zxid);
+        let committed = self
+            .ledger
+            .committed
+            .get(&(session, request.xid))
+            .map(|(zxid, _)| *zxid);
         let is_local_close = request.op == Some(OpCode::CloseSession) && self.is_local(session);
-        if committed.is_none() && (header.error == ErrorCode::NotReadOnly.number() || is_local_close) {
+        if committed.is_none()
+            && (header.error == ErrorCode::NotReadOnly.number() || is_local_close)
+        {
             return;
         }
         if committed != Some(header.zxid) {
             let label = label(connection, request);
-            let text = format!("{label} gets a response at {}; its transaction is {committed:?}", header.zxid);
+            let text = format!(
+                "{label} gets a response at {}; its transaction is {committed:?}",
+                header.zxid
+            );
             return self.fail("ExactlyOnce", text);
         }
         self.ledger.rounds[h] += u64::from(request.round == self.ledger.rounds[h]);
-        if let Some(began) = self.last_hold(h).filter(|began| request.arrived_at < *began) {
-            let was_proposed = self.broadcast.get(&header.zxid).is_some_and(|broadcast| broadcast.at < began);
-            self.count(if was_proposed { "writes recovered" } else { "writes resubmitted" });
+        if let Some(began) = self
+            .last_hold(h)
+            .filter(|began| request.arrived_at < *began)
+        {
+            let was_proposed = self
+                .broadcast
+                .get(&header.zxid)
+                .is_some_and(|broadcast| broadcast.at < began);
+            self.count(if was_proposed {
+                "writes recovered"
+            } else {
+                "writes resubmitted"
+            });
         }
     }
 
     /// A transaction is committed, which was first proposed at `proposed_at`.
     pub(super) fn check_write(&mut self, entry: &TxnEntry, proposed_at: u64) {
         let (session, xid, zxid) = (entry.header.session, entry.header.cxid, entry.header.zxid);
-        let describe = || format!("request {} of session {session} is committed at {zxid}", xid);
+        let describe = || {
+            format!(
+                "request {} of session {session} is committed at {zxid}",
+                xid
+            )
+        };
         if xid <= 0 && !matches!(entry.txn, Txn::CreateSession { .. }) {
             return;
         }
         if self.ledger.refused.contains(&(session, xid)) {
-            return self.fail("ExactlyOnce", format!("{} after it was refused", describe()));
+            return self.fail(
+                "ExactlyOnce",
+                format!("{} after it was refused", describe()),
+            );
         }
-        let is_executed = !matches!(entry.txn, Txn::Error { code } if code == ErrorCode::SessionMoved.number());
-        if let Some((first, _)) = self.ledger.committed.insert((session, xid), (zxid, is_executed)) {
+        let is_executed =
+            !matches!(entry.txn, Txn::Error { code } if code == ErrorCode::SessionMoved.number());
+        if let Some((first, _)) = self
+            .ledger
+            .committed
+            .insert((session, xid), (zxid, is_executed))
+        {
             return self.fail("ExactlyOnce", format!("{} and at {first}", describe()));
         }
-        let Some(write) = self.ledger.arrived.get(&(session, xid)).filter(|_| !is_refused(&entry.txn)) else { return };
+        let Some(write) = self
+            .ledger
+            .arrived
+            .get(&(session, xid))
+            .filter(|_| !is_refused(&entry.txn))
+        else {
+            return;
+        };
         let (server, connection) = (write.server, write.connection);
         // As in ZooKeeper, a closeSession succeeds on a connection that no longer owns the session.
         let is_close = matches!(entry.txn, Txn::CloseSession { .. });
-        let was_executed =
-            |xid: &i32| self.ledger.committed.get(&(session, *xid)).is_some_and(|(_, executed)| *executed || is_close);
-        if let Some(at) = self.ledger.superseded_at(session, write.connection).filter(|at| *at < proposed_at) {
-            let text = format!("{}; it was proposed {} us after the session had moved", describe(), proposed_at - at);
+        let was_executed = |xid: &i32| {
+            self.ledger
+                .committed
+                .get(&(session, *xid))
+                .is_some_and(|(_, executed)| *executed || is_close)
+        };
+        if let Some(at) = self
+            .ledger
+            .superseded_at(session, write.connection)
+            .filter(|at| *at < proposed_at)
+        {
+            let text = format!(
+                "{}; it was proposed {} us after the session had moved",
+                describe(),
+                proposed_at - at
+            );
             self.fail("StaleWrite", text);
         } else if let Some(previous) = write.previous.filter(|previous| !was_executed(previous)) {
-            self.fail("NoHole", format!("{} without request {} of the same connection", describe(), previous));
+            self.fail(
+                "NoHole",
+                format!(
+                    "{} without request {} of the same connection",
+                    describe(),
+                    previous
+                ),
+            );
         }
-        self.ledger.last_writes.insert((session, connection), (server, zxid));
-        let later = self.ledger.first_reads.range((session, connection + 1)..=(session, u64::MAX));
+        self.ledger
+            .last_writes
+            .insert((session, connection), (server, zxid));
+        let later = self
+            .ledger
+            .first_reads
+            .range((session, connection + 1)..=(session, u64::MAX));
         for read in Vec::from_iter(later.map(|(_, read)| *read)) {
             self.check_not_overtaken(session, (server, zxid), read);
         }
@@ -342,7 +495,10 @@ impl Checks {
 }
 
 fn label(connection: &Connection, request: &Request) -> String {
-    let (session, at) = (connection.session.unwrap_or(SessionId::NONE), request.arrived_at);
+    let (session, at) = (
+        connection.session.unwrap_or(SessionId::NONE),
+        request.arrived_at,
+    );
     format!(
         "request {} ({}) of session {session}, which reached server {} at {}.{:06},",
         request.xid,

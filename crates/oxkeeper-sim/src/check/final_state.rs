@@ -11,7 +11,11 @@ impl Checks {
         let mut seen: BTreeMap<String, ()> = BTreeMap::new();
         let mut wrong = None;
         tree.visit_all(|node| {
-            let path = if node.name().is_empty() { String::new() } else { node.path() };
+            let path = if node.name().is_empty() {
+                String::new()
+            } else {
+                node.path()
+            };
             let expected = self.model.node(&path, Zxid(i64::MAX));
             let same = expected.is_some_and(|expected| {
                 node.data() == expected.data.as_deref()
@@ -20,11 +24,20 @@ impl Checks {
             });
             // The server writes below /zookeeper without transactions.
             if !same && !path.starts_with("/zookeeper") {
-                wrong.get_or_insert(format!("{path:?} is {:?} on server {}", node.stat_persisted(), h + 1));
+                wrong.get_or_insert(format!(
+                    "{path:?} is {:?} on server {}",
+                    node.stat_persisted(),
+                    h + 1
+                ));
             }
             seen.insert(path, ());
         });
-        if let Some(missing) = self.model.paths().map(|(path, _)| path).find(|path| !seen.contains_key(*path)) {
+        if let Some(missing) = self
+            .model
+            .paths()
+            .map(|(path, _)| path)
+            .find(|path| !seen.contains_key(*path))
+        {
             wrong.get_or_insert(format!("{missing:?} is missing on server {}", h + 1));
         }
         let sessions: BTreeMap<SessionId, _> = tree.sessions().iter().collect();
@@ -44,24 +57,42 @@ impl Checks {
     /// Only the sessions in `living` have been active after `since` (simulated microseconds). Every other older session must have ended.
     pub fn check_live_sessions(&mut self, living: &[SessionId], since: u64) {
         if let Some(left) = self.dead_session(living, since) {
-            self.fail("SessionExpiry", format!("session {left} has not expired after a long time without activity"));
+            self.fail(
+                "SessionExpiry",
+                format!("session {left} has not expired after a long time without activity"),
+            );
         }
     }
 
     /// An open session from before `since` that is not in `living`.
     pub(crate) fn dead_session(&self, living: &[SessionId], since: u64) -> Option<SessionId> {
-        let old = |session: &SessionId| self.created.get(session).is_some_and(|(created, _)| *created < since);
-        self.model.sessions.keys().copied().filter(old).find(|session| !living.contains(session))
+        let old = |session: &SessionId| {
+            self.created
+                .get(session)
+                .is_some_and(|(created, _)| *created < since)
+        };
+        self.model
+            .sessions
+            .keys()
+            .copied()
+            .filter(old)
+            .find(|session| !living.contains(session))
     }
 
     /// The session's client disappeared long ago.
     pub fn check_session_closed(&mut self, client: usize, session: SessionId) {
         if self.model.sessions.contains_key(&session) {
-            let text = format!("session {session} of client {}, which vanished, still lives", client + 1);
+            let text = format!(
+                "session {session} of client {}, which vanished, still lives",
+                client + 1
+            );
             self.fail("SessionExpiry", text);
         }
         if let Some(left) = self.model.ephemerals_of(session).first() {
-            let text = format!("{left} has outlived session {session} of client {}", client + 1);
+            let text = format!(
+                "{left} has outlived session {session} of client {}",
+                client + 1
+            );
             self.fail("Ephemerals", text);
         }
     }

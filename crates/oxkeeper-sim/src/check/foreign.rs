@@ -23,17 +23,42 @@ impl Checks {
     pub fn on_files_taken(&mut self, base: Zxid, log: impl Iterator<Item = Zxid>) {
         let before = self.model.last;
         if before < base {
-            self.sent.entry(base).or_insert_with(|| log.filter(|zxid| before < *zxid && *zxid <= base).collect());
+            self.sent
+                .entry(base)
+                .or_insert_with(|| log.filter(|zxid| before < *zxid && *zxid <= base).collect());
         }
     }
 
     pub fn on_foreign_proposal(&mut self, h: usize, zxid: Zxid, txn: &Bytes) {
         let leader = self.leaders.get(&zxid.epoch());
         if leader.is_none_or(|leader| leader.by != h || leader.life != self.lives[h]) {
-            self.fail("Leadership2", format!("foreign server {} broadcasts {zxid} and does not lead", h + 1));
+            self.fail(
+                "Leadership2",
+                format!(
+                    "foreign server {} broadcasts {zxid} and does not lead",
+                    h + 1
+                ),
+            );
         }
-        if self.broadcast.insert(zxid, Broadcast { txn: txn.clone(), by: h, at: self.now }).is_some() {
-            self.fail("Integrity", format!("foreign server {} broadcasts {zxid}, which was broadcast before", h + 1));
+        if self
+            .broadcast
+            .insert(
+                zxid,
+                Broadcast {
+                    txn: txn.clone(),
+                    by: h,
+                    at: self.now,
+                },
+            )
+            .is_some()
+        {
+            self.fail(
+                "Integrity",
+                format!(
+                    "foreign server {} broadcasts {zxid}, which was broadcast before",
+                    h + 1
+                ),
+            );
         }
     }
 
@@ -41,8 +66,11 @@ impl Checks {
         match self.undelivered_of(history, through) {
             Some(zxids) => zxids.into_iter().for_each(|zxid| self.commit(h, zxid)),
             None => {
-                let text =
-                    format!("foreign server {} delivers {through} after a snapshot of {}", h + 1, history.base.zxid);
+                let text = format!(
+                    "foreign server {} delivers {through} after a snapshot of {}",
+                    h + 1,
+                    history.base.zxid
+                );
                 self.fail("Integrity", text);
             }
         }
@@ -58,8 +86,14 @@ impl Checks {
         quorums: &Quorums,
         is_foreign: impl Fn(ServerId) -> bool,
     ) {
-        let by = zab.learners.iter().find(|learner| learner.link == link && !learner.observer);
-        if by.is_none_or(|learner| !is_foreign(learner.server)) || zxid.counter() == 0 || zab.last_committed < zxid {
+        let by = zab
+            .learners
+            .iter()
+            .find(|learner| learner.link == link && !learner.observer);
+        if by.is_none_or(|learner| !is_foreign(learner.server))
+            || zxid.counter() == 0
+            || zab.last_committed < zxid
+        {
             return;
         }
         let has = |id: ServerId| {
@@ -67,7 +101,8 @@ impl Checks {
             let acked = of.and_then(|learner| running.acks.get(&learner.link));
             id == zab.me && running.durable.log >= zxid || acked.is_some_and(|acked| *acked >= zxid)
         };
-        self.counts.foreign_acks_needed += u64::from(!quorums.contains_where(|id| !is_foreign(id) && has(id)));
+        self.counts.foreign_acks_needed +=
+            u64::from(!quorums.contains_where(|id| !is_foreign(id) && has(id)));
     }
 
     /// A ZooKeeper leader sends a fuzzy snapshot that starts at `zxid`.
@@ -91,6 +126,10 @@ impl Checks {
         if !self.is_ensemble || state.counter() != 0 {
             return state;
         }
-        self.model.digests.range(..=state).next_back().map_or(Zxid::ZERO, |(zxid, _)| *zxid)
+        self.model
+            .digests
+            .range(..=state)
+            .next_back()
+            .map_or(Zxid::ZERO, |(zxid, _)| *zxid)
     }
 }

@@ -64,21 +64,33 @@ impl Checks {
     }
 
     pub(crate) fn is_connected(&self, h: usize, session: SessionId) -> bool {
-        self.holds[h].connections.values().any(|(connected, _)| *connected == session)
+        self.holds[h]
+            .connections
+            .values()
+            .any(|(connected, _)| *connected == session)
     }
 
     pub(crate) fn is_holding(&self, h: usize) -> bool {
         self.holds[h].hold.is_some() && !self.holds[h].connections.is_empty()
     }
 
-    pub(crate) fn on_connection_established(&mut self, h: usize, conn: ConnId, session: SessionId, timeout: Millis) {
+    pub(crate) fn on_connection_established(
+        &mut self,
+        h: usize,
+        conn: ConnId,
+        session: SessionId,
+        timeout: Millis,
+    ) {
         if !self.holds[h].closed.contains(&conn) {
             self.holds[h].connections.insert(conn, (session, timeout));
         }
     }
 
     pub(crate) fn on_truncation(&mut self, h: usize) {
-        self.holds[h].hold.iter_mut().for_each(|hold| hold.has_truncated = true);
+        self.holds[h]
+            .hold
+            .iter_mut()
+            .for_each(|hold| hold.has_truncated = true);
     }
 
     pub(super) fn track_leader(&mut self, h: usize, running: &Running, role: RoleChange) {
@@ -86,15 +98,21 @@ impl Checks {
         view.is_follower = matches!(role, RoleChange::Following { serving: true, .. });
         match role {
             RoleChange::Looking => {
-                view.hold.iter_mut().for_each(|hold| hold.has_failed_again |= hold.has_found_leader);
-                view.leaderless.get_or_insert((self.now, crate::machine::core_round(h)));
+                view.hold
+                    .iter_mut()
+                    .for_each(|hold| hold.has_failed_again |= hold.has_found_leader);
+                view.leaderless
+                    .get_or_insert((self.now, crate::machine::core_round(h)));
             }
             RoleChange::Leading { .. }
             | RoleChange::Following { serving: true, .. }
             | RoleChange::Observing { serving: true, .. } => {
                 (view.leaderless, view.epoch) = (None, Some(running.durable.current));
             }
-            _ => view.hold.iter_mut().for_each(|hold| hold.has_found_leader = true),
+            _ => view
+                .hold
+                .iter_mut()
+                .for_each(|hold| hold.has_found_leader = true),
         }
     }
 
@@ -103,10 +121,17 @@ impl Checks {
         self.holds[h].is_read_only = mode == Mode::ReadOnly;
         match mode {
             // A hold that closes its connections drops their activity, as ZooKeeper does when it loses its leader.
-            Mode::Looking if self.holds[h].connections.is_empty() => self.session_views[h].unreported.clear(),
+            Mode::Looking if self.holds[h].connections.is_empty() => {
+                self.session_views[h].unreported.clear()
+            }
             Mode::Looking => {}
-            Mode::ReadOnly if self.is_holding(h) => self
-                .fail("HoldBounded", format!("server {} becomes read-only with the connections that it held", h + 1)),
+            Mode::ReadOnly if self.is_holding(h) => self.fail(
+                "HoldBounded",
+                format!(
+                    "server {} becomes read-only with the connections that it held",
+                    h + 1
+                ),
+            ),
             _ => self.end_hold(h),
         }
     }
@@ -128,31 +153,55 @@ impl Checks {
             has_failed_again: false,
         });
         view.last_began = Some(self.now);
-        if view.connections.values().any(|(session, _)| self.ledger.has_stale_write(h, *session)) {
+        if view
+            .connections
+            .values()
+            .any(|(session, _)| self.ledger.has_stale_write(h, *session))
+        {
             self.count("holds with a stale write");
         }
     }
 
     fn end_hold(&mut self, h: usize) {
         let was_holding = self.is_holding(h);
-        let Some(hold) = self.holds[h].hold.take().filter(|_| was_holding) else { return };
+        let Some(hold) = self.holds[h].hold.take().filter(|_| was_holding) else {
+            return;
+        };
         let view = &self.holds[h];
         let kinds = [
             ("holds kept", true),
             ("holds kept by a former leader", hold.mode == Mode::Leader),
             ("holds kept by an observer", hold.mode == Mode::Observer),
-            ("holds kept in the same epoch", view.leaderless.is_none() && hold.epoch == view.epoch),
+            (
+                "holds kept in the same epoch",
+                view.leaderless.is_none() && hold.epoch == view.epoch,
+            ),
             ("holds kept through a truncation", hold.has_truncated),
             ("holds kept through a second failure", hold.has_failed_again),
-            ("holds kept with a local session", view.connections.values().any(|(session, _)| self.is_local(*session))),
+            (
+                "holds kept with a local session",
+                view.connections
+                    .values()
+                    .any(|(session, _)| self.is_local(*session)),
+            ),
         ];
-        kinds.into_iter().filter(|(_, applies)| *applies).for_each(|(name, _)| self.count(name));
+        kinds
+            .into_iter()
+            .filter(|(_, applies)| *applies)
+            .for_each(|(name, _)| self.count(name));
     }
 
     /// Runs after a tick. The first late tick may have read the clock before the process was paused.
     pub(super) fn check_hold_time(&mut self, h: usize) {
         let now = self.millis(h);
-        let HoldView { hold: Some(hold), connections, .. } = &mut self.holds[h] else { return };
+        let HoldView {
+            hold: Some(hold),
+            connections,
+            ..
+        } = &mut self.holds[h]
+        else {
+            return;
+        };
         let held = now - hold.since;
         let is_overdue = |timeout: Millis| held > Millis(timeout.0 / 4).min(HOLD_MAX);
         if let Some((session, timeout)) = hold.overdue.and_then(|conn| connections.get(&conn)) {
@@ -164,6 +213,9 @@ impl Checks {
             );
             return self.fail("HoldBounded", text);
         }
-        hold.overdue = connections.iter().find(|(_, (_, timeout))| is_overdue(*timeout)).map(|(conn, _)| *conn);
+        hold.overdue = connections
+            .iter()
+            .find(|(_, (_, timeout))| is_overdue(*timeout))
+            .map(|(conn, _)| *conn);
     }
 }

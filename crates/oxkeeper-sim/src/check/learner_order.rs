@@ -34,17 +34,23 @@ pub struct LearnerRequest {
 
 impl LearnerRequest {
     pub fn of(input: &Input) -> Option<LearnerRequest> {
-        let Input::Peer(oxkeeper_zab::Input::Packet { link, packet: packet @ Packet::Request { request, .. } }) = input
+        let Input::Peer(oxkeeper_zab::Input::Packet {
+            link,
+            packet: packet @ Packet::Request { request, .. },
+        }) = input
         else {
             return None;
         };
-        let Forwarded { session, xid, op, .. } = *request;
-        (!is_transfer_packet(packet) && !oxkeeper_replica::space::is_space_packet(packet)).then_some(LearnerRequest {
-            link: *link,
-            session,
-            xid,
-            is_sync: op == OpCode::Sync.number(),
-        })
+        let Forwarded {
+            session, xid, op, ..
+        } = *request;
+        (!is_transfer_packet(packet) && !oxkeeper_replica::space::is_space_packet(packet))
+            .then_some(LearnerRequest {
+                link: *link,
+                session,
+                xid,
+                is_sync: op == OpCode::Sync.number(),
+            })
     }
     pub fn link(&self) -> LinkId {
         self.link
@@ -53,12 +59,19 @@ impl LearnerRequest {
 
 /// The relayed request in `line` that `packet` responds to.
 fn relayed(queue: &VecDeque<Awaited>, packet: &Packet) -> Option<Awaited> {
-    let (Packet::Inform { txn, .. } | Packet::InformAndActivate { txn, .. }) = packet else { return None };
-    queue.iter().find(|awaited| matches!(awaited, Awaited::Relayed(..)))?;
+    let (Packet::Inform { txn, .. } | Packet::InformAndActivate { txn, .. }) = packet else {
+        return None;
+    };
+    queue
+        .iter()
+        .find(|awaited| matches!(awaited, Awaited::Relayed(..)))?;
     let entry = TxnEntry::read(txn).ok()?;
     // An expiry has the same xid as the creation of its session.
     let is_expiry = entry.header.cxid == 0 && matches!(entry.txn, Txn::CloseSession { .. });
-    (!is_expiry).then_some(Awaited::Relayed(entry.header.session, Xid(entry.header.cxid)))
+    (!is_expiry).then_some(Awaited::Relayed(
+        entry.header.session,
+        Xid(entry.header.cxid),
+    ))
 }
 
 impl Checks {
@@ -80,9 +93,16 @@ impl Checks {
             })
         };
         match awaited {
-            Some(awaited) => self.learner_queues.entry((h, forwarded.link)).or_default().push_back(awaited),
+            Some(awaited) => self
+                .learner_queues
+                .entry((h, forwarded.link))
+                .or_default()
+                .push_back(awaited),
             None => {
-                let text = format!("request {} of session {} gets no transaction", forwarded.xid.0, forwarded.session);
+                let text = format!(
+                    "request {} of session {} gets no transaction",
+                    forwarded.xid.0, forwarded.session
+                );
                 self.fail("LearnerOrder", text);
             }
         }
@@ -91,9 +111,15 @@ impl Checks {
     /// An observer master has received an observer's request.
     pub fn on_relayed(&mut self, h: usize, forwarded: &LearnerRequest) {
         self.counts.requests_relayed += 1;
-        let awaited =
-            if forwarded.is_sync { Awaited::Sync } else { Awaited::Relayed(forwarded.session, forwarded.xid) };
-        self.learner_queues.entry((h, forwarded.link)).or_default().push_back(awaited);
+        let awaited = if forwarded.is_sync {
+            Awaited::Sync
+        } else {
+            Awaited::Relayed(forwarded.session, forwarded.xid)
+        };
+        self.learner_queues
+            .entry((h, forwarded.link))
+            .or_default()
+            .push_back(awaited);
     }
 
     /// A packet is sent on this link.

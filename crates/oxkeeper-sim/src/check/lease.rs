@@ -23,7 +23,10 @@ pub(crate) enum LeaseObservation {
     /// A connected learner still followed this long ago.
     Followed { server: ServerId, age: Millis },
     /// Sessions, each with its idle time.
-    Activity { holder: HolderId, sessions: Vec<(SessionId, Millis)> },
+    Activity {
+        holder: HolderId,
+        sessions: Vec<(SessionId, Millis)>,
+    },
     /// A learner has reported all activity that is older than `age`.
     Report { holder: HolderId, age: Millis },
     /// The quorum is back after more than `syncLimit`, so every session gets a full timeout.
@@ -50,10 +53,18 @@ impl LeaseView {
     pub fn held_until(&self, session: SessionId, timeout: Millis, grace: Millis) -> Option<Millis> {
         let lease = with_drift(Millis(timeout.0 / 3 + TOUCH_DELAY_MS_MAX) + grace);
         let is_unreported = |(holder, active_at): &(&HolderId, &Millis)| {
-            self.reported.get(holder).is_none_or(|reported| *reported <= **active_at + lease + grace)
+            self.reported
+                .get(holder)
+                .is_none_or(|reported| *reported <= **active_at + lease + grace)
         };
 
-        let active_at = self.activity.get(&session)?.iter().filter(is_unreported).map(|(_, at)| *at).max()?;
+        let active_at = self
+            .activity
+            .get(&session)?
+            .iter()
+            .filter(is_unreported)
+            .map(|(_, at)| *at)
+            .max()?;
         Some(active_at + Millis(timeout.0 / 6) + with_drift(grace) + timeout)
     }
 }
@@ -64,13 +75,22 @@ fn with_drift(duration: Millis) -> Millis {
 
 /// The membership, if it alone defines the quorum throughout the run and all members send reports.
 pub(super) fn fixed_membership(options: &RunOptions) -> Option<Ensemble> {
-    let is_fixed = options.servers() > 1 && options.members == Members::Same && !crate::oracle::is_enabled(options);
+    let is_fixed = options.servers() > 1
+        && options.members == Members::Same
+        && !crate::oracle::is_enabled(options);
     (is_fixed && Others::of(options) == Others::NONE).then(|| options.ensemble())
 }
 
 /// Whether server `h` and the learners with a time of at least `since` are a quorum.
-fn has_quorum(quorums: &Quorums, h: usize, times: &BTreeMap<ServerId, Millis>, since: Millis) -> bool {
-    quorums.contains_where(|voter| voter.0 as usize == h + 1 || times.get(&voter).is_some_and(|at| *at >= since))
+fn has_quorum(
+    quorums: &Quorums,
+    h: usize,
+    times: &BTreeMap<ServerId, Millis>,
+    since: Millis,
+) -> bool {
+    quorums.contains_where(|voter| {
+        voter.0 as usize == h + 1 || times.get(&voter).is_some_and(|at| *at >= since)
+    })
 }
 
 fn advance<K: Ord>(times: &mut BTreeMap<K, Millis>, key: K, at: Millis) {
@@ -91,11 +111,19 @@ impl Checks {
 
         match seen {
             LeaseObservation::Heard(server) => advance(&mut view.leases.heard, server, now),
-            LeaseObservation::Followed { server, age } => advance(&mut view.leases.followed, server, past(age)),
-            LeaseObservation::Report { holder, age } => advance(&mut view.leases.reported, holder, past(age)),
+            LeaseObservation::Followed { server, age } => {
+                advance(&mut view.leases.followed, server, past(age))
+            }
+            LeaseObservation::Report { holder, age } => {
+                advance(&mut view.leases.reported, holder, past(age))
+            }
             LeaseObservation::Activity { holder, sessions } => {
                 for (session, idle) in sessions {
-                    advance(view.leases.activity.entry(session).or_default(), holder, now - idle);
+                    advance(
+                        view.leases.activity.entry(session).or_default(),
+                        holder,
+                        now - idle,
+                    );
                     view.allow_renewal(session, now - idle);
                 }
             }
@@ -115,19 +143,38 @@ impl Checks {
 
         let view = &mut self.session_views[h].leases;
         let was_paused = view.ticked_at.replace(now).is_some_and(|at| at < recently);
-        if self.is_ensemble && (is_holding || was_paused || !has_quorum(quorums, h, &view.followed, recently)) {
+        if self.is_ensemble
+            && (is_holding || was_paused || !has_quorum(quorums, h, &view.followed, recently))
+        {
             view.blocked_at = Some(now);
         }
     }
 
     /// A leader expires a session whose deadline was no earlier than `due`.
     pub(super) fn check_expiry_quorum(&mut self, h: usize, session: SessionId, due: Millis) {
-        let Some(membership) = self.fixed_membership.as_ref().filter(|_| !self.has_strangers) else { return };
+        let Some(membership) = self
+            .fixed_membership
+            .as_ref()
+            .filter(|_| !self.has_strangers)
+        else {
+            return;
+        };
 
         // The server's clock is rounded from another origin.
         let since = due - self.grace() - Millis(1);
-        if !has_quorum(&Quorums::of(membership), h, &self.session_views[h].leases.heard, since) {
-            self.fail("ExpiryWithoutQuorum", format!("server {} expires session {session} without a quorum", h + 1));
+        if !has_quorum(
+            &Quorums::of(membership),
+            h,
+            &self.session_views[h].leases.heard,
+            since,
+        ) {
+            self.fail(
+                "ExpiryWithoutQuorum",
+                format!(
+                    "server {} expires session {session} without a quorum",
+                    h + 1
+                ),
+            );
         }
         self.count("expiries with a quorum");
     }

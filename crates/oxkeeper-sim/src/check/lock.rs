@@ -37,7 +37,8 @@ pub struct Locks {
 }
 
 fn is_lock_node(path: &str) -> bool {
-    path.strip_prefix(LOCK_DIR).is_some_and(|rest| rest.starts_with('/'))
+    path.strip_prefix(LOCK_DIR)
+        .is_some_and(|rest| rest.starts_with('/'))
 }
 
 impl Checks {
@@ -57,14 +58,20 @@ impl Checks {
                     self.fail("LockLeftBehind", text);
                 }
             }
-            Txn::Delete { path, .. } if is_lock_node(path) => self.locks.queue.retain(|_, node| *node != **path),
+            Txn::Delete { path, .. } if is_lock_node(path) => {
+                self.locks.queue.retain(|_, node| *node != **path)
+            }
             Txn::CloseSession { .. } => {
                 let (queue, model) = (&mut self.locks.queue, &self.model);
                 queue.retain(|_, node| model.node(node, zxid).is_some());
             }
             Txn::Multi(txns) => {
                 for txn in txns {
-                    if let Txn::SetData { path, data: Some(data), .. } = txn
+                    if let Txn::SetData {
+                        path,
+                        data: Some(data),
+                        ..
+                    } = txn
                         && **path == *STORE
                     {
                         self.on_fenced_write(zxid, data);
@@ -76,37 +83,69 @@ impl Checks {
     }
 
     fn on_fenced_write(&mut self, zxid: Zxid, data: &[u8]) {
-        let fence = std::str::from_utf8(data).ok().and_then(|text| text.parse().ok()).map_or(Zxid::ZERO, Zxid);
+        let fence = std::str::from_utf8(data)
+            .ok()
+            .and_then(|text| text.parse().ok())
+            .map_or(Zxid::ZERO, Zxid);
         self.counts.fenced_writes += 1;
         if fence < self.locks.largest {
-            let text =
-                format!("{zxid} writes under the fence {fence}; {} has held the lock before it", self.locks.largest);
+            let text = format!(
+                "{zxid} writes under the fence {fence}; {} has held the lock before it",
+                self.locks.largest
+            );
             self.fail("LockLate", text);
         }
     }
 
     /// A client acquires the lock while `others` assume that they hold it.
     pub fn on_lock_held(&mut self, holder: Holder, placed: &Placed, others: &[Holder]) {
-        let Holder { client, session, fence, certain } = holder;
+        let Holder {
+            client,
+            session,
+            fence,
+            certain,
+        } = holder;
         let label = format!("client {} (session {session}, fence {fence})", client + 1);
         self.counts.holds += 1;
         self.counts.certain_holds += u64::from(certain);
         let owner = self.locks.owners.get(&placed.node);
         if owner != Some(&session) {
-            self.fail("LockOwner", format!("{label} holds {}, which is of {owner:?}", placed.node));
+            self.fail(
+                "LockOwner",
+                format!("{label} holds {}, which is of {owner:?}", placed.node),
+            );
         }
-        let before = self.locks.queue.iter().find(|(_, node)| **node == placed.node).map(|(czxid, _)| *czxid);
+        let before = self
+            .locks
+            .queue
+            .iter()
+            .find(|(_, node)| **node == placed.node)
+            .map(|(czxid, _)| *czxid);
         if let Some((czxid, node)) = self.locks.queue.range(..before.unwrap_or(fence)).next() {
-            self.fail("LockLine", format!("{label} holds the lock; {node} of {czxid} is before it"));
+            self.fail(
+                "LockLine",
+                format!("{label} holds the lock; {node} of {czxid} is before it"),
+            );
         }
         let lives = self.model.sessions.contains_key(&session);
-        let conflicts =
-            |other: &&Holder| (other.certain && certain) || (lives && self.model.sessions.contains_key(&other.session));
+        let conflicts = |other: &&Holder| {
+            (other.certain && certain)
+                || (lives && self.model.sessions.contains_key(&other.session))
+        };
         if let Some(other) = others.iter().find(conflicts) {
-            self.fail("LockExclusive", format!("{label} and {other:?} hold the lock"));
+            self.fail(
+                "LockExclusive",
+                format!("{label} and {other:?} hold the lock"),
+            );
         }
         if fence <= self.locks.largest && (certain || lives) {
-            self.fail("LockFence", format!("{label} holds the lock; {} has held it before", self.locks.largest));
+            self.fail(
+                "LockFence",
+                format!(
+                    "{label} holds the lock; {} has held it before",
+                    self.locks.largest
+                ),
+            );
         }
         self.locks.largest = self.locks.largest.max(fence);
     }
@@ -114,9 +153,12 @@ impl Checks {
     /// A contender with a live session considers its nodes deleted. `prefix` is their name without the sequence number.
     pub fn on_lock_left(&mut self, session: SessionId, prefix: &str) {
         let prefix = format!("{LOCK_DIR}/{prefix}");
-        let is_left = |node: &&String| node.starts_with(&prefix) && self.locks.owners.get(*node) == Some(&session);
+        let is_left = |node: &&String| {
+            node.starts_with(&prefix) && self.locks.owners.get(*node) == Some(&session)
+        };
         if let Some(node) = self.locks.queue.values().find(is_left) {
-            let text = format!("{node} of session {session} is there although its contender has left");
+            let text =
+                format!("{node} of session {session} is there although its contender has left");
             self.fail("LockLeftBehind", text);
         }
         self.locks.left.insert((session, prefix));

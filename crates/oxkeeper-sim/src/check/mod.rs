@@ -52,7 +52,14 @@ pub struct Violation {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at {}.{:06}: {}", self.rule, self.at / 1_000_000, self.at % 1_000_000, self.text)
+        write!(
+            f,
+            "{} at {}.{:06}: {}",
+            self.rule,
+            self.at / 1_000_000,
+            self.at % 1_000_000,
+            self.text
+        )
     }
 }
 
@@ -246,7 +253,9 @@ impl Checks {
             arrived: vec![Zxid::ZERO; options.machines()],
             is_ensemble: options.servers() > 1,
             clocks: Vec::new(),
-            session_views: (0..options.machines()).map(|_| session::SessionView::default()).collect(),
+            session_views: (0..options.machines())
+                .map(|_| session::SessionView::default())
+                .collect(),
             homes: BTreeMap::new(),
             last_xids: BTreeMap::new(),
             created: BTreeMap::new(),
@@ -257,12 +266,16 @@ impl Checks {
             is_mixed: false,
             has_strangers: false,
             has_foreign_led: false,
-            local: options.local_sessions.map(|_| local::LocalSessions::default()),
+            local: options
+                .local_sessions
+                .map(|_| local::LocalSessions::default()),
             upgrades_sessions: options.local_sessions == Some(true),
             locks: lock::Locks::default(),
             transfers: transfer::Transfers::default(),
             ledger: connection::Ledger::new(options),
-            holds: (0..options.machines()).map(|_| hold::HoldView::default()).collect(),
+            holds: (0..options.machines())
+                .map(|_| hold::HoldView::default())
+                .collect(),
             majority: majority::Majority::new(options),
             grant: None,
             lone_commits: 0,
@@ -288,7 +301,11 @@ impl Checks {
     /// Records the first violation only.
     pub fn fail(&mut self, rule: &'static str, text: String) {
         if self.violation.is_none() {
-            self.violation = Some(Violation { rule, text, at: self.now });
+            self.violation = Some(Violation {
+                rule,
+                text,
+                at: self.now,
+            });
         }
     }
 }

@@ -17,33 +17,70 @@ impl Checks {
         }
     }
 
-    pub(crate) fn is_unlogged_failure(&self, session: SessionId, asked: &Operation, reply: &Reply) -> bool {
-        let is_failed_multi =
-            matches!(asked, Operation::Multi { .. }) && reply.body.starts_with(&OpCode::Error.number().to_be_bytes());
+    pub(crate) fn is_unlogged_failure(
+        &self,
+        session: SessionId,
+        asked: &Operation,
+        reply: &Reply,
+    ) -> bool {
+        let is_failed_multi = matches!(asked, Operation::Multi { .. })
+            && reply
+                .body
+                .starts_with(&OpCode::Error.number().to_be_bytes());
         let has_failed = reply.error != 0 || is_failed_multi;
 
         asked.adds_data() && has_failed && self.ledger.unlogged.contains(&(session, reply.zxid))
     }
 
     /// `seen` is the latest zxid that the session saw before.
-    pub(crate) fn on_unlogged_failure(&mut self, client: usize, seen: Zxid, pending: &Pending, reply: &Reply) {
+    pub(crate) fn on_unlogged_failure(
+        &mut self,
+        client: usize,
+        seen: Zxid,
+        pending: &Pending,
+        reply: &Reply,
+    ) {
         let Reply { zxid, error, .. } = *reply;
-        let label = format!("client {}, {:?}, gets {error} at {zxid}", client + 1, pending.asked);
+        let label = format!(
+            "client {}, {:?}, gets {error} at {zxid}",
+            client + 1,
+            pending.asked
+        );
 
-        let earliest = if self.has_foreign_led { seen } else { seen.max(pending.acked_before) };
+        let earliest = if self.has_foreign_led {
+            seen
+        } else {
+            seen.max(pending.acked_before)
+        };
         if zxid < earliest {
-            return self.fail("LinearizableWrite", format!("{label}, although {earliest} was visible"));
+            return self.fail(
+                "LinearizableWrite",
+                format!("{label}, although {earliest} was visible"),
+            );
         }
 
         let exists = |path: &str| self.model.node(path, zxid).is_some();
         let is_true = match (&pending.asked, ErrorCode::from_number(error)) {
-            (Operation::Create { path, sequential: false, .. }, Some(ErrorCode::NodeExists)) => exists(path),
+            (
+                Operation::Create {
+                    path,
+                    sequential: false,
+                    ..
+                },
+                Some(ErrorCode::NodeExists),
+            ) => exists(path),
             (Operation::Create { path, .. }, Some(ErrorCode::NoNode)) => !exists(parent_of(path)),
-            (Operation::Set { path, .. } | Operation::SetAcl { path, .. }, Some(ErrorCode::NoNode)) => !exists(path),
+            (
+                Operation::Set { path, .. } | Operation::SetAcl { path, .. },
+                Some(ErrorCode::NoNode),
+            ) => !exists(path),
             _ => true,
         };
         if !is_true {
-            self.fail("WriteResult", format!("{label}, which the model contradicts"));
+            self.fail(
+                "WriteResult",
+                format!("{label}, which the model contradicts"),
+            );
         }
     }
 }

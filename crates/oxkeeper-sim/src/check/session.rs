@@ -43,17 +43,26 @@ impl SessionActivity {
                 Input::Submit(request) => Some(SessionActivity::OfClients(vec![request.session])),
                 Input::Disconnected { conn } => Some(SessionActivity::Disconnected(*conn)),
                 Input::Tick => Some(SessionActivity::Looks),
-                Input::Connect { conn, request } => Some(SessionActivity::Handshake(request.session, Some(*conn))),
+                Input::Connect { conn, request } => {
+                    Some(SessionActivity::Handshake(request.session, Some(*conn)))
+                }
                 _ => None,
             };
         };
         match packet {
             Packet::Request { .. } if is_transfer_packet(packet) => None,
-            Packet::Request { request, .. } => Some(SessionActivity::OfLearner(vec![request.session])),
-            Packet::Revalidate(Revalidate::Ask { session, .. }) => Some(SessionActivity::Handshake(*session, None)),
-            Packet::Ping { touched: Some(touched), .. } => {
-                Some(SessionActivity::OfLearner(touched.iter().map(|touch| touch.session).collect()))
+            Packet::Request { request, .. } => {
+                Some(SessionActivity::OfLearner(vec![request.session]))
             }
+            Packet::Revalidate(Revalidate::Ask { session, .. }) => {
+                Some(SessionActivity::Handshake(*session, None))
+            }
+            Packet::Ping {
+                touched: Some(touched),
+                ..
+            } => Some(SessionActivity::OfLearner(
+                touched.iter().map(|touch| touch.session).collect(),
+            )),
             _ => None,
         }
     }
@@ -96,7 +105,11 @@ impl SessionView {
     }
 
     /// Ends the oldest such handshake, which may have renewed its session until now.
-    fn end_handshake(&mut self, now: Millis, matches: impl Fn(&(SessionId, Option<ConnId>)) -> bool) {
+    fn end_handshake(
+        &mut self,
+        now: Millis,
+        matches: impl Fn(&(SessionId, Option<ConnId>)) -> bool,
+    ) {
         if let Some(at) = self.handshakes.iter().position(matches) {
             let (session, _) = self.handshakes.remove(at);
             self.allow_renewal(session, now);
@@ -113,12 +126,21 @@ impl Checks {
     /// connections that it keeps.
     pub(super) fn set_tracks_sessions(&mut self, h: usize, keeps: bool) {
         let (now, connections) = (self.millis(h), &self.holds[h].connections);
-        let SessionView { mut local, mut heard, .. } = std::mem::take(&mut self.session_views[h]);
+        let SessionView {
+            mut local,
+            mut heard,
+            ..
+        } = std::mem::take(&mut self.session_views[h]);
         local.retain(|conn, _| connections.contains_key(conn));
         heard.retain(|session, _| local.values().any(|(kept, _)| kept == session));
         let served = connections.values().map(|(session, _)| *session).collect();
-        self.session_views[h] =
-            SessionView { tracking_since: keeps.then_some(now), local, heard, served, ..SessionView::default() };
+        self.session_views[h] = SessionView {
+            tracking_since: keeps.then_some(now),
+            local,
+            heard,
+            served,
+            ..SessionView::default()
+        };
     }
 
     /// A session is alive until its transactions are applied, because a handshake may wait for them.
@@ -176,16 +198,28 @@ impl Checks {
         if xid <= 0 || is_refused(&entry.txn) {
             return;
         }
-        if self.model.closed.get(&session).is_some_and(|closed| *closed < entry.header.zxid)
+        if self
+            .model
+            .closed
+            .get(&session)
+            .is_some_and(|closed| *closed < entry.header.zxid)
             && !matches!(entry.txn, Txn::CloseSession { .. })
             && !self.is_local(session)
         {
-            self.fail("SessionOrder", format!("session {session} writes at {} after its end", entry.header.zxid));
+            self.fail(
+                "SessionOrder",
+                format!(
+                    "session {session} writes at {} after its end",
+                    entry.header.zxid
+                ),
+            );
         }
         let before = self.last_xids.insert(session, xid).unwrap_or(0);
         if xid <= before {
-            let text =
-                format!("request {xid} of session {session} is committed after {before}, at {}", entry.header.zxid);
+            let text = format!(
+                "request {xid} of session {session} is committed after {before}, at {}",
+                entry.header.zxid
+            );
             self.fail("SessionOrder", text);
         }
     }
@@ -197,7 +231,10 @@ impl Checks {
                 for session in sessions {
                     self.record_activity(h, session);
                     if self.session_views[h].served.contains(&session) && !self.is_local(session) {
-                        self.session_views[h].unreported.entry(session).or_insert(now);
+                        self.session_views[h]
+                            .unreported
+                            .entry(session)
+                            .or_insert(now);
                     }
                 }
             }
@@ -224,24 +261,40 @@ impl Checks {
             }
             SessionActivity::Looks => self.session_views[h].has_ticked = true,
             SessionActivity::Resumed(session) => {
-                self.session_views[h].heard.entry(session).or_default().possible = Some(now)
+                self.session_views[h]
+                    .heard
+                    .entry(session)
+                    .or_default()
+                    .possible = Some(now)
             }
         }
     }
 
     pub(super) fn silence(&self, h: usize, session: SessionId) -> Millis {
         let now = self.millis(h);
-        now - self.session_views[h].heard.get(&session).and_then(|heard| heard.certain).unwrap_or(now)
+        now - self.session_views[h]
+            .heard
+            .get(&session)
+            .and_then(|heard| heard.certain)
+            .unwrap_or(now)
     }
 
     pub(super) fn record_activity(&mut self, h: usize, session: SessionId) {
         let now = Some(self.millis(h));
-        self.session_views[h].heard.insert(session, LastActivity { certain: now, possible: now });
+        self.session_views[h].heard.insert(
+            session,
+            LastActivity {
+                certain: now,
+                possible: now,
+            },
+        );
     }
 
     /// A leader or standalone server has created a transaction. An xid of 0 means that no client requested it.
     pub(super) fn on_broadcast(&mut self, h: usize, txn: &Bytes) {
-        let Ok(TxnEntry { header, txn, .. }) = TxnEntry::read(txn) else { return };
+        let Ok(TxnEntry { header, txn, .. }) = TxnEntry::read(txn) else {
+            return;
+        };
         let (session, now) = (header.session, self.millis(h));
         self.session_views[h].leases.is_exhausted = Some(header.zxid.counter()) == self.counter_max;
 
@@ -254,7 +307,11 @@ impl Checks {
             }
             // The timeout starts later, when the transaction is applied.
             Txn::CreateSession { .. } => {
-                self.session_views[h].heard.entry(session).or_default().certain = Some(now);
+                self.session_views[h]
+                    .heard
+                    .entry(session)
+                    .or_default()
+                    .certain = Some(now);
                 self.on_session_proposed(session);
             }
             // A request from the session's previous connection is not activity.
@@ -265,10 +322,16 @@ impl Checks {
 
     fn on_expired(&mut self, h: usize, session: SessionId, now: Millis) {
         let view = &self.session_views[h];
-        let (Some(&timeout), Some(since)) = (self.model.sessions.get(&session), view.tracking_since) else {
+        let (Some(&timeout), Some(since)) =
+            (self.model.sessions.get(&session), view.tracking_since)
+        else {
             return;
         };
-        let heard = view.heard.get(&session).and_then(|heard| heard.certain).map_or(since, |heard| heard.max(since));
+        let heard = view
+            .heard
+            .get(&session)
+            .and_then(|heard| heard.certain)
+            .map_or(since, |heard| heard.max(since));
         self.counts.expiries += 1;
         self.check_expiry_quorum(h, session, heard + timeout);
         if now - heard < timeout {
@@ -295,9 +358,17 @@ impl Checks {
         let grace = self.grace();
         let view = &self.session_views[h];
         // After an outage, the leader waits for the other learners' reports.
-        let has_reports = view.leases.blocked_at.is_none_or(|at| now > at + grace + grace);
+        let has_reports = view
+            .leases
+            .blocked_at
+            .is_none_or(|at| now > at + grace + grace);
         let may_expire = leads && has_reports && !view.leases.is_exhausted;
-        let Some(since) = view.tracking_since.filter(|_| may_expire && now >= view.next_check_at) else { return };
+        let Some(since) = view
+            .tracking_since
+            .filter(|_| may_expire && now >= view.next_check_at)
+        else {
+            return;
+        };
 
         self.allow_renewals_by_txns(h, running.applied.0, Zxid(i64::MAX));
         let view = &mut self.session_views[h];
@@ -308,13 +379,32 @@ impl Checks {
 
         let slack = Millis(2 * TOUCH_DELAY_MS_MAX);
         let mut overdue = None;
-        let applied =
-            |session: &SessionId| self.created.get(session).is_some_and(|(_, zxid)| *zxid <= running.applied.0);
-        for (session, timeout) in self.model.sessions.iter().filter(|(session, _)| applied(session)) {
+        let applied = |session: &SessionId| {
+            self.created
+                .get(session)
+                .is_some_and(|(_, zxid)| *zxid <= running.applied.0)
+        };
+        for (session, timeout) in self
+            .model
+            .sessions
+            .iter()
+            .filter(|(session, _)| applied(session))
+        {
             let (session, timeout) = (*session, *timeout);
-            let heard = *view.heard.entry(session).or_default().possible.get_or_insert(now);
-            let is_due = now > heard.max(since) + timeout + tick + slack && !view.closing.contains(&session);
-            if is_due && view.leases.held_until(session, timeout, grace).is_none_or(|until| now > until + slack) {
+            let heard = *view
+                .heard
+                .entry(session)
+                .or_default()
+                .possible
+                .get_or_insert(now);
+            let is_due =
+                now > heard.max(since) + timeout + tick + slack && !view.closing.contains(&session);
+            if is_due
+                && view
+                    .leases
+                    .held_until(session, timeout, grace)
+                    .is_none_or(|until| now > until + slack)
+            {
                 overdue = overdue.max(Some((session, now - heard.max(since), timeout)));
             }
         }
@@ -340,14 +430,23 @@ impl Checks {
         let now = self.millis(h);
         let view = &mut self.session_views[h];
         for touch in touched {
-            self.counts.sessions_told += u64::from(view.unreported.remove(&touch.session).is_some());
+            self.counts.sessions_told +=
+                u64::from(view.unreported.remove(&touch.session).is_some());
         }
         let due = |heard: Millis| now - heard > Millis(2 * TOUCH_DELAY_MS_MAX);
-        let forgotten: Vec<SessionId> = view.unreported.iter().filter(|(_, at)| due(**at)).map(|(s, _)| *s).collect();
+        let forgotten: Vec<SessionId> = view
+            .unreported
+            .iter()
+            .filter(|(_, at)| due(**at))
+            .map(|(s, _)| *s)
+            .collect();
         for session in forgotten {
             self.session_views[h].unreported.remove(&session);
             if self.model.sessions.contains_key(&session) {
-                let text = format!("server {} does not report the active session {session} to its leader", h + 1);
+                let text = format!(
+                    "server {} does not report the active session {session} to its leader",
+                    h + 1
+                );
                 self.fail("SessionExpiry", text);
             }
         }
@@ -358,8 +457,13 @@ impl Checks {
     pub fn session_is_alive(&mut self, session: SessionId, timeout_ms: i32, asked_at: u64) {
         if let Some(slack) = self.expiry_slack_us {
             let lease_us = (timeout_ms as u64 / 6 + 2 * TOUCH_DELAY_MS_MAX as u64) * 1000;
-            let slack = if self.is_mixed || self.has_strangers { slack } else { slack.min(lease_us) };
-            let until = (asked_at + timeout_ms as u64 * 10 * self.expiry_percent).saturating_sub(slack);
+            let slack = if self.is_mixed || self.has_strangers {
+                slack
+            } else {
+                slack.min(lease_us)
+            };
+            let until =
+                (asked_at + timeout_ms as u64 * 10 * self.expiry_percent).saturating_sub(slack);
             match self.alive.get_mut(&session) {
                 Some(known) => *known = known.map(|known| until.max(known)),
                 None if self.model.closed.contains_key(&session) => {}
@@ -376,8 +480,16 @@ impl Checks {
         if is_expiry && self.expired.insert(session) {
             self.unchecked_expiries.push(session);
         }
-        if let Some(until) = self.alive.remove(&session).flatten().filter(|until| *until > self.now) {
-            let text = format!("session {session} ended {} ms too early", (until - self.now) / 1000);
+        if let Some(until) = self
+            .alive
+            .remove(&session)
+            .flatten()
+            .filter(|until| *until > self.now)
+        {
+            let text = format!(
+                "session {session} ended {} ms too early",
+                (until - self.now) / 1000
+            );
             self.fail("SessionExpiry", text);
         }
     }

@@ -29,7 +29,10 @@ pub(crate) struct Contact {
 
 impl Contact {
     pub fn on_connected(&mut self) {
-        *self = Contact { excused_until: self.excused_until, ..Contact::default() };
+        *self = Contact {
+            excused_until: self.excused_until,
+            ..Contact::default()
+        };
     }
 
     pub fn on_sent(&mut self, bytes: usize, answered: u64) {
@@ -46,7 +49,9 @@ impl Contact {
             (bytes, self.answered) = (bytes - *left, Some(*answered));
             self.in_flight.pop_front();
         }
-        let Some(answered) = self.answered else { return };
+        let Some(answered) = self.answered else {
+            return;
+        };
         if was_established && now >= self.timely_until {
             self.excused_until = now + timeout_us;
         }
@@ -94,11 +99,29 @@ impl Checks {
 
     /// Whether members and clocks have met the conditions for as long as a lease and a session can last.
     pub(crate) fn is_guaranteed(&self, timeout_us: u64, client: &Clock) -> bool {
-        let since = self.now.saturating_sub(timeout_us * 4 / 3 + self.tick.0 as u64 * 2000);
-        let former = self.conditions.rates.iter().filter(|(until, _)| *until >= since).map(|(_, rate)| *rate);
-        let rates = self.clocks.iter().chain([client]).map(Clock::rate_ppm).chain(former);
-        let (slowest, fastest) = rates.fold((i64::MAX, 0), |(min, max), rate| (rate.min(min), rate.max(max)));
-        fastest * 100 <= slowest * RATE_RATIO_MAX && self.conditions.zookeeper_until.is_none_or(|until| until < since)
+        let since = self
+            .now
+            .saturating_sub(timeout_us * 4 / 3 + self.tick.0 as u64 * 2000);
+        let former = self
+            .conditions
+            .rates
+            .iter()
+            .filter(|(until, _)| *until >= since)
+            .map(|(_, rate)| *rate);
+        let rates = self
+            .clocks
+            .iter()
+            .chain([client])
+            .map(Clock::rate_ppm)
+            .chain(former);
+        let (slowest, fastest) = rates.fold((i64::MAX, 0), |(min, max), rate| {
+            (rate.min(min), rate.max(max))
+        });
+        fastest * 100 <= slowest * RATE_RATIO_MAX
+            && self
+                .conditions
+                .zookeeper_until
+                .is_none_or(|until| until < since)
     }
 }
 

@@ -18,7 +18,9 @@ impl Checks {
     pub fn on_transfer(&mut self, h: usize, event: TransferEvent) {
         match event {
             TransferEvent::Paused { .. } => drop(self.transfers.paused.insert(h)),
-            TransferEvent::Resumed | TransferEvent::Disconnected => drop(self.transfers.paused.remove(&h)),
+            TransferEvent::Resumed | TransferEvent::Disconnected => {
+                drop(self.transfers.paused.remove(&h))
+            }
             _ => {}
         }
         self.counts.transfers_kept += u64::from(event == TransferEvent::Completed);
@@ -31,7 +33,10 @@ impl Checks {
 
     pub fn check_not_paused(&mut self, h: usize) {
         if self.transfers.paused.contains(&h) {
-            self.fail("TransferBounded", format!("server {} still holds writes at the end of the run", h + 1));
+            self.fail(
+                "TransferBounded",
+                format!("server {} still holds writes at the end of the run", h + 1),
+            );
         }
     }
 

@@ -55,10 +55,19 @@ fn triggers(watching: Watching, path: &str, change: &ModelChange) -> bool {
     let same = change.path == path;
     match watching {
         Watching::Data | Watching::Exist => same && change.kind != ChangeKind::ChildrenChanged,
-        Watching::Child => same && matches!(change.kind, ChangeKind::Deleted | ChangeKind::ChildrenChanged),
+        Watching::Child => {
+            same && matches!(
+                change.kind,
+                ChangeKind::Deleted | ChangeKind::ChildrenChanged
+            )
+        }
         Watching::Persistent => same,
         Watching::Recursive => {
-            let below = path == "/" || change.path.strip_prefix(path).is_some_and(|rest| rest.starts_with('/'));
+            let below = path == "/"
+                || change
+                    .path
+                    .strip_prefix(path)
+                    .is_some_and(|rest| rest.starts_with('/'));
             (same || below) && change.kind != ChangeKind::ChildrenChanged
         }
     }
@@ -71,7 +80,9 @@ fn one_shot(watching: Watching) -> bool {
 /// Removes the one-shot watches that the change triggers. Returns whether any watch fired.
 fn fire(watches: &mut BTreeSet<(Watching, String)>, change: &ModelChange) -> bool {
     let before = watches.len();
-    let mut heard = watches.iter().any(|(w, path)| !one_shot(*w) && triggers(*w, path, change));
+    let mut heard = watches
+        .iter()
+        .any(|(w, path)| !one_shot(*w) && triggers(*w, path, change));
     watches.retain(|(w, path)| !(one_shot(*w) && triggers(*w, path, change)));
     heard |= watches.len() != before;
     heard
@@ -87,11 +98,19 @@ impl ClientWatches {
 
     /// Processes every change through `zxid`.
     fn scan(&mut self, model: &Model, zxid: Zxid) {
-        while let Some(change) = model.changes.get(self.cursor).filter(|change| change.zxid <= zxid) {
+        while let Some(change) = model
+            .changes
+            .get(self.cursor)
+            .filter(|change| change.zxid <= zxid)
+        {
             self.cursor += 1;
             if fire(&mut self.armed, change) {
                 let (kind, path) = (event_of(change.kind), change.path.clone());
-                self.expected.push_back(Expected { kind, path, zxid: change.zxid });
+                self.expected.push_back(Expected {
+                    kind,
+                    path,
+                    zxid: change.zxid,
+                });
             }
         }
     }
@@ -104,7 +123,9 @@ impl ClientWatches {
         }
         self.scan(model, zxid);
         match self.expected.front() {
-            Some(missing) => Err(format!("{missing:?} has not arrived before a response at {zxid}")),
+            Some(missing) => Err(format!(
+                "{missing:?} has not arrived before a response at {zxid}"
+            )),
             None => Ok(()),
         }
     }
@@ -113,7 +134,9 @@ impl ClientWatches {
     fn restored(&mut self, model: &Model, zxid: Zxid) -> Result<(), String> {
         let end = model.changes.partition_point(|change| change.zxid <= zxid);
         for (watching, path) in &self.held {
-            let missed = model.changes[self.cursor.min(end)..end].iter().find(|c| triggers(*watching, path, c));
+            let missed = model.changes[self.cursor.min(end)..end]
+                .iter()
+                .find(|c| triggers(*watching, path, c));
             let Some(missed) = missed else { continue };
             let visible = match watching {
                 Watching::Data | Watching::Child => true,
@@ -121,7 +144,9 @@ impl ClientWatches {
                 Watching::Persistent | Watching::Recursive => false,
             };
             if visible {
-                return Err(format!("{watching:?} watch on {path} has not fired for {missed:?} after a reconnect"));
+                return Err(format!(
+                    "{watching:?} watch on {path} has not fired for {missed:?} after a reconnect"
+                ));
             }
         }
         self.cursor = end;
@@ -141,7 +166,13 @@ impl ClientWatches {
     }
 
     /// `zxid` is that of the change, if the server sends it.
-    pub fn on_event(&mut self, model: &Model, kind: EventType, path: &str, zxid: Zxid) -> Result<(), String> {
+    pub fn on_event(
+        &mut self,
+        model: &Model,
+        kind: EventType,
+        path: &str,
+        zxid: Zxid,
+    ) -> Result<(), String> {
         if self.restoring {
             return self.on_restored_event(model, kind, path, zxid);
         }
@@ -159,9 +190,17 @@ impl ClientWatches {
             self.scan(model, next);
         }
         let first = self.expected.pop_front();
-        let is_expected = first.as_ref().is_some_and(|e| e.kind == kind && e.path == path);
-        if !is_expected || first.as_ref().is_some_and(|e| zxid > Zxid::ZERO && e.zxid != zxid) {
-            return Err(format!("{kind:?} on {path} at {zxid} came where {first:?} is next"));
+        let is_expected = first
+            .as_ref()
+            .is_some_and(|e| e.kind == kind && e.path == path);
+        if !is_expected
+            || first
+                .as_ref()
+                .is_some_and(|e| zxid > Zxid::ZERO && e.zxid != zxid)
+        {
+            return Err(format!(
+                "{kind:?} on {path} at {zxid} came where {first:?} is next"
+            ));
         }
         self.used_up(kind, path);
         Ok(())
@@ -177,21 +216,37 @@ impl ClientWatches {
     }
 
     /// While watches are restored, several changes collapse into one event.
-    fn on_restored_event(&mut self, model: &Model, kind: EventType, path: &str, zxid: Zxid) -> Result<(), String> {
+    fn on_restored_event(
+        &mut self,
+        model: &Model,
+        kind: EventType,
+        path: &str,
+        zxid: Zxid,
+    ) -> Result<(), String> {
         let changes = &model.changes[self.cursor.min(model.changes.len())..];
         let justified = self.held.iter().any(|(w, p)| {
             let concerns = p == path || (*w == Watching::Recursive && path.starts_with(p.as_str()));
             concerns && changes.iter().any(|c| c.path == path && triggers(*w, p, c))
         });
         if !justified {
-            return Err(format!("{kind:?} on {path} came after a reconnect, and nothing watched has changed there"));
+            return Err(format!(
+                "{kind:?} on {path} came after a reconnect, and nothing watched has changed there"
+            ));
         }
         // Each list in setWatches2 is handled separately, so a deleted node fires for its data watch and again for its child watch, unlike
         // on a live connection. Such events have no zxid; an event with one is live.
         let replayed = zxid <= Zxid::ZERO;
-        let for_its_data =
-            replayed && kind == EventType::NodeDeleted && self.held.contains(&(Watching::Data, path.to_string()));
-        self.used_up(if for_its_data { EventType::NodeDataChanged } else { kind }, path);
+        let for_its_data = replayed
+            && kind == EventType::NodeDeleted
+            && self.held.contains(&(Watching::Data, path.to_string()));
+        self.used_up(
+            if for_its_data {
+                EventType::NodeDataChanged
+            } else {
+                kind
+            },
+            path,
+        );
         Ok(())
     }
 
@@ -199,7 +254,9 @@ impl ClientWatches {
     pub fn on_disconnected(&mut self, model: &Model, last_seen: Zxid) {
         self.expected.clear();
         self.armed.clear();
-        self.cursor = model.changes.partition_point(|change| change.zxid <= last_seen);
+        self.cursor = model
+            .changes
+            .partition_point(|change| change.zxid <= last_seen);
         self.restoring = true;
     }
 }

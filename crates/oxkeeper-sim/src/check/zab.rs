@@ -34,18 +34,27 @@ use oxkeeper_zab::{LinkEnd, RoleChange, ZabReport};
 use std::sync::atomic::Ordering::Relaxed;
 
 fn serves(mode: Mode) -> bool {
-    matches!(mode, Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer)
+    matches!(
+        mode,
+        Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer
+    )
 }
 
 impl Checks {
     /// A server has recovered to `last`, with `logged` in its log.
     pub fn on_start(&mut self, h: usize, last: Zxid, logged: &[Zxid]) {
         // No uncommitted transaction may remain before a committed one.
-        let known = logged.iter().rfind(|zxid| self.committed.contains_key(zxid)).copied().unwrap_or(Zxid::ZERO);
+        let known = logged
+            .iter()
+            .rfind(|zxid| self.committed.contains_key(zxid))
+            .copied()
+            .unwrap_or(Zxid::ZERO);
         let foreign = |zxid: &&Zxid| **zxid < known && !self.committed.contains_key(zxid);
         if let Some(zxid) = logged.iter().find(foreign) {
-            let text =
-                format!("server {} begins at {last} and has {zxid} in its log, which was never committed", h + 1);
+            let text = format!(
+                "server {} begins at {last} and has {zxid} in its log, which was never committed",
+                h + 1
+            );
             self.fail("Integrity", text);
         }
         self.lives[h] += 1;
@@ -58,13 +67,26 @@ impl Checks {
     /// Elections prefer the later currentEpoch, so it must imply that leader's initial history (ZOOKEEPER-3911, 4643, 4646).
     fn check_epoch_history(&mut self, h: usize, running: &Running) {
         let durable = running.durable;
-        if self.leaders.range(Epoch(durable.current.0 + 1)..).next().is_some() {
+        if self
+            .leaders
+            .range(Epoch(durable.current.0 + 1)..)
+            .next()
+            .is_some()
+        {
             // A later leader may have delivered transactions that this one never had.
             return;
         }
-        let delivered = self.model.digests.range(..Zxid::new(durable.current, 0)).next_back().map(|(zxid, _)| *zxid);
+        let delivered = self
+            .model
+            .digests
+            .range(..Zxid::new(durable.current, 0))
+            .next_back()
+            .map(|(zxid, _)| *zxid);
         if let Some(delivered) = delivered.filter(|delivered| *delivered > durable.log) {
-            let text = format!("server {} has {durable:?} on disk; {delivered} was delivered before that epoch", h + 1);
+            let text = format!(
+                "server {} has {durable:?} on disk; {delivered} was delivered before that epoch",
+                h + 1
+            );
             self.fail("EpochWithHistory", text);
         }
     }
@@ -77,29 +99,53 @@ impl Checks {
     /// Whether `zxid` directly follows `before`. A standalone server's counter overflows into the epoch.
     fn is_successor(&self, before: Zxid, zxid: Zxid) -> bool {
         let counts_on = !self.is_ensemble || zxid.epoch() == before.epoch();
-        if counts_on { zxid.0 == before.0 + 1 } else { zxid.counter() == 1 }
+        if counts_on {
+            zxid.0 == before.0 + 1
+        } else {
+            zxid.counter() == 1
+        }
     }
 
     /// A server appends a transaction to its log, as leader or learner.
     pub fn on_append(&mut self, h: usize, running: &Running, zxid: Zxid, txn: &Bytes) {
         let last = running.shadow.last();
         if zxid <= last || !self.is_successor(last, zxid) {
-            self.fail("LocalPrimaryOrder", format!("server {} logs {zxid} after {last}", h + 1));
+            self.fail(
+                "LocalPrimaryOrder",
+                format!("server {} logs {zxid} after {last}", h + 1),
+            );
         }
         match self.broadcast.get(&zxid) {
             Some(known) if known.txn == *txn => {}
             // A standalone server reuses the zxid of an undelivered transaction that was lost with the page cache.
             Some(_) if !self.is_ensemble && zxid > self.model.last => {
-                self.broadcast.insert(zxid, Broadcast { txn: txn.clone(), by: h, at: self.now });
+                self.broadcast.insert(
+                    zxid,
+                    Broadcast {
+                        txn: txn.clone(),
+                        by: h,
+                        at: self.now,
+                    },
+                );
                 self.on_broadcast(h, txn);
             }
             Some(known) => {
-                let text =
-                    format!("server {} logs {zxid} with other bytes than server {} broadcast", h + 1, known.by + 1);
+                let text = format!(
+                    "server {} logs {zxid} with other bytes than server {} broadcast",
+                    h + 1,
+                    known.by + 1
+                );
                 self.fail("Integrity", text);
             }
             None => {
-                self.broadcast.insert(zxid, Broadcast { txn: txn.clone(), by: h, at: self.now });
+                self.broadcast.insert(
+                    zxid,
+                    Broadcast {
+                        txn: txn.clone(),
+                        by: h,
+                        at: self.now,
+                    },
+                );
                 self.fresh.push(zxid);
                 self.on_broadcast(h, txn);
             }
@@ -115,7 +161,13 @@ impl Checks {
             let leader = self.leaders.get(&zxid.epoch());
             if leader.is_none_or(|l| l.by != h || l.life != self.lives[h]) {
                 let leader = leader.map(|l| l.by + 1);
-                self.fail("Leadership2", format!("server {} broadcasts {zxid}, whose leader is {leader:?}", h + 1));
+                self.fail(
+                    "Leadership2",
+                    format!(
+                        "server {} broadcasts {zxid}, whose leader is {leader:?}",
+                        h + 1
+                    ),
+                );
             }
         }
     }
@@ -134,7 +186,10 @@ impl Checks {
             && !self.has_strangers
             && !BENIGN.iter().any(|pattern| how.contains(pattern))
         {
-            self.fail("Accused", format!("server {} closes the link of another member: {how}", h + 1));
+            self.fail(
+                "Accused",
+                format!("server {} closes the link of another member: {how}", h + 1),
+            );
         }
     }
 
@@ -155,14 +210,20 @@ impl Checks {
 
     /// Whether this server leads, and others have acknowledged writes under a later leader.
     pub fn is_deposed(&self, h: usize) -> bool {
-        let led = self.leaders.iter().rev().find(|(_, leader)| leader.by == h && leader.life == self.lives[h]);
+        let led = self
+            .leaders
+            .iter()
+            .rev()
+            .find(|(_, leader)| leader.by == h && leader.life == self.lives[h]);
         let leads = self.is_ensemble && self.session_views[h].tracking_since.is_some();
         leads && led.is_some_and(|(epoch, _)| self.acked_max.epoch() > *epoch)
     }
 
     /// The server that was elected last and is not established yet, if any.
     pub(crate) fn elected(&self) -> Option<usize> {
-        (0..self.elected_at.len()).filter(|h| self.elected_at[*h].is_some()).max_by_key(|h| self.elected_at[*h])
+        (0..self.elected_at.len())
+            .filter(|h| self.elected_at[*h].is_some())
+            .max_by_key(|h| self.elected_at[*h])
     }
 
     /// Measures how long elected servers wait for a quorum that never forms.
@@ -182,24 +243,41 @@ impl Checks {
         self.note_elected(h, role);
         self.track_leader(h, running, role);
         self.set_tracks_sessions(h, matches!(role, RoleChange::Leading { .. }));
-        let RoleChange::Leading { epoch } = role else { return };
+        let RoleChange::Leading { epoch } = role else {
+            return;
+        };
         self.record_durable(h, running.durable);
         let shadow = &running.shadow;
         self.establish(h, epoch, shadow.last(), |zxid| {
             zxid <= shadow.base || shadow.zxids.binary_search(&zxid).is_ok()
         });
         if running.durable.current != epoch {
-            let text =
-                format!("server {} leads epoch {} with currentEpoch {}", h + 1, epoch.0, running.durable.current.0);
+            let text = format!(
+                "server {} leads epoch {} with currentEpoch {}",
+                h + 1,
+                epoch.0,
+                running.durable.current.0
+            );
             self.fail("PersistBeforeSend", text);
         }
     }
 
     /// A quorum has accepted a leader's history, which ends at `history`. `knows` tests whether it contains a zxid.
-    pub(super) fn establish(&mut self, h: usize, epoch: Epoch, history: Zxid, knows: impl Fn(Zxid) -> bool) {
+    pub(super) fn establish(
+        &mut self,
+        h: usize,
+        epoch: Epoch,
+        history: Zxid,
+        knows: impl Fn(Zxid) -> bool,
+    ) {
         self.counts.leaders += 1;
         if let Some(other) = self.leaders.get(&epoch) {
-            let text = format!("servers {} and {} lead epoch {}", other.by + 1, h + 1, epoch.0);
+            let text = format!(
+                "servers {} and {} lead epoch {}",
+                other.by + 1,
+                h + 1,
+                epoch.0
+            );
             return self.fail("Leadership1", text);
         }
         // The last ACK can arrive after others have moved to a later epoch, whose transactions this leader need not have.
@@ -208,7 +286,14 @@ impl Checks {
         if self.leaders.range(epoch..).next().is_none() {
             self.check_epoch_majority(h, epoch);
         }
-        self.leaders.insert(epoch, Leadership { by: h, life: self.lives[h], history });
+        self.leaders.insert(
+            epoch,
+            Leadership {
+                by: h,
+                life: self.lives[h],
+                history,
+            },
+        );
         if !knows(delivered) {
             let text = format!(
                 "server {} leads epoch {} with a history through {history} that lacks {delivered}, which was delivered",
@@ -230,16 +315,31 @@ impl Checks {
     pub fn on_woken(&mut self, h: usize, running: &Running, pace: &Pace, options: &RunOptions) {
         // The disk thread also writes `.history`. The limit counts from the first request that waits for it.
         let is_awaited = running.disk_requests > 0 || running.shadow.last() > running.durable.log;
-        let (now, since) = (self.millis(h), if is_awaited { pace.since.load(Relaxed) } else { 0 });
+        let (now, since) = (
+            self.millis(h),
+            if is_awaited {
+                pace.since.load(Relaxed)
+            } else {
+                0
+            },
+        );
         if self.jobs[h].0 != since {
             self.jobs[h] = (since, now);
         }
-        let waited = if since == 0 { Millis(0) } else { now - self.jobs[h].1 };
+        let waited = if since == 0 {
+            Millis(0)
+        } else {
+            now - self.jobs[h].1
+        };
         let limit = Millis((options.tick_ms * u64::from(options.sync_limit + 1)) as i64);
         // An observer keeps its role, and so does a leader that the quorum needs.
         if running.mode == Mode::Follower && waited > limit {
-            let text =
-                format!("server {} is {:?} and its disk has been silent for {} ms", h + 1, running.mode, waited.0);
+            let text = format!(
+                "server {} is {:?} and its disk has been silent for {} ms",
+                h + 1,
+                running.mode,
+                waited.0
+            );
             self.fail("SilentDisk", text);
         }
     }
@@ -262,13 +362,23 @@ impl Checks {
             Packet::AckEpoch(_) => self.last_acks.retain(|server, _| *server != h),
             _ => {}
         }
-        if let Packet::CommitAndActivate { zxid, .. } | Packet::InformAndActivate { zxid, .. } = packet {
+        if let Packet::CommitAndActivate { zxid, .. } | Packet::InformAndActivate { zxid, .. } =
+            packet
+        {
             self.check_is_reconfig(h, *zxid);
         }
-        if let Packet::Ping { touched: Some(touched), .. } = packet {
+        if let Packet::Ping {
+            touched: Some(touched),
+            ..
+        } = packet
+        {
             self.on_sessions_reported(h, touched);
         }
-        if let Packet::Revalidate(Revalidate::Answer { session, valid: true }) = packet {
+        if let Packet::Revalidate(Revalidate::Answer {
+            session,
+            valid: true,
+        }) = packet
+        {
             self.on_revalidated(h, *session);
         }
         let durable = running.durable;
@@ -278,9 +388,14 @@ impl Checks {
             Packet::LeaderInfo { epoch, .. } => durable.accepted < *epoch,
             Packet::AckEpoch(ack) => {
                 // A supporter that disowns its history claims nothing about its disk. PrimaryIntegrity judges its leader.
-                let is_disowned = (ack.current_epoch, ack.kept) == (Some(Epoch(0)), Some(Zxid::ZERO));
-                running.offered.is_some_and(|epoch| durable.accepted < epoch)
-                    || ack.current_epoch.is_some_and(|epoch| epoch != durable.current && !is_disowned)
+                let is_disowned =
+                    (ack.current_epoch, ack.kept) == (Some(Epoch(0)), Some(Zxid::ZERO));
+                running
+                    .offered
+                    .is_some_and(|epoch| durable.accepted < epoch)
+                    || ack
+                        .current_epoch
+                        .is_some_and(|epoch| epoch != durable.current && !is_disowned)
             }
             _ => false,
         };
@@ -292,16 +407,40 @@ impl Checks {
 
     /// A ZooKeeper leader counts the ACKs of each proposal.
     fn check_no_ack_skipped(&mut self, h: usize, zxid: Zxid) {
-        if let Some(previous) = self.last_acks.insert(h, zxid).filter(|previous| !zxid.follows(*previous)) {
-            self.fail("ForeignPeer", format!("server {} acknowledges {zxid} right after {previous}", h + 1));
+        if let Some(previous) = self
+            .last_acks
+            .insert(h, zxid)
+            .filter(|previous| !zxid.follows(*previous))
+        {
+            self.fail(
+                "ForeignPeer",
+                format!(
+                    "server {} acknowledges {zxid} right after {previous}",
+                    h + 1
+                ),
+            );
         }
     }
 
     /// ZooKeeper followers parse the activated transaction as a reconfiguration.
     fn check_is_reconfig(&mut self, h: usize, zxid: Zxid) {
-        let entry = self.broadcast.get(&zxid).and_then(|broadcast| TxnEntry::read(&broadcast.txn).ok());
-        if !entry.is_some_and(|entry| matches!(entry.txn, Txn::SetData { op: OpCode::Reconfig, .. })) {
-            let text = format!("server {} has {zxid} activated, which is not a reconfiguration", h + 1);
+        let entry = self
+            .broadcast
+            .get(&zxid)
+            .and_then(|broadcast| TxnEntry::read(&broadcast.txn).ok());
+        if !entry.is_some_and(|entry| {
+            matches!(
+                entry.txn,
+                Txn::SetData {
+                    op: OpCode::Reconfig,
+                    ..
+                }
+            )
+        }) {
+            let text = format!(
+                "server {} has {zxid} activated, which is not a reconfiguration",
+                h + 1
+            );
             self.fail("ActivatesMembers", text);
         }
     }
@@ -312,7 +451,10 @@ impl Checks {
             return;
         }
         let epoch = zab.epoch.unwrap_or_default();
-        let synced = zab.learners.iter().filter(|learner| learner.synced && !learner.observer);
+        let synced = zab
+            .learners
+            .iter()
+            .filter(|learner| learner.synced && !learner.observer);
         let mut acked: Vec<_> = synced
             .filter_map(|learner| Some((learner.server, *running.acks.get(&learner.link)?)))
             .chain([(zab.me, running.durable.log)])
@@ -320,28 +462,56 @@ impl Checks {
             .collect();
         acked.sort_unstable_by_key(|(_, acked)| *acked);
         let has = |through| {
-            quorums.contains_where(|id| acked.iter().any(|(server, acked)| *server == id && *acked >= through))
+            quorums.contains_where(|id| {
+                acked
+                    .iter()
+                    .any(|(server, acked)| *server == id && *acked >= through)
+            })
         };
         if let Some((_, through)) = acked.iter().rev().find(|(_, through)| has(*through)) {
-            let text =
-                format!("a quorum has {through} on disk, and leader {} has committed {}", h + 1, zab.last_committed);
+            let text = format!(
+                "a quorum has {through} on disk, and leader {} has committed {}",
+                h + 1,
+                zab.last_committed
+            );
             self.fail("CommitWithQuorum", text);
         }
     }
 
     /// Whatever an ACK committed must be durable on a quorum. The leader counts only after its own sync.
-    pub fn on_commit(&mut self, h: usize, running: &Running, before: Zxid, zab: &ZabReport, quorums: &Quorums) {
+    pub fn on_commit(
+        &mut self,
+        h: usize,
+        running: &Running,
+        before: Zxid,
+        zab: &ZabReport,
+        quorums: &Quorums,
+    ) {
         let through = zab.last_committed;
         if through <= before || !zab.is_established_leader() || Some(through.epoch()) != zab.epoch {
             return;
         }
         let acked = |id| {
-            let link = zab.learners.iter().find(|learner| learner.server == id).map(|learner| learner.link);
-            link.and_then(|link| running.acks.get(&link)).is_some_and(|acked| *acked >= through)
+            let link = zab
+                .learners
+                .iter()
+                .find(|learner| learner.server == id)
+                .map(|learner| learner.link);
+            link.and_then(|link| running.acks.get(&link))
+                .is_some_and(|acked| *acked >= through)
         };
-        let has = |id| if id == zab.me { running.durable.log >= through } else { acked(id) };
+        let has = |id| {
+            if id == zab.me {
+                running.durable.log >= through
+            } else {
+                acked(id)
+            }
+        };
         if !quorums.contains_where(has) {
-            let text = format!("leader {} has committed {through}, which no quorum has on disk", h + 1);
+            let text = format!(
+                "leader {} has committed {through}, which no quorum has on disk",
+                h + 1
+            );
             self.fail("CommitWithQuorum", text);
         }
     }
@@ -358,7 +528,8 @@ impl Checks {
         let is_behind = running.observed.is_none() && last < self.arrived(h);
         if self.is_mixed && (last == running.shadow.base || is_behind) {
             // This server may be the first to deliver the snapshot's transactions.
-            if self.last_txn(last) > self.model.last && !is_behind && self.sent.contains_key(&last) {
+            if self.last_txn(last) > self.model.last && !is_behind && self.sent.contains_key(&last)
+            {
                 self.deliver(h, running, last);
             }
             return;
@@ -371,26 +542,42 @@ impl Checks {
         if last > self.model.last {
             self.deliver(h, running, last);
         }
-        let applied = running.observed.filter(|from| from.epoch() == last.epoch()).map_or(0, |from| last.0 - from.0);
+        let applied = running
+            .observed
+            .filter(|from| from.epoch() == last.epoch())
+            .map_or(0, |from| last.0 - from.0);
         self.counts.full_batches += u64::from(applied == self.apply_batch_max);
         self.counts.trees_compared += 1;
         match self.model.digests.get(&last) {
             Some(expected) if *expected == digest => {}
             Some(expected) => {
-                let text = format!("server {} has the digest {digest:x} at {last}, the model {expected:x}", h + 1);
+                let text = format!(
+                    "server {} has the digest {digest:x} at {last}, the model {expected:x}",
+                    h + 1
+                );
                 self.fail("Agreement", text);
             }
             None => {
-                let text = format!("server {} serves at {last}, which was passed over by others", h + 1);
+                let text = format!(
+                    "server {} serves at {last}, which was passed over by others",
+                    h + 1
+                );
                 self.fail("TotalOrder", text);
             }
         }
         let from = running.observed.unwrap_or(running.shadow.base);
-        let odd = running.shadow.range(from, last).iter().find(|z| !self.model.digests.contains_key(z));
+        let odd = running
+            .shadow
+            .range(from, last)
+            .iter()
+            .find(|z| !self.model.digests.contains_key(z));
         if let Some(odd) = odd.copied() {
             self.fail(
                 "PrefixConsistency",
-                format!("server {} has applied {odd}, which no other server delivers", h + 1),
+                format!(
+                    "server {} has applied {odd}, which no other server delivers",
+                    h + 1
+                ),
             );
         }
         running.observed = Some(last);
@@ -415,7 +602,10 @@ impl Checks {
         let began_with = self.leaders.get(&base.epoch()).map(|leader| leader.history);
         if before.epoch() == base.epoch() || began_with.is_some_and(|history| history <= before) {
             // A history that has one transaction of an epoch has all earlier ones of that epoch.
-            let zxids = self.broadcast.range(Zxid(before.0 + 1)..=base).map(|(zxid, _)| *zxid);
+            let zxids = self
+                .broadcast
+                .range(Zxid(before.0 + 1)..=base)
+                .map(|(zxid, _)| *zxid);
             return Some(zxids.filter(|zxid| zxid.epoch() == base.epoch()).collect());
         }
         let zxids = self.sent.get(&base)?.iter().copied();
@@ -430,11 +620,18 @@ impl Checks {
 
     fn deliver(&mut self, h: usize, running: &Running, last: Zxid) {
         let Some(zxids) = self.undelivered(running, last) else {
-            let text = format!("server {} delivers {last} from a snapshot at {}", h + 1, running.shadow.base);
+            let text = format!(
+                "server {} delivers {last} from a snapshot at {}",
+                h + 1,
+                running.shadow.base
+            );
             return self.fail("Integrity", text);
         };
         if zxids.last() != Some(&last) {
-            return self.fail("Integrity", format!("server {} delivers {last}, which is not in its log", h + 1));
+            return self.fail(
+                "Integrity",
+                format!("server {} delivers {last}, which is not in its log", h + 1),
+            );
         }
         for zxid in zxids {
             self.commit(h, zxid);
@@ -445,12 +642,21 @@ impl Checks {
     pub(super) fn commit(&mut self, h: usize, zxid: Zxid) {
         let before = self.model.last;
         if zxid.epoch() < before.epoch() {
-            self.fail("GlobalPrimaryOrder", format!("server {} delivers {zxid} after {before}", h + 1));
+            self.fail(
+                "GlobalPrimaryOrder",
+                format!("server {} delivers {zxid} after {before}", h + 1),
+            );
         }
         if !self.is_successor(before, zxid) && self.violation.is_none() {
-            self.fail("LocalPrimaryOrder", format!("server {} delivers {zxid} after {before}", h + 1));
+            self.fail(
+                "LocalPrimaryOrder",
+                format!("server {} delivers {zxid} after {before}", h + 1),
+            );
         }
-        let later = self.leaders.range(Epoch(zxid.epoch().0 + 1)..).find(|(_, l)| l.history < zxid);
+        let later = self
+            .leaders
+            .range(Epoch(zxid.epoch().0 + 1)..)
+            .find(|(_, l)| l.history < zxid);
         if let Some((epoch, leader)) = later {
             let text = format!(
                 "server {} delivers {zxid}; the leader of epoch {} began with a history through {}",
@@ -461,7 +667,13 @@ impl Checks {
             self.fail("PrimaryIntegrity", text);
         }
         let Some(broadcast) = self.broadcast.get(&zxid) else {
-            return self.fail("Integrity", format!("server {} delivers {zxid}, which was never broadcast", h + 1));
+            return self.fail(
+                "Integrity",
+                format!(
+                    "server {} delivers {zxid}, which was never broadcast",
+                    h + 1
+                ),
+            );
         };
         let entry = match TxnEntry::read(&broadcast.txn) {
             Ok(entry) => entry,
@@ -473,8 +685,12 @@ impl Checks {
             self.fail("Model", text);
         }
         match entry.txn {
-            Txn::CreateSession { .. } => drop(self.created.insert(entry.header.session, (self.now, zxid))),
-            Txn::CloseSession { .. } => self.on_session_closed(entry.header.session, entry.header.cxid == 0),
+            Txn::CreateSession { .. } => {
+                drop(self.created.insert(entry.header.session, (self.now, zxid)))
+            }
+            Txn::CloseSession { .. } => {
+                self.on_session_closed(entry.header.session, entry.header.cxid == 0)
+            }
             _ => {}
         }
         self.check_session_order(&entry);

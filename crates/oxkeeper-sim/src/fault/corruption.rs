@@ -22,8 +22,10 @@ use std::path::{Path, PathBuf};
 
 /// Whether the run may corrupt files.
 pub(super) fn is_possible(options: &RunOptions) -> bool {
-    let counts_alike = !options.weighted && options.weights.is_empty() && options.members == Members::Same;
-    let all_come_back = options.left_dead() == super::LeftDead::Nobody && !super::leaves_half(options);
+    let counts_alike =
+        !options.weighted && options.weights.is_empty() && options.members == Members::Same;
+    let all_come_back =
+        options.left_dead() == super::LeftDead::Nobody && !super::leaves_half(options);
     let may_corrupt = options.wide && options.crashes && options.faults > 0 && options.voters > 2;
     may_corrupt && counts_alike && all_come_back && !Others::of(options).members
 }
@@ -36,23 +38,36 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let span = options.duration_ms * 1000;
     let mut healthy: Vec<usize> = (0..options.voters).collect();
     let voters = r.between(1, (options.voters as u64 - 1) / 2);
-    let mut damaged: Vec<usize> = (0..voters).map(|_| healthy.swap_remove(r.index(healthy.len()))).collect();
+    let mut damaged: Vec<usize> = (0..voters)
+        .map(|_| healthy.swap_remove(r.index(healthy.len())))
+        .collect();
     damaged.extend((options.voters..options.servers()).filter(|_| r.chance(30)));
     let corrupt = |server| {
         let restart_us = r.chance(70).then(|| r.between(1_000, 3_000_000));
-        (r.between(span / 10, span * 19 / 20), Fault::Rot { server, seed: r.draw(), restart_us })
+        (
+            r.between(span / 10, span * 19 / 20),
+            Fault::Rot {
+                server,
+                seed: r.draw(),
+                restart_us,
+            },
+        )
     };
     damaged.into_iter().map(corrupt).collect()
 }
 
 fn is_log(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("log."))
+    path.file_name()
+        .is_some_and(|name| name.to_string_lossy().starts_with("log."))
 }
 
 /// Epoch files have no checksum, so the flipped bit makes them non-numeric.
 fn flip_bit(bytes: &mut [u8], is_text: bool, r: &mut Random) {
     // Trailing zeros are preallocation, not data.
-    let length = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    let length = bytes
+        .iter()
+        .rposition(|byte| *byte != 0)
+        .map_or(0, |last| last + 1);
     if length > 0 {
         bytes[r.index(length)] ^= if is_text { 0x80 } else { 1 << r.below(8) };
     }
@@ -62,7 +77,9 @@ impl World {
     fn lose_file(&mut self, h: usize, path: &Path) {
         self.hosts[h].disk.lose(path);
         if let Some(running) = &mut self.hosts[h].running {
-            running.lost_file = path.file_name().map(|name| name.to_string_lossy().into_owned());
+            running.lost_file = path
+                .file_name()
+                .map(|name| name.to_string_lossy().into_owned());
         }
     }
 
@@ -75,7 +92,13 @@ impl World {
         let host = &self.hosts[h];
         let mut files: Vec<PathBuf> = Vec::new();
         for dir in [&host.dirs.snapshots, &host.dirs.logs] {
-            files.extend(host.disk.list(dir).unwrap_or_default().into_iter().map(|entry| dir.join(entry.name)));
+            files.extend(
+                host.disk
+                    .list(dir)
+                    .unwrap_or_default()
+                    .into_iter()
+                    .map(|entry| dir.join(entry.name)),
+            );
         }
         files.sort();
         files.dedup();
@@ -85,9 +108,16 @@ impl World {
             return;
         }
         // The newest log, which recovery always needs, or any file.
-        let newest_log = files.iter().rposition(|path| is_log(path)).filter(|_| r.chance(40));
+        let newest_log = files
+            .iter()
+            .rposition(|path| is_log(path))
+            .filter(|_| r.chance(40));
         let path = files.swap_remove(newest_log.unwrap_or_else(|| r.index(files.len())));
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let name = path
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
         let is_unlisted = parse_log_name(&name)
             .zip(LastSynced::read(&host.disk, &host.dirs))
             .is_some_and(|(first, synced)| first > synced.last);
@@ -102,13 +132,16 @@ impl World {
                 "cannot be read everywhere"
             }
             _ => {
-                host.disk.damage(&path, |bytes| flip_bit(bytes, name.ends_with("Epoch"), r));
+                host.disk
+                    .damage(&path, |bytes| flip_bit(bytes, name.ends_with("Epoch"), r));
                 "has a flipped bit"
             }
         };
         self.hosts[h].mark_corrupt();
         self.check.counts.damages += 1;
-        self.trace.note(self.now, Actor::Server(h), "rot", &[], || format!("{name} {what}"));
+        self.trace.note(self.now, Actor::Server(h), "rot", &[], || {
+            format!("{name} {what}")
+        });
         if r.chance(30) {
             // Also crash while the leader's snapshot is installed.
             machine::with(|kernel| kernel.arm(h, Some((points::REPLACING[1], 1))));
@@ -128,14 +161,29 @@ mod tests {
             world.crash(0, Crash::Killed);
             world.restart_after(0, 1);
             assert!(world.run_until(world.now + 1 + delay_us));
-            if world.hosts[0].running.as_ref().is_some_and(|running| running.server.is_some()) {
+            if world.hosts[0]
+                .running
+                .as_ref()
+                .is_some_and(|running| running.server.is_some())
+            {
                 return assert!(delay_us > 0);
             }
-            let log = world.hosts[0].dirs.log_path(oxkeeper_types::Zxid(0x1_0000_0001));
+            let log = world.hosts[0]
+                .dirs
+                .log_path(oxkeeper_types::Zxid(0x1_0000_0001));
             world.lose_file(0, &log);
             world.hosts[0].mark_corrupt();
-            assert!(world.run_until(world.now + 3_000_000), "after {delay_us} us: {:?}", world.check.violation);
-            assert!(world.hosts[0].running.as_ref().is_some_and(|running| running.server.is_some()));
+            assert!(
+                world.run_until(world.now + 3_000_000),
+                "after {delay_us} us: {:?}",
+                world.check.violation
+            );
+            assert!(
+                world.hosts[0]
+                    .running
+                    .as_ref()
+                    .is_some_and(|running| running.server.is_some())
+            );
         }
     }
 }

@@ -83,7 +83,9 @@ fn patience_us(options: &RunOptions) -> u64 {
 
 /// The suspicion time if no global session shortens it.
 fn sync_suspicion_us(options: &RunOptions) -> u64 {
-    (sync_us(options) / 4).max(options.tick_ms * 1250).max(1_000_000)
+    (sync_us(options) / 4)
+        .max(options.tick_ms * 1250)
+        .max(1_000_000)
 }
 
 /// When learners probe the voters about a silent leader.
@@ -104,23 +106,30 @@ fn observers_have_time(options: &RunOptions, drill: Drill) -> bool {
 impl Drill {
     /// In ensemble drills, the remaining voters must be a quorum, and no server may need a snapshot or a second election.
     fn fits(self, options: &RunOptions) -> bool {
-        let has_spare_voter = options.voters >= 3 && !options.weighted && options.members == Members::Same;
+        let has_spare_voter =
+            options.voters >= 3 && !options.weighted && options.members == Members::Same;
         // A faulty leader may still be waiting for the next dial.
-        let is_stable = has_spare_voter && !Others::of(options).liars && options.counter_max().is_none();
+        let is_stable =
+            has_spare_voter && !Others::of(options).liars && options.counter_max().is_none();
         let sends_diffs = options.commit_log_count >= IDLE_WINDOW_MIN;
-        let holds = is_stable && !options.knobs.force_snapshot_sync && crate::settings::all_keep_connections(options);
+        let holds = is_stable
+            && !options.knobs.force_snapshot_sync
+            && crate::settings::all_keep_connections(options);
         let timeout_ms = options.session_timeout_ms;
         match self {
             Drill::LeaderKilled => holds && sends_diffs && timeout_ms >= KILL_SESSION_MS_MIN,
             Drill::LeaderVanishes | Drill::LeaderIsolated => {
-                let has_time = sync_us(options).min(patience_us(options)) >= suspicion_us(options) + SILENT_FAILOVER_US;
+                let has_time = sync_us(options).min(patience_us(options))
+                    >= suspicion_us(options) + SILENT_FAILOVER_US;
                 holds && sends_diffs && has_time && timeout_ms >= SESSION_MS_MIN
             }
             Drill::DeadClient => holds,
             Drill::Congestion | Drill::SlowDisks => {
                 is_stable && timeout_ms >= LEASE_SESSION_MS_MIN && leases::stall_us(options) > 0
             }
-            Drill::Outage => is_stable && !options.observer_masters && leases::outage_us(options) > 0,
+            Drill::Outage => {
+                is_stable && !options.observer_masters && leases::outage_us(options) > 0
+            }
             Drill::FollowerIsolated => {
                 let others_serve = options.knobs.leader_serves && !options.observer_masters;
                 is_stable && others_serve && timeout_ms >= LEASE_SESSION_MS_MIN
@@ -147,12 +156,26 @@ impl Drill {
 
     /// A failover where the settings allow one, and often one of the other drills.
     fn draw(r: &mut Random, options: &RunOptions) -> Vec<Drill> {
-        let failover = *r.pick(&[Drill::LeaderVanishes, Drill::LeaderVanishes, Drill::LeaderIsolated]);
-        let mut drills = vec![if failover.fits(options) { failover } else { Drill::LeaderKilled }];
-        drills.extend([Drill::DeadClient, Drill::FollowerRefused, Drill::NewAddress].get(r.index(5)));
+        let failover = *r.pick(&[
+            Drill::LeaderVanishes,
+            Drill::LeaderVanishes,
+            Drill::LeaderIsolated,
+        ]);
+        let mut drills = vec![if failover.fits(options) {
+            failover
+        } else {
+            Drill::LeaderKilled
+        }];
+        drills
+            .extend([Drill::DeadClient, Drill::FollowerRefused, Drill::NewAddress].get(r.index(5)));
         drills.extend(r.chance(PARTITION_PERCENT).then_some(Drill::Partition));
         drills.extend(r.chance(SLOW_READER_PERCENT).then_some(Drill::SlowReader));
-        drills.push(*r.pick(&[Drill::FollowerIsolated, Drill::Congestion, Drill::SlowDisks, Drill::Outage]));
+        drills.push(*r.pick(&[
+            Drill::FollowerIsolated,
+            Drill::Congestion,
+            Drill::SlowDisks,
+            Drill::Outage,
+        ]));
         if let Some(drill) = options.planted.and_then(Drill::of_mutant) {
             drills = vec![drill];
         }
@@ -179,12 +202,19 @@ impl World {
             if !self.all_serve() || self.check.violation.is_some() {
                 break;
             }
-            self.trace.note(self.now, Actor::World, "drill", &[], || format!("{drill:?}"));
+            self.trace.note(self.now, Actor::World, "drill", &[], || {
+                format!("{drill:?}")
+            });
             match drill {
                 // An election would first have to detect the dead connection.
-                Drill::LeaderKilled | Drill::LeaderVanishes | Drill::LeaderIsolated | Drill::FollowerRefused
+                Drill::LeaderKilled
+                | Drill::LeaderVanishes
+                | Drill::LeaderIsolated
+                | Drill::FollowerRefused
                     if self.net.has_dead_election_link() => {}
-                Drill::LeaderKilled | Drill::LeaderVanishes | Drill::LeaderIsolated => self.drill_failover(r, drill),
+                Drill::LeaderKilled | Drill::LeaderVanishes | Drill::LeaderIsolated => {
+                    self.drill_failover(r, drill)
+                }
                 Drill::Partition => self.drill_partition(r),
                 Drill::DeadClient => self.drill_dead_client(),
                 Drill::FollowerRefused => self.drill_refused_follower(),
@@ -197,7 +227,10 @@ impl World {
             }
             self.net.restore(self.now);
             let limit = self.now + self.options.recovery_ms_max() * 1000;
-            while self.run_for(POLL_US) && !(self.all_serve() && self.all_are_connected()) && self.now < limit {}
+            while self.run_for(POLL_US)
+                && !(self.all_serve() && self.all_are_connected())
+                && self.now < limit
+            {}
         }
         self.check.violation.is_none()
     }
@@ -209,17 +242,29 @@ impl World {
     }
 
     fn all_serve(&self) -> bool {
-        self.hosts.iter().all(|host| host.running.as_ref().is_some_and(|running| is_serving(running.mode)))
+        self.hosts.iter().all(|host| {
+            host.running
+                .as_ref()
+                .is_some_and(|running| is_serving(running.mode))
+        })
     }
 
     pub(crate) fn all_are_connected(&self) -> bool {
-        self.clients.iter().all(|client| client.away || client.session.state().is_connected())
+        self.clients
+            .iter()
+            .all(|client| client.away || client.session.state().is_connected())
     }
 
     /// The connected clients, with their connections and servers.
     fn connected_clients(&self) -> Vec<(usize, (ConnKey, usize))> {
-        let connected = self.clients.iter().enumerate().filter(|(_, client)| client.session.state().is_connected());
-        connected.filter_map(|(c, client)| Some((c, client.conn?))).collect()
+        let connected = self
+            .clients
+            .iter()
+            .enumerate()
+            .filter(|(_, client)| client.session.state().is_connected());
+        connected
+            .filter_map(|(c, client)| Some((c, client.conn?)))
+            .collect()
     }
 
     fn clients_of_followers(&self) -> Vec<(usize, (ConnKey, usize))> {
@@ -234,11 +279,18 @@ impl World {
             self.client_goes_to(0, voters + r.index(self.hosts.len() - voters));
         }
         // Responses to pings wait behind a pending write, so a client's patience counts from this read.
-        self.connected_clients().into_iter().for_each(|(c, _)| self.submit_read(c, r));
+        self.connected_clients()
+            .into_iter()
+            .for_each(|(c, _)| self.submit_read(c, r));
         self.run_for(POLL_US);
         let mut survivors = self.connected_clients();
-        let sessions: Vec<SessionId> = survivors.iter().map(|(c, _)| self.clients[*c].session.id()).collect();
-        let has_global_session = sessions.iter().any(|session| self.check.model.sessions.contains_key(session));
+        let sessions: Vec<SessionId> = survivors
+            .iter()
+            .map(|(c, _)| self.clients[*c].session.id())
+            .collect();
+        let has_global_session = sessions
+            .iter()
+            .any(|session| self.check.model.sessions.contains_key(session));
         for (c, _) in &survivors {
             let is_loaded = self.options.commit_log_count >= LOADED_WINDOW_MIN
                 && self.options.knobs.snapshot_us <= LOADED_SNAPSHOT_US_MAX;
@@ -252,10 +304,17 @@ impl World {
         if !self.run_for(FAILOVER_US) {
             return;
         }
-        let leads = |h: usize| self.hosts[h].running.as_ref().is_some_and(|running| running.mode == Mode::Leader);
+        let leads = |h: usize| {
+            self.hosts[h]
+                .running
+                .as_ref()
+                .is_some_and(|running| running.mode == Mode::Leader)
+        };
         survivors.retain(|(_, (_, server))| self.options.knobs.leader_serves || !leads(*server));
         let is_long = self.options.session_timeout_ms >= SESSION_MS_MIN;
-        survivors.retain(|(_, (_, server))| is_long || !self.options.observer_masters || *server < voters);
+        survivors.retain(|(_, (_, server))| {
+            is_long || !self.options.observer_masters || *server < voters
+        });
         let has_time = observers_have_time(&self.options, drill);
         survivors.retain(|(_, (_, server))| has_time || *server < voters);
 
@@ -273,18 +332,28 @@ impl World {
                 "clients through a silent failover"
             });
             if !is_killed && conn.1 >= voters {
-                self.check.count("clients of observers through a silent failover");
+                self.check
+                    .count("clients of observers through a silent failover");
             }
             if self.clients[c].conn != Some(conn) || self.clients[c].has_waited_since(lost_at) {
-                let text = format!("client {} of server {} lost its connection or a response", c + 1, conn.1 + 1);
+                let text = format!(
+                    "client {} of server {} lost its connection or a response",
+                    c + 1,
+                    conn.1 + 1
+                );
                 self.check.fail("KeepsConnections", text);
             }
         }
         if drill != Drill::LeaderKilled {
             self.run_for(self.options.session_timeout_ms * 1000);
-            if let Some(session) = sessions.iter().find(|session| self.check.has_expired(**session)) {
-                self.check
-                    .fail("KeepsSessions", format!("session {session} has expired, and only the leader was lost"));
+            if let Some(session) = sessions
+                .iter()
+                .find(|session| self.check.has_expired(**session))
+            {
+                self.check.fail(
+                    "KeepsSessions",
+                    format!("session {session} has expired, and only the leader was lost"),
+                );
             }
         }
         self.restart_after(leader, 0);
@@ -297,18 +366,31 @@ impl World {
         }
         // The others must be a quorum without the late learner.
         let is_spare = |h: &usize| self.options.voters >= 5 || *h >= self.options.voters;
-        let late = servers.iter().copied().find(is_spare).filter(|_| r.chance(70));
-        let nodes = self.hosts.len() + if drill == Drill::LeaderVanishes { self.clients.len() } else { 0 };
+        let late = servers
+            .iter()
+            .copied()
+            .find(is_spare)
+            .filter(|_| r.chance(70));
+        let nodes = self.hosts.len()
+            + if drill == Drill::LeaderVanishes {
+                self.clients.len()
+            } else {
+                0
+            };
         let cut = |world: &mut World, node: usize| {
             world.net.set_cut(leader, node, true);
             world.net.set_cut(node, leader, true);
         };
-        (0..nodes).filter(|node| Some(*node) != late).for_each(|node| cut(self, node));
+        (0..nodes)
+            .filter(|node| Some(*node) != late)
+            .for_each(|node| cut(self, node));
         if let Some(late) = late {
             self.check.count("late learners");
-            let spare_us = sync_us(&self.options) - suspicion_us(&self.options) - SILENT_FAILOVER_US;
+            let spare_us =
+                sync_us(&self.options) - suspicion_us(&self.options) - SILENT_FAILOVER_US;
             // A late learner needs neither a second probe nor an election of its own.
-            let patience_us = patience_us(&self.options) - suspicion_us(&self.options) - SILENT_FAILOVER_US / 2;
+            let patience_us =
+                patience_us(&self.options) - suspicion_us(&self.options) - SILENT_FAILOVER_US / 2;
             self.run_for(spare_us.min(patience_us).min(LATE_US_MAX));
             cut(self, late);
         }
@@ -321,14 +403,23 @@ impl World {
     /// The cuts begin at different times, and with backoff some lose only one direction.
     fn drill_partition(&mut self, r: &mut Random) {
         let servers = self.hosts.len();
-        let server = if r.chance(50) { self.find(Target::Leader) } else { r.index(servers) };
+        let server = if r.chance(50) {
+            self.find(Target::Leader)
+        } else {
+            r.index(servers)
+        };
         let clients: Vec<usize> = self.connected_clients().iter().map(|(c, _)| *c).collect();
         clients.iter().for_each(|c| self.client_goes_to(*c, server));
         let timeout_us = self.options.session_timeout_ms * 1000;
         self.run_for(POLL_US + r.below(timeout_us / 3));
-        let sessions: Vec<SessionId> = clients.iter().map(|c| self.clients[*c].session.id()).collect();
-        let (is_staggered, directions) =
-            (r.chance(40), *r.pick(&[[true, true], [true, true], [true, false], [false, true]]));
+        let sessions: Vec<SessionId> = clients
+            .iter()
+            .map(|c| self.clients[*c].session.id())
+            .collect();
+        let (is_staggered, directions) = (
+            r.chance(40),
+            *r.pick(&[[true, true], [true, true], [true, false], [false, true]]),
+        );
         for other in (0..servers).filter(|other| *other != server) {
             for node in clients.iter().map(|c| servers + c) {
                 self.net.set_cut(node, other, true);
@@ -341,20 +432,34 @@ impl World {
             }
         }
         let limit = self.now + 2 * timeout_us + self.options.capped_sync_us() + FAILOVER_US;
-        let is_open = |world: &World| sessions.iter().any(|session| world.check.model.sessions.contains_key(session));
+        let is_open = |world: &World| {
+            sessions
+                .iter()
+                .any(|session| world.check.model.sessions.contains_key(session))
+        };
         while is_open(self) && self.now < limit && self.run_for(POLL_US) {}
     }
 
     fn drill_dead_client(&mut self) {
         let is_global = |c: usize| !self.check.is_local(self.clients[c].session.id());
-        let Some((c, (_, server))) = self.clients_of_followers().into_iter().find(|(c, _)| is_global(*c)) else {
+        let Some((c, (_, server))) = self
+            .clients_of_followers()
+            .into_iter()
+            .find(|(c, _)| is_global(*c))
+        else {
             return;
         };
-        let (session, timeout_us) = (self.clients[c].session.id(), self.options.session_timeout_ms * 1000);
+        let (session, timeout_us) = (
+            self.clients[c].session.id(),
+            self.options.session_timeout_ms * 1000,
+        );
         let (leaders, died_at) = (self.check.counts.leaders, self.now);
         let limit = died_at + timeout_us * 7 / 6 + 2000 * self.options.tick_ms + POLL_US;
         self.client_vanishes(c, false);
-        while self.run_for(timeout_us * 2 / 5) && !self.check.has_expired(session) && self.now < limit {
+        while self.run_for(timeout_us * 2 / 5)
+            && !self.check.has_expired(session)
+            && self.now < limit
+        {
             self.reset_link_to_leader(server);
         }
         // A new leader gives every session its full timeout.
@@ -365,10 +470,16 @@ impl World {
     }
 
     fn drill_refused_follower(&mut self) {
-        let Some((c, conn)) = self.clients_of_followers().first().copied() else { return };
+        let Some((c, conn)) = self.clients_of_followers().first().copied() else {
+            return;
+        };
         self.refuse(conn.1, self.find(Target::Leader));
         if self.run_for(REFUSED_US_MAX) && self.clients[c].conn == Some(conn) {
-            let text = format!("server {} holds client {}, although its live leader refuses it", conn.1 + 1, c + 1);
+            let text = format!(
+                "server {} holds client {}, although its live leader refuses it",
+                conn.1 + 1,
+                c + 1
+            );
             self.check.fail("HoldBounded", text);
         }
     }
@@ -383,7 +494,13 @@ impl World {
         self.run_for(2000 * self.options.tick_ms);
         while !self.all_serve() && self.now < limit && self.run_for(POLL_US) {}
         if !self.all_serve() {
-            self.check.fail("Liveness", format!("not all servers serve after server {} got a new address", h + 1));
+            self.check.fail(
+                "Liveness",
+                format!(
+                    "not all servers serve after server {} got a new address",
+                    h + 1
+                ),
+            );
         }
     }
 
@@ -391,32 +508,52 @@ impl World {
     fn drill_slow_reader(&mut self, r: &mut Random) {
         let (server, leaders) = (r.index(self.hosts.len()), self.check.counts.leaders);
         let timeout_us = self.options.session_timeout_ms.clamp(2000, 4000) * 1000;
-        let Some(key) = self.accept_client(server, 0, slow_reader::GENERATION) else { return };
-        self.net.send(self.now, key, 0, Message::Bytes(slow_reader::handshake(timeout_us)));
+        let Some(key) = self.accept_client(server, 0, slow_reader::GENERATION) else {
+            return;
+        };
+        self.net.send(
+            self.now,
+            key,
+            0,
+            Message::Bytes(slow_reader::handshake(timeout_us)),
+        );
         self.run_for(timeout_us / 4);
         // A leader refuses the handshake with `leaderServes=no`.
-        let Some(session) = self.session_of(key) else { return self.net.close(self.now, key, 0) };
+        let Some(session) = self.session_of(key) else {
+            return self.net.close(self.now, key, 0);
+        };
         let (requests, event_bytes) = slow_reader::requests(OUTBOX_BYTES_HIGH);
-        let excess = event_bytes.saturating_sub(OUTBOX_BYTES_HIGH + self.options.knobs.window_bytes) as u64;
+        let excess =
+            event_bytes.saturating_sub(OUTBOX_BYTES_HIGH + self.options.knobs.window_bytes) as u64;
         let us = 2 * timeout_us + 2000 * self.options.tick_ms;
         self.net.throttle(key, 1, excess * 1_000_000 / us);
         self.net.send(self.now, key, 0, Message::Bytes(requests));
         let until = self.now + us;
         while self.now < until && self.run_for(timeout_us / 3) {
-            self.net.send(self.now, key, 0, Message::Bytes(slow_reader::ping()));
+            self.net
+                .send(self.now, key, 0, Message::Bytes(slow_reader::ping()));
         }
         if self.check.counts.leaders == leaders {
             self.check.count("slow readers");
             if !self.check.is_connected(server, session) {
-                self.check.fail("KeepsSessions", format!("session {session} pings, and ends while it reads slowly"));
+                self.check.fail(
+                    "KeepsSessions",
+                    format!("session {session} pings, and ends while it reads slowly"),
+                );
             }
         }
         self.net.reset(self.now, key);
         let limit = self.now + self.options.recovery_ms_max() * 1000;
-        while self.check.model.sessions.contains_key(&session) && self.now < limit && self.run_for(POLL_US) {}
+        while self.check.model.sessions.contains_key(&session)
+            && self.now < limit
+            && self.run_for(POLL_US)
+        {}
     }
 }
 
 fn is_serving(mode: Mode) -> bool {
-    matches!(mode, Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer)
+    matches!(
+        mode,
+        Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer
+    )
 }

@@ -24,18 +24,31 @@ pub(crate) enum Step {
 }
 
 fn is_enabled(options: &RunOptions) -> bool {
-    options.servers() > 1 && options.faults > 0 && Random::new(options.seed, "failover hazards").chance(45)
+    options.servers() > 1
+        && options.faults > 0
+        && Random::new(options.seed, "failover hazards").chance(45)
 }
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let r = &mut Random::new(options.seed, "failovers");
     let (span, target) = (options.duration_ms * 1000, Target::Leader);
     let mut faults = Vec::new();
-    for _ in 0..if is_enabled(options) { r.between(2, 8) } else { 0 } {
+    for _ in 0..if is_enabled(options) {
+        r.between(2, 8)
+    } else {
+        0
+    } {
         let us = 5_000 << r.below(8);
         let fault = match r.below(10) {
-            0..=3 if options.crashes => Fault::Kill { target, restart_us: us },
-            4 if options.crashes => Fault::PowerLoss { target, loss: Loss::Random(r.draw()), restart_us: us },
+            0..=3 if options.crashes => Fault::Kill {
+                target,
+                restart_us: us,
+            },
+            4 if options.crashes => Fault::PowerLoss {
+                target,
+                loss: Loss::Random(r.draw()),
+                restart_us: us,
+            },
             5..=7 if options.network_faults => Fault::Isolate { target, us },
             8 | 9 if options.network_faults => Fault::ResetConnections { percent: 30 },
             _ => continue,
@@ -48,10 +61,26 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
 /// The steps that precede a fault, by how many microseconds.
 pub(crate) fn steps_before(options: &RunOptions, at: u64, fault: &Fault) -> Vec<(u64, Step)> {
     let r = &mut Random::new(options.seed ^ at, "failover steps");
-    let is_isolation = matches!(fault, Fault::Isolate { target: Target::Leader, .. });
-    let is_crash =
-        matches!(fault, Fault::Kill { target: Target::Leader, .. } | Fault::PowerLoss { target: Target::Leader, .. });
-    if !is_enabled(options) || !(is_isolation || is_crash || matches!(fault, Fault::ResetConnections { .. })) {
+    let is_isolation = matches!(
+        fault,
+        Fault::Isolate {
+            target: Target::Leader,
+            ..
+        }
+    );
+    let is_crash = matches!(
+        fault,
+        Fault::Kill {
+            target: Target::Leader,
+            ..
+        } | Fault::PowerLoss {
+            target: Target::Leader,
+            ..
+        }
+    );
+    if !is_enabled(options)
+        || !(is_isolation || is_crash || matches!(fault, Fault::ResetConnections { .. }))
+    {
         return Vec::new();
     }
     let (delay, sync) = (options.network_delay_us, options.disk_sync_us);
@@ -60,11 +89,20 @@ pub(crate) fn steps_before(options: &RunOptions, at: u64, fault: &Fault) -> Vec<
         true => vec![(3 * delay, Step::Load), (2 * delay, Step::ResetLinks)],
         false => vec![(r.below(5 * delay + sync), Step::Load)],
     };
-    for _ in 0..if options.network_faults { r.below(3) } else { 0 } {
+    for _ in 0..if options.network_faults {
+        r.below(3)
+    } else {
+        0
+    } {
         // About twice the time to reconnect, resume the session and sync.
         let before = r.below(2_000 + 30 * delay + 4 * sync) << r.below(3);
         let scale = delay << r.between(1, 8);
-        steps.push((before, Step::Abandon { stuck_us: before + r.below(scale) }));
+        steps.push((
+            before,
+            Step::Abandon {
+                stuck_us: before + r.below(scale),
+            },
+        ));
     }
     steps
 }
@@ -74,7 +112,10 @@ impl World {
         if self.healed {
             return;
         }
-        self.trace.note(self.now, Actor::World, "failover step", &[], || format!("{step:?}"));
+        self.trace
+            .note(self.now, Actor::World, "failover step", &[], || {
+                format!("{step:?}")
+            });
         let r = &mut Random::new(self.options.seed ^ self.now, "failover step");
         let leader = self.find(Target::Leader);
         match step {
@@ -88,14 +129,22 @@ impl World {
             Step::Abandon { stuck_us } => self.abandon_connection(r, leader, stuck_us),
             Step::ResetLinks => {
                 for key in self.net.keys() {
-                    if self.net.conn(key).is_some_and(|conn| conn.kind == Kind::Quorum && conn.ends[1] == leader) {
+                    if self
+                        .net
+                        .conn(key)
+                        .is_some_and(|conn| conn.kind == Kind::Quorum && conn.ends[1] == leader)
+                    {
                         self.net.reset(self.now, key);
                     }
                 }
             }
             Step::KillSuccessor => {
                 let successor = self.check.elected().unwrap_or(leader);
-                self.stop(Target::Server(successor), Crash::Killed, r.between(1_000, 100_000));
+                self.stop(
+                    Target::Server(successor),
+                    Crash::Killed,
+                    r.between(1_000, 100_000),
+                );
             }
         }
     }
@@ -104,7 +153,9 @@ impl World {
     /// the server itself.
     fn abandon_connection(&mut self, r: &mut Random, leader: usize, stuck_us: u64) {
         let (c, servers) = (r.index(self.clients.len()), self.hosts.len());
-        let Some((key, previous)) = self.clients[c].conn else { return };
+        let Some((key, previous)) = self.clients[c].conn else {
+            return;
+        };
         let cuts = match r.below(3) {
             0 if previous != leader => vec![(previous, leader)],
             // The previous server does not learn of the move either.
@@ -119,7 +170,9 @@ impl World {
         self.net.silence(key, 0);
         self.client_goes_to(c, (previous + 1 + r.index(servers - 1)) % servers);
         self.sync_and_read(c, r);
-        self.clients[c].silent_until = self.clients[c].silent_until.max(self.now + stuck_us + r.below(300_000));
+        self.clients[c].silent_until = self.clients[c]
+            .silent_until
+            .max(self.now + stuck_us + r.below(300_000));
     }
 
     /// A server has begun to hold its connections. Faults at planned times rarely hit so short a window, so some start from here.
@@ -128,11 +181,16 @@ impl World {
             return;
         }
         let r = &mut Random::new(self.options.seed ^ self.now, "disturbed holds");
-        let (scale, servers) = (self.options.network_delay_us << r.between(1, 8), self.options.servers() as u64);
+        let (scale, servers) = (
+            self.options.network_delay_us << r.between(1, 8),
+            self.options.servers() as u64,
+        );
         let step = match r.below(5 * servers) {
             0 if self.options.crashes => Step::KillSuccessor,
             1 if self.options.network_faults => Step::ResetLinks,
-            2 if self.options.network_faults => Step::Abandon { stuck_us: r.below(scale) },
+            2 if self.options.network_faults => Step::Abandon {
+                stuck_us: r.below(scale),
+            },
             3 => Step::Load,
             _ => return,
         };

@@ -53,15 +53,38 @@ pub(crate) fn has_autopurge(options: &RunOptions) -> bool {
 }
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
-    let Some(capacity) = capacity(options) else { return Vec::new() };
-    let (r, span) = (&mut Random::new(options.seed, "full disks"), options.duration_ms * 1000);
+    let Some(capacity) = capacity(options) else {
+        return Vec::new();
+    };
+    let (r, span) = (
+        &mut Random::new(options.seed, "full disks"),
+        options.duration_ms * 1000,
+    );
     let mut faults = Vec::new();
     for _ in 0..r.between(1, 4) {
         let servers = if r.chance(30) { u64::MAX } else { r.draw() };
-        let leaves = Some(if r.chance(50) { 0 } else { r.below(capacity / 4) });
-        let (at, fill) = (r.between(span / 20, span * 3 / 4), Fill { servers, is_log_volume: r.chance(60), leaves });
-        let freed = Fill { servers: servers & (r.draw() | r.draw()), leaves: None, ..fill };
-        faults.extend([(at, Fault::Fill(fill)), (at + r.between(200_000, span / 4), Fault::Fill(freed))]);
+        let leaves = Some(if r.chance(50) {
+            0
+        } else {
+            r.below(capacity / 4)
+        });
+        let (at, fill) = (
+            r.between(span / 20, span * 3 / 4),
+            Fill {
+                servers,
+                is_log_volume: r.chance(60),
+                leaves,
+            },
+        );
+        let freed = Fill {
+            servers: servers & (r.draw() | r.draw()),
+            leaves: None,
+            ..fill
+        };
+        faults.extend([
+            (at, Fault::Fill(fill)),
+            (at + r.between(200_000, span / 4), Fault::Fill(freed)),
+        ]);
     }
     faults
 }
@@ -80,7 +103,10 @@ pub struct Volumes {
 
 impl Volumes {
     pub(crate) fn new(options: &RunOptions) -> Arc<Volumes> {
-        Arc::new(Volumes { total: AtomicU64::new(capacity(options).unwrap_or(0)), ..Volumes::default() })
+        Arc::new(Volumes {
+            total: AtomicU64::new(capacity(options).unwrap_or(0)),
+            ..Volumes::default()
+        })
     }
 
     fn is_limited(&self) -> bool {
@@ -104,20 +130,32 @@ impl Volumes {
         }
         self.held.iter().for_each(|held| held.store(0, Relaxed));
         self.has_refused.store(false, Relaxed);
-        Arc::new(LimitedDisk { disk, dirs: dirs.clone(), volumes: self.clone() })
+        Arc::new(LimitedDisk {
+            disk,
+            dirs: dirs.clone(),
+            volumes: self.clone(),
+        })
     }
 
     /// The free bytes if no other program used the volume.
     fn unused(&self, disk: &FaultDisk, dirs: &Dirs, volume: usize) -> u64 {
-        let files = disk.list([&dirs.snapshots, &dirs.logs][volume]).unwrap_or_default();
-        let used = files.iter().map(|file| file.length).sum::<u64>() + self.held[volume].load(Relaxed);
+        let files = disk
+            .list([&dirs.snapshots, &dirs.logs][volume])
+            .unwrap_or_default();
+        let used =
+            files.iter().map(|file| file.length).sum::<u64>() + self.held[volume].load(Relaxed);
         self.total.load(Relaxed).saturating_sub(used)
     }
 }
 
 impl World {
     pub(super) fn fill(&mut self, fill: &Fill) {
-        for (_, host) in self.hosts.iter().enumerate().filter(|(h, _)| (fill.servers >> h) & 1 == 1) {
+        for (_, host) in self
+            .hosts
+            .iter()
+            .enumerate()
+            .filter(|(h, _)| (fill.servers >> h) & 1 == 1)
+        {
             let volume = usize::from(fill.is_log_volume && !host.dirs.are_one());
             let unused = host.volumes.unused(&host.disk, &host.dirs, volume);
             let taken = fill.leaves.map_or(0, |free| unused.saturating_sub(free));
@@ -128,17 +166,32 @@ impl World {
     /// A server that was told to stop gives up a stalled write, and other faults may end one at any time.
     pub(crate) fn check_exit_for_space(&mut self, h: usize, code: i32) {
         let host = &self.hosts[h];
-        let is_serving = host.running.as_ref().is_some_and(|running| running.server.is_some());
+        let is_serving = host
+            .running
+            .as_ref()
+            .is_some_and(|running| running.server.is_some());
         let has_other_fault = host.disk_full || host.is_damaged || host.conf.has_failed();
         if code == 1 && is_serving && host.volumes.has_refused() && !has_other_fault {
-            self.check.fail("FullDisk", format!("server {} exits because its disk is full", h + 1));
+            self.check.fail(
+                "FullDisk",
+                format!("server {} exits because its disk is full", h + 1),
+            );
         }
     }
 
     pub(crate) fn check_refusal_for_space(&mut self, c: usize, asked: &Operation) {
-        self.trace.note(self.now, Actor::Client(c), "refused for space", &[], String::new);
+        self.trace.note(
+            self.now,
+            Actor::Client(c),
+            "refused for space",
+            &[],
+            String::new,
+        );
         if !asked.adds_data() || !may_refuse(&self.options) {
-            self.check.fail("FullDisk", format!("client {} is refused {asked:?} for lack of space", c + 1));
+            self.check.fail(
+                "FullDisk",
+                format!("client {} is refused {asked:?} for lack of space", c + 1),
+            );
         }
     }
 }
@@ -160,9 +213,18 @@ impl LimitedDisk {
         unused.saturating_sub(self.volumes.foreign[volume].load(Relaxed))
     }
 
-    fn limited(&self, path: &Path, file: io::Result<Box<dyn DiskFile>>) -> io::Result<Box<dyn DiskFile>> {
+    fn limited(
+        &self,
+        path: &Path,
+        file: io::Result<Box<dyn DiskFile>>,
+    ) -> io::Result<Box<dyn DiskFile>> {
         let is_reserve = path.ends_with(".reserve.tmp");
-        Ok(Box::new(LimitedFile { file: file?, disk: self.clone(), volume: self.volume(path), is_reserve }))
+        Ok(Box::new(LimitedFile {
+            file: file?,
+            disk: self.clone(),
+            volume: self.volume(path),
+            is_reserve,
+        }))
     }
 }
 
@@ -202,7 +264,11 @@ impl Disk for LimitedDisk {
     }
     fn space(&self, dir: &Path) -> Option<Space> {
         let (volume, total) = (self.volume(dir), self.volumes.total.load(Relaxed));
-        let space = Space { volume: volume as u64, total, free: self.free(volume) };
+        let space = Space {
+            volume: volume as u64,
+            total,
+            free: self.free(volume),
+        };
         (self.disk.planted != Some(Mutant::FullDiskUnnoticed)).then_some(space)
     }
 }
@@ -227,7 +293,11 @@ impl LimitedFile {
         if !self.is_reserve {
             self.disk.volumes.has_refused.store(!fits, Relaxed);
         }
-        if fits { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
+        if fits {
+            Ok(())
+        } else {
+            Err(io::ErrorKind::StorageFull.into())
+        }
     }
 }
 
@@ -251,12 +321,24 @@ impl DiskFile for LimitedFile {
         self.file.set_length(length)
     }
     fn allocate(&self, length: u64) -> io::Result<()> {
-        if self.fits(length)? { self.file.allocate(length) } else { Err(io::ErrorKind::StorageFull.into()) }
+        if self.fits(length)? {
+            self.file.allocate(length)
+        } else {
+            Err(io::ErrorKind::StorageFull.into())
+        }
     }
     fn reserve(&self, offset: u64, bytes: u64) -> io::Result<()> {
-        if offset + bytes > self.length()? { self.set_length(offset + bytes) } else { Ok(()) }
+        if offset + bytes > self.length()? {
+            self.set_length(offset + bytes)
+        } else {
+            Ok(())
+        }
     }
     fn length(&self) -> io::Result<u64> {
-        if self.is_reserve { Ok(self.disk.volumes.held[self.volume].load(Relaxed)) } else { self.file.length() }
+        if self.is_reserve {
+            Ok(self.disk.volumes.held[self.volume].load(Relaxed))
+        } else {
+            self.file.length()
+        }
     }
 }

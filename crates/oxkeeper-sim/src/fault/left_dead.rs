@@ -43,16 +43,23 @@ impl LeftDead {
 
 /// Whether these voters are a quorum. Without weights this avoids the production code, which is under test.
 fn can_serve(options: &RunOptions, list: &Ensemble, alive: &BTreeSet<ServerId>) -> bool {
-    if options.weighted { Quorums::of(list).contains(alive) } else { 2 * alive.len() > options.voters }
+    if options.weighted {
+        Quorums::of(list).contains(alive)
+    } else {
+        2 * alive.len() > options.voters
+    }
 }
 
 impl World {
     /// Runs before any restart at the end of the faults. Stops as many voters as the quorum can spare.
     pub(super) fn leave_dead(&mut self) {
         let policy = self.options.left_dead();
-        let will_start_empty =
-            self.has_impostors() && !(0..self.options.voters).all(|h| self.check.has_ever_started(h));
-        if policy == LeftDead::Nobody || self.impersonated_empty_voter().is_some() || will_start_empty {
+        let will_start_empty = self.has_impostors()
+            && !(0..self.options.voters).all(|h| self.check.has_ever_started(h));
+        if policy == LeftDead::Nobody
+            || self.impersonated_empty_voter().is_some()
+            || will_start_empty
+        {
             return;
         }
         let r = &mut Random::new(self.options.seed, "who stays dead");
@@ -70,15 +77,24 @@ impl World {
             .collect();
         order.sort_unstable();
         let list = self.options.ensemble();
-        let mut alive: BTreeSet<ServerId> = (0..self.options.voters).map(|h| self.hosts[h].id).collect();
+        let mut alive: BTreeSet<ServerId> =
+            (0..self.options.voters).map(|h| self.hosts[h].id).collect();
         for (_, _, h) in order {
             let id = self.hosts[h].id;
             alive.remove(&id);
             if can_serve(&self.options, &list, &alive)
                 || (self.options.voters == 2 && alive.len() == 1 && self.authorise(1 - h))
             {
-                self.trace.note(self.now, Actor::Server(h), "left dead", &[], String::new);
-                self.crash(h, if r.chance(50) { Crash::Killed } else { Crash::Power(Loss::Nothing) });
+                self.trace
+                    .note(self.now, Actor::Server(h), "left dead", &[], String::new);
+                self.crash(
+                    h,
+                    if r.chance(50) {
+                        Crash::Killed
+                    } else {
+                        Crash::Power(Loss::Nothing)
+                    },
+                );
                 self.hosts[h].dead = true;
                 self.check.counts.left_dead += 1;
             } else {
@@ -105,12 +121,27 @@ impl World {
     /// tells the operator, and returns true.
     pub(crate) fn accept_loss_of_impersonated_voter(&mut self) -> bool {
         let voters = self.hosts[..self.options.voters].iter();
-        let intact = voters.filter(|host| !degraded::is_degraded(&host.disk, &host.dirs)).map(|host| host.id).collect();
+        let intact = voters
+            .filter(|host| !degraded::is_degraded(&host.disk, &host.dirs))
+            .map(|host| host.id)
+            .collect();
         let has_quorum = can_serve(&self.options, &self.options.ensemble(), &intact);
-        let Some(h) = self.impersonated_empty_voter().filter(|_| !has_quorum) else { return false };
+        let Some(h) = self.impersonated_empty_voter().filter(|_| !has_quorum) else {
+            return false;
+        };
         self.crash(h, Crash::Killed);
-        let (host, options) = (&self.hosts[h], settings::of_host(&self.options, &self.hosts[h]).files.recover);
-        let accepted = accept_loss_after(Arc::new(host.disk.clone()), &host.dirs, &options, Zxid::ZERO);
+        let (host, options) = (
+            &self.hosts[h],
+            settings::of_host(&self.options, &self.hosts[h])
+                .files
+                .recover,
+        );
+        let accepted = accept_loss_after(
+            Arc::new(host.disk.clone()),
+            &host.dirs,
+            &options,
+            Zxid::ZERO,
+        );
         self.restart_after(h, 1_000);
         accepted.is_ok() && self.impersonated_empty_voter() != Some(h)
     }
@@ -123,11 +154,18 @@ impl World {
         }
         for h in (0..self.hosts.len()).filter(|h| self.hosts[*h].dead) {
             for (key, side) in &self.hosts[h].silent {
-                let Some(conn) = self.net.conn(*key).filter(|conn| conn.kind == Kind::Quorum) else { continue };
+                let Some(conn) = self.net.conn(*key).filter(|conn| conn.kind == Kind::Quorum)
+                else {
+                    continue;
+                };
                 let other = conn.ends[1 - side];
                 // Dead servers close nothing, and a server may have connected to itself.
                 if !conn.closed[1 - side] && !self.hosts[other].dead && !self.is_foreign(other) {
-                    let text = format!("server {} waits for server {}, which is dead", other + 1, h + 1);
+                    let text = format!(
+                        "server {} waits for server {}, which is dead",
+                        other + 1,
+                        h + 1
+                    );
                     self.check.fail("Liveness", text);
                     return false;
                 }
@@ -145,7 +183,9 @@ impl World {
             return false;
         }
         (0..self.hosts.len()).for_each(|h| self.revive(h));
-        self.clients.iter_mut().for_each(|client| client.served = false);
+        self.clients
+            .iter_mut()
+            .for_each(|client| client.served = false);
         self.schedule_pipes();
         self.wait_until_served()
     }

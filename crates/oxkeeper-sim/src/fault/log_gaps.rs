@@ -26,7 +26,12 @@ impl World {
             return true;
         }
         // Servers that are already degraded must be repaired first.
-        let any_degraded = |world: &World| world.hosts.iter().any(|host| degraded::is_degraded(&host.disk, &host.dirs));
+        let any_degraded = |world: &World| {
+            world
+                .hosts
+                .iter()
+                .any(|host| degraded::is_degraded(&host.disk, &host.dirs))
+        };
         let limit = self.now + self.options.recovery_ms_max() * 1000;
         while any_degraded(self) && self.now < limit {
             if !self.run_until(self.now + REPAIR_POLL_US) {
@@ -38,24 +43,37 @@ impl World {
             // Also on servers that were already down.
             self.hosts[h].disk.crash(Loss::Everything);
         }
-        let logs: Vec<_> =
-            (0..self.options.voters).map(|h| record_offsets(&self.hosts[h].disk, &self.hosts[h].dirs.logs)).collect();
-        let everywhere: Vec<Zxid> =
-            logs[0].keys().copied().filter(|zxid| logs.iter().all(|log| log.contains_key(zxid))).collect();
-        let first = everywhere.len().checked_sub(APART * (logs.len() + 1)).filter(|_| r.chance(90));
+        let logs: Vec<_> = (0..self.options.voters)
+            .map(|h| record_offsets(&self.hosts[h].disk, &self.hosts[h].dirs.logs))
+            .collect();
+        let everywhere: Vec<Zxid> = logs[0]
+            .keys()
+            .copied()
+            .filter(|zxid| logs.iter().all(|log| log.contains_key(zxid)))
+            .collect();
+        let first = everywhere
+            .len()
+            .checked_sub(APART * (logs.len() + 1))
+            .filter(|_| r.chance(90));
         for (h, log) in logs.iter().enumerate() {
-            let Some(zxid) = first.map(|first| everywhere[first + APART * h]) else { continue };
+            let Some(zxid) = first.map(|first| everywhere[first + APART * h]) else {
+                continue;
+            };
             let (path, offset) = &log[&zxid];
             if corrupt_record(&self.hosts[h].disk, path, *offset) {
                 self.hosts[h].mark_corrupt();
                 self.check.counts.damages += 1;
-                self.trace.note(self.now, Actor::Server(h), "rot", &[], || format!("{zxid} is lost"));
+                self.trace.note(self.now, Actor::Server(h), "rot", &[], || {
+                    format!("{zxid} is lost")
+                });
             }
         }
         for h in 0..self.hosts.len() {
             self.restart_after(h, r.between(1_000, 2_000_000));
         }
-        self.clients.iter_mut().for_each(|client| client.served = false);
+        self.clients
+            .iter_mut()
+            .for_each(|client| client.served = false);
         self.schedule_pipes();
         self.wait_until_served()
     }
@@ -65,7 +83,9 @@ impl World {
 fn record_offsets(disk: &FaultDisk, dir: &Path) -> BTreeMap<Zxid, (PathBuf, u64)> {
     let mut record_offsets = BTreeMap::new();
     for log in list_logs(disk, dir).unwrap_or_default() {
-        let Ok(Opened::Log(mut reader)) = LogFileReader::open(disk, &log.path) else { continue };
+        let Ok(Opened::Log(mut reader)) = LogFileReader::open(disk, &log.path) else {
+            continue;
+        };
         while let Ok(Next::Record(record)) = reader.read_next() {
             record_offsets.insert(record.zxid, (log.path.clone(), record.offset));
         }
@@ -79,7 +99,9 @@ fn corrupt_record(disk: &FaultDisk, path: &Path, offset: u64) -> bool {
     const BODY_OFFSET: usize = 22;
     let flip = || disk.damage(path, |bytes| bytes[offset as usize + BODY_OFFSET] ^= 1);
     flip();
-    let Ok(Opened::Log(mut reader)) = LogFileReader::open(disk, path) else { return true };
+    let Ok(Opened::Log(mut reader)) = LogFileReader::open(disk, path) else {
+        return true;
+    };
     let is_seen = loop {
         match reader.read_next() {
             Ok(Next::Record(_)) => {}

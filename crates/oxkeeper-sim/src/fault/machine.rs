@@ -28,9 +28,20 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         }
     }
     if options.disk_faults && r.chance(40) {
-        let (target, kind) = (target(r, options), r.between(1, KINDS.len() as u64 - 1) as usize);
+        let (target, kind) = (
+            target(r, options),
+            r.between(1, KINDS.len() as u64 - 1) as usize,
+        );
         let (times, us) = (r.between(5, 200), r.between(300_000, 8_000_000));
-        at(r, Fault::FilesSlow { target, kind, times, us });
+        at(
+            r,
+            Fault::FilesSlow {
+                target,
+                kind,
+                times,
+                us,
+            },
+        );
     }
     // Truncations and snapshot installations are rare and brief, so these crashes target them.
     let r = &mut Random::new(options.seed, "half replaced");
@@ -61,9 +72,13 @@ impl World {
         if self.hosts[h].paused {
             return;
         }
-        let server = self.hosts[h].running.as_mut().and_then(|running| running.server.take());
+        let server = self.hosts[h]
+            .running
+            .as_mut()
+            .and_then(|running| running.server.take());
         let Some(server) = server else { return };
-        self.trace.note(self.now, Actor::Server(h), "stop", &[], String::new);
+        self.trace
+            .note(self.now, Actor::Server(h), "stop", &[], String::new);
         self.check.counts.orderly_stops += 1;
         machine::spawn(
             h,

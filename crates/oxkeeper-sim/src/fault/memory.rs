@@ -57,11 +57,21 @@ pub(crate) struct Budget {
 impl Budget {
     /// `None` if this machine has no limit.
     pub fn of(options: &RunOptions, machine: usize) -> Option<Budget> {
-        let (r, span) = (&mut Random::new(options.seed, "memory budgets"), options.duration_ms * 1000);
+        let (r, span) = (
+            &mut Random::new(options.seed, "memory budgets"),
+            options.duration_ms * 1000,
+        );
         let machines = if r.chance(50) { u64::MAX } else { r.draw() };
         let (start, growth) = (r.between(span / 20, span / 2), r.below(1000));
-        let (period, is_ignored) = (start..start + r.between(span / 20, span / 4), options.planted.is_some());
-        let reserve = if is_ignored { 0 } else { *r.pick(&[0, 0, 4 << 10, 32 << 10]) };
+        let (period, is_ignored) = (
+            start..start + r.between(span / 20, span / 4),
+            options.planted.is_some(),
+        );
+        let reserve = if is_ignored {
+            0
+        } else {
+            *r.pick(&[0, 0, 4 << 10, 32 << 10])
+        };
         (is_limited(options) && (machines >> machine) & 1 == 1).then_some(Budget {
             period,
             growth,
@@ -73,21 +83,41 @@ impl Budget {
 
     /// The new budget, if the replica must learn of one.
     pub fn advance(&mut self, now: u64, tree: &Tree) -> Option<Option<u64>> {
-        let bytes = self.period.contains(&now).then(|| self.bytes.unwrap_or(tree.memory().needed() + self.growth));
+        let bytes = self
+            .period
+            .contains(&now)
+            .then(|| self.bytes.unwrap_or(tree.memory().needed() + self.growth));
         (std::mem::replace(&mut self.bytes, bytes) != bytes && !self.is_ignored).then_some(bytes)
     }
 
     /// Checks the disk requests of one step.
-    pub fn check(&self, tree: &Tree, requests: &[Persist], mode: impl FnOnce() -> Mode) -> Result<(), String> {
-        let Some(budget) = self.bytes.filter(|_| self.reserve == 0 && !requests.is_empty()) else { return Ok(()) };
+    pub fn check(
+        &self,
+        tree: &Tree,
+        requests: &[Persist],
+        mode: impl FnOnce() -> Mode,
+    ) -> Result<(), String> {
+        let Some(budget) = self
+            .bytes
+            .filter(|_| self.reserve == 0 && !requests.is_empty())
+        else {
+            return Ok(());
+        };
         let creates = |request: &Persist| {
-            let Persist::Append { txn, .. } = request else { return false };
+            let Persist::Append { txn, .. } = request else {
+                return false;
+            };
             TxnEntry::read(txn).is_ok_and(|entry| matches!(entry.txn, Txn::Create { .. }))
         };
         let needed = tree.memory().needed();
         match (needed >= budget && requests.iter().any(creates)).then(mode) {
-            Some(mode) if mode == Mode::Standalone || mode == Mode::Leader && needed >= memory_ceiling(budget) => {
-                Err(format!("proposes a create although its tree needs {needed} bytes of a budget of {budget}"))
+            Some(mode)
+                if mode == Mode::Standalone
+                    || mode == Mode::Leader && needed >= memory_ceiling(budget) =>
+            {
+                Err(format!(
+                    "proposes a create although its tree needs {needed} bytes of a budget of {budget}"
+                ))
             }
             _ => Ok(()),
         }

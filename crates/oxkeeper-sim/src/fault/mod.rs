@@ -250,23 +250,40 @@ impl World {
         match target {
             Target::Server(h) => h,
             Target::Leader => {
-                let leads = |h: &crate::host::Host| h.running.as_ref().is_some_and(|r| r.mode == Mode::Leader);
-                self.hosts.iter().position(leads).or_else(|| self.foreign_leader()).unwrap_or(0)
+                let leads = |h: &crate::host::Host| {
+                    h.running.as_ref().is_some_and(|r| r.mode == Mode::Leader)
+                };
+                self.hosts
+                    .iter()
+                    .position(leads)
+                    .or_else(|| self.foreign_leader())
+                    .unwrap_or(0)
             }
         }
     }
 
     pub(crate) fn inject(&mut self, n: usize) {
         let fault = self.faults[n].1.clone();
-        self.trace.note(self.now, Actor::World, "fault", &[n as i64], || format!("{n} {fault:?}"));
+        self.trace
+            .note(self.now, Actor::World, "fault", &[n as i64], || {
+                format!("{n} {fault:?}")
+            });
         let nodes = self.hosts.len() + self.clients.len();
         match fault {
             Fault::Kill { target, restart_us } => self.stop(target, Crash::Killed, restart_us),
-            Fault::PowerLoss { target, loss, restart_us } => self.stop(target, Crash::Power(loss), restart_us),
+            Fault::PowerLoss {
+                target,
+                loss,
+                restart_us,
+            } => self.stop(target, Crash::Power(loss), restart_us),
             Fault::PowerLossOfAll { seed, restart_us } => {
                 for h in 0..self.hosts.len() {
                     let loss = Loss::Random(seed.wrapping_add(h as u64));
-                    self.stop(Target::Server(h), Crash::Power(loss), restart_us * (h as u64 + 1) / 2);
+                    self.stop(
+                        Target::Server(h),
+                        Crash::Power(loss),
+                        restart_us * (h as u64 + 1) / 2,
+                    );
                 }
             }
             Fault::Failpoint { target, point, nth } => {
@@ -287,14 +304,20 @@ impl World {
             }
             Fault::Bridge { middle, us } => {
                 let half = self.hosts.len() / 2;
-                self.cut_where(us, |a, b| a != middle && b != middle && (a < half) != (b < half));
+                self.cut_where(us, |a, b| {
+                    a != middle && b != middle && (a < half) != (b < half)
+                });
             }
             Fault::Swiss { seed, us } => {
                 let mut r = Random::new(seed, "swiss");
                 let cuts: Vec<bool> = (0..nodes * nodes).map(|_| r.chance(40)).collect();
                 self.cut_where(us, |a, b| cuts[a * nodes + b]);
             }
-            Fault::Slow { target, extra_us, us } => {
+            Fault::Slow {
+                target,
+                extra_us,
+                us,
+            } => {
                 let h = self.find(target);
                 for other in 0..nodes {
                     self.net.set_slow(h, other, extra_us);
@@ -315,11 +338,19 @@ impl World {
                 self.cut_where(us, |a, b| a == node || b == node);
             }
             Fault::ClientMoves { client } => self.client_disconnects(client, true),
-            Fault::ClientVanishes { client, politely, us } => {
+            Fault::ClientVanishes {
+                client,
+                politely,
+                us,
+            } => {
                 self.client_vanishes(client, politely);
                 self.after(us, Event::Undo(Undo::Client(client)));
             }
-            Fault::Stranger { target, epoch, member } => self.start_impostor(target, epoch, member),
+            Fault::Stranger {
+                target,
+                epoch,
+                member,
+            } => self.start_impostor(target, epoch, member),
             Fault::LeaderLeavesHalf => self.leader_leaves_half(),
             Fault::NextList { pause_us, seed } => self.next_list(pause_us, seed),
             Fault::Replaced { server, by } => self.replace_member(server, by),
@@ -330,9 +361,18 @@ impl World {
             Fault::Transport(fault) => self.inject_transport_fault(fault),
             Fault::Transfer { via, to } => self.request_transfer(via, to),
             Fault::OrderlyStop { target } => self.orderly_stop(target),
-            Fault::FilesSlow { target, kind, times, us } => self.slow_files(target, kind, times, us),
+            Fault::FilesSlow {
+                target,
+                kind,
+                times,
+                us,
+            } => self.slow_files(target, kind, times, us),
             Fault::Swizzle { target, seed } => self.swizzle(self.find(target), seed),
-            Fault::Rot { server, seed, restart_us } => self.corrupt_file(server, seed, restart_us),
+            Fault::Rot {
+                server,
+                seed,
+                restart_us,
+            } => self.corrupt_file(server, seed, restart_us),
             fault => self.inject_into_machine(fault),
         }
     }
@@ -346,7 +386,10 @@ impl World {
             from += r.between(10_000, 400_000);
             for (a, b) in [(h, other), (other, h)] {
                 self.after(from, Event::Undo(Undo::Cut(a, b, true)));
-                self.after(until + r.below(2_000_000), Event::Undo(Undo::Cut(a, b, false)));
+                self.after(
+                    until + r.below(2_000_000),
+                    Event::Undo(Undo::Cut(a, b, false)),
+                );
             }
             until += 100_000;
         }
@@ -361,7 +404,11 @@ impl World {
                     self.hosts[h].clock.leap(ms);
                 }
             }
-            Fault::ClockRate { target, rate_ppm, us } => {
+            Fault::ClockRate {
+                target,
+                rate_ppm,
+                us,
+            } => {
                 let h = self.find(target);
                 self.set_clock_rate(h, rate_ppm);
                 self.after(us, Event::Undo(Undo::ClockRate(h)));
@@ -378,7 +425,9 @@ impl World {
             }
             Fault::DiskFails { target, nth } => {
                 let h = self.find(target);
-                self.hosts[h].disk.fail_call(nth, DiskFault::Once(ErrorKind::Other));
+                self.hosts[h]
+                    .disk
+                    .fail_call(nth, DiskFault::Once(ErrorKind::Other));
                 self.hosts[h].disk_full = true;
                 self.after(20_000_000, Event::Undo(Undo::DiskFull(h)));
             }
@@ -403,7 +452,13 @@ impl World {
             Fault::Wipe { server } => {
                 self.crash(server, Crash::Killed);
                 let id = self.hosts[server].id;
-                self.trace.note(self.now, Actor::Server(server), "wipe", &[id.0], String::new);
+                self.trace.note(
+                    self.now,
+                    Actor::Server(server),
+                    "wipe",
+                    &[id.0],
+                    String::new,
+                );
                 self.hosts[server].replace_disk(FaultDisk::new());
                 self.restart_after(server, 500_000);
             }
@@ -430,7 +485,8 @@ impl World {
     }
 
     pub(crate) fn undo(&mut self, undo: Undo) {
-        self.trace.note(self.now, Actor::World, "undo", &[], || format!("{undo:?}"));
+        self.trace
+            .note(self.now, Actor::World, "undo", &[], || format!("{undo:?}"));
         match undo {
             Undo::Network => {
                 self.net.heal(self.now);
@@ -469,7 +525,8 @@ impl World {
 
     /// Ends all faults. From now on the cluster must serve.
     pub(crate) fn heal(&mut self) {
-        self.trace.note(self.now, Actor::World, "heal", &[], String::new);
+        self.trace
+            .note(self.now, Actor::World, "heal", &[], String::new);
         self.healed = true;
         // Revives a learner that `LeaderLeavesHalf` keeps down. A leader whose disk has died stays down.
         let dead = if self.snapshot_abort.take().is_none() && self.died {
@@ -477,7 +534,9 @@ impl World {
         } else {
             None
         };
-        (0..self.hosts.len()).filter(|h| Some(*h) != dead).for_each(|h| self.revive(h));
+        (0..self.hosts.len())
+            .filter(|h| Some(*h) != dead)
+            .for_each(|h| self.revive(h));
         self.leave_dead();
         self.alone = None;
         self.net.restore(self.now);

@@ -46,10 +46,21 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     }
     if r.chance(25) {
         for _ in 0..r.between(1, 3) {
-            let target = if r.chance(70) { Target::Leader } else { Target::Server(r.index(options.servers())) };
+            let target = if r.chance(70) {
+                Target::Leader
+            } else {
+                Target::Server(r.index(options.servers()))
+            };
             let epoch = *r.pick(&[0x7fff_ffff, 0x7fff_fffe, 0x7fff_0000, 100_000]);
             let member = r.index(options.servers());
-            faults.push((r.between(span / 20, span * 19 / 20), Fault::Stranger { target, epoch, member }));
+            faults.push((
+                r.between(span / 20, span * 19 / 20),
+                Fault::Stranger {
+                    target,
+                    epoch,
+                    member,
+                },
+            ));
         }
     }
     let is_same = options.members == Members::Same && !Others::of(options).members;
@@ -73,17 +84,40 @@ impl World {
         let h = self.find(target);
         let again = self.options.planted == Some(Mutant::StrangerBelieved);
         if again {
-            self.after(IMPOSTOR_RETRY_US, Event::Undo(Undo::Stranger { epoch, member }));
+            self.after(
+                IMPOSTOR_RETRY_US,
+                Event::Undo(Undo::Stranger { epoch, member }),
+            );
         }
-        let Some(running) = &self.hosts[h].running else { return };
-        let member = if member == h { (h + 1) % self.hosts.len() } else { member };
+        let Some(running) = &self.hosts[h].running else {
+            return;
+        };
+        let member = if member == h {
+            (h + 1) % self.hosts.len()
+        } else {
+            member
+        };
         // What a server that knows no bound would take it for: a promise like any other.
-        let accepted_epoch = if again { Epoch(running.durable.accepted.0 + 1) } else { Epoch(epoch) };
-        let Some(key) = self.dial_as_impostor(member, h) else { return };
+        let accepted_epoch = if again {
+            Epoch(running.durable.accepted.0 + 1)
+        } else {
+            Epoch(epoch)
+        };
+        let Some(key) = self.dial_as_impostor(member, h) else {
+            return;
+        };
         let server = Some(ServerId(member as i64 + 1));
-        let info = LearnerInfo { server, protocol_version: LEARNER_PROTOCOL, config_version: Zxid::ZERO };
+        let info = LearnerInfo {
+            server,
+            protocol_version: LEARNER_PROTOCOL,
+            config_version: Zxid::ZERO,
+        };
         let mut bytes = Vec::new();
-        Packet::FollowerInfo { accepted_epoch, info }.write(&mut bytes);
+        Packet::FollowerInfo {
+            accepted_epoch,
+            info,
+        }
+        .write(&mut bytes);
         self.net.send(self.now, key, 0, Message::Bytes(bytes));
         self.after(IMPOSTOR_US, Event::Undo(Undo::StrangerGoes(key)));
     }
@@ -94,7 +128,10 @@ impl World {
         let learner = (leader + 1) % self.options.voters;
         self.crash(learner, Crash::Killed);
         self.hosts[learner].dead = true;
-        self.after(300_000, Event::Undo(Undo::Widow(SnapshotAbort::NewEpoch { learner })));
+        self.after(
+            300_000,
+            Event::Undo(Undo::Widow(SnapshotAbort::NewEpoch { learner })),
+        );
     }
 
     pub(super) fn advance_snapshot_abort(&mut self, step: SnapshotAbort) {
@@ -105,23 +142,35 @@ impl World {
         match step {
             SnapshotAbort::NewEpoch { learner } => {
                 for key in self.net.keys() {
-                    if self.net.conn(key).is_some_and(|conn| conn.kind == Kind::Quorum) {
+                    if self
+                        .net
+                        .conn(key)
+                        .is_some_and(|conn| conn.kind == Kind::Quorum)
+                    {
                         self.net.reset(self.now, key);
                     }
                 }
-                self.after(3_000_000, Event::Undo(Undo::Widow(SnapshotAbort::Alone { learner })));
+                self.after(
+                    3_000_000,
+                    Event::Undo(Undo::Widow(SnapshotAbort::Alone { learner })),
+                );
             }
             SnapshotAbort::Alone { learner } => {
                 let leader = self.find(Target::Leader);
                 if leader == learner {
                     return self.revive(learner);
                 }
-                let other = (0..voters).find(|h| *h != leader && *h != learner).expect("there are three");
+                let other = (0..voters)
+                    .find(|h| *h != leader && *h != learner)
+                    .expect("there are three");
                 self.alone = Some(other);
                 self.cut_alone();
                 // Until the leader knows that it has lost its quorum.
                 let us = self.options.capped_sync_us() + 3 * self.options.tick_ms * 1000;
-                self.after(us, Event::Undo(Undo::Widow(SnapshotAbort::Courting { learner, leader })));
+                self.after(
+                    us,
+                    Event::Undo(Undo::Widow(SnapshotAbort::Courting { learner, leader })),
+                );
             }
             SnapshotAbort::Courting { learner, leader } => {
                 self.snapshot_abort = Some((learner, leader));
@@ -142,10 +191,18 @@ impl World {
     /// An image is being installed: its sender's disk dies now, for good, and the network is whole again. The
     /// installation goes on for [`INSTALL_US`], so that the learner has lost its leader by the end of it.
     pub(crate) fn on_snapshot_install(&mut self, learner: usize) {
-        let Some((_, leader)) = self.snapshot_abort.take_if(|(waits, _)| *waits == learner) else { return };
+        let Some((_, leader)) = self.snapshot_abort.take_if(|(waits, _)| *waits == learner) else {
+            return;
+        };
         self.hosts[learner].pace.next_us.store(INSTALL_US, Relaxed);
         self.alone = None;
-        self.trace.note(self.now, Actor::Server(leader), "disk dies", &[], String::new);
+        self.trace.note(
+            self.now,
+            Actor::Server(leader),
+            "disk dies",
+            &[],
+            String::new,
+        );
         self.crash(leader, Crash::Killed);
         self.hosts[leader].dead = true;
         self.died = true;
@@ -155,12 +212,27 @@ impl World {
     /// While the leader's disk is dead, removes the status from LEADERINFO, as a leader of release 0.1.0 sends it.
     ///
     /// With the status, the learner requests a snapshot at once. Without it, the learner gets a TRUNC that it cannot carry out.
-    pub(crate) fn without_leader_status(&mut self, key: ConnKey, side: Side, bytes: Vec<u8>) -> Vec<u8> {
-        if !self.died || self.healed || side != 1 || self.net.conn(key).is_none_or(|conn| conn.kind != Kind::Quorum) {
+    pub(crate) fn without_leader_status(
+        &mut self,
+        key: ConnKey,
+        side: Side,
+        bytes: Vec<u8>,
+    ) -> Vec<u8> {
+        if !self.died
+            || self.healed
+            || side != 1
+            || self
+                .net
+                .conn(key)
+                .is_none_or(|conn| conn.kind != Kind::Quorum)
+        {
             return bytes;
         }
         match quorum::read(&bytes.clone().into(), bytes.len()) {
-            Ok(PacketRead::Whole { packet: packet @ Packet::LeaderInfo { .. }, consumed }) => {
+            Ok(PacketRead::Whole {
+                packet: packet @ Packet::LeaderInfo { .. },
+                consumed,
+            }) => {
                 self.links_without_status.push(key);
 
                 let mut plain = Vec::new();

@@ -31,9 +31,17 @@ pub enum Strain {
     /// The leader's clock returns to its normal rate.
     Over { leader: usize },
     /// Opens idle sessions. With `falls`, the leader is killed as they expire.
-    Crowd { seed: u64, sessions: u64, falls: bool },
+    Crowd {
+        seed: u64,
+        sessions: u64,
+        falls: bool,
+    },
     /// One client submits this many requests at once.
-    Flood { client: usize, seed: u64, requests: u64 },
+    Flood {
+        client: usize,
+        seed: u64,
+        requests: u64,
+    },
     /// Kills the leader.
     Fall,
     /// A client switches servers `left` more times, leaving requests that reach the leader late.
@@ -53,7 +61,10 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let may_depose = options.network_faults && options.faults > 0;
     if options.voters > 2 && options.clients > 1 && may_depose && r.chance(60) {
         for _ in 0..r.between(1, 2) {
-            let strain = Strain::Deposed { seed: r.draw(), us: r.between(5_000_000, 15_000_000) };
+            let strain = Strain::Deposed {
+                seed: r.draw(),
+                us: r.between(5_000_000, 15_000_000),
+            };
             add(r.between(span / 20, span * 2 / 3), strain);
         }
     }
@@ -64,18 +75,40 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             1..=5 => r.between(100, 400),
             _ => r.between(5, 60),
         };
-        add(r.between(span / 20, span * 2 / 3), Strain::Crowd { seed: r.draw(), sessions, falls: options.crashes });
+        add(
+            r.between(span / 20, span * 2 / 3),
+            Strain::Crowd {
+                seed: r.draw(),
+                sessions,
+                falls: options.crashes,
+            },
+        );
     }
     if r.chance(40) {
-        let requests = if r.chance(10) { r.between(1000, 2000) } else { r.between(50, 400) };
+        let requests = if r.chance(10) {
+            r.between(1000, 2000)
+        } else {
+            r.between(50, 400)
+        };
         add(
             r.between(span / 20, span * 9 / 10),
-            Strain::Flood { client: r.index(options.clients), seed: r.draw(), requests },
+            Strain::Flood {
+                client: r.index(options.clients),
+                seed: r.draw(),
+                requests,
+            },
         );
     }
     if options.servers() > 1 && may_depose && r.chance(40) {
         let client = r.index(options.clients);
-        add(r.between(span / 20, span * 9 / 10), Strain::Hops { client, seed: r.draw(), left: r.between(2, 12) });
+        add(
+            r.between(span / 20, span * 9 / 10),
+            Strain::Hops {
+                client,
+                seed: r.draw(),
+                left: r.between(2, 12),
+            },
+        );
     }
     strains
 }
@@ -87,7 +120,10 @@ impl World {
                 let leader = self.find(Target::Leader);
                 let sides = self.sides(seed, leader);
                 self.gather(&sides, seed);
-                self.after(GATHER_US, Event::Undo(Undo::Strain(Strain::Cut { seed, us, leader })));
+                self.after(
+                    GATHER_US,
+                    Event::Undo(Undo::Strain(Strain::Cut { seed, us, leader })),
+                );
             }
             _ if self.healed => {}
             Strain::Cut { seed, us, leader } => self.depose(seed, us, leader),
@@ -102,7 +138,11 @@ impl World {
                 }
             }
             Strain::Over { leader } => self.set_clock_rate(leader, 1_000_000),
-            Strain::Crowd { seed, sessions, falls } => {
+            Strain::Crowd {
+                seed,
+                sessions,
+                falls,
+            } => {
                 let timeout_ms = self.open_idle_sessions(seed, sessions);
                 if falls {
                     let until = timeout_ms * 1000 + self.options.tick_ms * 1000;
@@ -113,7 +153,11 @@ impl World {
                     );
                 }
             }
-            Strain::Flood { client, seed, requests } => self.flood(client, seed, requests),
+            Strain::Flood {
+                client,
+                seed,
+                requests,
+            } => self.flood(client, seed, requests),
             Strain::Fall => self.stop(Target::Leader, Crash::Killed, 200_000),
             Strain::Hops { client, seed, left } => self.hop(client, seed, left),
             Strain::Left { client, seed, left } => self.finish_hop(client, seed, left),
@@ -126,7 +170,8 @@ impl World {
         let leader = self.find(Target::Leader);
         if let Some((_, server)) = self.clients[c].conn {
             if server != leader {
-                self.net.set_slow(server, leader, r.between(10_000, 600_000));
+                self.net
+                    .set_slow(server, leader, r.between(10_000, 600_000));
             }
             // This server lags behind the leader.
             let late = r.index(self.hosts.len());
@@ -136,19 +181,38 @@ impl World {
             self.flood(c, r.draw(), r.between(1, 8));
         }
         // Time for the server to forward the requests. With a long delay, the client stays and the previous server's requests arrive late.
-        let us = if r.chance(30) { r.between(20_000, 800_000) } else { r.between(500, 20_000) };
-        self.after(us, Event::Undo(Undo::Strain(Strain::Left { client: c, seed: r.draw(), left })));
+        let us = if r.chance(30) {
+            r.between(20_000, 800_000)
+        } else {
+            r.between(500, 20_000)
+        };
+        self.after(
+            us,
+            Event::Undo(Undo::Strain(Strain::Left {
+                client: c,
+                seed: r.draw(),
+                left,
+            })),
+        );
     }
 
     /// The client moves to the next server before its earlier requests reach the leader.
     fn finish_hop(&mut self, c: usize, seed: u64, left: u64) {
         let r = &mut Random::new(seed, "hops on");
         let leader = self.find(Target::Leader);
-        let next = if r.chance(50) { leader } else { r.index(self.hosts.len()) };
+        let next = if r.chance(50) {
+            leader
+        } else {
+            r.index(self.hosts.len())
+        };
         self.client_goes_to(c, next);
         let undo = match left {
             0 => Undo::Network,
-            _ => Undo::Strain(Strain::Hops { client: c, seed: r.draw(), left: left - 1 }),
+            _ => Undo::Strain(Strain::Hops {
+                client: c,
+                seed: r.draw(),
+                left: left - 1,
+            }),
         };
         self.after(r.between(5_000, 100_000), Event::Undo(undo));
     }
@@ -164,8 +228,13 @@ impl World {
         (voters..servers).for_each(|h| sides[h] = r.chance(30));
         sides[leader] = true;
         // At least one client on each side.
-        (servers..sides.len())
-            .for_each(|node| sides[node] = if node < servers + 2 { node == servers } else { r.chance(50) });
+        (servers..sides.len()).for_each(|node| {
+            sides[node] = if node < servers + 2 {
+                node == servers
+            } else {
+                r.chance(50)
+            }
+        });
         sides
     }
 
@@ -176,7 +245,9 @@ impl World {
         for c in 0..self.clients.len() {
             let side = sides[servers + c];
             let there: Vec<usize> = (0..servers).filter(|h| sides[*h] == side).collect();
-            let stays = self.clients[c].conn.is_none_or(|(_, server)| sides[server] == side);
+            let stays = self.clients[c]
+                .conn
+                .is_none_or(|(_, server)| sides[server] == side);
             if !stays {
                 self.clients[c].next_is(*r.pick(&there), servers);
                 self.client_disconnects(c, true);
@@ -199,19 +270,37 @@ impl World {
             self.set_clock_rate(leader, *r.pick(&SLOW_PPM));
             self.after(us, Event::Undo(Undo::Strain(Strain::Over { leader })));
         }
-        self.after(r.between(us / 2, us), Event::Undo(Undo::Strain(Strain::Cross { seed: r.draw(), leader })));
+        self.after(
+            r.between(us / 2, us),
+            Event::Undo(Undo::Strain(Strain::Cross {
+                seed: r.draw(),
+                leader,
+            })),
+        );
         // A stale confirmation would affect only the first sync, so these clients wait until the other side has written.
         if r.chance(60) {
             let servers = self.hosts.len();
-            for (c, client) in self.clients.iter_mut().enumerate().filter(|(c, _)| sides[servers + c]) {
-                self.trace.note(self.now, Actor::Client(c), "falls silent", &[], String::new);
+            for (c, client) in self
+                .clients
+                .iter_mut()
+                .enumerate()
+                .filter(|(c, _)| sides[servers + c])
+            {
+                self.trace
+                    .note(self.now, Actor::Client(c), "falls silent", &[], String::new);
                 client.silent_until = self.now + us;
             }
         }
         let mut at = 0;
         while at < us {
             at += r.between(WAVE_US_MAX / 4, WAVE_US_MAX);
-            self.after(at, Event::Undo(Undo::Strain(Strain::Wave { seed: r.draw(), leader })));
+            self.after(
+                at,
+                Event::Undo(Undo::Strain(Strain::Wave {
+                    seed: r.draw(),
+                    leader,
+                })),
+            );
         }
     }
 

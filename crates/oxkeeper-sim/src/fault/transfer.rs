@@ -30,25 +30,55 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         let (via, stops) = (target(r, options), options.crashes && r.chance(10));
         faults.push((
             at,
-            if stops { Fault::OrderlyStop { target: Target::Leader } } else { Fault::Transfer { via, to } },
+            if stops {
+                Fault::OrderlyStop {
+                    target: Target::Leader,
+                }
+            } else {
+                Fault::Transfer { via, to }
+            },
         ));
         if hops {
-            let hops = Strain::Hops { client: r.index(options.clients), seed: r.draw(), left: r.between(1, 5) };
+            let hops = Strain::Hops {
+                client: r.index(options.clients),
+                seed: r.draw(),
+                left: r.between(1, 5),
+            };
             faults.push((at.saturating_sub(r.below(100_000)), Fault::Strain(hops)));
         }
         // Latencies differ by orders of magnitude between runs.
         let scale = 500 << r.below(9);
         let (during, us) = (at + r.below(scale), r.between(100_000, 3_000_000));
-        let target = if r.chance(40) { Target::Server(to) } else { target(r, options) };
-        let flood = Strain::Flood { client: r.index(options.clients), seed: r.draw(), requests: r.between(5, 30) };
+        let target = if r.chance(40) {
+            Target::Server(to)
+        } else {
+            target(r, options)
+        };
+        let flood = Strain::Flood {
+            client: r.index(options.clients),
+            seed: r.draw(),
+            requests: r.between(5, 30),
+        };
         faults.push((at + r.below(2_000), Fault::Strain(flood)));
         let fault = match r.below(10) {
-            0 if options.crashes => Fault::Kill { target, restart_us: us },
+            0 if options.crashes => Fault::Kill {
+                target,
+                restart_us: us,
+            },
             1 if options.network_faults => Fault::Isolate { target, us },
             2 if options.network_faults => Fault::ResetConnections { percent: 30 },
-            3 => Fault::Transfer { via: target, to: r.index(servers) },
-            4 => Fault::Burst(Burst { server: r.index(servers), seed: r.draw(), waves: 1 }),
-            5 | 6 => Fault::ClientMoves { client: r.index(options.clients) },
+            3 => Fault::Transfer {
+                via: target,
+                to: r.index(servers),
+            },
+            4 => Fault::Burst(Burst {
+                server: r.index(servers),
+                seed: r.draw(),
+                waves: 1,
+            }),
+            5 | 6 => Fault::ClientMoves {
+                client: r.index(options.clients),
+            },
             _ => continue,
         };
         faults.push((during, fault));
@@ -67,11 +97,22 @@ impl World {
     fn leave_stale_writes(&mut self) {
         let r = &mut Random::new(self.options.seed ^ self.now, "stale connection");
         let (c, servers) = (r.index(self.clients.len()), self.hosts.len());
-        let Some((_, previous)) = self.clients[c].conn else { return };
-        self.trace.note(self.now, Actor::Client(c), "leaves stale writes", &[], String::new);
+        let Some((_, previous)) = self.clients[c].conn else {
+            return;
+        };
+        self.trace.note(
+            self.now,
+            Actor::Client(c),
+            "leaves stale writes",
+            &[],
+            String::new,
+        );
         let node = self.client_node(c);
         self.net.set_cut(node, previous, true);
-        self.after(r.between(200_000, 1_500_000), Event::Undo(Undo::Cut(node, previous, false)));
+        self.after(
+            r.between(200_000, 1_500_000),
+            Event::Undo(Undo::Cut(node, previous, false)),
+        );
         self.flood(c, r.draw(), 8);
         self.client_goes_to(c, (previous + 1 + r.index(servers - 1)) % servers);
     }
@@ -80,16 +121,35 @@ impl World {
     pub(crate) fn disturb_transfer(&mut self, h: usize, target: ServerId) {
         let r = &mut Random::new(self.options.seed ^ self.now, "disturbed transfers");
         let target = target.0 as usize - 1;
-        if self.options.wide && self.options.network_faults && self.options.faults > 0 && !self.healed && r.chance(8) {
-            self.trace.note(self.now, Actor::Server(h), "cut from target", &[], String::new);
-            self.cut_where(r.between(500_000, 6_000_000), |a, b| a != b && [(a, b), (b, a)].contains(&(h, target)));
+        if self.options.wide
+            && self.options.network_faults
+            && self.options.faults > 0
+            && !self.healed
+            && r.chance(8)
+        {
+            self.trace.note(
+                self.now,
+                Actor::Server(h),
+                "cut from target",
+                &[],
+                String::new,
+            );
+            self.cut_where(r.between(500_000, 6_000_000), |a, b| {
+                a != b && [(a, b), (b, a)].contains(&(h, target))
+            });
         }
     }
 
     /// Moves the leader to `to`, and straight on to the next servers while that is quick.
     pub(super) fn request_transfer(&mut self, via: Target, to: usize) {
         let h = self.find(via);
-        let Some(server) = self.hosts[h].running.as_ref().and_then(|running| running.server.as_ref()) else { return };
+        let Some(server) = self.hosts[h]
+            .running
+            .as_ref()
+            .and_then(|running| running.server.as_ref())
+        else {
+            return;
+        };
         let leadership = server.leadership();
         let servers = self.options.servers();
         let moves_client = !self.healed && servers > 1 && has_stale_writes(&self.options);

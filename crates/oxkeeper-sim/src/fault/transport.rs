@@ -19,7 +19,11 @@ pub enum Transport {
     /// The leader or another server, alone or with a minority, loses its peers but not its clients. One link may last longer.
     StaggeredCut { seed: u64, us: u64 },
     /// All links of one server or client are this slow.
-    Bandwidth { seed: u64, bytes_per_second: u64, us: u64 },
+    Bandwidth {
+        seed: u64,
+        bytes_per_second: u64,
+        us: u64,
+    },
     /// Some connections are reset at one end only.
     OneSidedResets { seed: u64 },
     /// The leader resets one server's connections, and refuses new ones.
@@ -45,7 +49,11 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let r = &mut Random::new(options.seed, "transport faults");
     let span = options.duration_ms * 1000;
     let mut faults = Vec::new();
-    for _ in 0..if options.faults > 0 && r.chance(70) { r.between(1, 4) } else { 0 } {
+    for _ in 0..if options.faults > 0 && r.chance(70) {
+        r.between(1, 4)
+    } else {
+        0
+    } {
         let at = r.between(span / 10, span * 8 / 10);
         faults.extend(draw(r, options).map(|fault| (at, Fault::Transport(fault))));
     }
@@ -58,17 +66,28 @@ fn draw(r: &mut Random, options: &RunOptions) -> Option<Transport> {
     let us = r.between(sync_us / 2, 2 * sync_us + options.session_timeout_ms * 1500);
     let is_ensemble = options.servers() > 1;
     Some(match r.below(13) {
-        0..=2 => Transport::StalledWrites { seed, us: r.between(sync_us / 20, sync_us) },
+        0..=2 => Transport::StalledWrites {
+            seed,
+            us: r.between(sync_us / 20, sync_us),
+        },
         _ if !options.network_faults => return None,
         3..=7 if is_ensemble => Transport::StaggeredCut { seed, us },
         // LiarBelieved assumes that a faulty peer's packets arrive promptly.
         _ if others.liars => return None,
         8 => Transport::OneSidedResets { seed },
         9 if is_ensemble => Transport::Refusals { seed, us: us / 2 },
-        10 if is_ensemble => Transport::DeadClient { seed, period_us: options.session_timeout_ms * 400, us },
+        10 if is_ensemble => Transport::DeadClient {
+            seed,
+            period_us: options.session_timeout_ms * 400,
+            us,
+        },
         // ZooKeeper never ends a dead election connection.
         11 if !others.members => Transport::NewAddress { seed },
-        _ => Transport::Bandwidth { seed, bytes_per_second: 500 << r.below(8), us: us / 2 },
+        _ => Transport::Bandwidth {
+            seed,
+            bytes_per_second: 500 << r.below(8),
+            us: us / 2,
+        },
     })
 }
 
@@ -82,7 +101,11 @@ impl World {
         let choose = |seed: u64, length: usize| Random::new(seed, "target").index(length);
         match fault {
             Transport::StaggeredCut { seed, us } => self.cut_from_peers(seed, us),
-            Transport::Bandwidth { seed, bytes_per_second, us } => {
+            Transport::Bandwidth {
+                seed,
+                bytes_per_second,
+                us,
+            } => {
                 self.check.count("bandwidth limits");
                 let node = choose(seed, nodes);
                 for other in 0..nodes {
@@ -102,16 +125,28 @@ impl World {
                 }
             }
             Transport::Refusals { seed, us } => {
-                self.refuse((leader + 1 + choose(seed, servers.max(2) - 1)) % servers, leader);
+                self.refuse(
+                    (leader + 1 + choose(seed, servers.max(2) - 1)) % servers,
+                    leader,
+                );
                 self.after(us, Event::Undo(Undo::Network));
             }
-            Transport::DeadClient { seed, period_us, us } => {
+            Transport::DeadClient {
+                seed,
+                period_us,
+                us,
+            } => {
                 let c = choose(seed, self.clients.len());
-                let Some((_, server)) = self.clients[c].conn else { return };
+                let Some((_, server)) = self.clients[c].conn else {
+                    return;
+                };
                 self.client_vanishes(c, false);
                 self.after(us, Event::Undo(Undo::Client(c)));
                 for at in (period_us..us).step_by(period_us as usize) {
-                    self.after(at, Event::Undo(Undo::Transport(Transport::ResetLink { server })));
+                    self.after(
+                        at,
+                        Event::Undo(Undo::Transport(Transport::ResetLink { server })),
+                    );
                 }
             }
             Transport::ResetLink { server } => self.reset_link_to_leader(server),
@@ -130,7 +165,11 @@ impl World {
 
     pub(super) fn connections(&self, is_chosen: impl Fn(Kind, [usize; 2]) -> bool) -> Vec<ConnKey> {
         let mut keys = self.net.keys();
-        keys.retain(|key| self.net.conn(*key).is_some_and(|conn| is_chosen(conn.kind, conn.ends)));
+        keys.retain(|key| {
+            self.net
+                .conn(*key)
+                .is_some_and(|conn| is_chosen(conn.kind, conn.ends))
+        });
         keys
     }
 
@@ -144,7 +183,8 @@ impl World {
         self.check.count("refused followers");
         self.net.refuse(server, leader);
         self.net.refuse(leader, server);
-        for key in self.connections(|_, ends| ends == [server, leader] || ends == [leader, server]) {
+        for key in self.connections(|_, ends| ends == [server, leader] || ends == [leader, server])
+        {
             self.net.reset(self.now, key);
         }
     }
@@ -160,7 +200,11 @@ impl World {
         self.check.count("staggered cuts");
         let r = &mut Random::new(seed, "staggered cut");
         let (servers, voters) = (self.hosts.len(), self.options.voters);
-        let first = if r.chance(70) { self.find(Target::Leader) } else { r.index(servers) };
+        let first = if r.chance(70) {
+            self.find(Target::Leader)
+        } else {
+            r.index(servers)
+        };
         let mut is_inside = vec![false; servers];
         for _ in 0..r.index((voters - 1) / 2) {
             is_inside[r.index(voters)] = true;
@@ -173,11 +217,15 @@ impl World {
             if holder == Some(c) || r.chance(50) {
                 self.client_goes_to(c, *r.pick(&inside));
                 // A pending write would hold back the responses to its pings.
-                self.clients[c].silent_until = self.now + if r.chance(80) { GATHER_US + us } else { 0 };
+                self.clients[c].silent_until =
+                    self.now + if r.chance(80) { GATHER_US + us } else { 0 };
             }
         }
         let (late, late_us) = (r.index(servers), r.below(STAGGER_US_MAX).min(us / 2));
-        for (a, b) in inside.iter().flat_map(|a| outside.iter().map(move |b| (*a, *b))) {
+        for (a, b) in inside
+            .iter()
+            .flat_map(|a| outside.iter().map(move |b| (*a, *b)))
+        {
             let from = GATHER_US + if late == a || late == b { late_us } else { 0 };
             for (a, b) in [(a, b), (b, a)] {
                 self.after(from, Event::Undo(Undo::Cut(a, b, true)));
@@ -194,18 +242,33 @@ impl World {
             self.after(us, Event::Undo(Undo::DiskHangs(h)));
         }
         self.flood(client, r.draw(), r.between(2, 6));
-        let reconnect = Transport::Reconnect { client, seed: r.draw() };
-        self.after(4 * self.options.network_delay_us + r.below(us / 4), Event::Undo(Undo::Transport(reconnect)));
+        let reconnect = Transport::Reconnect {
+            client,
+            seed: r.draw(),
+        };
+        self.after(
+            4 * self.options.network_delay_us + r.below(us / 4),
+            Event::Undo(Undo::Transport(reconnect)),
+        );
     }
 
     fn reconnect_and_read(&mut self, c: usize, seed: u64) {
         let r = &mut Random::new(seed, "reconnect");
-        let Some((key, previous)) = self.clients[c].conn else { return };
+        let Some((key, previous)) = self.clients[c].conn else {
+            return;
+        };
         self.check.count("reconnects during a disk stall");
         if r.chance(30) {
             self.net.silence(key, 0);
         }
-        self.client_goes_to(c, if r.chance(70) { previous } else { r.index(self.hosts.len()) });
+        self.client_goes_to(
+            c,
+            if r.chance(70) {
+                previous
+            } else {
+                r.index(self.hosts.len())
+            },
+        );
         self.submit_read(c, r);
     }
 }

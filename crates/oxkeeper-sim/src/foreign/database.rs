@@ -41,17 +41,31 @@ impl Database {
     }
     /// Whether `zxid` is in the log, or not after the snapshot.
     pub fn holds(&self, zxid: Zxid) -> bool {
-        zxid <= self.base.zxid || self.log.binary_search_by_key(&zxid, |(logged, _)| *logged).is_ok()
+        zxid <= self.base.zxid
+            || self
+                .log
+                .binary_search_by_key(&zxid, |(logged, _)| *logged)
+                .is_ok()
     }
     pub fn append(&mut self, zxid: Zxid, txn: Bytes) {
-        assert!(zxid > self.last_logged(), "{zxid} is logged behind {}", self.last_logged());
+        assert!(
+            zxid > self.last_logged(),
+            "{zxid} is logged behind {}",
+            self.last_logged()
+        );
         self.log.push((zxid, txn));
     }
 
     /// Replaces the history with a leader's snapshot.
     pub fn install(&mut self, zxid: Zxid, image: Bytes) {
-        let before = (std::mem::take(&mut self.base), std::mem::take(&mut self.log));
-        self.base = Base { zxid, image: Some(image) };
+        let before = (
+            std::mem::take(&mut self.base),
+            std::mem::take(&mut self.log),
+        );
+        self.base = Base {
+            zxid,
+            image: Some(image),
+        };
         self.earlier = Some(Box::new(before));
         self.epoch_start = Zxid::ZERO;
     }
@@ -60,7 +74,9 @@ impl Database {
     /// transaction stays. Returns false if no log reaches back to `to`.
     pub fn truncate(&mut self, to: Zxid) -> bool {
         if to < self.base.zxid {
-            let Some(earlier) = self.earlier.take().filter(|earlier| to >= earlier.0.zxid) else { return false };
+            let Some(earlier) = self.earlier.take().filter(|earlier| to >= earlier.0.zxid) else {
+                return false;
+            };
             (self.base, self.log) = *earlier;
         }
         self.epoch_start = Zxid::ZERO;
@@ -84,7 +100,12 @@ impl Database {
     /// The state before the log.
     pub fn base_tree(&self, options: TreeOptions) -> Tree {
         let mut tree = match &self.base.image {
-            Some(image) => ImageLoader::load(options, image).expect("it was loaded when it came").0.tree,
+            Some(image) => {
+                ImageLoader::load(options, image)
+                    .expect("it was loaded when it came")
+                    .0
+                    .tree
+            }
             None => Tree::new(options),
         };
         tree.set_last_processed(self.base.zxid);

@@ -10,7 +10,8 @@ use crate::swarm::RunOptions;
 use bytes::Bytes;
 use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_proto::quorum::{
-    AckEpoch, Forwarded, LEARNER_PROTOCOL, LearnerInfo, Packet, PacketRead, Revalidate, SessionTouch,
+    AckEpoch, Forwarded, LEARNER_PROTOCOL, LearnerInfo, Packet, PacketRead, Revalidate,
+    SessionTouch,
 };
 use oxkeeper_types::{Epoch, ServerId, SessionId, Xid, Zxid};
 
@@ -29,7 +30,11 @@ pub enum ProtocolFault {
 
 impl ProtocolFault {
     pub fn draw(r: &mut Random, options: &RunOptions) -> ProtocolFault {
-        let target = if r.chance(70) { Target::Leader } else { Target::Server(r.index(options.servers())) };
+        let target = if r.chance(70) {
+            Target::Leader
+        } else {
+            Target::Server(r.index(options.servers()))
+        };
         let seed = r.draw();
         match r.below(8) {
             0..=3 => ProtocolFault::Learner { target, seed },
@@ -77,8 +82,14 @@ impl FaultyPeer {
     /// A faulty learner. It may use the ID of one of the `observers`, which count towards no quorum.
     pub fn learner(seed: u64, observers: &[ServerId]) -> FaultyPeer {
         let mut random = Random::new(seed, "liar");
-        let until = *random.pick(&[Until::Beginning, Until::Promise, Until::History, Until::UpToDate]);
-        let observer = (!observers.is_empty() && random.chance(40)).then(|| *random.pick(observers));
+        let until = *random.pick(&[
+            Until::Beginning,
+            Until::Promise,
+            Until::History,
+            Until::UpToDate,
+        ]);
+        let observer =
+            (!observers.is_empty() && random.chance(40)).then(|| *random.pick(observers));
         let id = observer.or_else(|| random.chance(80).then_some(UNKNOWN_ID));
         FaultyPeer::new(random, until, false, id, observer.is_some())
     }
@@ -88,9 +99,25 @@ impl FaultyPeer {
         let until = *random.pick(&[Until::Beginning, Until::Promise, Until::Promise]);
         FaultyPeer::new(random, until, true, None, false)
     }
-    fn new(random: Random, until: Until, leads: bool, id: Option<ServerId>, observes: bool) -> FaultyPeer {
+    fn new(
+        random: Random,
+        until: Until,
+        leads: bool,
+        id: Option<ServerId>,
+        observes: bool,
+    ) -> FaultyPeer {
         let (epoch, last) = (Epoch(0), Zxid::ZERO);
-        FaultyPeer { random, until, leads, id, observes, epoch, last, expects_close: false, is_done: false }
+        FaultyPeer {
+            random,
+            until,
+            leads,
+            id,
+            observes,
+            epoch,
+            last,
+            expects_close: false,
+            is_done: false,
+        }
     }
 
     /// Whether the server must close the link.
@@ -106,7 +133,11 @@ impl FaultyPeer {
         if self.until == Until::Beginning {
             return self.violate_handshake();
         }
-        vec![WireOutput::Packet(self.introduction(Epoch(0), LEARNER_PROTOCOL, Zxid::ZERO))]
+        vec![WireOutput::Packet(self.introduction(
+            Epoch(0),
+            LEARNER_PROTOCOL,
+            Zxid::ZERO,
+        ))]
     }
 
     pub fn on_packet(&mut self, packet: &Packet) -> Vec<WireOutput> {
@@ -116,35 +147,67 @@ impl FaultyPeer {
             return Vec::new();
         }
         match packet {
-            Packet::FollowerInfo { accepted_epoch, .. } | Packet::ObserverInfo { accepted_epoch, .. } => {
+            Packet::FollowerInfo { accepted_epoch, .. }
+            | Packet::ObserverInfo { accepted_epoch, .. } => {
                 self.epoch = Epoch(accepted_epoch.0 + 1);
                 if self.until == Until::Beginning {
                     return self.send_bad_epoch(*accepted_epoch);
                 }
-                vec![WireOutput::Packet(Packet::LeaderInfo { epoch: self.epoch, protocol_version: LEARNER_PROTOCOL })]
+                vec![WireOutput::Packet(Packet::LeaderInfo {
+                    epoch: self.epoch,
+                    protocol_version: LEARNER_PROTOCOL,
+                })]
             }
             Packet::AckEpoch(ack) => self.send_bad_history(ack.last_zxid),
             Packet::LeaderInfo { epoch, .. } => {
                 self.epoch = *epoch;
                 if self.until == Until::Promise {
-                    return self.violate(&[Kind::Ack, Kind::Ping, Kind::Request, Kind::Proposal, Kind::Bytes]);
+                    return self.violate(&[
+                        Kind::Ack,
+                        Kind::Ping,
+                        Kind::Request,
+                        Kind::Proposal,
+                        Kind::Bytes,
+                    ]);
                 }
                 // An empty history, so that the leader sends everything.
-                let ack = AckEpoch { current_epoch: Some(Epoch(0)), last_zxid: Zxid::ZERO, kept: None };
+                let ack = AckEpoch {
+                    current_epoch: Some(Epoch(0)),
+                    last_zxid: Zxid::ZERO,
+                    kept: None,
+                };
                 vec![WireOutput::Packet(Packet::AckEpoch(ack))]
             }
             Packet::NewLeader { epoch, .. } => {
                 if self.until == Until::History {
-                    return self.violate(&[Kind::OtherEpoch, Kind::Ping, Kind::Request, Kind::Commit, Kind::Bytes]);
+                    return self.violate(&[
+                        Kind::OtherEpoch,
+                        Kind::Ping,
+                        Kind::Request,
+                        Kind::Commit,
+                        Kind::Bytes,
+                    ]);
                 }
-                vec![WireOutput::Packet(Packet::Ack { zxid: Zxid::new(*epoch, 0) })]
+                vec![WireOutput::Packet(Packet::Ack {
+                    zxid: Zxid::new(*epoch, 0),
+                })]
             }
             Packet::UpToDate { .. } => {
                 // Unusual packets that are not violations.
                 let mut outputs = self.unusual_packets();
                 // An observer's ACK is ignored, whatever its zxid.
-                let ack = if self.observes { Kind::ExtraPings } else { Kind::AckAhead };
-                outputs.extend(self.violate(&[Kind::Proposal, Kind::Commit, Kind::ExtraPings, ack, Kind::Bytes]));
+                let ack = if self.observes {
+                    Kind::ExtraPings
+                } else {
+                    Kind::AckAhead
+                };
+                outputs.extend(self.violate(&[
+                    Kind::Proposal,
+                    Kind::Commit,
+                    Kind::ExtraPings,
+                    ack,
+                    Kind::Bytes,
+                ]));
                 outputs
             }
             Packet::Proposal { zxid, .. } => {
@@ -155,12 +218,27 @@ impl FaultyPeer {
         }
     }
 
-    fn introduction(&self, accepted_epoch: Epoch, protocol_version: i32, config_version: Zxid) -> Packet {
-        let info = LearnerInfo { server: Some(self.id.unwrap_or(ServerId(-7))), protocol_version, config_version };
+    fn introduction(
+        &self,
+        accepted_epoch: Epoch,
+        protocol_version: i32,
+        config_version: Zxid,
+    ) -> Packet {
+        let info = LearnerInfo {
+            server: Some(self.id.unwrap_or(ServerId(-7))),
+            protocol_version,
+            config_version,
+        };
         if self.observes {
-            Packet::ObserverInfo { accepted_epoch, info }
+            Packet::ObserverInfo {
+                accepted_epoch,
+                info,
+            }
         } else {
-            Packet::FollowerInfo { accepted_epoch, info }
+            Packet::FollowerInfo {
+                accepted_epoch,
+                info,
+            }
         }
     }
 
@@ -171,8 +249,17 @@ impl FaultyPeer {
             1 => self.introduction(Epoch(-3), LEARNER_PROTOCOL, Zxid::ZERO),
             2 => self.introduction(Epoch(0), LEARNER_PROTOCOL, Zxid(i64::MAX)),
             3 => {
-                let mut outputs = vec![WireOutput::Packet(self.introduction(Epoch(0), LEARNER_PROTOCOL, Zxid::ZERO))];
-                outputs.extend(self.violate(&[Kind::Ack, Kind::Ping, Kind::Request, Kind::Proposal]));
+                let mut outputs = vec![WireOutput::Packet(self.introduction(
+                    Epoch(0),
+                    LEARNER_PROTOCOL,
+                    Zxid::ZERO,
+                ))];
+                outputs.extend(self.violate(&[
+                    Kind::Ack,
+                    Kind::Ping,
+                    Kind::Request,
+                    Kind::Proposal,
+                ]));
                 return outputs;
             }
             _ => {
@@ -195,9 +282,18 @@ impl FaultyPeer {
         let bad_epochs = [accepted.0 - 1, i64::from(i32::MAX), -1, i64::from(i32::MIN)];
         let epoch = Epoch(*self.random.pick(&bad_epochs));
         if self.random.chance(30) {
-            return self.violate(&[Kind::Ack, Kind::Ping, Kind::Proposal, Kind::Commit, Kind::Bytes]);
+            return self.violate(&[
+                Kind::Ack,
+                Kind::Ping,
+                Kind::Proposal,
+                Kind::Commit,
+                Kind::Bytes,
+            ]);
         }
-        vec![WireOutput::Packet(Packet::LeaderInfo { epoch, protocol_version: LEARNER_PROTOCOL })]
+        vec![WireOutput::Packet(Packet::LeaderInfo {
+            epoch,
+            protocol_version: LEARNER_PROTOCOL,
+        })]
     }
 
     /// A history that the learner can recognise as invalid.
@@ -207,15 +303,34 @@ impl FaultyPeer {
         let after = |packet| vec![WireOutput::Packet(diff.clone()), WireOutput::Packet(packet)];
         let next = Zxid(last.0.max(0) + 1);
         match self.random.below(10) {
-            0 => vec![WireOutput::Packet(Packet::Trunc { zxid: Zxid(last.0.max(0) + 5) })],
+            0 => vec![WireOutput::Packet(Packet::Trunc {
+                zxid: Zxid(last.0.max(0) + 5),
+            })],
             1 => vec![WireOutput::Packet(Packet::Trunc { zxid: Zxid(-9) })],
-            2 => vec![WireOutput::Packet(Packet::Snap { zxid: next }), WireOutput::Cut],
-            3 => vec![WireOutput::Packet(Packet::Snap { zxid: Zxid::new(Epoch(self.epoch.0 + 7), 1) })],
-            4 => after(Packet::Proposal { zxid: Zxid(next.0 + 3), txn: refusal(Zxid(next.0 + 3)) }),
-            5 => after(Packet::Proposal { zxid: next, txn: Bytes::from_static(&[7; 5]) }),
-            6 => after(Packet::Proposal { zxid: next, txn: refusal(Zxid(next.0 + 1)) }),
+            2 => vec![
+                WireOutput::Packet(Packet::Snap { zxid: next }),
+                WireOutput::Cut,
+            ],
+            3 => vec![WireOutput::Packet(Packet::Snap {
+                zxid: Zxid::new(Epoch(self.epoch.0 + 7), 1),
+            })],
+            4 => after(Packet::Proposal {
+                zxid: Zxid(next.0 + 3),
+                txn: refusal(Zxid(next.0 + 3)),
+            }),
+            5 => after(Packet::Proposal {
+                zxid: next,
+                txn: Bytes::from_static(&[7; 5]),
+            }),
+            6 => after(Packet::Proposal {
+                zxid: next,
+                txn: refusal(Zxid(next.0 + 1)),
+            }),
             7 => after(Packet::Commit { zxid: next }),
-            8 => after(Packet::NewLeader { epoch: Epoch(self.epoch.0 + 1), config: None }),
+            8 => after(Packet::NewLeader {
+                epoch: Epoch(self.epoch.0 + 1),
+                config: None,
+            }),
             _ => self.violate(&[Kind::Ack, Kind::Proposal, Kind::Commit, Kind::Bytes]),
         }
     }
@@ -225,23 +340,48 @@ impl FaultyPeer {
         (self.is_done, self.expects_close) = (true, true);
         let session = SessionId(self.random.draw() as i64);
         let packet = match self.random.pick(kinds) {
-            Kind::Ack => Packet::Ack { zxid: Zxid(self.random.draw() as i64) },
-            Kind::AckAhead => Packet::Ack { zxid: Zxid(i64::MAX - 5) },
-            Kind::OtherEpoch => Packet::Ack { zxid: Zxid::new(Epoch(self.epoch.0 + 1), 0) },
-            Kind::Ping => Packet::Ping { zxid: Zxid(-1), touched: Some(Vec::new()) },
+            Kind::Ack => Packet::Ack {
+                zxid: Zxid(self.random.draw() as i64),
+            },
+            Kind::AckAhead => Packet::Ack {
+                zxid: Zxid(i64::MAX - 5),
+            },
+            Kind::OtherEpoch => Packet::Ack {
+                zxid: Zxid::new(Epoch(self.epoch.0 + 1), 0),
+            },
+            Kind::Ping => Packet::Ping {
+                zxid: Zxid(-1),
+                touched: Some(Vec::new()),
+            },
             Kind::ExtraPings => {
-                let ping = WireOutput::Packet(Packet::Ping { zxid: Zxid(-1), touched: Some(Vec::new()) });
+                let ping = WireOutput::Packet(Packet::Ping {
+                    zxid: Zxid(-1),
+                    touched: Some(Vec::new()),
+                });
                 return vec![ping; 200];
             }
             Kind::Request => {
-                let request = Forwarded { session, xid: Xid(i32::MIN), op: -11, body: Bytes::new() };
-                Packet::Request { request, auth: [].into() }
+                let request = Forwarded {
+                    session,
+                    xid: Xid(i32::MIN),
+                    op: -11,
+                    body: Bytes::new(),
+                };
+                Packet::Request {
+                    request,
+                    auth: [].into(),
+                }
             }
             Kind::Proposal => {
                 let zxid = Zxid(self.last.0 + 1);
-                Packet::Proposal { zxid, txn: refusal(zxid) }
+                Packet::Proposal {
+                    zxid,
+                    txn: refusal(zxid),
+                }
             }
-            Kind::Commit => Packet::Commit { zxid: Zxid(self.last.0 + 1) },
+            Kind::Commit => Packet::Commit {
+                zxid: Zxid(self.last.0 + 1),
+            },
             Kind::Bytes => return vec![self.garbage()],
         };
         vec![WireOutput::Packet(packet)]
@@ -251,18 +391,36 @@ impl FaultyPeer {
     fn unusual_packets(&mut self) -> Vec<WireOutput> {
         let session = SessionId(self.random.draw() as i64 | 0x7000_0000_0000_0000);
         let forward = |op: i32, body: &'static [u8]| {
-            let request = Forwarded { session, xid: Xid(-5), op, body: Bytes::from_static(body) };
-            WireOutput::Packet(Packet::Request { request, auth: [].into() })
+            let request = Forwarded {
+                session,
+                xid: Xid(-5),
+                op,
+                body: Bytes::from_static(body),
+            };
+            WireOutput::Packet(Packet::Request {
+                request,
+                auth: [].into(),
+            })
         };
         let ack = WireOutput::Packet(Packet::Ack { zxid: self.last });
         let all = [
             vec![ack.clone(), ack],
             vec![
-                WireOutput::Packet(Packet::Ack { zxid: Zxid(i64::MIN) }),
+                WireOutput::Packet(Packet::Ack {
+                    zxid: Zxid(i64::MIN),
+                }),
                 WireOutput::Packet(Packet::Ack { zxid: Zxid(-1) }),
             ],
-            vec![WireOutput::Packet(Packet::Revalidate(Revalidate::Ask { session, timeout_ms: i32::MIN }))],
-            vec![forward(i32::MAX, b""), forward(1, b"\xff\xff"), forward(14, b"\0"), forward(-10, b"")],
+            vec![WireOutput::Packet(Packet::Revalidate(Revalidate::Ask {
+                session,
+                timeout_ms: i32::MIN,
+            }))],
+            vec![
+                forward(i32::MAX, b""),
+                forward(1, b"\xff\xff"),
+                forward(14, b"\0"),
+                forward(-10, b""),
+            ],
             Vec::new(),
         ];
         self.random.pick(&all).clone()
@@ -270,9 +428,16 @@ impl FaultyPeer {
 
     /// A packet with corrupted bytes.
     fn garbage(&mut self) -> WireOutput {
-        let touched = Some(vec![SessionTouch { session: SessionId(1), timeout_ms: 1 }]);
+        let touched = Some(vec![SessionTouch {
+            session: SessionId(1),
+            timeout_ms: 1,
+        }]);
         let mut bytes = Vec::new();
-        Packet::Ping { zxid: Zxid(1), touched }.write(&mut bytes);
+        Packet::Ping {
+            zxid: Zxid(1),
+            touched,
+        }
+        .write(&mut bytes);
         bytes[..4].copy_from_slice(&(self.random.draw() as i32 | 0x100).to_be_bytes());
         for _ in 0..self.random.below(6) {
             let at = 4 + self.random.index(bytes.len() - 4);
@@ -305,9 +470,19 @@ enum Kind {
 /// A well-formed transaction.
 fn refusal(zxid: Zxid) -> Bytes {
     use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
-    let header = TxnHeader { session: SessionId(3), cxid: 1, zxid, time: 0 };
+    let header = TxnHeader {
+        session: SessionId(3),
+        cxid: 1,
+        zxid,
+        time: 0,
+    };
     let mut txn = Vec::new();
-    TxnEntry { header, txn: Txn::Error { code: -4 }, digest: None }.write(&mut txn);
+    TxnEntry {
+        header,
+        txn: Txn::Error { code: -4 },
+        digest: None,
+    }
+    .write(&mut txn);
     txn.into()
 }
 
@@ -320,7 +495,11 @@ pub fn forged_vote(r: &mut Random, members: &[ServerId]) -> Notification {
         3 => r.draw() as i64,
         _ => r.below(20) as i64,
     };
-    let leader = if r.chance(80) { *r.pick(members) } else { ServerId(wild(r)) };
+    let leader = if r.chance(80) {
+        *r.pick(members)
+    } else {
+        ServerId(wild(r))
+    };
     let state = *r.pick(&[
         PeerState::Looking,
         PeerState::Looking,
@@ -328,7 +507,17 @@ pub fn forged_vote(r: &mut Random, members: &[ServerId]) -> Notification {
         PeerState::Leading,
         PeerState::Observing,
     ]);
-    let config = r.chance(30).then(|| "server.1=nowhere\nversion=ffffffff".to_string());
+    let config = r
+        .chance(30)
+        .then(|| "server.1=nowhere\nversion=ffffffff".to_string());
     let (zxid, round, peer_epoch) = (Zxid(wild(r)), wild(r), Epoch(wild(r)));
-    Notification { state, leader, zxid, round, peer_epoch, version: r.below(4) as i32, config }
+    Notification {
+        state,
+        leader,
+        zxid,
+        round,
+        peer_epoch,
+        version: r.below(4) as i32,
+        config,
+    }
 }

@@ -29,26 +29,54 @@ pub(super) fn keep_history_record(from: &FaultDisk, to: &FaultDisk, dirs: &Dirs)
     for (dir, name) in [(&dirs.snapshots, HISTORY_FILE), (&dirs.logs, PAIRING_FILE)] {
         let path = dir.join(name);
         if let Ok(content) = read_all(from, &path) {
-            let written = to.create(&path).and_then(|file| file.write_durable_at(0, &content));
-            written.and_then(|()| to.sync_dir(dir)).expect("a new disk has no faults");
+            let written = to
+                .create(&path)
+                .and_then(|file| file.write_durable_at(0, &content));
+            written
+                .and_then(|()| to.sync_dir(dir))
+                .expect("a new disk has no faults");
         }
     }
 }
 
 impl Database {
     /// Writes the history to an empty disk. Everything through `committed` is known to be committed.
-    pub fn write(&self, disk: &FaultDisk, files: &FileOptions, committed: Zxid, seed: u64) -> StorageResult<()> {
+    pub fn write(
+        &self,
+        disk: &FaultDisk,
+        files: &FileOptions,
+        committed: Zxid,
+        seed: u64,
+    ) -> StorageResult<()> {
         let (shared, dirs): (Arc<dyn Disk>, &Dirs) = (Arc::new(disk.clone()), &files.dirs);
         for dir in [&dirs.snapshots, &dirs.logs] {
-            disk.create_dir_all(dir).expect("an empty disk takes a directory");
+            disk.create_dir_all(dir)
+                .expect("an empty disk takes a directory");
         }
-        let writer = LogWriter::new(shared.clone(), dirs.clone(), files.log.clone(), self.base.zxid);
-        let mut batch: Vec<Persist> =
-            self.log.iter().map(|(zxid, txn)| Persist::Append { zxid: *zxid, txn: txn.clone() }).collect();
-        batch.extend([Persist::AcceptedEpoch(self.accepted), Persist::CurrentEpoch(self.current)]);
+        let writer = LogWriter::new(
+            shared.clone(),
+            dirs.clone(),
+            files.log.clone(),
+            self.base.zxid,
+        );
+        let mut batch: Vec<Persist> = self
+            .log
+            .iter()
+            .map(|(zxid, txn)| Persist::Append {
+                zxid: *zxid,
+                txn: txn.clone(),
+            })
+            .collect();
+        batch.extend([
+            Persist::AcceptedEpoch(self.accepted),
+            Persist::CurrentEpoch(self.current),
+        ]);
         Persister::new(writer).persist(&batch)?;
         // ZooKeeper writes a snapshot even of an empty tree, at its first start (ZOOKEEPER-2325).
-        let (tree, r) = (self.base_tree(files.recover.tree), &mut Random::new(seed, "fuzzy snapshot"));
+        let (tree, r) = (
+            self.base_tree(files.recover.tree),
+            &mut Random::new(seed, "fuzzy snapshot"),
+        );
         self.write_snapshot(shared, dirs, tree, committed, r)
     }
 
@@ -62,7 +90,10 @@ impl Database {
     ) -> StorageResult<()> {
         let begin = r.index(self.log.len() + 1);
         // Recovery applies the whole log, committed or not, before a snapshot starts. After that, only committed transactions are applied.
-        let applied = self.log.partition_point(|(zxid, _)| *zxid <= committed).max(begin);
+        let applied = self
+            .log
+            .partition_point(|(zxid, _)| *zxid <= committed)
+            .max(begin);
         let end = (begin + r.below(FUZZY_MAX) as usize).min(applied);
         for (_, txn) in &self.log[..begin] {
             tree.replay(&read(txn));
@@ -74,11 +105,19 @@ impl Database {
             tree.replay(&read(txn));
         }
         let body = stream.finish(&tree);
-        let mut writer = SnapshotWriter::create(disk, dirs, named, SnapshotOptions::default().compression)?;
+        let mut writer =
+            SnapshotWriter::create(disk, dirs, named, SnapshotOptions::default().compression)?;
         writer.write(&body)?;
         let last = tree.last_processed();
-        let digest = SnapshotDigest { zxid: last, version: DIGEST_VERSION, digest: tree.digest() };
-        writer.finish(&Trailers { digest: Some(digest), last_processed: Some(last) })?;
+        let digest = SnapshotDigest {
+            zxid: last,
+            version: DIGEST_VERSION,
+            digest: tree.digest(),
+        };
+        writer.finish(&Trailers {
+            digest: Some(digest),
+            last_processed: Some(last),
+        })?;
         Ok(())
     }
 
@@ -99,17 +138,28 @@ impl Database {
         let mut snapshots = list_snapshots(disk, &dirs.snapshots)?;
         snapshots.sort_by_key(|file| file.zxid);
         let first = log.first().map_or(Zxid(i64::MAX), |(first, _)| *first);
-        let inside = snapshots.iter().find(|file| first <= file.zxid && file.zxid <= last);
+        let inside = snapshots
+            .iter()
+            .find(|file| first <= file.zxid && file.zxid <= last);
         if log.last().is_some_and(|(zxid, _)| *zxid == last)
             && let Some(Ok(loaded)) = inside.map(|file| load(disk, file, options.tree))
         {
             let zxid = inside.expect("it was loaded").zxid;
             let image = Stream::begin(&loaded.tree).finish(&loaded.tree);
-            history.base = Base { zxid, image: Some(image) };
-            history.log = log.into_iter().filter(|(logged, _)| *logged > zxid).collect();
+            history.base = Base {
+                zxid,
+                image: Some(image),
+            };
+            history.log = log
+                .into_iter()
+                .filter(|(logged, _)| *logged > zxid)
+                .collect();
         } else {
             let image = Stream::begin(&recovered.tree).finish(&recovered.tree);
-            history.base = Base { zxid: last, image: Some(image) };
+            history.base = Base {
+                zxid: last,
+                image: Some(image),
+            };
         }
         Ok(history)
     }

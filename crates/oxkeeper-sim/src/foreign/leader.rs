@@ -9,7 +9,9 @@ use super::stream::Stream;
 use super::{Core, End, Input, Output, PeerEvent, Release};
 use bytes::Bytes;
 use oxkeeper_proto::client::keeper::is_envelope;
-use oxkeeper_proto::quorum::{AckEpoch, Forwarded, LEARNER_PROTOCOL, LearnerInfo, Packet, Revalidate};
+use oxkeeper_proto::quorum::{
+    AckEpoch, Forwarded, LEARNER_PROTOCOL, LearnerInfo, Packet, Revalidate,
+};
 use oxkeeper_proto::txn::{TxnEntry, TxnHeader};
 use oxkeeper_replica::pipeline::prep::{Prep, PrepRequest, Prepared};
 use oxkeeper_replica::session::{Speaker, Tracker};
@@ -130,10 +132,13 @@ impl Leader {
         self.handlers.keys().copied().collect()
     }
     pub(super) fn deadline(&self) -> Millis {
-        let streams = self.handlers.values().filter_map(|handler| match &handler.stage {
-            Stage::Waiting { due } | Stage::Streaming { due, .. } => Some(*due),
-            _ => None,
-        });
+        let streams = self
+            .handlers
+            .values()
+            .filter_map(|handler| match &handler.stage {
+                Stage::Waiting { due } | Stage::Streaming { due, .. } => Some(*due),
+                _ => None,
+            });
         streams.fold(self.next_half_tick, Millis::min)
     }
     fn epoch_zxid(&self) -> Zxid {
@@ -186,10 +191,22 @@ impl Leader {
     fn on_packet(&mut self, core: &mut Core, link: LinkId, packet: Packet) -> Result<(), End> {
         let stage = &self.handlers[&link].stage;
         match (stage, packet) {
-            (Stage::Connected, Packet::FollowerInfo { accepted_epoch, info }) => {
+            (
+                Stage::Connected,
+                Packet::FollowerInfo {
+                    accepted_epoch,
+                    info,
+                },
+            ) => {
                 self.on_introduced(core, link, accepted_epoch, info, false);
             }
-            (Stage::Connected, Packet::ObserverInfo { accepted_epoch, info }) => {
+            (
+                Stage::Connected,
+                Packet::ObserverInfo {
+                    accepted_epoch,
+                    info,
+                },
+            ) => {
                 self.on_introduced(core, link, accepted_epoch, info, true);
             }
             (Stage::EpochSent, Packet::AckEpoch(ack)) => self.on_ack_epoch(core, link, ack),
@@ -198,24 +215,52 @@ impl Leader {
                 let id = self.handlers[&link].id;
                 self.on_ack(core, id, zxid);
             }
-            (Stage::Serving, Packet::Ping { touched: Some(touched), .. }) => {
-                touched.iter().for_each(|touch| self.tracker.touch(touch.session, core.now.monotonic));
+            (
+                Stage::Serving,
+                Packet::Ping {
+                    touched: Some(touched),
+                    ..
+                },
+            ) => {
+                touched
+                    .iter()
+                    .for_each(|touch| self.tracker.touch(touch.session, core.now.monotonic));
             }
-            (Stage::Serving, Packet::Revalidate(Revalidate::Ask { session, timeout_ms })) => {
+            (
+                Stage::Serving,
+                Packet::Revalidate(Revalidate::Ask {
+                    session,
+                    timeout_ms,
+                }),
+            ) => {
                 self.on_revalidate(core, link, session, timeout_ms);
             }
-            (Stage::Serving, Packet::Request { request, auth }) => self.on_request(core, link, &request, &auth)?,
+            (Stage::Serving, Packet::Request { request, auth }) => {
+                self.on_request(core, link, &request, &auth)?
+            }
             // ZooKeeper's handler thread reads nothing in this stage.
             (Stage::Accepted, _) => {}
             (Stage::Connected | Stage::EpochSent | Stage::Syncing, packet) => {
-                return Err(End::Violation(format!("a learner sends {} in its handshake", packet.name())));
+                return Err(End::Violation(format!(
+                    "a learner sends {} in its handshake",
+                    packet.name()
+                )));
             }
-            (_, packet) => return Err(End::Violation(format!("a learner sends {}", packet.name()))),
+            (_, packet) => {
+                return Err(End::Violation(format!("a learner sends {}", packet.name())));
+            }
         }
         Ok(())
     }
 
-    fn on_introduced(&mut self, core: &mut Core, link: LinkId, accepted: Epoch, info: LearnerInfo, observer: bool) {
+    fn on_introduced(
+        &mut self,
+        core: &mut Core,
+        link: LinkId,
+        accepted: Epoch,
+        info: LearnerInfo,
+        observer: bool,
+    ) {
         let handler = self.handlers.get_mut(&link).expect("it has sent a packet");
         let id = info.server.unwrap_or(ServerId(-1));
         (handler.id, handler.observer, handler.stage) = (id, observer, Stage::Introduced);
@@ -266,8 +311,15 @@ impl Leader {
         if self.step == Step::Epoch {
             return;
         }
-        let packet = Packet::LeaderInfo { epoch: self.epoch, protocol_version: LEARNER_PROTOCOL };
-        for (link, handler) in self.handlers.iter_mut().filter(|(_, h)| matches!(h.stage, Stage::Introduced)) {
+        let packet = Packet::LeaderInfo {
+            epoch: self.epoch,
+            protocol_version: LEARNER_PROTOCOL,
+        };
+        for (link, handler) in self
+            .handlers
+            .iter_mut()
+            .filter(|(_, h)| matches!(h.stage, Stage::Introduced))
+        {
             handler.stage = Stage::EpochSent;
             core.send(*link, packet.clone());
         }
@@ -276,7 +328,9 @@ impl Leader {
     /// `waitForEpochAck`: a learner that is ahead of the leader is disconnected and not counted.
     fn on_ack_epoch(&mut self, core: &mut Core, link: LinkId, ack: AckEpoch) {
         let handler = self.handlers.get_mut(&link).expect("it has sent a packet");
-        handler.stage = Stage::Promised { last: ack.last_zxid };
+        handler.stage = Stage::Promised {
+            last: ack.last_zxid,
+        };
         let id = handler.id;
         if self.step == Step::Promises
             && let Some(current) = ack.current_epoch
@@ -334,22 +388,35 @@ impl Leader {
 
     fn count_accepted(&mut self, core: &mut Core) {
         let me = core.settings.me;
-        if self.step != Step::Accepts || !self.accepted.contains(&me) || !core.votes.has_quorum(&self.accepted) {
+        if self.step != Step::Accepts
+            || !self.accepted.contains(&me)
+            || !core.votes.has_quorum(&self.accepted)
+        {
             return;
         }
         self.step = Step::Serves;
         core.report(PeerEvent::Leads { epoch: self.epoch });
-        core.report(PeerEvent::Delivers { through: core.history.last_logged() });
+        core.report(PeerEvent::Delivers {
+            through: core.history.last_logged(),
+        });
         core.votes.establish(self.epoch);
         core.history.epoch_start = self.epoch_zxid();
         self.tree.set_last_processed(self.epoch_zxid());
         self.last_proposed = self.epoch_zxid();
-        self.tracker = Tracker::new(core.settings.tick, self.tree.sessions().iter(), core.now.monotonic);
+        self.tracker = Tracker::new(
+            core.settings.tick,
+            self.tree.sessions().iter(),
+            core.now.monotonic,
+        );
         self.send_up_to_date(core);
     }
 
     fn send_up_to_date(&mut self, core: &mut Core) {
-        for (link, handler) in self.handlers.iter_mut().filter(|(_, h)| matches!(h.stage, Stage::Accepted)) {
+        for (link, handler) in self
+            .handlers
+            .iter_mut()
+            .filter(|(_, h)| matches!(h.stage, Stage::Accepted))
+        {
             handler.stage = Stage::Serving;
             core.send(*link, Packet::UpToDate { zxid: Zxid::NONE });
         }
@@ -357,7 +424,9 @@ impl Leader {
 
     /// Sends a packet to one learner, or queues it.
     fn send(&mut self, core: &mut Core, link: LinkId, packet: Packet) {
-        let Some(handler) = self.handlers.get_mut(&link) else { return };
+        let Some(handler) = self.handlers.get_mut(&link) else {
+            return;
+        };
         if handler.sends {
             core.send(link, packet);
         } else {
@@ -367,23 +436,60 @@ impl Leader {
     fn send_all(&mut self, core: &mut Core, observers: bool, packet: &Packet) {
         let gets = |handler: &Handler| {
             handler.observer == observers
-                && (handler.sends || matches!(handler.stage, Stage::Waiting { .. } | Stage::Streaming { .. }))
+                && (handler.sends
+                    || matches!(
+                        handler.stage,
+                        Stage::Waiting { .. } | Stage::Streaming { .. }
+                    ))
         };
-        let links: Vec<LinkId> = self.handlers.iter().filter(|(_, h)| gets(h)).map(|(link, _)| *link).collect();
-        links.into_iter().for_each(|link| self.send(core, link, packet.clone()));
+        let links: Vec<LinkId> = self
+            .handlers
+            .iter()
+            .filter(|(_, h)| gets(h))
+            .map(|(link, _)| *link)
+            .collect();
+        links
+            .into_iter()
+            .for_each(|link| self.send(core, link, packet.clone()));
     }
 
-    fn on_revalidate(&mut self, core: &mut Core, link: LinkId, session: SessionId, timeout_ms: i32) {
+    fn on_revalidate(
+        &mut self,
+        core: &mut Core,
+        link: LinkId,
+        session: SessionId,
+        timeout_ms: i32,
+    ) {
         let valid = self.tracker.get(session).is_some_and(|live| !live.closing);
         if valid {
             let timeout = Millis(i64::from(timeout_ms));
-            self.tracker.track(session, timeout, Some(Speaker::Learner(link)), core.now.monotonic);
+            self.tracker.track(
+                session,
+                timeout,
+                Some(Speaker::Learner(link)),
+                core.now.monotonic,
+            );
         }
-        self.send(core, link, Packet::Revalidate(Revalidate::Answer { session, valid }));
+        self.send(
+            core,
+            link,
+            Packet::Revalidate(Revalidate::Answer { session, valid }),
+        );
     }
 
-    fn on_request(&mut self, core: &mut Core, link: LinkId, request: &Forwarded, auth: &[Id]) -> Result<(), End> {
-        let Forwarded { session, xid, op, ref body } = *request;
+    fn on_request(
+        &mut self,
+        core: &mut Core,
+        link: LinkId,
+        request: &Forwarded,
+        auth: &[Id],
+    ) -> Result<(), End> {
+        let Forwarded {
+            session,
+            xid,
+            op,
+            ref body,
+        } = *request;
         let speaker = Speaker::Learner(link);
         let op = match OpCode::from_number(op) {
             Some(OpCode::Sync) => {
@@ -395,7 +501,12 @@ impl Leader {
             }
             Some(OpCode::CreateSession) => {
                 let timeout = body.first_chunk().map_or(0, |ms| i32::from_be_bytes(*ms));
-                self.tracker.track(session, Millis(i64::from(timeout)), Some(speaker), core.now.monotonic);
+                self.tracker.track(
+                    session,
+                    Millis(i64::from(timeout)),
+                    Some(speaker),
+                    core.now.monotonic,
+                );
                 OpCode::CreateSession
             }
             Some(op) if is_envelope(op, body) => {
@@ -404,25 +515,48 @@ impl Leader {
             Some(op) if op.is_write() => op,
             _ => {
                 let zxid = self.next_zxid(core)?;
-                let header = TxnHeader { session, cxid: xid.0, zxid, time: core.now.wall.0 };
+                let header = TxnHeader {
+                    session,
+                    cxid: xid.0,
+                    zxid,
+                    time: core.now.wall.0,
+                };
                 self.propose(core, Prepared::refusal(header, ErrorCode::Unimplemented));
                 return Ok(());
             }
         };
         self.tracker.touch(session, core.now.monotonic);
         let session_check = self.tracker.check(session, speaker);
-        self.prepare(core, &PrepRequest { xid, auth, session_check, ..PrepRequest::own(session, op, body) })
+        self.prepare(
+            core,
+            &PrepRequest {
+                xid,
+                auth,
+                session_check,
+                ..PrepRequest::own(session, op, body)
+            },
+        )
     }
 
     /// A leader with an exhausted counter resigns, dropping its outstanding proposals (ZOOKEEPER-1277).
     fn next_zxid(&self, core: &Core) -> Result<Zxid, End> {
         let next = Zxid(self.last_proposed.0 + 1);
-        if next.counter() > core.settings.counter_max { Err(End::Looking) } else { Ok(next) }
+        if next.counter() > core.settings.counter_max {
+            Err(End::Looking)
+        } else {
+            Ok(next)
+        }
     }
 
     fn prepare(&mut self, core: &mut Core, request: &PrepRequest<'_>) -> Result<(), End> {
         let zxid = self.next_zxid(core)?;
-        let mut prepared = self.prep.prepare(&self.tree, &core.settings.prep, request, zxid, core.now.wall);
+        let mut prepared = self.prep.prepare(
+            &self.tree,
+            &core.settings.prep,
+            request,
+            zxid,
+            core.now.wall,
+        );
         if core.settings.release == Release::V34 {
             prepared.entry.digest = None;
         }
@@ -439,27 +573,53 @@ impl Leader {
         let mut txn = Vec::new();
         entry.write(&mut txn);
         let txn = Bytes::from(txn);
-        core.report(PeerEvent::Proposes { zxid, txn: txn.clone() });
+        core.report(PeerEvent::Proposes {
+            zxid,
+            txn: txn.clone(),
+        });
         self.last_proposed = zxid;
         core.history.append(zxid, txn.clone());
         core.sync_log();
         let since = core.now.monotonic;
-        self.outstanding.insert(zxid, Proposal { since, entry, txn: txn.clone(), acks: BTreeSet::new() });
+        self.outstanding.insert(
+            zxid,
+            Proposal {
+                since,
+                entry,
+                txn: txn.clone(),
+                acks: BTreeSet::new(),
+            },
+        );
         self.send_all(core, false, &Packet::Proposal { zxid, txn });
     }
 
     /// The leader's own log counts as an ACK.
-    pub(super) fn on_logged(&mut self, core: &mut Core, before: Zxid, through: Zxid) -> Result<(), End> {
-        let logged: Vec<Zxid> = self.outstanding.range(Zxid(before.0 + 1)..=through).map(|(zxid, _)| *zxid).collect();
-        logged.into_iter().for_each(|zxid| self.on_ack(core, core.settings.me, zxid));
+    pub(super) fn on_logged(
+        &mut self,
+        core: &mut Core,
+        before: Zxid,
+        through: Zxid,
+    ) -> Result<(), End> {
+        let logged: Vec<Zxid> = self
+            .outstanding
+            .range(Zxid(before.0 + 1)..=through)
+            .map(|(zxid, _)| *zxid)
+            .collect();
+        logged
+            .into_iter()
+            .for_each(|zxid| self.on_ack(core, core.settings.me, zxid));
         Ok(())
     }
 
     /// `processAck` and `tryToCommit`: one transaction at a time, in order.
     fn on_ack(&mut self, core: &mut Core, id: ServerId, zxid: Zxid) {
-        let Some(proposal) = self.outstanding.get_mut(&zxid) else { return };
+        let Some(proposal) = self.outstanding.get_mut(&zxid) else {
+            return;
+        };
         proposal.acks.insert(id);
-        if !core.votes.has_quorum(&proposal.acks) || self.outstanding.contains_key(&Zxid(zxid.0 - 1)) {
+        if !core.votes.has_quorum(&proposal.acks)
+            || self.outstanding.contains_key(&Zxid(zxid.0 - 1))
+        {
             return;
         }
         let Proposal { entry, txn, .. } = self.outstanding.remove(&zxid).expect("looked up above");
@@ -496,30 +656,63 @@ impl Leader {
         self.next_half_tick = now + Millis(core.settings.tick.0 / 2);
         let (init, sync) = (core.settings.init_time(), core.settings.sync_time());
         // `SyncLimitCheck`: drops a follower whose ACK is overdue.
-        let oldest = self.outstanding.first_key_value().map(|(_, p)| p).filter(|p| now >= p.since + sync);
-        let owes = |h: &Handler| !h.observer && oldest.is_some_and(|oldest| !oldest.acks.contains(&h.id));
+        let oldest = self
+            .outstanding
+            .first_key_value()
+            .map(|(_, p)| p)
+            .filter(|p| now >= p.since + sync);
+        let owes =
+            |h: &Handler| !h.observer && oldest.is_some_and(|oldest| !oldest.acks.contains(&h.id));
         let is_late = |handler: &Handler| match handler.stage {
-            Stage::Connected | Stage::EpochSent | Stage::Syncing => now >= handler.last_received + init,
+            Stage::Connected | Stage::EpochSent | Stage::Syncing => {
+                now >= handler.last_received + init
+            }
             Stage::Serving => now >= handler.last_received + sync || owes(handler),
             _ => false,
         };
-        let late: Vec<LinkId> = self.handlers.iter().filter(|(_, h)| is_late(h)).map(|(link, _)| *link).collect();
-        late.into_iter().for_each(|link| self.drop_learner(core, link));
+        let late: Vec<LinkId> = self
+            .handlers
+            .iter()
+            .filter(|(_, h)| is_late(h))
+            .map(|(link, _)| *link)
+            .collect();
+        late.into_iter()
+            .for_each(|link| self.drop_learner(core, link));
         if self.step != Step::Serves {
-            return if now >= self.since + init { Err(End::Looking) } else { Ok(()) };
+            return if now >= self.since + init {
+                Err(End::Looking)
+            } else {
+                Ok(())
+            };
         }
         self.is_half = !self.is_half;
         if self.is_half {
             let synced = self.handlers.values().filter(|h| !h.observer).map(|h| h.id);
-            if !core.votes.has_quorum(&synced.chain([core.settings.me]).collect()) {
+            if !core
+                .votes
+                .has_quorum(&synced.chain([core.settings.me]).collect())
+            {
                 return Err(End::Looking);
             }
         }
-        let ping = Packet::Ping { zxid: self.last_proposed, touched: None };
-        let links: Vec<LinkId> = self.handlers.iter().filter(|(_, h)| h.sends).map(|(link, _)| *link).collect();
-        links.into_iter().for_each(|link| core.send(link, ping.clone()));
+        let ping = Packet::Ping {
+            zxid: self.last_proposed,
+            touched: None,
+        };
+        let links: Vec<LinkId> = self
+            .handlers
+            .iter()
+            .filter(|(_, h)| h.sends)
+            .map(|(link, _)| *link)
+            .collect();
+        links
+            .into_iter()
+            .for_each(|link| core.send(link, ping.clone()));
         for session in self.tracker.expire(now) {
-            self.prepare(core, &PrepRequest::own(session, OpCode::CloseSession, &Bytes::new()))?;
+            self.prepare(
+                core,
+                &PrepRequest::own(session, OpCode::CloseSession, &Bytes::new()),
+            )?;
         }
         Ok(())
     }

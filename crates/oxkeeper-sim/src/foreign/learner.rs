@@ -7,7 +7,9 @@ use super::database::read;
 use super::{Core, End, Input, Output, PeerEvent, Release};
 use bytes::Bytes;
 use oxkeeper_proto::jute::Writer;
-use oxkeeper_proto::quorum::{AckEpoch, Forwarded, LEARNER_PROTOCOL, LearnerInfo, Packet, SessionTouch};
+use oxkeeper_proto::quorum::{
+    AckEpoch, Forwarded, LEARNER_PROTOCOL, LearnerInfo, Packet, SessionTouch,
+};
 use oxkeeper_tree::ImageLoader;
 use oxkeeper_types::{Epoch, Millis, OpCode, ServerId, SessionId, Xid, Zxid};
 use oxkeeper_zab::LinkId;
@@ -108,7 +110,11 @@ impl Learner {
             Release::V34 => self.stage == Stage::Serving,
             _ => matches!(self.stage, Stage::Accepted | Stage::Serving),
         };
-        if is_late { core.settings.sync_time() } else { core.settings.init_time() }
+        if is_late {
+            core.settings.sync_time()
+        } else {
+            core.settings.init_time()
+        }
     }
     /// A blocked reader cannot time out.
     fn is_blocked(&self) -> bool {
@@ -119,7 +125,11 @@ impl Learner {
             return Millis(i64::MAX);
         }
         let silent = self.last_received + self.timeout(core);
-        if self.stage == Stage::Serving { silent.min(self.queued.due) } else { silent }
+        if self.stage == Stage::Serving {
+            silent.min(self.queued.due)
+        } else {
+            silent
+        }
     }
 
     /// Ends the role, and logs what the ACK of NEWLEADER promised. Releases before 3.9 can lose that here (ZOOKEEPER-4643, 4646, 4785); no
@@ -192,11 +202,23 @@ impl Learner {
                 // Accepting an epoch does not change currentEpoch.
                 let current_epoch = counts.then_some(core.history.current);
                 let last_zxid = core.history.last_shown();
-                core.send(link, Packet::AckEpoch(AckEpoch { current_epoch, last_zxid, kept: None }));
+                core.send(
+                    link,
+                    Packet::AckEpoch(AckEpoch {
+                        current_epoch,
+                        last_zxid,
+                        kept: None,
+                    }),
+                );
                 self.stage = Stage::Promised;
             }
             Stage::Accepting => {
-                core.send(link, Packet::Ack { zxid: Zxid::new(self.epoch, 0) });
+                core.send(
+                    link,
+                    Packet::Ack {
+                        zxid: Zxid::new(self.epoch, 0),
+                    },
+                );
                 self.stage = Stage::Accepted;
             }
             stage => unreachable!("no write is pending in {stage:?}"),
@@ -218,9 +240,15 @@ impl Learner {
         };
         let accepted_epoch = core.history.accepted;
         let packet = if self.observer {
-            Packet::ObserverInfo { accepted_epoch, info }
+            Packet::ObserverInfo {
+                accepted_epoch,
+                info,
+            }
         } else {
-            Packet::FollowerInfo { accepted_epoch, info }
+            Packet::FollowerInfo {
+                accepted_epoch,
+                info,
+            }
         };
         core.send(self.link(), packet);
         self.stage = Stage::Introduced;
@@ -232,7 +260,9 @@ impl Learner {
             Stage::Promised => self.on_plan(core, &packet),
             Stage::Syncing | Stage::Accepted => self.on_sync_packet(core, packet),
             Stage::Serving => self.on_broadcast(core, packet),
-            Stage::Reading { .. } => Err(violation("a packet in the middle of a snapshot", &packet)),
+            Stage::Reading { .. } => {
+                Err(violation("a packet in the middle of a snapshot", &packet))
+            }
             Stage::Dialling | Stage::Promising { .. } | Stage::Accepting => {
                 unreachable!("nothing is read in {:?}", self.stage)
             }
@@ -240,7 +270,9 @@ impl Learner {
     }
 
     fn on_leader_info(&mut self, core: &mut Core, packet: &Packet) -> Result<(), End> {
-        let Packet::LeaderInfo { epoch, .. } = *packet else { return Err(violation("no LEADERINFO", packet)) };
+        let Packet::LeaderInfo { epoch, .. } = *packet else {
+            return Err(violation("no LEADERINFO", packet));
+        };
         if epoch < core.history.accepted {
             return Err(End::Looking);
         }
@@ -263,7 +295,10 @@ impl Learner {
                 }
                 core.synced = core.synced.min(zxid);
                 if core.history.last_logged() != zxid {
-                    let text = format!("TRUNC to {zxid}, which its log does not have: {}", core.history.last_logged());
+                    let text = format!(
+                        "TRUNC to {zxid}, which its log does not have: {}",
+                        core.history.last_logged()
+                    );
                     return Err(End::Violation(text));
                 }
             }
@@ -281,7 +316,9 @@ impl Learner {
             return Err(End::Violation("a snapshot without SNAP".to_string()));
         };
         if let Err(error) = ImageLoader::load(core.settings.tree, &image) {
-            return Err(End::Violation(format!("a snapshot at {zxid} that cannot be read: {error}")));
+            return Err(End::Violation(format!(
+                "a snapshot at {zxid} that cannot be read: {error}"
+            )));
         }
         core.history.install(zxid, image);
         core.synced = zxid;
@@ -307,7 +344,11 @@ impl Learner {
                 return self.accept(core);
             }
             Packet::UpToDate { .. } if self.stage == Stage::Accepted => self.serve(core)?,
-            Packet::UpToDate { .. } => return Err(End::Violation("UPTODATE before NEWLEADER was acknowledged".into())),
+            Packet::UpToDate { .. } => {
+                return Err(End::Violation(
+                    "UPTODATE before NEWLEADER was acknowledged".into(),
+                ));
+            }
             // ZooKeeper's switch ignores other packets.
             _ => {}
         }
@@ -348,7 +389,9 @@ impl Learner {
             return Ok(());
         }
         if first != Some(zxid) {
-            return Err(End::Violation(format!("COMMIT of {zxid}, where {first:?} comes next")));
+            return Err(End::Violation(format!(
+                "COMMIT of {zxid}, where {first:?} comes next"
+            )));
         }
         let (zxid, txn) = self.not_logged.pop_front().expect("looked at above");
         core.history.append(zxid, txn);
@@ -372,7 +415,12 @@ impl Learner {
                 if !acks_first {
                     // The log's sync thread loses the race.
                     self.stage = Stage::Accepted;
-                    core.send(self.link(), Packet::Ack { zxid: Zxid::new(self.epoch, 0) });
+                    core.send(
+                        self.link(),
+                        Packet::Ack {
+                            zxid: Zxid::new(self.epoch, 0),
+                        },
+                    );
                     core.sync_log();
                     return Ok(());
                 }
@@ -381,12 +429,24 @@ impl Learner {
             Release::V386 => {
                 let before = core.history.last_logged();
                 self.log_all(core);
-                self.to_ack = core.history.log.iter().map(|(zxid, _)| *zxid).filter(|zxid| *zxid > before).collect();
+                self.to_ack = core
+                    .history
+                    .log
+                    .iter()
+                    .map(|(zxid, _)| *zxid)
+                    .filter(|zxid| *zxid > before)
+                    .collect();
             }
             Release::V395 => {
                 while let Some(zxid) = self.committed.pop_front() {
-                    let Some((first, txn)) = self.not_logged.pop_front().filter(|(first, _)| *first == zxid) else {
-                        return Err(End::Violation(format!("COMMIT of {zxid}, and another proposal comes next")));
+                    let Some((first, txn)) = self
+                        .not_logged
+                        .pop_front()
+                        .filter(|(first, _)| *first == zxid)
+                    else {
+                        return Err(End::Violation(format!(
+                            "COMMIT of {zxid}, and another proposal comes next"
+                        )));
                     };
                     core.history.append(first, txn);
                 }
@@ -407,7 +467,12 @@ impl Learner {
     /// Handles UPTODATE: logs what has arrived since NEWLEADER, and starts serving.
     fn serve(&mut self, core: &mut Core) -> Result<(), End> {
         let link = self.link();
-        core.send(link, Packet::Ack { zxid: Zxid::new(self.epoch, 0) });
+        core.send(
+            link,
+            Packet::Ack {
+                zxid: Zxid::new(self.epoch, 0),
+            },
+        );
         core.votes.establish(self.epoch);
         for zxid in std::mem::take(&mut self.to_ack) {
             core.send(link, Packet::Ack { zxid });
@@ -421,7 +486,10 @@ impl Learner {
         while let Some(zxid) = self.committed.pop_front() {
             self.commit(core, zxid)?;
         }
-        self.queued = RequestQueue { due: core.now.monotonic + Millis(REQUEST_INTERVAL_MS), ..RequestQueue::default() };
+        self.queued = RequestQueue {
+            due: core.now.monotonic + Millis(REQUEST_INTERVAL_MS),
+            ..RequestQueue::default()
+        };
         Ok(())
     }
 
@@ -439,12 +507,25 @@ impl Learner {
             }
             Packet::Ping { zxid, .. } => {
                 let session = self.queued.session;
-                let touched = (session != SessionId::NONE).then_some(SessionTouch { session, timeout_ms: SESSION_MS });
-                core.send(self.link(), Packet::Ping { zxid, touched: Some(touched.into_iter().collect()) });
+                let touched = (session != SessionId::NONE).then_some(SessionTouch {
+                    session,
+                    timeout_ms: SESSION_MS,
+                });
+                core.send(
+                    self.link(),
+                    Packet::Ping {
+                        zxid,
+                        touched: Some(touched.into_iter().collect()),
+                    },
+                );
             }
             Packet::Sync { .. } => match self.queued.requests.pop_front() {
                 Some(None) => {}
-                other => return Err(End::Violation(format!("SYNC, where {other:?} waits for its response"))),
+                other => {
+                    return Err(End::Violation(format!(
+                        "SYNC, where {other:?} waits for its response"
+                    )));
+                }
             },
             Packet::Revalidate(_) => return Err(violation("an unsolicited response", &packet)),
             _ => return Err(violation("out of place while it serves", &packet)),
@@ -466,9 +547,10 @@ impl Learner {
     fn commit(&mut self, _core: &Core, zxid: Zxid) -> Result<(), End> {
         match self.pending.pop_front() {
             Some((first, txn)) if first == zxid => self.match_response(&txn),
-            other => {
-                Err(End::Violation(format!("COMMIT of {zxid}, where {:?} comes next", other.map(|(zxid, _)| zxid))))
-            }
+            other => Err(End::Violation(format!(
+                "COMMIT of {zxid}, where {:?} comes next",
+                other.map(|(zxid, _)| zxid)
+            ))),
         }
     }
 
@@ -483,7 +565,11 @@ impl Learner {
             return Ok(());
         }
         if self.queued.requests.contains(&Some(header.cxid)) {
-            let text = format!("request {} gets its response before {:?}", header.cxid, self.queued.requests.front());
+            let text = format!(
+                "request {} gets its response before {:?}",
+                header.cxid,
+                self.queued.requests.front()
+            );
             return Err(End::Violation(text));
         }
         // The leader has expired the session.
@@ -492,13 +578,21 @@ impl Learner {
 
     /// The log is durable up to `through`. Sends one ACK per transaction.
     pub(super) fn on_logged(&mut self, core: &mut Core, before: Zxid, through: Zxid) {
-        if self.observer || !matches!(self.stage, Stage::Accepting | Stage::Accepted | Stage::Serving) {
+        if self.observer
+            || !matches!(
+                self.stage,
+                Stage::Accepting | Stage::Accepted | Stage::Serving
+            )
+        {
             return;
         }
         let log = &core.history.log;
         let from = log.partition_point(|(zxid, _)| *zxid <= before);
         let upto = log.partition_point(|(zxid, _)| *zxid <= through);
-        let zxids: Vec<Zxid> = log[from..upto.max(from)].iter().map(|(zxid, _)| *zxid).collect();
+        let zxids: Vec<Zxid> = log[from..upto.max(from)]
+            .iter()
+            .map(|(zxid, _)| *zxid)
+            .collect();
         for zxid in zxids {
             core.send(self.link(), Packet::Ack { zxid });
             core.report(PeerEvent::Acknowledges { zxid });
@@ -507,15 +601,22 @@ impl Learner {
 
     /// This server's own workload: a session, then pipelined writes and syncs.
     fn submit_requests(&mut self, core: &mut Core) {
-        self.queued.due = core.now.monotonic + Millis(REQUEST_INTERVAL_MS + core.random.below(1_000) as i64);
+        self.queued.due =
+            core.now.monotonic + Millis(REQUEST_INTERVAL_MS + core.random.below(1_000) as i64);
         if self.queued.requests.len() > 6 {
             return;
         }
         if self.queued.session == SessionId::NONE {
             // No Oxkeeper server issues this ID: the first byte is the server's ID.
             let (time, me) = (core.now.wall.0 & 0xff_ffff_ffff, core.settings.me.0);
-            self.queued.session = SessionId((0x40 + me) << 56 | time << 8 | core.random.below(256) as i64);
-            self.forward(core, OpCode::CreateSession, Xid(0), SESSION_MS.to_be_bytes().to_vec());
+            self.queued.session =
+                SessionId((0x40 + me) << 56 | time << 8 | core.random.below(256) as i64);
+            self.forward(
+                core,
+                OpCode::CreateSession,
+                Xid(0),
+                SESSION_MS.to_be_bytes().to_vec(),
+            );
             return;
         }
         for _ in 0..core.random.between(1, 3) {
@@ -534,10 +635,23 @@ impl Learner {
     }
 
     fn forward(&mut self, core: &mut Core, op: OpCode, xid: Xid, body: Vec<u8>) {
-        self.queued.requests.push_back((op != OpCode::Sync).then_some(xid.0));
+        self.queued
+            .requests
+            .push_back((op != OpCode::Sync).then_some(xid.0));
         self.queued.next = xid.0 + 1;
-        let request = Forwarded { session: self.queued.session, xid, op: op.number(), body: body.into() };
-        core.send(self.link(), Packet::Request { request, auth: [].into() });
+        let request = Forwarded {
+            session: self.queued.session,
+            xid,
+            op: op.number(),
+            body: body.into(),
+        };
+        core.send(
+            self.link(),
+            Packet::Request {
+                request,
+                auth: [].into(),
+            },
+        );
     }
 }
 

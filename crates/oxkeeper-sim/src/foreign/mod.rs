@@ -213,8 +213,14 @@ impl Core {
         // The first job is in progress and cannot be extended.
         let waits = self.jobs.len() > 1;
         match self.jobs.back_mut() {
-            Some(Job::Log { through: last, generation: of }) if waits && *of == generation => *last = through,
-            _ => self.enqueue(Job::Log { through, generation }),
+            Some(Job::Log {
+                through: last,
+                generation: of,
+            }) if waits && *of == generation => *last = through,
+            _ => self.enqueue(Job::Log {
+                through,
+                generation,
+            }),
         }
     }
     fn enqueue(&mut self, job: Job) {
@@ -240,7 +246,12 @@ pub struct Peer {
 impl Peer {
     /// Starts from the previous process's history, and looks for a leader.
     pub fn start(settings: Settings, history: Database, now: Now) -> (Peer, Vec<Output>) {
-        let votes = Votes::new(settings.me, settings.voters.clone(), settings.release, settings.config.clone());
+        let votes = Votes::new(
+            settings.me,
+            settings.voters.clone(),
+            settings.release,
+            settings.config.clone(),
+        );
         let synced = history.last_logged();
         let random = Random::new(settings.seed, "foreign");
         let core = Core {
@@ -254,7 +265,10 @@ impl Peer {
             generation: 0,
             out: Vec::new(),
         };
-        let mut peer = Peer { core, role: Role::Looking };
+        let mut peer = Peer {
+            core,
+            role: Role::Looking,
+        };
         peer.look();
         let out = std::mem::take(&mut peer.core.out);
         (peer, out)
@@ -295,7 +309,9 @@ impl Peer {
         self.core.now = now;
         let ended = match input {
             Input::Notification { from, notification } => {
-                self.elect(|votes, now, sent| votes.on_notification(now, from, &notification, sent));
+                self.elect(|votes, now, sent| {
+                    votes.on_notification(now, from, &notification, sent)
+                });
                 Ok(())
             }
             Input::Tick if matches!(self.role, Role::Looking) => {
@@ -334,7 +350,10 @@ impl Peer {
     }
 
     fn notify(&mut self, sent: Sent) {
-        self.core.out.extend(sent.into_iter().map(|(to, notification)| Output::Notify { to, notification }));
+        self.core.out.extend(
+            sent.into_iter()
+                .map(|(to, notification)| Output::Notify { to, notification }),
+        );
     }
 
     fn on_written(&mut self) -> Result<(), End> {
@@ -344,7 +363,10 @@ impl Peer {
         }
         let before = self.core.synced;
         let (through, generation) = match job {
-            Job::Log { through, generation } => {
+            Job::Log {
+                through,
+                generation,
+            } => {
                 // The log may have been truncated meanwhile.
                 self.core.synced = through.min(self.core.history.last_logged());
                 (Some(through), generation)
@@ -364,7 +386,9 @@ impl Peer {
                 Ok(())
             }
             (Role::Learner(learner), None) => learner.on_waited(&mut self.core),
-            (Role::Leader(leader), Some(through)) => leader.on_logged(&mut self.core, before, through),
+            (Role::Leader(leader), Some(through)) => {
+                leader.on_logged(&mut self.core, before, through)
+            }
             (Role::Leader(leader), None) => leader.on_waited(&mut self.core),
         }
     }
@@ -384,7 +408,9 @@ impl Peer {
             }
             Role::Leader(leader) => leader.links(),
         };
-        self.core.out.extend(links.into_iter().map(|link| Output::Close { link }));
+        self.core
+            .out
+            .extend(links.into_iter().map(|link| Output::Close { link }));
         self.look();
     }
 
@@ -393,7 +419,9 @@ impl Peer {
         self.core.generation += 1;
         let (last, epoch) = (self.core.history.last_shown(), self.core.history.current);
         let mut sent = Sent::new();
-        self.core.votes.look(self.core.now.monotonic, last, epoch, &mut sent);
+        self.core
+            .votes
+            .look(self.core.now.monotonic, last, epoch, &mut sent);
         self.notify(sent);
     }
 }

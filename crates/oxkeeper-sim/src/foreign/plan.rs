@@ -27,11 +27,20 @@ pub struct Others {
 }
 
 impl Others {
-    pub const NONE: Others = Others { members: false, liars: false };
-    pub const ALL: Others = Others { members: true, liars: true };
+    pub const NONE: Others = Others {
+        members: false,
+        liars: false,
+    };
+    pub const ALL: Others = Others {
+        members: true,
+        liars: true,
+    };
 
     pub fn draw(r: &mut Random) -> Others {
-        Others { members: r.chance(20), liars: r.chance(12) }
+        Others {
+            members: r.chance(20),
+            liars: r.chance(12),
+        }
     }
     /// The kinds that these options allow.
     pub fn of(options: &RunOptions) -> Others {
@@ -42,7 +51,10 @@ impl Others {
             Some(_) => Others::NONE,
         };
         let counts_alike = !options.weighted && options.members == Members::Same;
-        Others { members: others.members && counts_alike, ..others }
+        Others {
+            members: others.members && counts_alike,
+            ..others
+        }
     }
 }
 
@@ -60,7 +72,19 @@ pub fn first(options: &RunOptions) -> Vec<(usize, Release)> {
     foreign.extend((options.voters..options.servers()).filter(|_| r.chance(50)));
     // Mostly one release, as before an upgrade.
     let usual = *r.pick(&Release::ALL);
-    foreign.into_iter().map(|h| (h, if r.chance(80) { usual } else { *r.pick(&Release::ALL) })).collect()
+    foreign
+        .into_iter()
+        .map(|h| {
+            (
+                h,
+                if r.chance(80) {
+                    usual
+                } else {
+                    *r.pick(&Release::ALL)
+                },
+            )
+        })
+        .collect()
 }
 
 /// Replacements and protocol faults, with their times.
@@ -77,7 +101,13 @@ pub fn faults(options: &RunOptions) -> Vec<(u64, Fault)> {
                 faults.push((at, Fault::Replaced { server, by: None }));
                 let back = at + r.between(1_000_000, span / 2);
                 if r.chance(30) && back < span {
-                    faults.push((back, Fault::Replaced { server, by: Some(release) }));
+                    faults.push((
+                        back,
+                        Fault::Replaced {
+                            server,
+                            by: Some(release),
+                        },
+                    ));
                 }
             }
         }
@@ -85,7 +115,10 @@ pub fn faults(options: &RunOptions) -> Vec<(u64, Fault)> {
     if Others::of(options).liars && options.faults > 0 {
         let r = &mut Random::new(options.seed, "liars");
         for _ in 0..r.between(2, 16) {
-            faults.push((r.between(span / 20, span * 19 / 20), Fault::Lie(ProtocolFault::draw(r, options))));
+            faults.push((
+                r.between(span / 20, span * 19 / 20),
+                Fault::Lie(ProtocolFault::draw(r, options)),
+            ));
         }
     }
     faults

@@ -96,14 +96,20 @@ pub struct ForeignPeers {
 
 impl ForeignPeers {
     pub fn is_foreign(&self, server: ServerId) -> bool {
-        self.hosts.contains_key(&(server.0 as usize).wrapping_sub(1))
+        self.hosts
+            .contains_key(&(server.0 as usize).wrapping_sub(1))
     }
 }
 
 impl World {
     pub(crate) fn create_foreign_hosts(&mut self) {
         for (h, release) in plan::first(&self.options) {
-            let foreign_host = ForeignHost { release, history: Database::default(), life: 0, member: None };
+            let foreign_host = ForeignHost {
+                release,
+                history: Database::default(),
+                life: 0,
+                member: None,
+            };
             self.foreign_peers.hosts.insert(h, foreign_host);
         }
         self.check.is_mixed = Others::of(&self.options).members;
@@ -120,7 +126,10 @@ impl World {
     }
     /// Whether its election port is open.
     pub(crate) fn is_foreign_up(&self, h: usize) -> bool {
-        self.foreign_peers.hosts.get(&h).is_some_and(|foreign_host| foreign_host.member.is_some())
+        self.foreign_peers
+            .hosts
+            .get(&h)
+            .is_some_and(|foreign_host| foreign_host.member.is_some())
     }
     /// Whether its quorum port is open.
     pub(crate) fn foreign_listens(&self, h: usize) -> bool {
@@ -131,7 +140,11 @@ impl World {
             .is_some_and(|m| m.peer.listens())
     }
     pub(crate) fn foreign_leader(&self) -> Option<usize> {
-        self.foreign_peers.hosts.keys().copied().find(|h| self.foreign_listens(*h))
+        self.foreign_peers
+            .hosts
+            .keys()
+            .copied()
+            .find(|h| self.foreign_listens(*h))
     }
 
     // ---- processes
@@ -143,7 +156,11 @@ impl World {
         }
         let settings = self.foreign_settings(h);
         let now = self.hosts[h].clock.now(self.now);
-        let foreign_host = self.foreign_peers.hosts.get_mut(&h).expect("looked up above");
+        let foreign_host = self
+            .foreign_peers
+            .hosts
+            .get_mut(&h)
+            .expect("looked up above");
         if foreign_host.member.is_some() {
             return true;
         }
@@ -159,7 +176,8 @@ impl World {
             dial: None,
             wake_at: u64::MAX,
         });
-        self.trace.note(self.now, Actor::Server(h), "foreign", &[], || detail);
+        self.trace
+            .note(self.now, Actor::Server(h), "foreign", &[], || detail);
         for (key, side) in std::mem::take(&mut self.hosts[h].silent) {
             self.net.tell_closed(self.now, key, side);
         }
@@ -174,7 +192,9 @@ impl World {
         Settings {
             me: host.id,
             release: self.foreign_peers.hosts[&h].release,
-            voters: (0..options.voters).map(|voter| self.hosts[voter].id).collect(),
+            voters: (0..options.voters)
+                .map(|voter| self.hosts[voter].id)
+                .collect(),
             config: host.list.to_string(),
             tick: Millis(options.tick_ms as i64),
             init_limit: i64::from(options.init_limit),
@@ -189,13 +209,25 @@ impl World {
 
     /// Returns false if the host runs Oxkeeper.
     pub(crate) fn crash_foreign(&mut self, h: usize, crash: Crash) -> bool {
-        let Some(foreign_host) = self.foreign_peers.hosts.get_mut(&h) else { return false };
-        let Some(member) = foreign_host.member.take() else { return true };
+        let Some(foreign_host) = self.foreign_peers.hosts.get_mut(&h) else {
+            return false;
+        };
+        let Some(member) = foreign_host.member.take() else {
+            return true;
+        };
         foreign_host.life += 1;
         foreign_host.history = member.peer.end();
-        self.trace.note(self.now, Actor::Server(h), "crash", &[], || format!("{crash:?}"));
-        let ends: Vec<u64> =
-            self.foreign_peers.ends.iter().filter(|(_, end)| end.h == h).map(|(name, _)| *name).collect();
+        self.trace
+            .note(self.now, Actor::Server(h), "crash", &[], || {
+                format!("{crash:?}")
+            });
+        let ends: Vec<u64> = self
+            .foreign_peers
+            .ends
+            .iter()
+            .filter(|(_, end)| end.h == h)
+            .map(|(name, _)| *name)
+            .collect();
         for name in ends {
             let End { key, side, .. } = self.foreign_peers.ends.remove(&name).expect("found above");
             if crash == Crash::Killed {
@@ -209,11 +241,18 @@ impl World {
 
     /// Replaces a member with Oxkeeper or with this release, keeping its files. One Oxkeeper voter always remains for the clients.
     pub(crate) fn replace_member(&mut self, h: usize, by: Option<Release>) {
-        let ours = (0..self.options.voters).filter(|voter| !self.is_foreign(*voter)).count();
-        if by.is_some() == self.is_foreign(h) || (by.is_some() && h < self.options.voters && ours < 2) {
+        let ours = (0..self.options.voters)
+            .filter(|voter| !self.is_foreign(*voter))
+            .count();
+        if by.is_some() == self.is_foreign(h)
+            || (by.is_some() && h < self.options.voters && ours < 2)
+        {
             return;
         }
-        self.trace.note(self.now, Actor::Server(h), "replaced", &[], || format!("{by:?}"));
+        self.trace
+            .note(self.now, Actor::Server(h), "replaced", &[], || {
+                format!("{by:?}")
+            });
         self.crash(h, Crash::Killed);
         let files = settings::of_host(&self.options, &self.hosts[h]).files;
         let host = &mut self.hosts[h];
@@ -222,8 +261,17 @@ impl World {
                 let log = log_from(&host.disk, &host.dirs, Zxid::ZERO).unwrap_or_default();
                 let logged: Vec<Zxid> = log.iter().map(|(zxid, _)| *zxid).collect();
                 Database::of_files(&host.disk, &host.dirs, &files.recover, log).map(|history| {
-                    self.check.on_files_taken(history.base.zxid, logged.into_iter());
-                    self.foreign_peers.hosts.insert(h, ForeignHost { release, history, life: 1 << 32, member: None });
+                    self.check
+                        .on_files_taken(history.base.zxid, logged.into_iter());
+                    self.foreign_peers.hosts.insert(
+                        h,
+                        ForeignHost {
+                            release,
+                            history,
+                            life: 1 << 32,
+                            member: None,
+                        },
+                    );
                 })
             }
             None => {
@@ -231,17 +279,24 @@ impl World {
                 let previous = host.disk.clone();
                 host.replace_disk(FaultDisk::new());
                 let seed = self.options.seed ^ self.now;
-                let written = foreign_host.history.write(&host.disk, &files, self.check.model.last, seed);
+                let written =
+                    foreign_host
+                        .history
+                        .write(&host.disk, &files, self.check.model.last, seed);
                 written.map(|()| keep_history_record(&previous, &host.disk, &host.dirs))
             }
         };
         if let Err(error) = done
             && !self.hosts[h].disk_full
         {
-            self.check.fail("recovery", format!("the files of server {} cannot be handed on: {error}", h + 1));
+            self.check.fail(
+                "recovery",
+                format!("the files of server {} cannot be handed on: {error}", h + 1),
+            );
         }
         self.check.counts.replaced += 1;
-        self.check.set_has_zookeeper(!self.foreign_peers.hosts.is_empty());
+        self.check
+            .set_has_zookeeper(!self.foreign_peers.hosts.is_empty());
         self.restart_after(h, REPLACED_US);
     }
 
@@ -271,7 +326,11 @@ impl World {
         for output in out {
             self.carry_out_one(h, output);
         }
-        let Some(member) = self.foreign_peers.hosts.get_mut(&h).and_then(|foreign_host| foreign_host.member.as_mut())
+        let Some(member) = self
+            .foreign_peers
+            .hosts
+            .get_mut(&h)
+            .and_then(|foreign_host| foreign_host.member.as_mut())
         else {
             return;
         };
@@ -287,7 +346,11 @@ impl World {
     }
 
     fn foreign_at(&mut self, at: u64, h: usize, event: PortEvent) {
-        let life = self.foreign_peers.hosts.get(&h).map_or(0, |foreign_host| foreign_host.life);
+        let life = self
+            .foreign_peers
+            .hosts
+            .get(&h)
+            .map_or(0, |foreign_host| foreign_host.life);
         self.at(at, Event::Foreign(h, life, event));
     }
 
@@ -309,7 +372,9 @@ impl World {
                 self.dial_foreign_leader(h, leader, number, 1);
             }
             Output::Send { link, packet } => {
-                self.trace.note(now, Actor::Server(h), "sends", &[], || format!("{packet:?}"));
+                self.trace.note(now, Actor::Server(h), "sends", &[], || {
+                    format!("{packet:?}")
+                });
                 self.write_foreign(link.0, wire::packet(&packet));
             }
             Output::SendImage { link, image } => self.write_foreign(link.0, wire::image(&image)),
@@ -323,8 +388,15 @@ impl World {
     }
 
     fn on_peer_event(&mut self, h: usize, event: PeerEvent) {
-        self.trace.note(self.now, Actor::Server(h), "deed", &[], || format!("{event:?}"));
-        let Some(member) = self.foreign_peers.hosts.get(&h).and_then(|foreign_host| foreign_host.member.as_ref())
+        self.trace
+            .note(self.now, Actor::Server(h), "deed", &[], || {
+                format!("{event:?}")
+            });
+        let Some(member) = self
+            .foreign_peers
+            .hosts
+            .get(&h)
+            .and_then(|foreign_host| foreign_host.member.as_ref())
         else {
             return;
         };
@@ -337,7 +409,10 @@ impl World {
             PeerEvent::Acknowledges { .. } => self.check.counts.foreign_acks += 1,
             PeerEvent::Objects(text) => {
                 let release = member.peer.release();
-                self.check.fail("ForeignPeer", format!("server {}, of release {release:?}, is sent {text}", h + 1));
+                self.check.fail(
+                    "ForeignPeer",
+                    format!("server {}, of release {release:?}, is sent {text}", h + 1),
+                );
             }
             PeerEvent::NeedsHelp => self.replace_member(h, None),
             PeerEvent::LocksOut { .. } => {
@@ -351,7 +426,12 @@ impl World {
         if let PortEvent::Judge { liar, life } = event {
             return self.check_faulty_link(h, liar, life);
         }
-        if self.foreign_peers.hosts.get(&h).is_none_or(|foreign_host| foreign_host.life != life) {
+        if self
+            .foreign_peers
+            .hosts
+            .get(&h)
+            .is_none_or(|foreign_host| foreign_host.life != life)
+        {
             return;
         }
         match event {
@@ -362,7 +442,9 @@ impl World {
                 }
             }
             PortEvent::Written => self.step_foreign(h, Input::Written),
-            PortEvent::LeaderDialled { number, attempt } => self.on_foreign_leader_dialled(h, number, attempt),
+            PortEvent::LeaderDialled { number, attempt } => {
+                self.on_foreign_leader_dialled(h, number, attempt)
+            }
             PortEvent::ElectionDialled { peer } => {
                 if let Some(member) = self.member(h) {
                     member.dialling.remove(&peer);
@@ -377,7 +459,8 @@ impl World {
 
     fn write_foreign(&mut self, name: u64, bytes: Vec<u8>) {
         if let Some(end) = self.foreign_peers.ends.get(&name) {
-            self.net.send(self.now, end.key, end.side, Message::Bytes(bytes));
+            self.net
+                .send(self.now, end.key, end.side, Message::Bytes(bytes));
         }
     }
     fn close_foreign(&mut self, name: u64) {
@@ -389,9 +472,17 @@ impl World {
     /// Opens a connection to another machine's port. Returns the local end, or `None` if the port is closed.
     fn open_from(&mut self, kind: Kind, from: [usize; 2], to: usize) -> Option<(u64, ConnKey)> {
         let mine = machine::with(|kernel| kernel.name());
-        let port = if kind == Kind::Election { SERVER_PORTS[2] } else { SERVER_PORTS[1] };
+        let port = if kind == Kind::Election {
+            SERVER_PORTS[2]
+        } else {
+            SERVER_PORTS[1]
+        };
         if self.is_foreign(to) {
-            let listens = if kind == Kind::Election { self.is_foreign_up(to) } else { self.foreign_listens(to) };
+            let listens = if kind == Kind::Election {
+                self.is_foreign_up(to)
+            } else {
+                self.foreign_listens(to)
+            };
             let theirs = machine::with(|kernel| kernel.name());
             let key = listens.then(|| self.net.open(kind, [from[1], to], [mine, theirs]))?;
             self.accept_foreign(kind, to, theirs, key);
@@ -406,28 +497,62 @@ impl World {
 
     fn accept_foreign(&mut self, kind: Kind, h: usize, name: u64, key: ConnKey) {
         let is_link = kind == Kind::Quorum;
-        let received = if is_link { Stream::Link(Link::default()) } else { Stream::Ballots(Ballots::default()) };
-        self.foreign_peers.ends.insert(name, End { h, key, side: 1, received });
+        let received = if is_link {
+            Stream::Link(Link::default())
+        } else {
+            Stream::Ballots(Ballots::default())
+        };
+        self.foreign_peers.ends.insert(
+            name,
+            End {
+                h,
+                key,
+                side: 1,
+                received,
+            },
+        );
         if is_link {
             self.step_foreign(h, Input::Accepted { link: LinkId(name) });
         }
     }
 
     /// Handles an Oxkeeper server's connection to a ZooKeeper member or a faulty leader. Returns false for any other connection.
-    pub(crate) fn dialled_foreign(&mut self, from: usize, socket: u64, to: usize, port: u16) -> bool {
-        let kind = if port == SERVER_PORTS[2] { Kind::Election } else { Kind::Quorum };
-        let liar = if kind == Kind::Quorum { self.foreign_peers.faulty_leaders.pop_front() } else { None };
+    pub(crate) fn dialled_foreign(
+        &mut self,
+        from: usize,
+        socket: u64,
+        to: usize,
+        port: u16,
+    ) -> bool {
+        let kind = if port == SERVER_PORTS[2] {
+            Kind::Election
+        } else {
+            Kind::Quorum
+        };
+        let liar = if kind == Kind::Quorum {
+            self.foreign_peers.faulty_leaders.pop_front()
+        } else {
+            None
+        };
         if liar.is_none() && !self.is_foreign(to) {
             return false;
         }
-        let listens = if kind == Kind::Election { self.is_foreign_up(to) } else { self.foreign_listens(to) };
+        let listens = if kind == Kind::Election {
+            self.is_foreign_up(to)
+        } else {
+            self.foreign_listens(to)
+        };
         if liar.is_none() && !(listens && self.reachable(from, to)) {
             machine::with(|kernel| kernel.dialled(socket, Err(ErrorKind::ConnectionRefused)));
             self.process_orders();
             return true;
         }
         let name = machine::with(|kernel| kernel.name());
-        let key = self.net.open(kind, [from, if liar.is_some() { from } else { to }], [socket, name]);
+        let key = self.net.open(
+            kind,
+            [from, if liar.is_some() { from } else { to }],
+            [socket, name],
+        );
         machine::with(|kernel| {
             kernel.joined(socket, (key, 0), None);
             kernel.dialled(socket, Ok(address(to, port)));
@@ -446,7 +571,12 @@ impl World {
     }
 
     /// Consumes a message for a simulated peer, and returns any other. `other` names the sender's end.
-    pub(crate) fn take_foreign(&mut self, other: Option<u64>, name: u64, message: Message) -> Option<Message> {
+    pub(crate) fn take_foreign(
+        &mut self,
+        other: Option<u64>,
+        name: u64,
+        message: Message,
+    ) -> Option<Message> {
         let is_faulty = self.foreign_peers.faulty_peers.contains_key(&name);
         if !is_faulty && !self.foreign_peers.ends.contains_key(&name) {
             return Some(message);
@@ -463,7 +593,11 @@ impl World {
     }
 
     fn on_foreign_message(&mut self, name: u64, message: &Message) {
-        let end = self.foreign_peers.ends.get_mut(&name).expect("looked up by the caller");
+        let end = self
+            .foreign_peers
+            .ends
+            .get_mut(&name)
+            .expect("looked up by the caller");
         let (h, link) = (end.h, LinkId(name));
         match (&mut end.received, message) {
             (Stream::Link(received), Message::Bytes(bytes)) => match received.take(bytes) {
@@ -478,7 +612,9 @@ impl World {
                         );
                     }
                 }
-                Err(error) => self.on_peer_event(h, PeerEvent::Objects(format!("malformed bytes: {error}"))),
+                Err(error) => {
+                    self.on_peer_event(h, PeerEvent::Objects(format!("malformed bytes: {error}")))
+                }
             },
             (Stream::Link(_), Message::Closed) => {
                 self.foreign_peers.ends.remove(&name);
@@ -499,7 +635,9 @@ impl World {
                 let peer = received.peer;
                 self.foreign_peers.ends.remove(&name);
                 if let Some(member) = self.member(h) {
-                    member.election.retain(|id, of| Some(*id) != peer || *of != name);
+                    member
+                        .election
+                        .retain(|id, of| Some(*id) != peer || *of != name);
                 }
             }
         }
@@ -509,21 +647,45 @@ impl World {
 
     fn dial_foreign_leader(&mut self, h: usize, leader: ServerId, number: u64, attempt: u32) {
         let to = leader.0 as usize - 1;
-        let us = if self.reachable(h, to) { self.net.delay(h, to) + self.net.delay(to, h) } else { 20 * DIAL_PAUSE_US };
+        let us = if self.reachable(h, to) {
+            self.net.delay(h, to) + self.net.delay(to, h)
+        } else {
+            20 * DIAL_PAUSE_US
+        };
         let pause = if attempt > 1 { DIAL_PAUSE_US } else { 0 };
-        self.foreign_at(self.now + us + pause, h, PortEvent::LeaderDialled { number, attempt });
+        self.foreign_at(
+            self.now + us + pause,
+            h,
+            PortEvent::LeaderDialled { number, attempt },
+        );
     }
 
     fn on_foreign_leader_dialled(&mut self, h: usize, number: u64, attempt: u32) {
-        let Some((leader, _)) = self.member(h).and_then(|member| member.dial).filter(|dial| dial.1 == number) else {
+        let Some((leader, _)) = self
+            .member(h)
+            .and_then(|member| member.dial)
+            .filter(|dial| dial.1 == number)
+        else {
             return;
         };
         let to = leader.0 as usize - 1;
-        let opened = if self.reachable(h, to) { self.open_from(Kind::Quorum, [h, h], to) } else { None };
+        let opened = if self.reachable(h, to) {
+            self.open_from(Kind::Quorum, [h, h], to)
+        } else {
+            None
+        };
         match opened {
             Some((name, key)) => {
                 let received = Stream::Link(Link::default());
-                self.foreign_peers.ends.insert(name, End { h, key, side: 0, received });
+                self.foreign_peers.ends.insert(
+                    name,
+                    End {
+                        h,
+                        key,
+                        side: 0,
+                        received,
+                    },
+                );
                 if let Some(member) = self.member(h) {
                     member.dial = None;
                 }
@@ -542,20 +704,37 @@ impl World {
             return;
         }
         let us = self.net.delay(h, to) + self.net.delay(to, h);
-        if self.member(h).is_some_and(|member| member.dialling.insert(peer)) {
+        if self
+            .member(h)
+            .is_some_and(|member| member.dialling.insert(peer))
+        {
             self.foreign_at(self.now + us, h, PortEvent::ElectionDialled { peer });
         }
     }
 
     /// Sends the handshake. The lower ID then closes the connection and waits to be connected to.
     fn on_elections_dialled(&mut self, h: usize, peer: ServerId) {
-        let (to, me, release) = (peer.0 as usize - 1, self.hosts[h].id, self.foreign_peers.hosts[&h].release);
+        let (to, me, release) = (
+            peer.0 as usize - 1,
+            self.hosts[h].id,
+            self.foreign_peers.hosts[&h].release,
+        );
         if !self.reachable(h, to) {
             return;
         }
-        let Some((name, key)) = self.open_from(Kind::Election, [h, h], to) else { return };
+        let Some((name, key)) = self.open_from(Kind::Election, [h, h], to) else {
+            return;
+        };
         let received = Stream::Ballots(Ballots::with(peer));
-        self.foreign_peers.ends.insert(name, End { h, key, side: 0, received });
+        self.foreign_peers.ends.insert(
+            name,
+            End {
+                h,
+                key,
+                side: 0,
+                received,
+            },
+        );
         self.write_foreign(name, wire::greeting(me, release));
         if me < peer {
             return self.close_foreign(name);
@@ -567,8 +746,12 @@ impl World {
     fn keep_election(&mut self, h: usize, from: ServerId, name: u64) -> bool {
         if from < self.hosts[h].id {
             self.close_foreign(name);
-            let before = self.member(h).and_then(|member| member.election.remove(&from));
-            before.into_iter().for_each(|before| self.close_foreign(before));
+            let before = self
+                .member(h)
+                .and_then(|member| member.election.remove(&from));
+            before
+                .into_iter()
+                .for_each(|before| self.close_foreign(before));
             self.dial_elections(h, from);
             return false;
         }
@@ -581,7 +764,9 @@ impl World {
         let Some(member) = self.member(h) else { return };
         let last = member.last.get(&peer).cloned();
         let before = member.election.insert(peer, name);
-        before.into_iter().for_each(|before| self.close_foreign(before));
+        before
+            .into_iter()
+            .for_each(|before| self.close_foreign(before));
         if let Some(last) = last {
             self.write_foreign(name, wire::notification(&last));
         }

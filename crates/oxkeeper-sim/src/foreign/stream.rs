@@ -38,7 +38,11 @@ impl Stream {
             w.long(n as i64 + 1);
             w.acl_list(list);
         }
-        Stream { out, acls, left: vec!["/".to_string()] }
+        Stream {
+            out,
+            acls,
+            left: vec!["/".to_string()],
+        }
     }
 
     /// Writes more nodes in their current state.
@@ -46,7 +50,9 @@ impl Stream {
         for _ in 0..nodes {
             let Some(path) = self.left.pop() else { return };
             // Deleted since its parent was written; the transaction follows the snapshot.
-            let Some(node) = tree.node(&path) else { continue };
+            let Some(node) = tree.node(&path) else {
+                continue;
+            };
             let is_root = path == "/";
             let mut w = Writer::new(&mut self.out);
             w.string(if is_root { "" } else { &path });
@@ -60,7 +66,8 @@ impl Stream {
             w.long(number);
             w.stat_persisted(&node.stat_persisted());
             let prefix = if is_root { "" } else { &path };
-            self.left.extend(node.children().map(|name| format!("{prefix}/{name}")));
+            self.left
+                .extend(node.children().map(|name| format!("{prefix}/{name}")));
         }
     }
 

@@ -8,7 +8,10 @@ use oxkeeper_types::SessionId;
 use oxkeeper_types::node::OwnerRules;
 
 const LINK: LinkId = LinkId(9);
-const AT: Now = Now { monotonic: Millis(1_000), wall: Millis(1_000) };
+const AT: Now = Now {
+    monotonic: Millis(1_000),
+    wall: Millis(1_000),
+};
 
 fn settings(release: Release) -> Settings {
     Settings {
@@ -21,16 +24,30 @@ fn settings(release: Release) -> Settings {
         sync_limit: 5,
         window: 100,
         counter_max: 0xffff_fffe,
-        tree: TreeOptions { digest_enabled: true, owner_rules: OwnerRules::default(), hash_seed: 1 },
+        tree: TreeOptions {
+            digest_enabled: true,
+            owner_rules: OwnerRules::default(),
+            hash_seed: 1,
+        },
         prep: Options::default(),
         seed: 1,
     }
 }
 
 fn txn(zxid: Zxid) -> Bytes {
-    let header = TxnHeader { session: SessionId(5), cxid: 1, zxid, time: 0 };
+    let header = TxnHeader {
+        session: SessionId(5),
+        cxid: 1,
+        zxid,
+        time: 0,
+    };
     let mut txn = Vec::new();
-    TxnEntry { header, txn: Txn::Error { code: -4 }, digest: None }.write(&mut txn);
+    TxnEntry {
+        header,
+        txn: Txn::Error { code: -4 },
+        digest: None,
+    }
+    .write(&mut txn);
     txn.into()
 }
 
@@ -47,11 +64,21 @@ fn follows(release: Release, packets: Vec<Packet>) -> Vec<Packet> {
             version: 2,
             config: None,
         };
-        Input::Notification { from: ServerId(from), notification }
+        Input::Notification {
+            from: ServerId(from),
+            notification,
+        }
     };
-    let mut inputs: VecDeque<Input> =
-        VecDeque::from([found(PeerState::Leading, 3), found(PeerState::Following, 1), Input::Connected { link: LINK }]);
-    inputs.extend(packets.into_iter().map(|packet| Input::Packet { link: LINK, packet }));
+    let mut inputs: VecDeque<Input> = VecDeque::from([
+        found(PeerState::Leading, 3),
+        found(PeerState::Following, 1),
+        Input::Connected { link: LINK },
+    ]);
+    inputs.extend(
+        packets
+            .into_iter()
+            .map(|packet| Input::Packet { link: LINK, packet }),
+    );
     let mut sent = Vec::new();
     while let Some(input) = inputs.pop_front() {
         for output in peer.step(AT, input) {
@@ -68,16 +95,25 @@ fn follows(release: Release, packets: Vec<Packet>) -> Vec<Packet> {
 
 fn acks(release: Release) -> Vec<u32> {
     let at = |n| Zxid::new(Epoch(1), n);
-    let proposal = |n| Packet::Proposal { zxid: at(n), txn: txn(at(n)) };
+    let proposal = |n| Packet::Proposal {
+        zxid: at(n),
+        txn: txn(at(n)),
+    };
     let sent = follows(
         release,
         vec![
-            Packet::LeaderInfo { epoch: Epoch(1), protocol_version: LEARNER_PROTOCOL },
+            Packet::LeaderInfo {
+                epoch: Epoch(1),
+                protocol_version: LEARNER_PROTOCOL,
+            },
             Packet::Diff { zxid: at(1) },
             proposal(1),
             Packet::Commit { zxid: at(1) },
             proposal(2),
-            Packet::NewLeader { epoch: Epoch(1), config: None },
+            Packet::NewLeader {
+                epoch: Epoch(1),
+                config: None,
+            },
             Packet::UpToDate { zxid: Zxid::NONE },
             proposal(3),
         ],
@@ -91,7 +127,11 @@ fn acks(release: Release) -> Vec<u32> {
 
 #[test]
 fn ack_order_depends_on_release() {
-    assert_eq!(acks(Release::V395), [0, 0, 2, 3], "what is committed has no ACK of its own");
+    assert_eq!(
+        acks(Release::V395),
+        [0, 0, 2, 3],
+        "what is committed has no ACK of its own"
+    );
     assert_eq!(acks(Release::V386), [0, 0, 1, 2, 3]);
     assert_eq!(acks(Release::V34), [0, 0, 1, 2, 3]);
     let mut old = acks(Release::V380);
@@ -103,9 +143,15 @@ fn ack_order_depends_on_release() {
 #[test]
 fn proposal_gap_is_a_violation() {
     let at = |n| Zxid::new(Epoch(1), n);
-    let proposal = |n| Packet::Proposal { zxid: at(n), txn: txn(at(n)) };
+    let proposal = |n| Packet::Proposal {
+        zxid: at(n),
+        txn: txn(at(n)),
+    };
     let gap = vec![
-        Packet::LeaderInfo { epoch: Epoch(1), protocol_version: LEARNER_PROTOCOL },
+        Packet::LeaderInfo {
+            epoch: Epoch(1),
+            protocol_version: LEARNER_PROTOCOL,
+        },
         Packet::Diff { zxid: at(3) },
         proposal(1),
         proposal(3),
@@ -119,7 +165,12 @@ fn fuzzy_snapshot_includes_concurrent_changes() {
     let mut tree = Tree::new(options);
     let create = |tree: &mut Tree, n: u32, path: &str| {
         let zxid = Zxid::new(Epoch(1), n);
-        let header = TxnHeader { session: SessionId(5), cxid: 1, zxid, time: 0 };
+        let header = TxnHeader {
+            session: SessionId(5),
+            cxid: 1,
+            zxid,
+            time: 0,
+        };
         let txn = Txn::Create {
             path: path.to_string(),
             data: None,
@@ -128,7 +179,14 @@ fn fuzzy_snapshot_includes_concurrent_changes() {
             parent_cversion: -1,
             op: oxkeeper_types::OpCode::Create,
         };
-        tree.apply(&TxnEntry { header, txn, digest: None }, &mut Vec::new());
+        tree.apply(
+            &TxnEntry {
+                header,
+                txn,
+                digest: None,
+            },
+            &mut Vec::new(),
+        );
     };
     create(&mut tree, 1, "/a");
     create(&mut tree, 2, "/b");
@@ -137,7 +195,16 @@ fn fuzzy_snapshot_includes_concurrent_changes() {
     create(&mut tree, 3, "/a/late");
     create(&mut tree, 4, "/c");
     let image = stream.finish(&tree);
-    let loaded = oxkeeper_tree::ImageLoader::load(options, &image).expect("it is whole").0.tree;
-    assert!(loaded.contains("/a/late"), "its parent was written after it");
-    assert!(!loaded.contains("/c"), "the names below the root were written before it");
+    let loaded = oxkeeper_tree::ImageLoader::load(options, &image)
+        .expect("it is whole")
+        .0
+        .tree;
+    assert!(
+        loaded.contains("/a/late"),
+        "its parent was written after it"
+    );
+    assert!(
+        !loaded.contains("/c"),
+        "the names below the root were written before it"
+    );
 }

@@ -22,10 +22,18 @@ pub struct Vote {
 
 impl Vote {
     /// The vote of an observer.
-    pub const NOBODY: Vote = Vote { leader: ServerId(i64::MIN), zxid: Zxid(i64::MIN), epoch: Epoch(i64::MIN) };
+    pub const NOBODY: Vote = Vote {
+        leader: ServerId(i64::MIN),
+        zxid: Zxid(i64::MIN),
+        epoch: Epoch(i64::MIN),
+    };
 
     fn of(n: &Notification) -> Vote {
-        Vote { leader: n.leader, zxid: n.zxid, epoch: n.peer_epoch }
+        Vote {
+            leader: n.leader,
+            zxid: n.zxid,
+            epoch: n.peer_epoch,
+        }
     }
     fn is_above(&self, other: &Vote) -> bool {
         (self.epoch, self.zxid, self.leader) > (other.epoch, other.zxid, other.leader)
@@ -76,7 +84,12 @@ pub struct Votes {
 pub type Sent = Vec<(ServerId, Notification)>;
 
 impl Votes {
-    pub fn new(me: ServerId, voters: BTreeSet<ServerId>, release: Release, config: String) -> Votes {
+    pub fn new(
+        me: ServerId,
+        voters: BTreeSet<ServerId>,
+        release: Release,
+        config: String,
+    ) -> Votes {
         Votes {
             me,
             voters,
@@ -112,8 +125,16 @@ impl Votes {
 
     /// Starts a new round.
     pub fn look(&mut self, now: Millis, last: Zxid, epoch: Epoch, out: &mut Sent) {
-        let vote = Vote { leader: self.me, zxid: last, epoch };
-        self.own = if self.is_voter(self.me) { vote } else { Vote::NOBODY };
+        let vote = Vote {
+            leader: self.me,
+            zxid: last,
+            epoch,
+        };
+        self.own = if self.is_voter(self.me) {
+            vote
+        } else {
+            Vote::NOBODY
+        };
         self.state = PeerState::Looking;
         self.round = self.round.wrapping_add(1);
         self.in_round.clear();
@@ -185,25 +206,49 @@ impl Votes {
         }
     }
 
-    fn on_vote(&mut self, now: Millis, from: ServerId, n: &Notification, vote: Vote, out: &mut Sent) {
+    fn on_vote(
+        &mut self,
+        now: Millis,
+        from: ServerId,
+        n: &Notification,
+        vote: Vote,
+        out: &mut Sent,
+    ) {
         if n.zxid == Zxid::NONE || n.round < self.round {
             return;
         }
         if n.round > self.round {
             self.round = n.round;
             self.in_round.clear();
-            let best = if vote.is_above(&self.own) { vote } else { self.own };
+            let best = if vote.is_above(&self.own) {
+                vote
+            } else {
+                self.own
+            };
             self.propose(now, best, out);
         } else if vote.is_above(&self.proposal) {
             self.propose(now, vote, out);
         }
-        self.in_round.insert(from, Ballot { vote, round: n.round, state: PeerState::Looking, version: 0 });
+        self.in_round.insert(
+            from,
+            Ballot {
+                vote,
+                round: n.round,
+                state: PeerState::Looking,
+                version: 0,
+            },
+        );
         self.count(now);
     }
 
     /// With a quorum for the proposal, waits for a better vote.
     fn count(&mut self, now: Millis) {
-        let mine = Ballot { vote: self.proposal, round: self.round, state: PeerState::Looking, version: 0 };
+        let mine = Ballot {
+            vote: self.proposal,
+            round: self.round,
+            state: PeerState::Looking,
+            version: 0,
+        };
         if self.agree(&self.in_round, &mine) {
             self.is_deciding = true;
             self.due = now + Millis(FINALIZE_MS);
@@ -212,9 +257,20 @@ impl Votes {
 
     /// Joins an existing leader if a quorum agrees on it (`receivedFollowingNotification`).
     fn on_settled(&mut self, from: ServerId, n: &Notification, vote: Vote) -> Option<ServerId> {
-        let ballot = Ballot { vote, round: n.round, state: n.state, version: n.version };
+        let ballot = Ballot {
+            vote,
+            round: n.round,
+            state: n.state,
+            version: n.version,
+        };
         if n.round == self.round {
-            self.in_round.insert(from, Ballot { version: 0, ..ballot });
+            self.in_round.insert(
+                from,
+                Ballot {
+                    version: 0,
+                    ..ballot
+                },
+            );
             if self.agree(&self.in_round, &ballot) && self.leads(&self.in_round, n) {
                 return Some(self.decide(vote, n.round));
             }
@@ -228,13 +284,21 @@ impl Votes {
     }
 
     fn agree(&self, ballots: &BTreeMap<ServerId, Ballot>, ballot: &Ballot) -> bool {
-        self.has_quorum(&ballots.iter().filter(|(_, other)| ballot.is_like(other)).map(|(id, _)| *id).collect())
+        self.has_quorum(
+            &ballots
+                .iter()
+                .filter(|(_, other)| ballot.is_like(other))
+                .map(|(id, _)| *id)
+                .collect(),
+        )
     }
     fn leads(&self, ballots: &BTreeMap<ServerId, Ballot>, n: &Notification) -> bool {
         if n.leader == self.me {
             return n.round == self.round;
         }
-        ballots.get(&n.leader).is_some_and(|ballot| ballot.state == PeerState::Leading)
+        ballots
+            .get(&n.leader)
+            .is_some_and(|ballot| ballot.state == PeerState::Leading)
     }
 
     fn decide(&mut self, vote: Vote, round: i64) -> ServerId {
@@ -253,7 +317,12 @@ impl Votes {
         self.is_deciding = false;
         self.due = now + Millis(self.silence_ms);
         if self.is_voter(self.me) {
-            let mine = Ballot { vote, round: self.round, state: PeerState::Looking, version: 0 };
+            let mine = Ballot {
+                vote,
+                round: self.round,
+                state: PeerState::Looking,
+                version: 0,
+            };
             self.in_round.insert(self.me, mine);
         }
         self.notify_all(out);

@@ -33,7 +33,11 @@ impl Link {
         loop {
             if self.in_snapshot {
                 let signature = SNAP_SIGNATURE.as_bytes();
-                let Some(at) = self.bytes.windows(signature.len()).position(|part| part == signature) else {
+                let Some(at) = self
+                    .bytes
+                    .windows(signature.len())
+                    .position(|part| part == signature)
+                else {
                     return Ok(received);
                 };
                 // The signature is preceded by its length.
@@ -70,7 +74,10 @@ pub struct Ballots {
 impl Ballots {
     /// For an outbound connection.
     pub fn with(peer: ServerId) -> Ballots {
-        Ballots { bytes: Vec::new(), peer: Some(peer) }
+        Ballots {
+            bytes: Vec::new(),
+            peer: Some(peer),
+        }
     }
     pub fn take(&mut self, new: &[u8]) -> Vec<Notification> {
         self.bytes.extend_from_slice(new);
@@ -111,7 +118,11 @@ pub fn greeting(server: ServerId, release: Release) -> Vec<u8> {
         return server.0.to_be_bytes().to_vec();
     }
     let mut bytes = Vec::new();
-    Greeting { server, addresses: vec![format!("10.0.0.{}:3888", server.0)] }.write(&mut bytes);
+    Greeting {
+        server,
+        addresses: vec![format!("10.0.0.{}:3888", server.0)],
+    }
+    .write(&mut bytes);
     bytes
 }
 

@@ -18,10 +18,17 @@ impl Deadlines {
     }
 
     pub fn after_tick(&mut self, now: Millis, deadline: Millis) -> Result<(), String> {
-        self.overdue_ticks = if deadline <= now { self.overdue_ticks + 1 } else { 0 };
+        self.overdue_ticks = if deadline <= now {
+            self.overdue_ticks + 1
+        } else {
+            0
+        };
 
         if self.overdue_ticks > OVERDUE_TICKS_MAX {
-            return Err(format!("still has a timer for {} ms after its tick at {} ms", deadline.0, now.0));
+            return Err(format!(
+                "still has a timer for {} ms after its tick at {} ms",
+                deadline.0, now.0
+            ));
         }
         Ok(())
     }

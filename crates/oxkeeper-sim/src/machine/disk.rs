@@ -49,7 +49,11 @@ impl PacedDisk {
         }
         pass_point("before the disk works");
         self.wait(name, of_log);
-        let done = if self.planted == Some(Mutant::SyncErrorSwallowed) { work().or(Ok(())) } else { work() };
+        let done = if self.planted == Some(Mutant::SyncErrorSwallowed) {
+            work().or(Ok(()))
+        } else {
+            work()
+        };
         pass_point("after the disk has worked");
         if of_log {
             self.pace.since.store(0, Relaxed);
@@ -63,24 +67,45 @@ impl PacedDisk {
     }
 
     fn wait(&self, name: &str, of_log: bool) {
-        let Some(us) = with(|kernel| kernel.current().map(|_| kernel.random().around(self.pace.sync_us.load(Relaxed))))
-        else {
+        let Some(us) = with(|kernel| {
+            kernel
+                .current()
+                .map(|_| kernel.random().around(self.pace.sync_us.load(Relaxed)))
+        }) else {
             return;
         };
-        let us = us.max(if of_log { self.pace.next_us.swap(0, Relaxed) } else { 0 });
-        let us = us.max(if is_snapshot(name) { self.snapshot_us(of_log) } else { 0 });
+        let us = us.max(if of_log {
+            self.pace.next_us.swap(0, Relaxed)
+        } else {
+            0
+        });
+        let us = us.max(if is_snapshot(name) {
+            self.snapshot_us(of_log)
+        } else {
+            0
+        });
         let begin = with(|kernel| kernel.now);
         loop {
             let now = with(|kernel| kernel.now);
             let slow_file = is_slow(self.pace.slow_kind.load(Relaxed), name);
-            let times = if slow_file { self.pace.slow_times.load(Relaxed) } else { 1 };
+            let times = if slow_file {
+                self.pace.slow_times.load(Relaxed)
+            } else {
+                1
+            };
             let end = begin + us * times * self.pace.slowness.load(Relaxed).max(1);
             let hangs = self.pace.hangs.load(Relaxed);
             if !hangs && now >= end {
                 return;
             }
-            let pause = if hangs { POLL_US } else { (end - now).min(POLL_US) };
-            park(Some(with(|kernel| kernel.clock().monotonic_us(now + pause))));
+            let pause = if hangs {
+                POLL_US
+            } else {
+                (end - now).min(POLL_US)
+            };
+            park(Some(with(|kernel| {
+                kernel.clock().monotonic_us(now + pause)
+            })));
         }
     }
 }
@@ -93,14 +118,18 @@ pub(crate) fn pass_point(name: &'static str) {
 }
 
 fn is_log(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("log."))
+    path.file_name()
+        .is_some_and(|name| name.to_string_lossy().starts_with("log."))
 }
 
 /// Increments the zxid in a snapshot's name. Other names are unchanged.
 fn one_later(path: &Path) -> PathBuf {
-    let zxid =
-        path.file_name().and_then(|name| i64::from_str_radix(name.to_str()?.strip_prefix("snapshot.")?, 16).ok());
-    zxid.map_or(path.to_path_buf(), |zxid| path.with_file_name(format!("snapshot.{:x}", zxid + 1)))
+    let zxid = path
+        .file_name()
+        .and_then(|name| i64::from_str_radix(name.to_str()?.strip_prefix("snapshot.")?, 16).ok());
+    zxid.map_or(path.to_path_buf(), |zxid| {
+        path.with_file_name(format!("snapshot.{:x}", zxid + 1))
+    })
 }
 
 struct PacedFile {
@@ -110,9 +139,21 @@ struct PacedFile {
 }
 
 impl PacedDisk {
-    fn paced(&self, path: &Path, file: io::Result<Box<dyn DiskFile>>) -> io::Result<Box<dyn DiskFile>> {
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        Ok(Box::new(PacedFile { name, file: file?, disk: self.clone() }))
+    fn paced(
+        &self,
+        path: &Path,
+        file: io::Result<Box<dyn DiskFile>>,
+    ) -> io::Result<Box<dyn DiskFile>> {
+        let name = path
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
+        Ok(Box::new(PacedFile {
+            name,
+            file: file?,
+            disk: self.clone(),
+        }))
     }
 }
 
@@ -133,18 +174,29 @@ impl Disk for PacedDisk {
             return self.disk.rename(from, &one_later(to));
         }
         // The disk thread names only the snapshots that a leader has sent.
-        let installs = from.file_name().is_some_and(|name| is_snapshot(&name.to_string_lossy()))
+        let installs = from
+            .file_name()
+            .is_some_and(|name| is_snapshot(&name.to_string_lossy()))
             && with(|kernel| kernel.thread_name() == "disk");
         if !installs {
             return self.disk.rename(from, to);
         }
         pass_point("before an image is installed");
-        self.disk.rename(from, to).inspect(|()| pass_point("after an image was installed"))
+        self.disk
+            .rename(from, to)
+            .inspect(|()| pass_point("after an image was installed"))
     }
     fn remove(&self, path: &Path) -> io::Result<()> {
         pass_point("before a file is removed");
-        let stays = matches!(self.planted, Some(Mutant::SnapshotBesideLog | Mutant::LostTruncation)) && is_log(path);
-        if stays { Ok(()) } else { self.disk.remove(path) }
+        let stays = matches!(
+            self.planted,
+            Some(Mutant::SnapshotBesideLog | Mutant::LostTruncation)
+        ) && is_log(path);
+        if stays {
+            Ok(())
+        } else {
+            self.disk.remove(path)
+        }
     }
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         self.disk.list(dir)
@@ -170,7 +222,11 @@ impl DiskFile for PacedFile {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         pass_point("before a write");
         let done = self.file.write_at(offset, bytes);
-        if self.disk.planted == Some(Mutant::SyncErrorSwallowed) { done.or(Ok(())) } else { done }
+        if self.disk.planted == Some(Mutant::SyncErrorSwallowed) {
+            done.or(Ok(()))
+        } else {
+            done
+        }
     }
     fn write_durable_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.write_at(offset, bytes)?;
@@ -181,7 +237,11 @@ impl DiskFile for PacedFile {
     }
     fn set_length(&self, length: u64) -> io::Result<()> {
         let cuts = length < self.file.length()?;
-        if cuts && self.disk.planted == Some(Mutant::LostTruncation) { Ok(()) } else { self.file.set_length(length) }
+        if cuts && self.disk.planted == Some(Mutant::LostTruncation) {
+            Ok(())
+        } else {
+            self.file.set_length(length)
+        }
     }
     fn allocate(&self, length: u64) -> io::Result<()> {
         self.file.allocate(length)

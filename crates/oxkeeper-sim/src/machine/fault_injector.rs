@@ -39,29 +39,51 @@ impl FaultInjector {
     }
 
     /// Alters an input, or drops it by returning `None`.
-    pub fn filter_input(&mut self, mut input: Input, zab: impl Fn() -> Option<ZabReport>) -> Option<Input> {
-        if self.planted.is_some_and(|bug| !self.timing.filter(bug, &mut input, &zab)) {
+    pub fn filter_input(
+        &mut self,
+        mut input: Input,
+        zab: impl Fn() -> Option<ZabReport>,
+    ) -> Option<Input> {
+        if self
+            .planted
+            .is_some_and(|bug| !self.timing.filter(bug, &mut input, &zab))
+        {
             return None;
         }
         match (self.planted, &mut input) {
-            (Some(Mutant::AckBeforeSync), Input::Persisted(done)) if !is_truncation(done) => return None,
-            (Some(Mutant::HistoryWithHole), Input::Peer(ZabInput::HistoryRead { txns: Some(txns), .. }))
-                if txns.len() > 2 =>
-            {
+            (Some(Mutant::AckBeforeSync), Input::Persisted(done)) if !is_truncation(done) => {
+                return None;
+            }
+            (
+                Some(Mutant::HistoryWithHole),
+                Input::Peer(ZabInput::HistoryRead {
+                    txns: Some(txns), ..
+                }),
+            ) if txns.len() > 2 => {
                 txns.remove(1);
             }
-            (Some(Mutant::EarlyAckForgotten), Input::Peer(ZabInput::Packet { link, packet: Packet::Ack { zxid } }))
-                if zxid.counter() > 0 =>
-            {
-                let is_early =
-                    |zab: ZabReport| zab.learners.iter().any(|learner| learner.link == *link && !learner.synced);
+            (
+                Some(Mutant::EarlyAckForgotten),
+                Input::Peer(ZabInput::Packet {
+                    link,
+                    packet: Packet::Ack { zxid },
+                }),
+            ) if zxid.counter() > 0 => {
+                let is_early = |zab: ZabReport| {
+                    zab.learners
+                        .iter()
+                        .any(|learner| learner.link == *link && !learner.synced)
+                };
                 if zab().is_some_and(is_early) {
                     return None;
                 }
             }
             (
                 Some(Mutant::PingAnsweredEarly),
-                Input::Peer(ZabInput::Packet { link, packet: Packet::Ping { touched: None, .. } }),
+                Input::Peer(ZabInput::Packet {
+                    link,
+                    packet: Packet::Ping { touched: None, .. },
+                }),
             ) if self.looking => {
                 self.early_ping = Some(*link);
             }
@@ -74,7 +96,11 @@ impl FaultInjector {
     }
 
     pub fn alter_deadline(&self, deadline: Millis) -> Millis {
-        if self.planted == Some(Mutant::TimerFiresEarly) { deadline - Millis(1) } else { deadline }
+        if self.planted == Some(Mutant::TimerFiresEarly) {
+            deadline - Millis(1)
+        } else {
+            deadline
+        }
     }
 
     /// Alters the outputs from the offsets `[persists, peers, controls]` on.
@@ -86,9 +112,17 @@ impl FaultInjector {
         }
         let Some(bug) = self.planted else { return };
         let mut batch = out.persist.split_off(persists);
-        self.forged.extend(bug.tamper_with_batch(&mut batch).into_iter().map(Input::Persisted));
+        self.forged.extend(
+            bug.tamper_with_batch(&mut batch)
+                .into_iter()
+                .map(Input::Persisted),
+        );
         if bug == Mutant::AckBeforeSync || bug == Mutant::DiffAckedBeforeSync && self.looking {
-            self.forged.extend(Mutant::forged_confirmations(&batch).into_iter().map(Input::Persisted));
+            self.forged.extend(
+                Mutant::forged_confirmations(&batch)
+                    .into_iter()
+                    .map(Input::Persisted),
+            );
         }
         out.persist.append(&mut batch);
         for mut output in out.peers.split_off(peers) {
@@ -99,8 +133,11 @@ impl FaultInjector {
         match bug {
             Mutant::SyncOvertaken => out.peers[peers..].sort_by_key(is_sync),
             Mutant::AcksBackwards => {
-                let both = |a: &PeerOutput, b: &PeerOutput| is_ack(a).is_some() && is_ack(a) == is_ack(b);
-                out.peers[peers..].chunk_by_mut(both).for_each(<[_]>::reverse);
+                let both =
+                    |a: &PeerOutput, b: &PeerOutput| is_ack(a).is_some() && is_ack(a) == is_ack(b);
+                out.peers[peers..]
+                    .chunk_by_mut(both)
+                    .for_each(<[_]>::reverse);
             }
             // The last one stays.
             Mutant::AckOnceForMany => out.peers.dedup_by(|next, kept| {
@@ -111,17 +148,38 @@ impl FaultInjector {
                 is_same
             }),
             Mutant::PingAnsweredEarly => {
-                let ping =
-                    |link| PeerOutput::Send { link, packet: Packet::Ping { zxid: Zxid::ZERO, touched: Some(vec![]) } };
+                let ping = |link| PeerOutput::Send {
+                    link,
+                    packet: Packet::Ping {
+                        zxid: Zxid::ZERO,
+                        touched: Some(vec![]),
+                    },
+                };
                 out.peers.extend(self.early_ping.take().map(ping));
             }
             Mutant::LiarKept => {
-                out.peers.retain(|o| !matches!(o, PeerOutput::CloseLink { why: LinkEnd::Misbehaved(_), .. }));
+                out.peers.retain(|o| {
+                    !matches!(
+                        o,
+                        PeerOutput::CloseLink {
+                            why: LinkEnd::Misbehaved(_),
+                            ..
+                        }
+                    )
+                });
             }
             Mutant::ReadOvertakesWrite => self.timing.establish_early(out, controls),
             Mutant::MessagesOvertake => self.overtake(&mut out.peers[peers..]),
             Mutant::ServesWhileLooking => {
-                out.controls.retain(|c| !matches!(c, Control::Close { reason: CloseReason::NotServing, .. }));
+                out.controls.retain(|c| {
+                    !matches!(
+                        c,
+                        Control::Close {
+                            reason: CloseReason::NotServing,
+                            ..
+                        }
+                    )
+                });
             }
             _ => {}
         }
@@ -130,12 +188,22 @@ impl FaultInjector {
     /// Runs after an apply.
     pub fn tamper_with_deliveries(&mut self, out: &mut Outputs) {
         match self.planted {
-            Some(Mutant::WatchAfterReply) => out.deliveries.sort_by_key(|delivery| !delivery.is_reply),
-            Some(Mutant::EventLost) => out.deliveries.retain(|d| d.is_reply || self.random.below(20) > 0),
-            Some(Mutant::ReplyLost) => out.deliveries.retain(|d| !d.is_reply || self.random.below(50) > 0),
+            Some(Mutant::WatchAfterReply) => {
+                out.deliveries.sort_by_key(|delivery| !delivery.is_reply)
+            }
+            Some(Mutant::EventLost) => out
+                .deliveries
+                .retain(|d| d.is_reply || self.random.below(20) > 0),
+            Some(Mutant::ReplyLost) => out
+                .deliveries
+                .retain(|d| !d.is_reply || self.random.below(50) > 0),
             Some(Mutant::EventTwice) => {
                 for delivery in std::mem::take(&mut out.deliveries) {
-                    let count = if !delivery.is_reply && self.random.below(20) == 0 { 2 } else { 1 };
+                    let count = if !delivery.is_reply && self.random.below(20) == 0 {
+                        2
+                    } else {
+                        1
+                    };
                     out.deliveries.extend(std::iter::repeat_n(delivery, count));
                 }
             }
@@ -143,8 +211,13 @@ impl FaultInjector {
                 // The event's zxid follows the length and the xid.
                 let frames = &out.frames;
                 out.deliveries.dedup_by(|this, before| {
-                    let zxid = |d: &oxkeeper_replica::output::Delivery| frames[d.range.clone()][8..16].to_vec();
-                    !this.is_reply && !before.is_reply && this.conn == before.conn && zxid(this) == zxid(before)
+                    let zxid = |d: &oxkeeper_replica::output::Delivery| {
+                        frames[d.range.clone()][8..16].to_vec()
+                    };
+                    !this.is_reply
+                        && !before.is_reply
+                        && this.conn == before.conn
+                        && zxid(this) == zxid(before)
                 });
             }
             Some(Mutant::SyncAtApply) => out.peers.append(&mut self.held),
@@ -155,7 +228,9 @@ impl FaultInjector {
     fn overtake(&mut self, outputs: &mut [PeerOutput]) {
         for n in 1..outputs.len() {
             let same = match (&outputs[n - 1], &outputs[n]) {
-                (PeerOutput::Send { link: before, .. }, PeerOutput::Send { link, .. }) => before == link,
+                (PeerOutput::Send { link: before, .. }, PeerOutput::Send { link, .. }) => {
+                    before == link
+                }
                 _ => false,
             };
             if same && self.random.below(100) == 0 {
@@ -167,7 +242,13 @@ impl FaultInjector {
     /// Passes on a peer output, unless the mutant alters it.
     fn pass(&mut self, bug: Mutant, output: PeerOutput, out: &mut Vec<PeerOutput>) {
         match (bug, output) {
-            (Mutant::VoteWithoutZxid, PeerOutput::Notify { to, mut notification }) => {
+            (
+                Mutant::VoteWithoutZxid,
+                PeerOutput::Notify {
+                    to,
+                    mut notification,
+                },
+            ) => {
                 notification.zxid = Zxid::ZERO;
                 out.push(PeerOutput::Notify { to, notification });
             }
@@ -180,9 +261,15 @@ impl FaultInjector {
                     Packet::Proposal { zxid, .. } => Some(*zxid),
                     _ => None,
                 };
-                out.extend(self.tamper_with_packet(bug, packet).map(|packet| PeerOutput::Send { link, packet }));
+                out.extend(
+                    self.tamper_with_packet(bug, packet)
+                        .map(|packet| PeerOutput::Send { link, packet }),
+                );
                 if let Some(zxid) = proposed.filter(|_| bug == Mutant::CommitWithProposal) {
-                    out.push(PeerOutput::Send { link, packet: Packet::Commit { zxid } });
+                    out.push(PeerOutput::Send {
+                        link,
+                        packet: Packet::Commit { zxid },
+                    });
                 }
             }
             (_, output) => out.push(output),
@@ -191,28 +278,47 @@ impl FaultInjector {
 
     fn tamper_with_packet(&mut self, bug: Mutant, packet: Packet) -> Option<Packet> {
         let lost = match (&packet, bug) {
-            (Packet::Proposal { .. }, Mutant::ProposalLost) | (Packet::Commit { .. }, Mutant::CommitLost) => {
-                self.random.below(50) == 0
-            }
+            (Packet::Proposal { .. }, Mutant::ProposalLost)
+            | (Packet::Commit { .. }, Mutant::CommitLost) => self.random.below(50) == 0,
             (Packet::Proposal { zxid, txn }, Mutant::CloseAltered) => {
-                return Some(Packet::Proposal { zxid: *zxid, txn: Mutant::alter_close(txn) });
+                return Some(Packet::Proposal {
+                    zxid: *zxid,
+                    txn: Mutant::alter_close(txn),
+                });
             }
             (Packet::Commit { .. }, Mutant::CommitWithProposal) => true,
-            (Packet::Snap { zxid }, Mutant::DiffForSnapshot) => return Some(Packet::Diff { zxid: *zxid }),
+            (Packet::Snap { zxid }, Mutant::DiffForSnapshot) => {
+                return Some(Packet::Diff { zxid: *zxid });
+            }
             (Packet::AckEpoch(ack), Mutant::PromiseNotCounted) => {
                 return Some(Packet::AckEpoch(AckEpoch { kept: None, ..*ack }));
             }
             (Packet::Ack { zxid }, Mutant::AckTooFar) if zxid.counter() > 0 => {
-                return Some(Packet::Ack { zxid: Zxid(zxid.0 + 1) });
+                return Some(Packet::Ack {
+                    zxid: Zxid(zxid.0 + 1),
+                });
             }
-            (Packet::Ping { zxid, touched: Some(_) }, Mutant::PingWithoutTable) => {
-                return Some(Packet::Ping { zxid: *zxid, touched: None });
+            (
+                Packet::Ping {
+                    zxid,
+                    touched: Some(_),
+                },
+                Mutant::PingWithoutTable,
+            ) => {
+                return Some(Packet::Ping {
+                    zxid: *zxid,
+                    touched: None,
+                });
             }
             (Packet::Trunc { zxid }, Mutant::TruncBesideLog) => {
-                return Some(Packet::Trunc { zxid: Zxid::new(zxid.epoch(), 0) });
+                return Some(Packet::Trunc {
+                    zxid: Zxid::new(zxid.epoch(), 0),
+                });
             }
             (Packet::NewLeader { epoch, .. }, Mutant::UpToDateEarly) => {
-                return Some(Packet::UpToDate { zxid: Zxid::new(*epoch, 0) });
+                return Some(Packet::UpToDate {
+                    zxid: Zxid::new(*epoch, 0),
+                });
             }
             _ => false,
         };
@@ -221,15 +327,27 @@ impl FaultInjector {
 }
 
 fn is_truncation(done: &Persisted) -> bool {
-    matches!(done, Persisted::Truncated { .. } | Persisted::CannotTruncate { .. })
+    matches!(
+        done,
+        Persisted::Truncated { .. } | Persisted::CannotTruncate { .. }
+    )
 }
 fn is_sync(output: &PeerOutput) -> bool {
-    matches!(output, PeerOutput::Send { packet: Packet::Sync { .. }, .. })
+    matches!(
+        output,
+        PeerOutput::Send {
+            packet: Packet::Sync { .. },
+            ..
+        }
+    )
 }
 /// The link over which a transaction is acknowledged.
 fn is_ack(output: &PeerOutput) -> Option<LinkId> {
     match output {
-        PeerOutput::Send { link, packet: Packet::Ack { zxid } } if zxid.counter() > 0 => Some(*link),
+        PeerOutput::Send {
+            link,
+            packet: Packet::Ack { zxid },
+        } if zxid.counter() > 0 => Some(*link),
         _ => None,
     }
 }

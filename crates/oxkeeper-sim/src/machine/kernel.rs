@@ -142,7 +142,9 @@ pub fn reset(options: &RunOptions) {
     let passes = *random.pick(&[0, 0, 5, 50]);
     with(|kernel| {
         *kernel = Kernel {
-            machines: (0..options.machines()).map(|_| Machine::default()).collect(),
+            machines: (0..options.machines())
+                .map(|_| Machine::default())
+                .collect(),
             core_rounds: vec![0; options.machines()],
             random: Some(random.clone()),
             passes,
@@ -167,7 +169,12 @@ pub fn widen_windows(window: usize) {
 
 /// Starts a process with its main thread.
 pub fn boot(machine: usize, work: impl FnOnce() + 'static) {
-    with(|kernel| kernel.machines[machine] = Machine { armed: kernel.machines[machine].armed, crash_countdown: None });
+    with(|kernel| {
+        kernel.machines[machine] = Machine {
+            armed: kernel.machines[machine].armed,
+            crash_countdown: None,
+        }
+    });
     spawn(machine, "main".into(), Box::new(work));
 }
 
@@ -188,7 +195,19 @@ pub fn spawn(machine: usize, name: String, work: Box<dyn FnOnce()>) {
         let reads_link = name.starts_with("link-") && name.ends_with("-in");
         let (number, parked, waking, token) = (1, true, false, false);
         let (deadline, timer) = (u64::MAX, u64::MAX);
-        let task = Task { machine, name, reads_link, thread, yielder, number, parked, waking, token, deadline, timer };
+        let task = Task {
+            machine,
+            name,
+            reads_link,
+            thread,
+            yielder,
+            number,
+            parked,
+            waking,
+            token,
+            deadline,
+            timer,
+        };
         kernel.tasks.insert(id, task);
         kernel.unpark(id);
     });
@@ -196,7 +215,9 @@ pub fn spawn(machine: usize, name: String, work: Box<dyn FnOnce()>) {
 
 /// Runs a thread until it parks or ends. Its panics propagate to the caller.
 pub fn resume(thread: u64) {
-    let Some(mut running) = with(|kernel| kernel.begin(thread)) else { return };
+    let Some(mut running) = with(|kernel| kernel.begin(thread)) else {
+        return;
+    };
     let is_over = matches!(running.resume(()), CoroutineResult::Return(()));
     with(|kernel| {
         kernel.current = None;
@@ -204,7 +225,11 @@ pub fn resume(thread: u64) {
             kernel.tasks.remove(&thread);
             kernel.stacks.push(running.into_stack());
         } else {
-            kernel.tasks.get_mut(&thread).expect("it is there until it ends").thread = Some(running);
+            kernel
+                .tasks
+                .get_mut(&thread)
+                .expect("it is there until it ends")
+                .thread = Some(running);
         }
     });
 }
@@ -213,10 +238,20 @@ pub fn resume(thread: u64) {
 pub fn kill(machine: usize) -> Vec<(ConnKey, Side)> {
     let (conns, orders, seen) = with(|kernel| {
         let conns = kernel.sockets.forget(machine);
-        (conns, std::mem::take(&mut kernel.orders), std::mem::take(&mut kernel.seen))
+        (
+            conns,
+            std::mem::take(&mut kernel.orders),
+            std::mem::take(&mut kernel.seen),
+        )
     });
-    let threads: Vec<u64> =
-        with(|kernel| kernel.tasks.iter().filter(|(_, task)| task.machine == machine).map(|(id, _)| *id).collect());
+    let threads: Vec<u64> = with(|kernel| {
+        kernel
+            .tasks
+            .iter()
+            .filter(|(_, task)| task.machine == machine)
+            .map(|(id, _)| *id)
+            .collect()
+    });
     for id in threads {
         if let Some(mut thread) = with(|kernel| kernel.begin(id)) {
             thread.force_unwind();
@@ -249,12 +284,20 @@ pub(super) fn park(until: Option<u64>) {
         let number = task.number;
         if std::mem::take(&mut task.token) {
             task.waking = true;
-            kernel.orders.push(Order::Wake { at: kernel.now + 1, thread: current, number });
+            kernel.orders.push(Order::Wake {
+                at: kernel.now + 1,
+                thread: current,
+                number,
+            });
         }
         task.deadline = at.unwrap_or(u64::MAX);
         if !task.waking && task.deadline < task.timer {
             task.timer = task.deadline;
-            kernel.orders.push(Order::Wake { at: task.deadline, thread: current, number: TIMER });
+            kernel.orders.push(Order::Wake {
+                at: task.deadline,
+                thread: current,
+                number: TIMER,
+            });
         }
         task.yielder
     });
@@ -273,7 +316,10 @@ impl Kernel {
             return None;
         }
         let (orders, seen) = std::mem::take(&mut self.spare);
-        Some((std::mem::replace(&mut self.orders, orders), std::mem::replace(&mut self.seen, seen)))
+        Some((
+            std::mem::replace(&mut self.orders, orders),
+            std::mem::replace(&mut self.seen, seen),
+        ))
     }
     pub fn clock(&self) -> &Clock {
         self.clock.as_ref().expect("set before a thread runs")
@@ -289,7 +335,8 @@ impl Kernel {
         self.current
     }
     pub(super) fn thread_name(&self) -> &str {
-        self.current.map_or("", |current| &self.tasks[&current].name)
+        self.current
+            .map_or("", |current| &self.tasks[&current].name)
     }
     /// If the running thread is to yield now, returns until when, by its machine's clock.
     pub(super) fn gives_way(&mut self) -> Option<u64> {
@@ -297,7 +344,11 @@ impl Kernel {
         if passes == 0 || self.current.is_none() || self.random().below(1000) >= passes {
             return None;
         }
-        let us = if self.preempts && self.random().chance(20) { self.random().below(PREEMPTED_US_MAX) } else { 0 };
+        let us = if self.preempts && self.random().chance(20) {
+            self.random().below(PREEMPTED_US_MAX)
+        } else {
+            0
+        };
         Some(self.clock().monotonic_us(self.now + us))
     }
 
@@ -325,18 +376,30 @@ impl Kernel {
             return Some((task.machine, task.number));
         }
         task.timer = task.deadline;
-        self.orders.push(Order::Wake { at: task.deadline, thread, number });
+        self.orders.push(Order::Wake {
+            at: task.deadline,
+            thread,
+            number,
+        });
         None
     }
 
     /// Wakes a machine's threads spuriously.
     pub(crate) fn unpark_all(&mut self, machine: usize) {
-        let threads = self.tasks.iter().filter(|(_, task)| task.machine == machine).map(|(id, _)| *id);
-        Vec::from_iter(threads).into_iter().for_each(|thread| self.unpark(thread));
+        let threads = self
+            .tasks
+            .iter()
+            .filter(|(_, task)| task.machine == machine)
+            .map(|(id, _)| *id);
+        Vec::from_iter(threads)
+            .into_iter()
+            .for_each(|thread| self.unpark(thread));
     }
 
     pub fn unpark(&mut self, thread: u64) {
-        let Some(task) = self.tasks.get_mut(&thread) else { return };
+        let Some(task) = self.tasks.get_mut(&thread) else {
+            return;
+        };
         if !task.parked {
             task.token = true;
             return;
@@ -353,20 +416,34 @@ impl Kernel {
             false => WAKE_US,
         };
         let at = 1 + random.below(us);
-        self.orders.push(Order::Wake { at: self.now + at, thread, number });
+        self.orders.push(Order::Wake {
+            at: self.now + at,
+            thread,
+            number,
+        });
     }
 
     // ---- crash points
 
     pub fn arm(&mut self, machine: usize, point: Option<(&'static str, u32)>) {
-        self.machines[machine] = Machine { armed: point, crash_countdown: None };
+        self.machines[machine] = Machine {
+            armed: point,
+            crash_countdown: None,
+        };
     }
 
     /// The running thread passes a crash point. Returns whether it fires.
     pub(super) fn point(&mut self, name: &'static str) -> bool {
-        self.points.entry(name.as_ptr() as usize).or_insert((name, 0)).1 += 1;
-        let Some(machine) = self.machine() else { return false };
-        let Some((armed, left)) = &mut self.machines[machine].armed else { return false };
+        self.points
+            .entry(name.as_ptr() as usize)
+            .or_insert((name, 0))
+            .1 += 1;
+        let Some(machine) = self.machine() else {
+            return false;
+        };
+        let Some((armed, left)) = &mut self.machines[machine].armed else {
+            return false;
+        };
         if *armed != name || *left == 0 {
             return false;
         }
@@ -381,7 +458,9 @@ impl Kernel {
     }
     /// Counts a send or a disk operation. Returns whether the process crashes before it.
     pub(super) fn is_crash_due(&mut self) -> bool {
-        let Some(machine) = self.machine() else { return false };
+        let Some(machine) = self.machine() else {
+            return false;
+        };
         match &mut self.machines[machine].crash_countdown {
             None => false,
             Some(0) => true,
@@ -395,9 +474,14 @@ impl Kernel {
 
 /// Crashes the running thread's process. The thread is never resumed.
 pub(super) fn fail() {
-    let Some(machine) = with(|kernel| kernel.machine()).filter(|_| !std::thread::panicking()) else { return };
+    let Some(machine) = with(|kernel| kernel.machine()).filter(|_| !std::thread::panicking())
+    else {
+        return;
+    };
     with(|kernel| {
-        let point = kernel.machines[machine].armed.map_or("", |(point, _)| point);
+        let point = kernel.machines[machine]
+            .armed
+            .map_or("", |(point, _)| point);
         kernel.orders.push(Order::Fail { machine, point });
     });
     loop {

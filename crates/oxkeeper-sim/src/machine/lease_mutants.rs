@@ -22,15 +22,25 @@ pub(super) struct LeaseMutants {
 
 impl LeaseMutants {
     pub fn new(mutant: Mutant) -> LeaseMutants {
-        LeaseMutants { mutant, leading_since: None, last_reports: BTreeMap::new() }
+        LeaseMutants {
+            mutant,
+            leading_since: None,
+            last_reports: BTreeMap::new(),
+        }
     }
 
     pub fn alter_event(&mut self, event: &mut Event) {
-        let Event::Input(Input::Peer(ZabInput::Packet { packet, .. })) = event else { return };
+        let Event::Input(Input::Peer(ZabInput::Packet { packet, .. })) = event else {
+            return;
+        };
 
         match (self.mutant, lease_message(packet)) {
             (Mutant::LearnerWithoutLease, Some(LeaseMessage::Grant(grant))) => {
-                *packet = Message::Lease(LeaseMessage::Grant(Grant { is_enforced: false, ..grant })).encode();
+                *packet = Message::Lease(LeaseMessage::Grant(Grant {
+                    is_enforced: false,
+                    ..grant
+                }))
+                .encode();
             }
             (Mutant::ExpiryWithoutQuorum, Some(LeaseMessage::Report(report))) => {
                 self.last_reports.insert(report.holder.server, report);
@@ -41,16 +51,34 @@ impl LeaseMutants {
 
     /// An event that precedes `next`.
     pub fn forge(&self, state: &State, now: Millis, next: &Event) -> Option<Event> {
-        let elected_at = self.leading_since.filter(|_| matches!(next, Event::Input(Input::Tick)))?;
+        let elected_at = self
+            .leading_since
+            .filter(|_| matches!(next, Event::Input(Input::Tick)))?;
 
         match self.mutant {
-            Mutant::ElectionDelaysExpiry if now < elected_at + ELECTION_DELAY => {
-                Some(Input::Touched(state.tree.sessions().iter().map(|(session, _)| session).collect()).into())
-            }
+            Mutant::ElectionDelaysExpiry if now < elected_at + ELECTION_DELAY => Some(
+                Input::Touched(
+                    state
+                        .tree
+                        .sessions()
+                        .iter()
+                        .map(|(session, _)| session)
+                        .collect(),
+                )
+                .into(),
+            ),
             Mutant::ExpiryWithoutQuorum => {
-                let refresh = |report: &Report| LeaseMessage::Report(Report { followed_at: now, ..*report });
+                let refresh = |report: &Report| {
+                    LeaseMessage::Report(Report {
+                        followed_at: now,
+                        ..*report
+                    })
+                };
                 let messages = self.last_reports.values().map(refresh).collect();
-                Some(Event::Lease(LeaseEvent::Request { connection: u64::MAX, messages }))
+                Some(Event::Lease(LeaseEvent::Request {
+                    connection: u64::MAX,
+                    messages,
+                }))
             }
             _ => None,
         }
@@ -61,13 +89,30 @@ impl LeaseMutants {
 
         match self.mutant {
             Mutant::LeaderOutlastsLease if mode == Mode::Leader => {
-                effects.signals.leases.server.iter_mut().for_each(|lease| *lease = ServerLease::UNLIMITED);
-                effects.io.controls.retain(|c| !matches!(c, Control::Close { reason: CloseReason::NotServing, .. }));
+                effects
+                    .signals
+                    .leases
+                    .server
+                    .iter_mut()
+                    .for_each(|lease| *lease = ServerLease::UNLIMITED);
+                effects.io.controls.retain(|c| {
+                    !matches!(
+                        c,
+                        Control::Close {
+                            reason: CloseReason::NotServing,
+                            ..
+                        }
+                    )
+                });
             }
             Mutant::LeaseBehindBacklog => effects.signals.leases.requests.clear(),
             // An inquiry would reveal the later epoch too.
             Mutant::LateProbeDropped => {
-                effects.signals.leases.requests.retain(|_, request| !matches!(request[..], [LeaseMessage::Inquiry(_)]));
+                effects
+                    .signals
+                    .leases
+                    .requests
+                    .retain(|_, request| !matches!(request[..], [LeaseMessage::Inquiry(_)]));
             }
             _ => {}
         }

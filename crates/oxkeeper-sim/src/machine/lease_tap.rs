@@ -25,7 +25,9 @@ pub(super) struct LeaseTap {
 }
 
 pub(super) fn lease_message(packet: &Packet) -> Option<LeaseMessage> {
-    let Packet::Request { request, .. } = packet else { return None };
+    let Packet::Request { request, .. } = packet else {
+        return None;
+    };
 
     match is_transfer_packet(packet).then(|| Message::decode(request))?? {
         Message::Lease(message) => Some(message),
@@ -35,21 +37,31 @@ pub(super) fn lease_message(packet: &Packet) -> Option<LeaseMessage> {
 
 impl LeaseTap {
     pub fn new(machine: usize) -> LeaseTap {
-        LeaseTap { machine, learners: BTreeMap::new() }
+        LeaseTap {
+            machine,
+            learners: BTreeMap::new(),
+        }
     }
 
     pub fn on_event(&mut self, now: Millis, event: &Event) {
         match event {
-            Event::Input(Input::Peer(ZabInput::Packet { link, packet })) => self.on_packet(now, *link, packet),
+            Event::Input(Input::Peer(ZabInput::Packet { link, packet })) => {
+                self.on_packet(now, *link, packet)
+            }
             Event::Lease(LeaseEvent::Request { messages, .. }) => {
-                messages.iter().for_each(|message| self.on_message(now, message.clone()));
+                messages
+                    .iter()
+                    .for_each(|message| self.on_message(now, message.clone()));
             }
             _ => {}
         }
     }
 
     pub fn on_failover_events(&self, events: &[FailoverEvent]) {
-        if events.iter().any(|event| matches!(event, FailoverEvent::LeaseRenewed)) {
+        if events
+            .iter()
+            .any(|event| matches!(event, FailoverEvent::LeaseRenewed))
+        {
             self.observe(LeaseObservation::QuorumReturned);
         }
     }
@@ -59,24 +71,45 @@ impl LeaseTap {
             && let Some(server) = info.server
         {
             let has_leases = LEASES.any_in(info.protocol_version);
-            self.learners.insert(link, Learner { server, has_leases, has_acked_epoch: false });
+            self.learners.insert(
+                link,
+                Learner {
+                    server,
+                    has_leases,
+                    has_acked_epoch: false,
+                },
+            );
         }
 
-        let Some(learner) = self.learners.get_mut(&link) else { return };
+        let Some(learner) = self.learners.get_mut(&link) else {
+            return;
+        };
         learner.has_acked_epoch |= matches!(packet, Packet::AckEpoch(_));
 
-        let Learner { server, has_leases, has_acked_epoch } = *learner;
+        let Learner {
+            server,
+            has_leases,
+            has_acked_epoch,
+        } = *learner;
         self.observe(LeaseObservation::Heard(server));
         if !has_leases && matches!(packet, Packet::Ping { .. }) {
-            self.observe(LeaseObservation::Followed { server, age: Millis(0) });
+            self.observe(LeaseObservation::Followed {
+                server,
+                age: Millis(0),
+            });
         }
 
-        let Some(message) = lease_message(packet) else { return };
+        let Some(message) = lease_message(packet) else {
+            return;
+        };
         if let LeaseMessage::Report(report) = &message
             && report.holder.server == server
             && has_acked_epoch
         {
-            self.observe(LeaseObservation::Followed { server, age: now - report.followed_at });
+            self.observe(LeaseObservation::Followed {
+                server,
+                age: now - report.followed_at,
+            });
         }
         self.on_message(now, message);
     }
@@ -88,7 +121,10 @@ impl LeaseTap {
             }
             LeaseMessage::Report(report) => {
                 self.observe(LeaseObservation::Heard(report.holder.server));
-                self.observe(LeaseObservation::Report { holder: report.holder, age: now - report.followed_at });
+                self.observe(LeaseObservation::Report {
+                    holder: report.holder,
+                    age: now - report.followed_at,
+                });
             }
             _ => {}
         }

@@ -20,7 +20,12 @@ pub(super) fn alter_read(mutant: Mutant, read: &mut PipelinedRead) {
 }
 
 /// Runs after an apply.
-pub(super) fn alter_responses(mutant: Mutant, state: &State, options: &Options, effects: &mut Effects) {
+pub(super) fn alter_responses(
+    mutant: Mutant,
+    state: &State,
+    options: &Options,
+    effects: &mut Effects,
+) {
     let mut previous = 0;
 
     for (position, served) in &mut effects.signals.reads.served {
@@ -30,14 +35,18 @@ pub(super) fn alter_responses(mutant: Mutant, state: &State, options: &Options, 
             {
                 frame.clear();
                 let watches = &RefCell::new(WatchTable::default());
-                served.read.with_context(options, watches, &mut Namespaces::default(), |context| {
-                    state.read_within(context, served.read.request(), frame)
-                });
+                served
+                    .read
+                    .with_context(options, watches, &mut Namespaces::default(), |context| {
+                        state.read_within(context, served.read.request(), frame)
+                    });
             }
             (Mutant::PipelinedReadBeforeEvent, _) => {
                 let earlier = effects.io.deliveries[previous..*position].iter().rev();
                 let conn = served.read.submitted.conn;
-                *position -= earlier.take_while(|delivery| !delivery.is_reply || delivery.conn != conn).count();
+                *position -= earlier
+                    .take_while(|delivery| !delivery.is_reply || delivery.conn != conn)
+                    .count();
             }
             _ => {}
         }

@@ -85,9 +85,16 @@ impl Simulation for Simulated {
         let machine = machine();
         with(|kernel| {
             let socket = kernel.name();
-            let own = SocketAddr::from(([10, 0, 0, machine as u8 + 1], 20_000 + (socket % 40_000) as u16));
+            let own = SocketAddr::from((
+                [10, 0, 0, machine as u8 + 1],
+                20_000 + (socket % 40_000) as u16,
+            ));
             kernel.sockets.all.insert(socket, Socket::new(machine, own));
-            kernel.orders.push(Order::Dial { machine, socket, to });
+            kernel.orders.push(Order::Dial {
+                machine,
+                socket,
+                to,
+            });
             Ok(SocketId(socket))
         })
     }
@@ -95,7 +102,14 @@ impl Simulation for Simulated {
         with(|kernel| kernel.sockets.all.get(&socket.0).map(|socket| socket.own)).ok_or_else(gone)
     }
     fn peer(&self, socket: SocketId) -> io::Result<SocketAddr> {
-        with(|kernel| kernel.sockets.all.get(&socket.0).and_then(|socket| socket.peer)).ok_or_else(gone)
+        with(|kernel| {
+            kernel
+                .sockets
+                .all
+                .get(&socket.0)
+                .and_then(|socket| socket.peer)
+        })
+        .ok_or_else(gone)
     }
     fn take_error(&self, socket: SocketId) -> Option<io::Error> {
         with(|kernel| kernel.sockets.all.get_mut(&socket.0)?.error.take()).map(io::Error::from)
@@ -120,10 +134,18 @@ impl Simulation for Simulated {
             socket.blocked = n < bytes.len();
             socket.unread += n;
             match kernel.orders.last_mut() {
-                Some(Order::Send { key: last, side: of, bytes: more }) if (*last, *of) == (key, side) => {
+                Some(Order::Send {
+                    key: last,
+                    side: of,
+                    bytes: more,
+                }) if (*last, *of) == (key, side) => {
                     more.extend_from_slice(&bytes[..n]);
                 }
-                _ => kernel.orders.push(Order::Send { key, side, bytes: bytes[..n].to_vec() }),
+                _ => kernel.orders.push(Order::Send {
+                    key,
+                    side,
+                    bytes: bytes[..n].to_vec(),
+                }),
             }
             Ok(n)
         })
@@ -132,7 +154,11 @@ impl Simulation for Simulated {
         with(|kernel| {
             let socket = kernel.sockets.all.get_mut(&socket.0).ok_or_else(gone)?;
             if socket.input.is_empty() {
-                return if socket.ended { Ok(0) } else { Err(ErrorKind::WouldBlock.into()) };
+                return if socket.ended {
+                    Ok(0)
+                } else {
+                    Err(ErrorKind::WouldBlock.into())
+                };
             }
             let n = into.len().min(socket.input.len());
             let (first, second) = socket.input.as_slices();
@@ -149,7 +175,13 @@ impl Simulation for Simulated {
         })
     }
     fn arrived(&self, socket: SocketId) -> usize {
-        with(|kernel| kernel.sockets.all.get(&socket.0).map_or(0, |socket| socket.input.len()))
+        with(|kernel| {
+            kernel
+                .sockets
+                .all
+                .get(&socket.0)
+                .map_or(0, |socket| socket.input.len())
+        })
     }
     fn wait(&self, socket: SocketId, until: Option<Duration>) {
         with(|kernel| {
@@ -181,18 +213,34 @@ impl Simulation for Simulated {
         let machine = machine();
         with(|kernel| {
             let poll = kernel.name();
-            kernel.sockets.polls.insert(poll, Poll { machine, ..Poll::default() });
+            kernel.sockets.polls.insert(
+                poll,
+                Poll {
+                    machine,
+                    ..Poll::default()
+                },
+            );
             PollId(poll)
         })
     }
     fn watch(&self, socket: SocketId, poll: PollId, token: usize) {
         with(|kernel| {
-            let Some(watched) = kernel.sockets.all.get_mut(&socket.0) else { return };
+            let Some(watched) = kernel.sockets.all.get_mut(&socket.0) else {
+                return;
+            };
             watched.watched = Some((poll.0, token));
-            let readable = !watched.input.is_empty() || watched.ended || !watched.backlog.is_empty();
+            let readable =
+                !watched.input.is_empty() || watched.ended || !watched.backlog.is_empty();
             let closed = watched.ended;
             if readable || watched.peer.is_some() {
-                kernel.post_event(poll.0, Event { token, readable, closed });
+                kernel.post_event(
+                    poll.0,
+                    Event {
+                        token,
+                        readable,
+                        closed,
+                    },
+                );
             }
         });
     }
@@ -204,12 +252,25 @@ impl Simulation for Simulated {
         });
     }
     fn wake(&self, poll: PollId, token: usize) {
-        with(|kernel| kernel.post_event(poll.0, Event { token, readable: true, closed: false }));
+        with(|kernel| {
+            kernel.post_event(
+                poll.0,
+                Event {
+                    token,
+                    readable: true,
+                    closed: false,
+                },
+            )
+        });
     }
     fn poll(&self, poll: PollId, until: Option<Duration>, events: &mut Vec<Event>) {
         let waits = with(|kernel| {
             let current = kernel.current();
-            let poll = kernel.sockets.polls.get_mut(&poll.0).expect("its thread lives as long");
+            let poll = kernel
+                .sockets
+                .polls
+                .get_mut(&poll.0)
+                .expect("its thread lives as long");
             let waits = poll.events.is_empty();
             if waits {
                 poll.waiting = current;
@@ -221,6 +282,15 @@ impl Simulation for Simulated {
         } else {
             self.pass();
         }
-        with(|kernel| events.append(&mut kernel.sockets.polls.get_mut(&poll.0).expect("as above").events));
+        with(|kernel| {
+            events.append(
+                &mut kernel
+                    .sockets
+                    .polls
+                    .get_mut(&poll.0)
+                    .expect("as above")
+                    .events,
+            )
+        });
     }
 }

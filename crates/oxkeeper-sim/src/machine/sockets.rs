@@ -78,7 +78,10 @@ impl Socket {
 
 impl Sockets {
     pub fn with_windows(window: usize) -> Sockets {
-        Sockets { window, ..Sockets::default() }
+        Sockets {
+            window,
+            ..Sockets::default()
+        }
     }
 
     /// Removes a machine's sockets. Returns its connections.
@@ -111,9 +114,17 @@ impl Kernel {
         let listener = *self.sockets.listeners.get(&(machine, port))?;
         let id = self.name();
         let own = self.sockets.all[&listener].own;
-        let socket = Socket { peer: Some(from), ..Socket::new(machine, own) };
+        let socket = Socket {
+            peer: Some(from),
+            ..Socket::new(machine, own)
+        };
         self.sockets.all.insert(id, socket);
-        self.sockets.all.get_mut(&listener).expect("it listens").backlog.push_back((id, from));
+        self.sockets
+            .all
+            .get_mut(&listener)
+            .expect("it listens")
+            .backlog
+            .push_back((id, from));
         self.notify(listener, true, false);
         Some(id)
     }
@@ -125,7 +136,9 @@ impl Kernel {
     }
     /// Completes an outbound connection attempt.
     pub fn dialled(&mut self, socket: u64, result: Result<SocketAddr, ErrorKind>) {
-        let Some(dialling) = self.sockets.all.get_mut(&socket) else { return };
+        let Some(dialling) = self.sockets.all.get_mut(&socket) else {
+            return;
+        };
         match result {
             Ok(peer) => dialling.peer = Some(peer),
             Err(error) => dialling.error = Some(error),
@@ -138,18 +151,29 @@ impl Kernel {
 
     /// Whether the socket's window is full.
     pub(crate) fn is_blocked(&self, socket: u64) -> bool {
-        self.sockets.all.get(&socket).is_some_and(|socket| socket.room(self.sockets.window) == 0)
+        self.sockets
+            .all
+            .get(&socket)
+            .is_some_and(|socket| socket.room(self.sockets.window) == 0)
     }
 
     /// Whether the running thread's server has a client connection whose window is full.
     pub(super) fn has_blocked_client(&self) -> bool {
-        let is_own = |socket: &Socket| Some(socket.machine) == self.machine() && socket.own.port() == SERVER_PORTS[0];
-        self.sockets.all.values().filter(|socket| socket.blocked).any(is_own)
+        let is_own = |socket: &Socket| {
+            Some(socket.machine) == self.machine() && socket.own.port() == SERVER_PORTS[0]
+        };
+        self.sockets
+            .all
+            .values()
+            .filter(|socket| socket.blocked)
+            .any(is_own)
     }
 
     /// Delivers bytes, or end of stream for `None`.
     pub fn deliver(&mut self, id: u64, bytes: Option<&[u8]>) {
-        let Some(socket) = self.sockets.all.get_mut(&id) else { return };
+        let Some(socket) = self.sockets.all.get_mut(&id) else {
+            return;
+        };
         match bytes {
             Some(bytes) => socket.input.extend(bytes),
             None => socket.ended = true,
@@ -158,7 +182,9 @@ impl Kernel {
     }
     /// The peer has read this many of the bytes that the socket sent.
     pub fn was_read(&mut self, id: u64, bytes: usize) {
-        let Some(socket) = self.sockets.all.get_mut(&id) else { return };
+        let Some(socket) = self.sockets.all.get_mut(&id) else {
+            return;
+        };
         socket.unread = socket.unread.saturating_sub(bytes);
         if std::mem::take(&mut socket.blocked) {
             self.notify(id, false, false);
@@ -167,16 +193,31 @@ impl Kernel {
 
     /// Wakes the socket's poller and blocked threads.
     pub(super) fn notify(&mut self, id: u64, readable: bool, closed: bool) {
-        let Some(socket) = self.sockets.all.get_mut(&id) else { return };
+        let Some(socket) = self.sockets.all.get_mut(&id) else {
+            return;
+        };
         let waiting = std::mem::take(&mut socket.waiting);
         if let Some((poll, token)) = socket.watched {
-            self.post_event(poll, Event { token, readable, closed });
+            self.post_event(
+                poll,
+                Event {
+                    token,
+                    readable,
+                    closed,
+                },
+            );
         }
         waiting.into_iter().for_each(|thread| self.unpark(thread));
     }
     pub(super) fn post_event(&mut self, poll: u64, event: Event) {
-        let Some(poll) = self.sockets.polls.get_mut(&poll) else { return };
-        match poll.events.iter_mut().find(|known| known.token == event.token) {
+        let Some(poll) = self.sockets.polls.get_mut(&poll) else {
+            return;
+        };
+        match poll
+            .events
+            .iter_mut()
+            .find(|known| known.token == event.token)
+        {
             Some(known) => {
                 known.readable |= event.readable;
                 known.closed |= event.closed;
@@ -190,7 +231,9 @@ impl Kernel {
 
     /// Shuts down the sending side.
     pub(super) fn end(&mut self, id: u64) {
-        let Some(socket) = self.sockets.all.get_mut(&id) else { return };
+        let Some(socket) = self.sockets.all.get_mut(&id) else {
+            return;
+        };
         if !std::mem::replace(&mut socket.shut, true)
             && let Some((key, side)) = socket.conn
         {

@@ -28,7 +28,8 @@ impl ThreadStack {
 // SAFETY: it is the system's own stack with its guard page, less than a page shorter at its beginning.
 unsafe impl Stack for ThreadStack {
     fn base(&self) -> StackPointer {
-        StackPointer::new(self.stack.base().get() - self.free).expect("no stack begins at the first page")
+        StackPointer::new(self.stack.base().get() - self.free)
+            .expect("no stack begins at the first page")
     }
     fn limit(&self) -> StackPointer {
         self.stack.limit()

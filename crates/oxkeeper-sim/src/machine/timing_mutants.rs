@@ -33,21 +33,37 @@ pub(super) struct TimingMutants {
 
 impl TimingMutants {
     /// Alters an input. Returns false if it is dropped.
-    pub fn filter(&mut self, bug: Mutant, input: &mut Input, zab: &dyn Fn() -> Option<ZabReport>) -> bool {
+    pub fn filter(
+        &mut self,
+        bug: Mutant,
+        input: &mut Input,
+        zab: &dyn Fn() -> Option<ZabReport>,
+    ) -> bool {
         match (bug, input) {
-            (Mutant::LateProbeDropped, Input::Peer(ZabInput::Notification { notification, .. })) if self.is_serving => {
+            (
+                Mutant::LateProbeDropped,
+                Input::Peer(ZabInput::Notification { notification, .. }),
+            ) if self.is_serving => {
                 return zab().is_none_or(|zab| notification.peer_epoch <= zab.current_epoch);
             }
-            (Mutant::RefusalIgnored, Input::Peer(ZabInput::Notification { notification, .. })) if !self.is_serving => {
-                let follows = notification.state == PeerState::Following && Some(notification.leader) == self.leader;
+            (Mutant::RefusalIgnored, Input::Peer(ZabInput::Notification { notification, .. }))
+                if !self.is_serving =>
+            {
+                let follows = notification.state == PeerState::Following
+                    && Some(notification.leader) == self.leader;
                 return !follows || with(|kernel| kernel.now) > self.lost_at + HOLD_US_MAX;
             }
-            (Mutant::SlowReaderUnheard, Input::Touched(_)) => return !with(|kernel| kernel.has_blocked_client()),
-            (Mutant::ClaimRenews, Input::Peer(ZabInput::Packet { packet, .. })) => self.renew_claims(packet),
+            (Mutant::SlowReaderUnheard, Input::Touched(_)) => {
+                return !with(|kernel| kernel.has_blocked_client());
+            }
+            (Mutant::ClaimRenews, Input::Peer(ZabInput::Packet { packet, .. })) => {
+                self.renew_claims(packet)
+            }
             (Mutant::ReadOvertakesWrite, Input::Connect { conn, request, .. })
                 if request.session != SessionId::NONE =>
             {
-                self.resuming.insert(*conn, (request.session, Millis(request.timeout_ms.into())));
+                self.resuming
+                    .insert(*conn, (request.session, Millis(request.timeout_ms.into())));
             }
             _ => {}
         }
@@ -58,11 +74,21 @@ impl TimingMutants {
         let is_private = is_transfer_packet(packet);
         match packet {
             Packet::Request { request, .. } if is_private && request.xid == CLAIM => {
-                let sessions = request.body.chunks(16).filter_map(|pair| pair.first_chunk());
-                self.claimed.extend(sessions.map(|id| SessionId(i64::from_be_bytes(*id))));
+                let sessions = request
+                    .body
+                    .chunks(16)
+                    .filter_map(|pair| pair.first_chunk());
+                self.claimed
+                    .extend(sessions.map(|id| SessionId(i64::from_be_bytes(*id))));
             }
-            Packet::Ping { touched: Some(touched), .. } => {
-                touched.extend(self.claimed.drain(..).map(|session| SessionTouch { session, timeout_ms: 0 }));
+            Packet::Ping {
+                touched: Some(touched),
+                ..
+            } => {
+                touched.extend(self.claimed.drain(..).map(|session| SessionTouch {
+                    session,
+                    timeout_ms: 0,
+                }));
             }
             _ => {}
         }
@@ -74,7 +100,8 @@ impl TimingMutants {
             PeerOutput::Role { role, .. } => {
                 let is_serving = matches!(
                     role,
-                    RoleChange::Following { serving: true, .. } | RoleChange::Observing { serving: true, .. }
+                    RoleChange::Following { serving: true, .. }
+                        | RoleChange::Observing { serving: true, .. }
                 );
                 if std::mem::replace(&mut self.is_serving, is_serving) {
                     self.lost_at = with(|kernel| kernel.now);
@@ -83,7 +110,8 @@ impl TimingMutants {
             }
             PeerOutput::DialLeader { leader } => {
                 self.leader = Some(*leader);
-                let has_observed = matches!(self.served_as.take(), Some(RoleChange::Observing { .. }));
+                let has_observed =
+                    matches!(self.served_as.take(), Some(RoleChange::Observing { .. }));
                 return !(bug == Mutant::ObserverDialHangs && has_observed);
             }
             _ => {}
@@ -96,7 +124,9 @@ impl TimingMutants {
         for control in out.controls.split_off(from) {
             if let Control::Established { conn, .. } | Control::Close { conn, .. } = &control {
                 self.resuming.remove(conn);
-                if self.established_early.remove(conn) && matches!(control, Control::Established { .. }) {
+                if self.established_early.remove(conn)
+                    && matches!(control, Control::Established { .. })
+                {
                     continue;
                 }
             }
@@ -105,7 +135,11 @@ impl TimingMutants {
         for conn in out.deliveries.iter().map(|delivery| delivery.conn) {
             if let Some((session, timeout)) = self.resuming.remove(&conn) {
                 self.established_early.insert(conn);
-                out.controls.push(Control::Established { conn, session, timeout });
+                out.controls.push(Control::Established {
+                    conn,
+                    session,
+                    timeout,
+                });
             }
         }
     }

@@ -19,7 +19,9 @@ use oxkeeper_replica::read::pipelined::Response;
 use oxkeeper_replica::report::{Report, WriteStats};
 use oxkeeper_replica::session::ExpiryBuckets;
 use oxkeeper_replica::transfer::TransferEvent;
-use oxkeeper_replica::{Control, Effects, Event, Input, Now, Outputs, Replica, Setup, State, WatchTable};
+use oxkeeper_replica::{
+    Control, Effects, Event, Input, Now, Outputs, Replica, Setup, State, WatchTable,
+};
 use oxkeeper_server::core::replica::CoreReplica;
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{ConnId, Epoch, Millis, SessionId, Zxid};
@@ -121,7 +123,14 @@ impl Watched {
         let zab = replica.zab_report();
         let epochs = zab.map(|zab| (zab.accepted_epoch, zab.current_epoch));
         let (last, digest) = (state.tree.last_processed(), state.tree.digest());
-        observe(machine, Observation::Started { last, digest, epochs });
+        observe(
+            machine,
+            Observation::Started {
+                last,
+                digest,
+                epochs,
+            },
+        );
         Watched {
             replica,
             machine,
@@ -143,7 +152,11 @@ impl Watched {
     }
 
     fn announce(&mut self, input: &Input) {
-        self.observe(Observation::Step(if self.readable { points::input_text(input) } else { String::new() }));
+        self.observe(Observation::Step(if self.readable {
+            points::input_text(input)
+        } else {
+            String::new()
+        }));
         if let Some(activity) = SessionActivity::of(input) {
             let link = match input {
                 Input::Peer(ZabInput::Packet { link, .. }) => Some(*link),
@@ -152,12 +165,19 @@ impl Watched {
             self.observe(Observation::Heard(activity, link));
         }
         match input {
-            Input::StateReplaced { tree } => self.observe(Observation::Replaced(tree.last_processed())),
-            Input::Peer(ZabInput::LinkClosed { link }) => self.observe(Observation::LinkClosed(*link)),
+            Input::StateReplaced { tree } => {
+                self.observe(Observation::Replaced(tree.last_processed()))
+            }
+            Input::Peer(ZabInput::LinkClosed { link }) => {
+                self.observe(Observation::LinkClosed(*link))
+            }
             Input::Peer(ZabInput::LeaderConnected { link }) if self.old_learners => {
                 self.old_learner = Some((*link, OldLearner::default()));
             }
-            Input::Peer(ZabInput::Packet { packet: Packet::LeaderInfo { epoch, .. }, .. }) => {
+            Input::Peer(ZabInput::Packet {
+                packet: Packet::LeaderInfo { epoch, .. },
+                ..
+            }) => {
                 self.observe(Observation::Offered(*epoch));
             }
             _ => {}
@@ -166,7 +186,8 @@ impl Watched {
 
     /// Steps the replica with one input, and observes the result.
     fn take(&mut self, state: &State, now: Now, input: Input, effects: &mut Effects) {
-        if let (Some((of, old)), Input::Peer(ZabInput::Packet { link, packet })) = (&mut self.old_learner, &input)
+        if let (Some((of, old)), Input::Peer(ZabInput::Packet { link, packet })) =
+            (&mut self.old_learner, &input)
             && of == link
             && !old.hears(packet)
         {
@@ -181,7 +202,9 @@ impl Watched {
         self.observe_replay(held, session);
         self.observe_denials(effects);
         if let Some(budget) = &self.budget
-            && let Err(how) = budget.check(&state.tree, &effects.io.persist[persists..], || self.replica.report().mode)
+            && let Err(how) = budget.check(&state.tree, &effects.io.persist[persists..], || {
+                self.replica.report().mode
+            })
         {
             self.observe(Observation::OverBudget(how));
         }
@@ -190,19 +213,30 @@ impl Watched {
             self.observe(Observation::Held(asked.link()));
         }
         if let Some(asked) = asked.filter(|_| !self.is_used_up()) {
-            let closes =
-                |output: &PeerOutput| matches!(output, PeerOutput::CloseLink { link, .. } if *link == asked.link());
+            let closes = |output: &PeerOutput| matches!(output, PeerOutput::CloseLink { link, .. } if *link == asked.link());
             let is_closed = out.peers[peers..].iter().any(closes);
-            self.observe(Observation::Asked { asked, persists: out.persist[persists..].to_vec(), is_closed });
+            self.observe(Observation::Asked {
+                asked,
+                persists: out.persist[persists..].to_vec(),
+                is_closed,
+            });
         }
         let up_to_date = self.pass_old_learner(out, peers);
         self.report_outputs(out, [persists, peers, controls]);
         self.observe_ack(acked);
         if let Some(link) = up_to_date {
             let packet = Packet::UpToDate { zxid: Zxid::NONE };
-            self.announce(&Input::Peer(ZabInput::Packet { link, packet: packet.clone() }));
+            self.announce(&Input::Peer(ZabInput::Packet {
+                link,
+                packet: packet.clone(),
+            }));
             let from = lengths(out);
-            self.replica.handle(state, now, Input::Peer(ZabInput::Packet { link, packet }), effects);
+            self.replica.handle(
+                state,
+                now,
+                Input::Peer(ZabInput::Packet { link, packet }),
+                effects,
+            );
             self.pass_old_learner(&mut effects.io, from[1]);
             self.report_outputs(&mut effects.io, from);
         }
@@ -227,7 +261,9 @@ impl Watched {
         }
         match event {
             Event::DropTree => self.observe(Observation::Counted("dropped trees")),
-            Event::ImageWritten(_) => self.observe(Observation::Counted("saved nodes written first")),
+            Event::ImageWritten(_) => {
+                self.observe(Observation::Counted("saved nodes written first"))
+            }
             _ => {}
         }
         // This one comes in every round and rarely has an effect.
@@ -239,8 +275,10 @@ impl Watched {
         if let Some(budget) = &mut self.budget
             && let Some(bytes) = budget.advance(with(|kernel| kernel.now), &state.tree)
         {
-            self.replica.handle(state, now, Event::MemoryReserve(budget.reserve), effects);
-            self.replica.handle(state, now, Event::MemoryBudget(bytes), effects);
+            self.replica
+                .handle(state, now, Event::MemoryReserve(budget.reserve), effects);
+            self.replica
+                .handle(state, now, Event::MemoryBudget(bytes), effects);
         }
         self.replica.handle(state, now, event, effects);
         if !is_routine || effects.io.peers.len() > from[1] {
@@ -265,18 +303,29 @@ impl Watched {
     }
 
     fn observe_denials(&self, effects: &Effects) {
-        effects.signals.denials.keys().for_each(|conn| self.observe(Observation::Denied(*conn)));
+        effects
+            .signals
+            .denials
+            .keys()
+            .for_each(|conn| self.observe(Observation::Denied(*conn)));
     }
 
     fn committed(&self) -> Zxid {
-        self.replica.zab_report().map_or(Zxid::NONE, |zab| zab.last_committed)
+        self.replica
+            .zab_report()
+            .map_or(Zxid::NONE, |zab| zab.last_committed)
     }
 
     fn observe_ack(&self, acked: Option<((LinkId, Zxid), Zxid)>) {
         if let Some(((link, zxid), committed)) = acked
             && let Some(zab) = self.replica.zab_report()
         {
-            self.observe(Observation::Acked { link, zxid, committed, zab: Box::new(zab) });
+            self.observe(Observation::Acked {
+                link,
+                zxid,
+                committed,
+                zab: Box::new(zab),
+            });
         }
     }
 
@@ -297,7 +346,11 @@ impl Watched {
             match output {
                 PeerOutput::Send { link, packet } if link == *of => match old.sends(packet) {
                     Sent::All(packets) => {
-                        out.peers.extend(packets.into_iter().map(|packet| PeerOutput::Send { link, packet }));
+                        out.peers.extend(
+                            packets
+                                .into_iter()
+                                .map(|packet| PeerOutput::Send { link, packet }),
+                        );
                     }
                     Sent::UpToDateNow => up_to_date = Some(link),
                 },
@@ -346,17 +399,24 @@ fn session_of(input: &Input) -> Option<SessionId> {
     match input {
         Input::Submit(request) => Some(request.session),
         Input::Connect { request, .. } => Some(request.session),
-        Input::Peer(ZabInput::Packet { packet: Packet::Request { request, .. }, .. }) => Some(request.session),
-        Input::Peer(ZabInput::Packet { packet: Packet::Revalidate(Revalidate::Ask { session, .. }), .. }) => {
-            Some(*session)
-        }
+        Input::Peer(ZabInput::Packet {
+            packet: Packet::Request { request, .. },
+            ..
+        }) => Some(request.session),
+        Input::Peer(ZabInput::Packet {
+            packet: Packet::Revalidate(Revalidate::Ask { session, .. }),
+            ..
+        }) => Some(*session),
         _ => None,
     }
 }
 
 fn ack_of(input: &Input) -> Option<(LinkId, Zxid)> {
     match input {
-        Input::Peer(ZabInput::Packet { link, packet: Packet::Ack { zxid } }) => Some((*link, *zxid)),
+        Input::Peer(ZabInput::Packet {
+            link,
+            packet: Packet::Ack { zxid },
+        }) => Some((*link, *zxid)),
         _ => None,
     }
 }
@@ -386,25 +446,43 @@ impl CoreReplica for Watched {
 
         self.dispatch(state, now, event, effects);
 
-        if is_tick && let Err(how) = self.deadlines.after_tick(now.monotonic, self.next_deadline()) {
+        if is_tick
+            && let Err(how) = self
+                .deadlines
+                .after_tick(now.monotonic, self.next_deadline())
+        {
             self.observe(Observation::PastDeadline(how));
         }
 
-        self.lease_tap.on_failover_events(&effects.signals.failover_events);
+        self.lease_tap
+            .on_failover_events(&effects.signals.failover_events);
         if let Some(mutants) = &mut self.lease_mutants {
             mutants.alter_effects(now.monotonic, self.replica.report().mode, effects);
         }
     }
-    fn apply(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, effects: &mut Effects) {
+    fn apply(
+        &mut self,
+        state: &mut State,
+        watches: &mut WatchTable,
+        now: Now,
+        effects: &mut Effects,
+    ) {
         pass_point("before an apply");
         let from = lengths(&effects.io);
         self.replica.apply(state, watches, now, effects);
         self.observe_denials(effects);
-        self.observe(Observation::Applied { last: state.tree.last_processed(), digest: state.tree.digest() });
+        self.observe(Observation::Applied {
+            last: state.tree.last_processed(),
+            digest: state.tree.digest(),
+        });
         self.passes(("before a delivery", "after an apply"));
         self.pass_old_learner(&mut effects.io, from[1]);
         for (_, served) in &effects.signals.reads.served {
-            let is_deferred = effects.io.controls.iter().any(|control| matches!(control, Control::Serve { .. }));
+            let is_deferred = effects
+                .io
+                .controls
+                .iter()
+                .any(|control| matches!(control, Control::Serve { .. }));
             self.observe(Observation::Counted(match served.response {
                 Response::Sliced { .. } => "pipelined reads in slices",
                 Response::Complete { .. } if is_deferred => "pipelined reads through a hold",
@@ -421,7 +499,8 @@ impl CoreReplica for Watched {
         self.replica.has_committed()
     }
     fn next_deadline(&self) -> Millis {
-        self.fault_injector.alter_deadline(self.replica.next_deadline())
+        self.fault_injector
+            .alter_deadline(self.replica.next_deadline())
     }
     fn refuses_growth(&self) -> bool {
         self.replica.refuses_growth()

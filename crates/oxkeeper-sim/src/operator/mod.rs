@@ -58,8 +58,13 @@ pub(crate) struct Operator {
 }
 
 fn is_eligible(options: &RunOptions) -> bool {
-    let is_plain = options.members == Members::Same && !options.weighted && !options.observer_masters;
-    is_plain && options.voters >= 3 && options.planted.is_none() && !Others::of(options).members && options.faults > 0
+    let is_plain =
+        options.members == Members::Same && !options.weighted && !options.observer_masters;
+    is_plain
+        && options.voters >= 3
+        && options.planted.is_none()
+        && !Others::of(options).members
+        && options.faults > 0
 }
 
 impl World {
@@ -71,7 +76,8 @@ impl World {
         {
             return;
         }
-        self.trace.note(self.now, Actor::World, "operator", &[], String::new);
+        self.trace
+            .note(self.now, Actor::World, "operator", &[], String::new);
         (0..self.clients.len()).for_each(|c| self.client_vanishes(c, true));
         self.operator = Some(Operator::default());
         let routines = &mut Random::new(self.options.seed, "operator's routines");
@@ -81,7 +87,10 @@ impl World {
         // Half of the runs have only mistakes after which the majority must carry on.
         let is_mild = r.chance(50);
         let opening = &mut Random::new(self.options.seed, "operator's opening");
-        if is_mild && opening.chance(OPENING_PERCENT) && !self.replace_disk_while_others_lag(opening) {
+        if is_mild
+            && opening.chance(OPENING_PERCENT)
+            && !self.replace_disk_while_others_lag(opening)
+        {
             return;
         }
         for _ in 0..r.between(3, 9) {
@@ -90,8 +99,14 @@ impl World {
             let subset = self.draw_voters(r);
             subset.iter().for_each(|h| self.shut_down(*h, r));
             self.make_mistake(&subset, is_mild, r);
-            let stopped: Vec<usize> = (0..self.hosts.len()).filter(|h| self.hosts[*h].dead).collect();
-            for h in stopped.into_iter().filter(|_| r.chance(65)).collect::<Vec<_>>() {
+            let stopped: Vec<usize> = (0..self.hosts.len())
+                .filter(|h| self.hosts[*h].dead)
+                .collect();
+            for h in stopped
+                .into_iter()
+                .filter(|_| r.chance(65))
+                .collect::<Vec<_>>()
+            {
                 self.hosts[h].dead = false;
                 self.restart_after(h, *r.pick(&[1_000, 20_000, 1_500_000]));
             }
@@ -114,7 +129,10 @@ impl World {
         current.iter().for_each(|h| self.write_on(*h));
         current.iter().for_each(|h| self.shut_down(*h, r));
         self.wipe_voter(current[0]);
-        lagging.iter().chain(&current[..1]).for_each(|h| self.run_for_a_while(*h));
+        lagging
+            .iter()
+            .chain(&current[..1])
+            .for_each(|h| self.run_for_a_while(*h));
         self.check_operator_rules()
     }
 
@@ -124,13 +142,26 @@ impl World {
 
     fn draw_voters(&self, r: &mut Random) -> Vec<usize> {
         let mut voters: Vec<usize> = (0..self.options.voters).collect();
-        let count = if r.chance(50) { 1 } else { 1 + r.index(voters.len()) };
-        (0..count).map(|_| voters.swap_remove(r.index(voters.len()))).collect()
+        let count = if r.chance(50) {
+            1
+        } else {
+            1 + r.index(voters.len())
+        };
+        (0..count)
+            .map(|_| voters.swap_remove(r.index(voters.len())))
+            .collect()
     }
 
     /// It stays down until the operator starts it.
     fn shut_down(&mut self, h: usize, r: &mut Random) {
-        self.crash(h, if r.chance(70) { Crash::Killed } else { Crash::Power(Loss::Random(r.draw())) });
+        self.crash(
+            h,
+            if r.chance(70) {
+                Crash::Killed
+            } else {
+                Crash::Power(Loss::Random(r.draw()))
+            },
+        );
         self.hosts[h].dead = true;
         self.schedule_pipes();
     }
@@ -140,8 +171,15 @@ impl World {
         let is_standalone = self.hosts[h].list.members().len() == 1;
         let mode = match seen {
             Observation::Started { last, .. } => {
-                self.trace.note(self.now, Actor::Server(h), "start", &[last.0], || format!("at zxid {last}"));
-                if is_standalone { Mode::Standalone } else { Mode::Looking }
+                self.trace
+                    .note(self.now, Actor::Server(h), "start", &[last.0], || {
+                        format!("at zxid {last}")
+                    });
+                if is_standalone {
+                    Mode::Standalone
+                } else {
+                    Mode::Looking
+                }
             }
             Observation::Control(Control::Serve { mode }) => mode,
             Observation::Peer(PeerOutput::Role { role, .. }) => {
@@ -154,10 +192,17 @@ impl World {
                 self.operator().leaders.insert(h, leader);
                 return;
             }
-            Observation::Logged(text) => return self.trace.note(self.now, Actor::Server(h), "log", &[], || text),
+            Observation::Logged(text) => {
+                return self
+                    .trace
+                    .note(self.now, Actor::Server(h), "log", &[], || text);
+            }
             _ => return,
         };
-        self.hosts[h].running.iter_mut().for_each(|running| running.mode = mode);
+        self.hosts[h]
+            .running
+            .iter_mut()
+            .for_each(|running| running.mode = mode);
     }
 
     pub(crate) fn on_refused_start(&mut self, h: usize) {

@@ -45,20 +45,29 @@ impl World {
         let earlier: Vec<FaultDisk> = self.hosts.iter().map(|host| host.disk.copy()).collect();
         self.write_everywhere(r);
         self.run_until(self.now + SETTLE_US / 2);
-        self.trace.note(self.now, Actor::World, "routine", &[], || format!("{routine:?} around host {one}"));
-        let keeps_running = matches!(routine, Routine::LoseVolumes | Routine::RestoreOldFiles) && r.chance(50);
-        (0..self.hosts.len()).filter(|h| *h != one || !keeps_running).for_each(|h| self.shut_down(h, r));
+        self.trace.note(self.now, Actor::World, "routine", &[], || {
+            format!("{routine:?} around host {one}")
+        });
+        let keeps_running =
+            matches!(routine, Routine::LoseVolumes | Routine::RestoreOldFiles) && r.chance(50);
+        (0..self.hosts.len())
+            .filter(|h| *h != one || !keeps_running)
+            .for_each(|h| self.shut_down(h, r));
         match routine {
             Routine::ScaleDownAndUp => self.run_standalone(one, false, r),
-            Routine::LoseVolumes => others.iter().for_each(|h| self.hosts[*h].replace_disk(FaultDisk::new())),
+            Routine::LoseVolumes => others
+                .iter()
+                .for_each(|h| self.hosts[*h].replace_disk(FaultDisk::new())),
             Routine::MoveWithoutHiddenFiles => {
                 for h in self.draw_voters(r) {
-                    mirror(&FaultDisk::new(), &self.hosts[h].disk, |path| !is_visible(path));
+                    mirror(&FaultDisk::new(), &self.hosts[h].disk, |path| {
+                        !is_visible(path)
+                    });
                 }
             }
-            Routine::RestoreOldFiles => {
-                others.iter().for_each(|h| mirror(&earlier[*h], &self.hosts[*h].disk, is_visible))
-            }
+            Routine::RestoreOldFiles => others
+                .iter()
+                .for_each(|h| mirror(&earlier[*h], &self.hosts[*h].disk, is_visible)),
             Routine::CopyWrongFiles => {
                 let own = self.hosts[one].disk.copy();
                 install(
@@ -70,21 +79,33 @@ impl World {
             }
             Routine::LoseLogVolume => {
                 let host = &self.hosts[one];
-                mirror(&FaultDisk::new(), &host.disk, |path| !host.dirs.are_one() && path.starts_with(&host.dirs.logs));
+                mirror(&FaultDisk::new(), &host.disk, |path| {
+                    !host.dirs.are_one() && path.starts_with(&host.dirs.logs)
+                });
             }
             Routine::MissResize if voters >= 5 => {
-                let remaining: Vec<usize> = others[..voters - 3].iter().copied().chain([one]).collect();
-                remaining.iter().for_each(|h| self.configure(*h, self.options.ensemble_of(&remaining)));
-                others[..voters - 3].iter().for_each(|h| self.run_for_a_while(*h));
+                let remaining: Vec<usize> =
+                    others[..voters - 3].iter().copied().chain([one]).collect();
+                remaining
+                    .iter()
+                    .for_each(|h| self.configure(*h, self.options.ensemble_of(&remaining)));
+                others[..voters - 3]
+                    .iter()
+                    .for_each(|h| self.run_for_a_while(*h));
                 self.write_everywhere(r);
                 self.shut_down(others[0], r);
                 self.run_for_a_while(one);
                 self.run_until(self.now + SETTLE_US);
                 if !self.has_role(one) {
-                    self.check.fail("Unattended", format!("server {} has missed a resize and stays out", one + 1));
+                    self.check.fail(
+                        "Unattended",
+                        format!("server {} has missed a resize and stays out", one + 1),
+                    );
                 }
                 remaining.iter().for_each(|h| self.shut_down(*h, r));
-                remaining.iter().for_each(|h| self.configure(*h, self.options.ensemble()));
+                remaining
+                    .iter()
+                    .for_each(|h| self.configure(*h, self.options.ensemble()));
                 remaining.iter().for_each(|h| self.run_for_a_while(*h));
             }
             Routine::MissResize => {}
@@ -101,7 +122,10 @@ impl World {
             self.run_for_a_while(one);
         }
         if !self.all_serve_soon() {
-            self.check.fail("Unattended", format!("not all servers serve after {routine:?}"));
+            self.check.fail(
+                "Unattended",
+                format!("not all servers serve after {routine:?}"),
+            );
         }
         self.check_operator_rules()
     }

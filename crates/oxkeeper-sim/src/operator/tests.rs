@@ -9,7 +9,11 @@ use std::sync::atomic::Ordering::Relaxed;
 /// A serving ensemble, handed to the operator.
 fn ensemble(voters: usize) -> World {
     let mut world = World::new(RunOptions::scripted(voters), false);
-    assert!(world.run_until(2_000_000) && world.all_serve_soon(), "{:?}", world.check.violation);
+    assert!(
+        world.run_until(2_000_000) && world.all_serve_soon(),
+        "{:?}",
+        world.check.violation
+    );
     (0..world.clients.len()).for_each(|c| world.client_vanishes(c, true));
     world.operator = Some(Operator::default());
     world
@@ -35,12 +39,20 @@ fn rolled_back_voters_are_repaired_although_the_first_attempts_are_interrupted()
         }
         let is_being_replaced = |host: &Host| is_permanent(&host.disk, &host.dirs);
         let limit = world.now + SETTLE_US;
-        while !rolled_back.iter().all(|h| is_being_replaced(&world.hosts[*h])) {
-            assert!(world.now < limit && world.run_until(world.now + 10_000), "no repair has begun");
+        while !rolled_back
+            .iter()
+            .all(|h| is_being_replaced(&world.hosts[*h]))
+        {
+            assert!(
+                world.now < limit && world.run_until(world.now + 10_000),
+                "no repair has begun"
+            );
         }
         if restarts {
             rolled_back.into_iter().for_each(|h| world.shut_down(h, r));
-            rolled_back.into_iter().for_each(|h| world.run_for_a_while(h));
+            rolled_back
+                .into_iter()
+                .for_each(|h| world.run_for_a_while(h));
         }
         assert!(world.all_serve_soon(), "restarts: {restarts}");
         assert!(world.check_operator_rules(), "{:?}", world.check.violation);

@@ -27,28 +27,41 @@ impl World {
         self.operator().written += 1;
         let number = self.operator().written;
         let (path, name) = (format!("/operator-{number}-"), u64::MAX - number);
-        let Some(key) = self.accept_client(h, 0, name) else { return };
-        let mut session = Session::new(SessionOptions { timeout_ms: 2_000, ..SessionOptions::default() });
+        let Some(key) = self.accept_client(h, 0, name) else {
+            return;
+        };
+        let mut session = Session::new(SessionOptions {
+            timeout_ms: 2_000,
+            ..SessionOptions::default()
+        });
         session.on_connected("server", Millis(0));
-        let mut request = Some(call::create(&path, None, &acl::open_acl(), CreateMode::Persistent).request);
+        let mut request =
+            Some(call::create(&path, None, &acl::open_acl(), CreateMode::Persistent).request);
         'waiting: for _ in 0..STEPS_MAX {
             if let Some(request) = request.take_if(|_| session.state().is_connected()) {
                 drop(session.submit(Ticket(1), request, Millis(0)));
             }
             if session.has_output() {
-                self.net.send(self.now, key, 0, Message::Bytes(session.take_output()));
+                self.net
+                    .send(self.now, key, 0, Message::Bytes(session.take_output()));
                 self.schedule_pipes();
             }
             self.run_until(self.now + STEP_US);
-            for (_, message) in std::mem::take(&mut self.operator().inbox).into_iter().filter(|(to, _)| *to == name) {
-                if !matches!(message, Message::Bytes(bytes) if session.on_bytes(&bytes, Millis(0)).is_ok()) {
+            for (_, message) in std::mem::take(&mut self.operator().inbox)
+                .into_iter()
+                .filter(|(to, _)| *to == name)
+            {
+                if !matches!(message, Message::Bytes(bytes) if session.on_bytes(&bytes, Millis(0)).is_ok())
+                {
                     break 'waiting;
                 }
             }
-            let is_created =
-                |outcome: &Outcome| matches!(outcome, Outcome::Done { result: Ok(reply), .. } if reply.error == 0);
+            let is_created = |outcome: &Outcome| matches!(outcome, Outcome::Done { result: Ok(reply), .. } if reply.error == 0);
             if session.take_outcomes().iter().any(is_created) {
-                self.trace.note(self.now, Actor::Server(h), "operator's write", &[], || path.clone());
+                self.trace
+                    .note(self.now, Actor::Server(h), "operator's write", &[], || {
+                        path.clone()
+                    });
                 let by_untouched = !self.operator().touched.contains(&h);
                 self.operator().writes.insert(path, by_untouched);
                 break;

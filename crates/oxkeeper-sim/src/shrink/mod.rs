@@ -20,7 +20,9 @@ impl Reduction {
     /// Sets `name=number`, replacing any earlier value.
     fn with(&self, name: &str, number: u64) -> Reduction {
         let mut reduction = self.clone();
-        reduction.words.retain(|word| word.split('=').next() != Some(name));
+        reduction
+            .words
+            .retain(|word| word.split('=').next() != Some(name));
         reduction.words.push(format!("{name}={number}"));
         reduction
     }
@@ -28,9 +30,14 @@ impl Reduction {
     /// The arguments that reproduce the reduced run.
     pub fn arguments(&self) -> Vec<String> {
         let numbers: Vec<String> = self.without.iter().map(usize::to_string).collect();
-        let pairs = [("--without", numbers.join(",")), ("--simplify", self.words.join(","))];
+        let pairs = [
+            ("--without", numbers.join(",")),
+            ("--simplify", self.words.join(",")),
+        ];
         let pairs = pairs.into_iter().filter(|(_, list)| !list.is_empty());
-        pairs.flat_map(|(name, list)| [name.to_string(), list]).collect()
+        pairs
+            .flat_map(|(name, list)| [name.to_string(), list])
+            .collect()
     }
 }
 
@@ -48,7 +55,12 @@ pub fn shrink(
     tries: usize,
     breaks: &mut dyn FnMut(&Reduction) -> bool,
 ) -> Reduction {
-    let mut search = Search { options, best: first, tries, breaks };
+    let mut search = Search {
+        options,
+        best: first,
+        tries,
+        breaks,
+    };
     loop {
         let before = search.best.clone();
         search.shorter();
@@ -75,13 +87,16 @@ impl Search<'_> {
     }
 
     fn present(&self) -> RunOptions {
-        simplify(self.options.clone(), &self.best.words).expect("only words that are known are tried")
+        simplify(self.options.clone(), &self.best.words)
+            .expect("only words that are known are tried")
     }
 
     /// Shortens the fault phase.
     fn shorter(&mut self) {
         let ms = self.present().duration_ms;
-        let shorter = [ms / 16, ms / 8, ms / 4, ms / 2, ms * 3 / 4].into_iter().filter(|ms| *ms >= 500);
+        let shorter = [ms / 16, ms / 8, ms / 4, ms / 2, ms * 3 / 4]
+            .into_iter()
+            .filter(|ms| *ms >= 500);
         for ms in shorter {
             if self.attempt(self.best.with("until", ms)) {
                 break;
@@ -96,9 +111,9 @@ impl Search<'_> {
         while chunk > 0 {
             for start in (0..faults).step_by(chunk) {
                 let mut reduction = self.best.clone();
-                reduction
-                    .without
-                    .extend((start..(start + chunk).min(faults)).filter(|n| !self.best.without.contains(n)));
+                reduction.without.extend(
+                    (start..(start + chunk).min(faults)).filter(|n| !self.best.without.contains(n)),
+                );
                 reduction.without.sort_unstable();
                 self.attempt(reduction);
             }
@@ -135,9 +150,17 @@ mod tests {
     /// The failure needs one fault, at least two clients and an observer.
     #[test]
     fn shrinking_removes_irrelevant_faults_and_settings() {
-        let options = RunOptions { voters: 5, observers: 2, clients: 5, ..RunOptions::of_seed(1) };
+        let options = RunOptions {
+            voters: 5,
+            observers: 2,
+            clients: 5,
+            ..RunOptions::of_seed(1)
+        };
         let faults = fault::plan(&options).len();
-        assert!(faults > 3, "a seed with faults is wanted, this one has {faults}");
+        assert!(
+            faults > 3,
+            "a seed with faults is wanted, this one has {faults}"
+        );
         let mut breaks = |reduction: &Reduction| {
             let run = simplify(options.clone(), &reduction.words).expect("known words");
             !reduction.without.contains(&2) && run.clients >= 2 && run.observers > 0
@@ -146,6 +169,10 @@ mod tests {
         assert!(breaks(&smallest), "{smallest:?}");
         assert_eq!(smallest.without.len(), faults - 1, "{smallest:?}");
         let run = simplify(options.clone(), &smallest.words).expect("known words");
-        assert_eq!((run.clients, run.voters, run.pipeline), (2, 3, 1), "{smallest:?}");
+        assert_eq!(
+            (run.clients, run.voters, run.pipeline),
+            (2, 3, 1),
+            "{smallest:?}"
+        );
     }
 }

@@ -24,19 +24,29 @@ const fn setting(
     unusual: fn(&RunOptions) -> Option<String>,
     smooth: fn(&mut RunOptions),
 ) -> Setting {
-    Setting { name, unusual, smooth }
+    Setting {
+        name,
+        unusual,
+        smooth,
+    }
 }
 
 /// Ordered by decreasing effect.
 pub const SETTINGS: &[Setting] = &[
     setting(
         "members",
-        |o| (o.members != Members::Same).then(|| format!("the membership changes ({:?})", o.members)),
+        |o| {
+            (o.members != Members::Same)
+                .then(|| format!("the membership changes ({:?})", o.members))
+        },
         |o| o.members = Members::Same,
     ),
     setting(
         "left-dead",
-        |o| (o.left_dead() != LeftDead::Nobody).then(|| "some stay dead when faults are over".to_string()),
+        |o| {
+            (o.left_dead() != LeftDead::Nobody)
+                .then(|| "some stay dead when faults are over".to_string())
+        },
         |o| o.left_dead = LeftDead::Nobody,
     ),
     setting(
@@ -54,10 +64,17 @@ pub const SETTINGS: &[Setting] = &[
         |o| o.weighted.then(|| "voters have weights".to_string()),
         |o| (o.weighted, o.weights) = (false, Vec::new()),
     ),
-    setting("observers", |o| (o.observers > 0).then(|| format!("{} observers", o.observers)), |o| o.observers = 0),
+    setting(
+        "observers",
+        |o| (o.observers > 0).then(|| format!("{} observers", o.observers)),
+        |o| o.observers = 0,
+    ),
     setting(
         "observer-masters",
-        |o| o.observer_masters.then(|| "observers connect to followers".to_string()),
+        |o| {
+            o.observer_masters
+                .then(|| "observers connect to followers".to_string())
+        },
         |o| o.observer_masters = false,
     ),
     setting(
@@ -65,25 +82,39 @@ pub const SETTINGS: &[Setting] = &[
         |o| (o.voters != 3).then(|| format!("{} voters", o.voters)),
         |o| {
             if o.voters > 3 {
-                (o.voters, o.weighted, o.members, o.left_dead) = (3, false, Members::Same, LeftDead::Nobody);
+                (o.voters, o.weighted, o.members, o.left_dead) =
+                    (3, false, Members::Same, LeftDead::Nobody);
                 o.weights.clear();
             }
         },
     ),
-    setting("clocks", |o| o.clock_faults.then(|| "clocks differ".to_string()), |o| o.clock_faults = false),
+    setting(
+        "clocks",
+        |o| o.clock_faults.then(|| "clocks differ".to_string()),
+        |o| o.clock_faults = false,
+    ),
     setting(
         "old-learners",
-        |o| o.old_learners.then(|| "learners acknowledge as release 3.8 does".to_string()),
+        |o| {
+            o.old_learners
+                .then(|| "learners acknowledge as release 3.8 does".to_string())
+        },
         |o| o.old_learners = false,
     ),
     setting(
         "counter",
-        |o| o.counter_max().map(|last| format!("an epoch has {last} transactions")),
+        |o| {
+            o.counter_max()
+                .map(|last| format!("an epoch has {last} transactions"))
+        },
         |o| o.counter_max = None,
     ),
     setting(
         "late-readers",
-        |o| o.late_readers.then(|| "learners are late in reading".to_string()),
+        |o| {
+            o.late_readers
+                .then(|| "learners are late in reading".to_string())
+        },
         |o| o.late_readers = false,
     ),
     setting(
@@ -97,15 +128,25 @@ pub const SETTINGS: &[Setting] = &[
         |o| o.pipeline = 1,
     ),
     // Not reported: the trace shows the request rate.
-    setting("requests", |_| None, |o| o.think_us = o.think_us.max(1_000_000)),
+    setting(
+        "requests",
+        |_| None,
+        |o| o.think_us = o.think_us.max(1_000_000),
+    ),
     setting(
         "snapshots",
-        |o| (o.snap_count < 100_000).then(|| format!("a snapshot every {} transactions", o.snap_count)),
+        |o| {
+            (o.snap_count < 100_000)
+                .then(|| format!("a snapshot every {} transactions", o.snap_count))
+        },
         |o| o.snap_count = 100_000,
     ),
     setting(
         "window",
-        |o| (o.commit_log_count < 500).then(|| format!("{} transactions in memory for learners", o.commit_log_count)),
+        |o| {
+            (o.commit_log_count < 500)
+                .then(|| format!("{} transactions in memory for learners", o.commit_log_count))
+        },
         |o| o.commit_log_count = 500,
     ),
     setting(
@@ -115,17 +156,24 @@ pub const SETTINGS: &[Setting] = &[
     ),
     setting(
         "session",
-        |o| (o.session_timeout_ms != 4_000).then(|| format!("sessions of {} ms", o.session_timeout_ms)),
+        |o| {
+            (o.session_timeout_ms != 4_000)
+                .then(|| format!("sessions of {} ms", o.session_timeout_ms))
+        },
         |o| o.session_timeout_ms = 4_000,
     ),
     setting(
         "network",
-        |o| (o.network_delay_us != 200).then(|| format!("{} us on the network", o.network_delay_us)),
+        |o| {
+            (o.network_delay_us != 200).then(|| format!("{} us on the network", o.network_delay_us))
+        },
         |o| o.network_delay_us = 200,
     ),
     setting(
         "disk",
-        |o| (o.disk_sync_us != 300).then(|| format!("{} us for a sync of the disk", o.disk_sync_us)),
+        |o| {
+            (o.disk_sync_us != 300).then(|| format!("{} us for a sync of the disk", o.disk_sync_us))
+        },
         |o| o.disk_sync_us = 300,
     ),
 ];
@@ -134,7 +182,10 @@ pub const SETTINGS: &[Setting] = &[
 const LIMITS: (u64, u32, u32) = (500, 10, 5);
 
 fn limits(o: &RunOptions) -> String {
-    format!("ticks of {} ms, initLimit {}, syncLimit {}", o.tick_ms, o.init_limit, o.sync_limit)
+    format!(
+        "ticks of {} ms, initLimit {}, syncLimit {}",
+        o.tick_ms, o.init_limit, o.sync_limit
+    )
 }
 
 /// Applies `--simplify`: setting names, `until=MILLISECONDS` (the length of the fault phase) and `clients=NUMBER`.
@@ -145,12 +196,17 @@ pub fn simplify(options: RunOptions, words: &[String]) -> Result<RunOptions, Str
     let faults = fault::plan(&options);
     let mut simple = options;
     for word in words {
-        match word.split_once('=').map(|(name, number)| (name, number.parse::<u64>())) {
+        match word
+            .split_once('=')
+            .map(|(name, number)| (name, number.parse::<u64>()))
+        {
             Some(("until", Ok(ms))) => simple.duration_ms = ms,
             Some(("clients", Ok(clients))) if clients > 0 => simple.clients = clients as usize,
             _ => {
                 let setting = SETTINGS.iter().find(|setting| setting.name == word);
-                (setting.ok_or_else(|| format!("--simplify does not know '{word}'"))?.smooth)(&mut simple);
+                (setting
+                    .ok_or_else(|| format!("--simplify does not know '{word}'"))?
+                    .smooth)(&mut simple);
             }
         }
     }
@@ -196,7 +252,9 @@ fn fitted(fault: &Fault, options: &RunOptions) -> Option<Fault> {
                 *h %= servers;
             }
         }
-        Wipe { server } if options.observers > 0 => *server = options.voters + *server % options.observers,
+        Wipe { server } if options.observers > 0 => {
+            *server = options.voters + *server % options.observers
+        }
         Wipe { .. } => return None,
         NextList { .. } if options.members == Members::Same => return None,
         Burst(burst) => burst.server %= servers,

@@ -26,7 +26,9 @@ impl World {
     pub(crate) fn schedule_burst(&mut self, burst: Burst) {
         let r = &mut Random::new(burst.seed, "gather");
         for c in 0..self.clients.len() {
-            let stays = self.clients[c].conn.is_none_or(|(_, server)| server == burst.server);
+            let stays = self.clients[c]
+                .conn
+                .is_none_or(|(_, server)| server == burst.server);
             if !stays && r.chance(70) {
                 self.clients[c].next_is(burst.server, self.hosts.len());
                 self.client_disconnects(c, true);
@@ -34,7 +36,10 @@ impl World {
         }
         for wave in 0..burst.waves {
             let us = GATHER_US + wave * r.below(4 * self.options.network_delay_us);
-            let wave = Burst { seed: r.draw(), ..burst };
+            let wave = Burst {
+                seed: r.draw(),
+                ..burst
+            };
             self.after(us, Event::Burst(wave));
         }
     }
@@ -43,16 +48,26 @@ impl World {
         let r = &mut Random::new(burst.seed, "burst");
         for c in 0..self.clients.len() {
             let client = &self.clients[c];
-            let here = client.conn.is_some_and(|(_, server)| server == burst.server);
+            let here = client
+                .conn
+                .is_some_and(|(_, server)| server == burst.server);
             if client.away || client.retired || !client.session.state().is_connected() {
                 continue;
             }
             for _ in 0..r.between(1, REQUESTS_MAX) {
-                let (op, request) = draw(r, here, format!("{c}.burst.{}", r.clone().draw()).into_bytes());
+                let (op, request) = draw(
+                    r,
+                    here,
+                    format!("{c}.burst.{}", r.clone().draw()).into_bytes(),
+                );
                 self.submit(c, op, request);
             }
             if here && r.chance(15) {
-                self.submit(c, Operation::Close, call::raw(OpCode::CloseSession, "", Vec::new()).request);
+                self.submit(
+                    c,
+                    Operation::Close,
+                    call::raw(OpCode::CloseSession, "", Vec::new()).request,
+                );
             }
             self.flush_client(c);
         }
@@ -61,5 +76,9 @@ impl World {
 
 /// Syncs and writes on the burst's server, writes elsewhere.
 fn draw(r: &mut Random, here: bool, data: Vec<u8>) -> (Operation, Request) {
-    if here && r.chance(45) { requests::sync(r) } else { requests::write(r, data) }
+    if here && r.chance(45) {
+        requests::sync(r)
+    } else {
+        requests::write(r, data)
+    }
 }

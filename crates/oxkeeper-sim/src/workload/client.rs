@@ -15,7 +15,9 @@ use crate::trace::Actor;
 use crate::world::{ClientEvent, Event, World};
 use oxkeeper_client::core::call::{Reply, Request};
 use oxkeeper_client::core::keeper::{FLAGS_PATH, read_flags};
-use oxkeeper_client::core::session::{Event as SessionEvent, Outcome, Session, SessionOptions, SessionState, Ticket};
+use oxkeeper_client::core::session::{
+    Event as SessionEvent, Outcome, Session, SessionOptions, SessionState, Ticket,
+};
 use oxkeeper_proto::jute::Reader;
 use oxkeeper_types::{ErrorCode, Millis, SessionId, Zxid};
 use std::collections::BTreeMap;
@@ -83,7 +85,11 @@ fn clock(index: usize, options: &RunOptions) -> Clock {
     let r = &mut Random::new(options.seed ^ (index as u64 + 1) << 40, "client clock");
     let mut clock = Clock::new(r, false);
     if options.clock_faults {
-        let off = if r.chance(10) { DRIFT_PPM_MAX } else { DRIFT_PPM };
+        let off = if r.chance(10) {
+            DRIFT_PPM_MAX
+        } else {
+            DRIFT_PPM
+        };
         clock.set_rate(0, (1_000_000 - off + r.below(2 * off + 1)) as i64);
     }
     clock
@@ -98,8 +104,13 @@ impl Client {
         let mut random = Random::new(options.seed ^ (index as u64 + 1) << 40, "client");
         let timeout_ms = options.session_timeout_ms as i32;
         // Lock contenders need a leader.
-        let may_read_only = options.knobs.read_only && options.locks == Locks::None && index.is_multiple_of(2);
-        let session_options = SessionOptions { timeout_ms, read_only: may_read_only, ..SessionOptions::default() };
+        let may_read_only =
+            options.knobs.read_only && options.locks == Locks::None && index.is_multiple_of(2);
+        let session_options = SessionOptions {
+            timeout_ms,
+            read_only: may_read_only,
+            ..SessionOptions::default()
+        };
         let session = Session::new(session_options.clone());
         let next_server = random.index(options.servers());
         let contender = (options.locks != Locks::None).then(|| Contender::new(index, options));
@@ -136,7 +147,9 @@ impl Client {
         self.session = Session::new(self.session_options.clone());
         self.watches = ClientWatches::default();
         self.pending.clear();
-        self.contender.iter_mut().for_each(Contender::session_is_over);
+        self.contender
+            .iter_mut()
+            .for_each(Contender::session_is_over);
         (self.seen, self.synced) = (Zxid::ZERO, Zxid::ZERO);
     }
     /// Chooses the server for the next connection.
@@ -145,7 +158,11 @@ impl Client {
     }
     /// Whether it has had a write acknowledged, and held the lock, since the faults ended.
     pub fn is_served(&self) -> bool {
-        self.served && self.contender.as_ref().is_none_or(|contender| contender.had_turn)
+        self.served
+            && self
+                .contender
+                .as_ref()
+                .is_none_or(|contender| contender.had_turn)
     }
     pub fn is_idle(&self) -> bool {
         self.pending.is_empty()
@@ -178,8 +195,11 @@ impl World {
                 let server = client.next_server;
                 let node = self.client_node(c);
                 let silent = self.net.is_cut(node, server) || self.net.is_cut(server, node);
-                let us =
-                    if silent { DIAL_TIMEOUT_US } else { self.net.delay(node, server) + self.net.delay(server, node) };
+                let us = if silent {
+                    DIAL_TIMEOUT_US
+                } else {
+                    self.net.delay(node, server) + self.net.delay(server, node)
+                };
                 self.client_after(us, c, ClientEvent::Dialled { server });
             }
             ClientEvent::Dialled { server } => {
@@ -195,7 +215,9 @@ impl World {
                         client.generation = generation;
                         client.conn = Some((key, server));
                         client.contact.on_connected();
-                        client.session.on_connected(&format!("server {}", server + 1), now);
+                        client
+                            .session
+                            .on_connected(&format!("server {}", server + 1), now);
                         self.flush_client(c);
                         self.client_after(5_000, c, ClientEvent::Tick);
                     }
@@ -215,7 +237,10 @@ impl World {
         if client.session.on_tick(now) || client.session.state() == SessionState::Closed {
             return self.client_disconnects(c, true);
         }
-        if client.session.state().is_connected() && !client.retired && self.now >= client.silent_until {
+        if client.session.state().is_connected()
+            && !client.retired
+            && self.now >= client.silent_until
+        {
             self.submit_more(c);
             self.contend(c);
         }
@@ -231,8 +256,11 @@ impl World {
         if client.is_read_only {
             let data = format!("{c}.{}", client.next_ticket).into_bytes();
             let refused = client.random.chance(10);
-            let (asked, request) =
-                if refused { requests::write(&mut client.random, data) } else { requests::read(&mut client.random) };
+            let (asked, request) = if refused {
+                requests::write(&mut client.random, data)
+            } else {
+                requests::read(&mut client.random)
+            };
             self.submit(c, asked, request);
             return;
         }
@@ -257,8 +285,9 @@ impl World {
             }
             // After the faults, a lock may wait for a session to expire, and each leader change by `reconfig` resets all timeouts.
             let may_ask_for_members = !self.healed || self.options.locks == Locks::None;
-            let asks_for_members =
-                self.options.members == Members::Asked && client.random.chance(1) && may_ask_for_members;
+            let asks_for_members = self.options.members == Members::Asked
+                && client.random.chance(1)
+                && may_ask_for_members;
             let (asked, request) = if asks_for_members {
                 requests::members(&mut client.random, self.hosts.len())
             } else {
@@ -272,14 +301,29 @@ impl World {
     fn submit_keeper(&mut self, c: usize) -> bool {
         let now = self.client_millis(c);
         let client = &mut self.clients[c];
-        client.keeper_requests.retain(|number, _| client.pending.contains_key(number));
+        client
+            .keeper_requests
+            .retain(|number, _| client.pending.contains_key(number));
         let (number, request) = if client.session.keeper_flags().is_none() {
-            let asked = Operation::Get { path: FLAGS_PATH.into(), watch: false };
-            (self.submit(c, asked, read_flags().request), KeeperRequest::Flags)
+            let asked = Operation::Get {
+                path: FLAGS_PATH.into(),
+                watch: false,
+            };
+            (
+                self.submit(c, asked, read_flags().request),
+                KeeperRequest::Flags,
+            )
         } else {
-            let (asked, request, extended) =
-                keeper::draw(&mut client.random, &self.check.model, client.watches.len() < 12);
-            if client.session.submit_extended(Ticket(client.next_ticket + 1), extended, now) != Ok(true) {
+            let (asked, request, extended) = keeper::draw(
+                &mut client.random,
+                &self.check.model,
+                client.watches.len() < 12,
+            );
+            if client
+                .session
+                .submit_extended(Ticket(client.next_ticket + 1), extended, now)
+                != Ok(true)
+            {
                 return false;
             }
             (self.record_pending(c, asked), request)
@@ -307,12 +351,23 @@ impl World {
             client.abandoned.push(client.session.id());
             self.check.session_may_end(client.session.id());
         }
-        let at_deposed = client.conn.is_some_and(|(_, server)| self.check.is_deposed(server));
-        self.check.counts.deposed_syncs += u64::from(at_deposed && matches!(asked, Operation::Sync { .. }));
-        let (acked_before, synced_before) = (self.check.acked_max.max(self.check.read_max), client.synced);
-        let pending = Pending { asked, acked_before, synced_before, asked_at: self.now };
+        let at_deposed = client
+            .conn
+            .is_some_and(|(_, server)| self.check.is_deposed(server));
+        self.check.counts.deposed_syncs +=
+            u64::from(at_deposed && matches!(asked, Operation::Sync { .. }));
+        let (acked_before, synced_before) =
+            (self.check.acked_max.max(self.check.read_max), client.synced);
+        let pending = Pending {
+            asked,
+            acked_before,
+            synced_before,
+            asked_at: self.now,
+        };
         self.trace
-            .note(self.now, Actor::Client(c), "ask", &[number as i64], || format!("{number} {:?}", pending.asked));
+            .note(self.now, Actor::Client(c), "ask", &[number as i64], || {
+                format!("{number} {:?}", pending.asked)
+            });
         client.pending.insert(number, pending);
         number
     }
@@ -333,10 +388,17 @@ impl World {
             Message::Bytes(bytes) => {
                 let now = self.client_millis(c);
                 if let Err(error) = self.clients[c].session.on_bytes(&bytes, now) {
-                    return self.check.fail("ClientProtocol", format!("client {}: {error}", c + 1));
+                    return self
+                        .check
+                        .fail("ClientProtocol", format!("client {}: {error}", c + 1));
                 }
                 let client = &mut self.clients[c];
-                client.contact.on_received(self.now, bytes.len(), client.timeout_us(), &client.clock);
+                client.contact.on_received(
+                    self.now,
+                    bytes.len(),
+                    client.timeout_us(),
+                    &client.clock,
+                );
                 self.check_told(c);
                 self.take_outcomes(c);
                 self.contend(c);
@@ -349,15 +411,25 @@ impl World {
     /// Whether the conditions of ToldBeforeExpiry hold for this client.
     pub(super) fn is_guaranteed(&self, c: usize) -> bool {
         let client = &self.clients[c];
-        !client.contact.is_excused(self.now) && self.check.is_guaranteed(client.timeout_us(), &client.clock)
+        !client.contact.is_excused(self.now)
+            && self.check.is_guaranteed(client.timeout_us(), &client.clock)
     }
 
     /// Checks the running clients of the sessions that have just expired.
     pub(crate) fn check_expiries(&mut self) {
         while let Some(session) = self.check.unchecked_expiries.pop() {
-            let Some(c) = self.clients.iter().position(|client| client.session.id() == session) else { continue };
-            let Client { contact, session, .. } = &self.clients[c];
-            let is_connected = session.state() == SessionState::Connected && contact.is_connected(self.now);
+            let Some(c) = self
+                .clients
+                .iter()
+                .position(|client| client.session.id() == session)
+            else {
+                continue;
+            };
+            let Client {
+                contact, session, ..
+            } = &self.clients[c];
+            let is_connected =
+                session.state() == SessionState::Connected && contact.is_connected(self.now);
             if contact.is_excused(self.now) || (is_connected && !contact.is_timely(self.now)) {
                 self.check.count("expiries after late data");
             } else if self.is_guaranteed(c) {
@@ -368,8 +440,17 @@ impl World {
     }
 
     fn check_told(&mut self, c: usize) {
-        let Client { contact, session, conn: Some((_, server)), .. } = &self.clients[c] else { return };
-        let is_connected = session.state() == SessionState::Connected && contact.is_timely(self.now);
+        let Client {
+            contact,
+            session,
+            conn: Some((_, server)),
+            ..
+        } = &self.clients[c]
+        else {
+            return;
+        };
+        let is_connected =
+            session.state() == SessionState::Connected && contact.is_timely(self.now);
         if is_connected && self.check.has_expired(session.id()) && self.is_guaranteed(c) {
             let text = format!(
                 "session {} of {} ms has expired, and client {} considers itself connected to server {}",
@@ -396,12 +477,21 @@ impl World {
                     }
                 },
                 Outcome::Event(SessionEvent::Watch(event)) => {
-                    self.trace.note(self.now, Actor::Client(c), "event", &[event.zxid.0], || format!("{event:?}"));
+                    self.trace
+                        .note(self.now, Actor::Client(c), "event", &[event.zxid.0], || {
+                            format!("{event:?}")
+                        });
                     self.check.counts.events_checked += 1;
                     let client = &mut self.clients[c];
-                    let verdict = client.watches.on_event(&self.check.model, event.kind, &event.path, event.zxid);
+                    let verdict = client.watches.on_event(
+                        &self.check.model,
+                        event.kind,
+                        &event.path,
+                        event.zxid,
+                    );
                     if let Err(text) = verdict {
-                        self.check.fail("Watch", format!("client {}: {text}", c + 1));
+                        self.check
+                            .fail("Watch", format!("client {}: {text}", c + 1));
                     }
                     self.lock_changed(c, &event);
                 }
@@ -413,7 +503,10 @@ impl World {
 
     fn on_session_state(&mut self, c: usize, state: SessionState) {
         let session = self.clients[c].session.id();
-        self.trace.note(self.now, Actor::Client(c), "session", &[session.0], || format!("{session} is {state:?}"));
+        self.trace
+            .note(self.now, Actor::Client(c), "session", &[session.0], || {
+                format!("{session} is {state:?}")
+            });
         if state.is_connected() {
             self.clients[c].is_read_only = state == SessionState::ConnectedReadOnly;
             if let Some((_, server)) = self.clients[c].conn {
@@ -435,24 +528,36 @@ impl World {
 
     fn on_response(&mut self, c: usize, number: u64, reply: &Reply) {
         let client = &mut self.clients[c];
-        let Some(pending) = client.pending.remove(&number) else { return };
+        let Some(pending) = client.pending.remove(&number) else {
+            return;
+        };
         let (session, zxid, error) = (client.session.id(), reply.zxid, reply.error);
-        self.trace.note(self.now, Actor::Client(c), "answer", &[number as i64, zxid.0, i64::from(error)], || {
-            format!("{number} at {zxid}, code {error}")
-        });
+        self.trace.note(
+            self.now,
+            Actor::Client(c),
+            "answer",
+            &[number as i64, zxid.0, i64::from(error)],
+            || format!("{number} at {zxid}, code {error}"),
+        );
         if client.is_read_only {
             return self.check.on_read_only_reply(c, session, &pending, reply);
         }
         let (seen, keeper) = (client.seen, client.keeper_requests.remove(&number));
-        self.check.session_is_alive(session, client.session.timeout_ms(), pending.asked_at);
-        let is_refused = [ErrorCode::NotReadOnly, ErrorCode::ConnectionLoss].map(ErrorCode::number).contains(&error);
-        let is_unlogged = self.check.is_unlogged_failure(session, &pending.asked, reply);
+        self.check
+            .session_is_alive(session, client.session.timeout_ms(), pending.asked_at);
+        let is_refused = [ErrorCode::NotReadOnly, ErrorCode::ConnectionLoss]
+            .map(ErrorCode::number)
+            .contains(&error);
+        let is_unlogged = self
+            .check
+            .is_unlogged_failure(session, &pending.asked, reply);
         if is_refused {
             self.check_refusal_for_space(c, &pending.asked);
         } else if is_unlogged {
             self.check.on_unlogged_failure(c, seen, &pending, reply);
         } else {
-            self.check.on_any_reply(c, session, seen, (&pending, keeper.as_ref()), reply);
+            self.check
+                .on_any_reply(c, session, seen, (&pending, keeper.as_ref()), reply);
         }
         let client = &mut self.clients[c];
         if zxid > client.seen {
@@ -461,7 +566,8 @@ impl World {
         if zxid.0 > 0
             && let Err(text) = client.watches.on_reply(&self.check.model, zxid)
         {
-            self.check.fail("Watch", format!("client {}: {text}", c + 1));
+            self.check
+                .fail("Watch", format!("client {}: {text}", c + 1));
         }
         if let Some((watching, path)) = pending.asked.watch(error == 0)
             && (error == 0 || error == points::NO_NODE)
@@ -469,11 +575,21 @@ impl World {
             client.watches.add(watching, path);
         }
         match &pending.asked {
-            Operation::Create { sequential: true, path, .. } if error == 0 && !path.starts_with(LOCK_DIR) => {
-                client.made.extend(Reader::unbounded(&reply.body).required_string().map(|p| p.into_owned()));
+            Operation::Create {
+                sequential: true,
+                path,
+                ..
+            } if error == 0 && !path.starts_with(LOCK_DIR) => {
+                client.made.extend(
+                    Reader::unbounded(&reply.body)
+                        .required_string()
+                        .map(|p| p.into_owned()),
+                );
             }
             Operation::RemoveWatches { path } if error == 0 => client.watches.remove_all(path),
-            Operation::Sync { .. } if error == 0 => client.synced = client.synced.max(pending.acked_before),
+            Operation::Sync { .. } if error == 0 => {
+                client.synced = client.synced.max(pending.acked_before)
+            }
             _ => {}
         }
         client.served |= self.healed && pending.asked.is_write() && !is_refused && !is_unlogged;
@@ -482,21 +598,27 @@ impl World {
     /// Ends the connection on the client's side, and schedules the next attempt.
     pub(crate) fn client_disconnects(&mut self, c: usize, sends_fin: bool) {
         let client = &mut self.clients[c];
-        let Some((key, _)) = client.conn.take() else { return };
+        let Some((key, _)) = client.conn.take() else {
+            return;
+        };
         if sends_fin {
             self.net.close(self.now, key, 0);
         }
         let client = &mut self.clients[c];
         client.generation += 1;
         // The client treats its close as done when the connection ends, although it may not be committed.
-        client.pending.retain(|_, pending| pending.asked != Operation::Close);
+        client
+            .pending
+            .retain(|_, pending| pending.asked != Operation::Close);
         client.session.on_disconnected();
         let last_seen = client.session.last_zxid();
         client.watches.on_disconnected(&self.check.model, last_seen);
         self.take_outcomes(c);
         self.clients[c].pending.clear();
         let hasty = std::mem::take(&mut self.clients[c].hasty);
-        let us = self.random.around(if hasty { HASTY_PAUSE_US } else { DIAL_PAUSE_US });
+        let us = self
+            .random
+            .around(if hasty { HASTY_PAUSE_US } else { DIAL_PAUSE_US });
         if self.clients[c].session.state() == SessionState::Closed {
             self.clients[c].renew();
         }

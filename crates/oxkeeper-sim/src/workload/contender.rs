@@ -41,14 +41,25 @@ pub enum Locks {
 
 impl Locks {
     pub fn draw(r: &mut Random) -> Locks {
-        *r.pick(&[Locks::None, Locks::None, Locks::None, Locks::Any, Locks::Any])
+        *r.pick(&[
+            Locks::None,
+            Locks::None,
+            Locks::None,
+            Locks::Any,
+            Locks::Any,
+        ])
     }
 }
 
 enum Phase {
     Resting,
     InLine(Turn),
-    Holding { turn: Turn, placed: Placed, vigil: Vigil, lost: bool },
+    Holding {
+        turn: Turn,
+        placed: Placed,
+        vigil: Vigil,
+        lost: bool,
+    },
     Leaving(Leave),
 }
 
@@ -134,15 +145,28 @@ impl Contender {
         self.watched.clear();
         self.phase = Phase::InLine(Turn::new(LOCK_DIR, &self.prefix, KIND, b"", Rule::First(1)));
         let gives_up = !healed && self.random.chance(20);
-        self.until = if gives_up { now + self.random.below(1_000_000) } else { u64::MAX };
+        self.until = if gives_up {
+            now + self.random.below(1_000_000)
+        } else {
+            u64::MAX
+        };
         self.advance(Input::Begin);
     }
 
     fn hold(&mut self, turn: Turn, placed: Placed, now: u64, healed: bool) {
         let long = !healed && self.random.chance(15);
-        let us = if long { self.random.between(1_000_000, 6_000_000) } else { self.random.below(400_000) };
+        let us = if long {
+            self.random.between(1_000_000, 6_000_000)
+        } else {
+            self.random.below(400_000)
+        };
         let vigil = Vigil::new(&placed.node, placed.fence);
-        self.phase = Phase::Holding { turn, placed, vigil, lost: false };
+        self.phase = Phase::Holding {
+            turn,
+            placed,
+            vigil,
+            lost: false,
+        };
         self.until = now + us;
         self.advance(Input::Begin);
     }
@@ -182,13 +206,19 @@ impl Contender {
 impl World {
     /// The clients other than `c` that assume that they hold the lock.
     fn other_holders(&self, c: usize) -> Vec<Holder> {
-        (0..self.clients.len()).filter(|other| *other != c).filter_map(|other| self.holder(other)).collect()
+        (0..self.clients.len())
+            .filter(|other| *other != c)
+            .filter_map(|other| self.holder(other))
+            .collect()
     }
 
     /// Extends the current hold by `us`, and returns the holder.
     pub(crate) fn hold_on(&mut self, us: u64) -> Option<usize> {
         let c = (0..self.clients.len()).find(|c| self.holder(*c).is_some())?;
-        self.clients[c].contender.iter_mut().for_each(|contender| contender.until = self.now + us);
+        self.clients[c]
+            .contender
+            .iter_mut()
+            .for_each(|contender| contender.until = self.now + us);
         Some(c)
     }
 
@@ -196,7 +226,14 @@ impl World {
     fn holder(&self, c: usize) -> Option<Holder> {
         let client = &self.clients[c];
         let contender = client.contender.as_ref()?;
-        let Phase::Holding { placed, lost: false, .. } = &contender.phase else { return None };
+        let Phase::Holding {
+            placed,
+            lost: false,
+            ..
+        } = &contender.phase
+        else {
+            return None;
+        };
         self.is_certain(c).then(|| Holder {
             client: c,
             session: client.session.id(),
@@ -209,7 +246,9 @@ impl World {
         let client = &self.clients[c];
         let until = match (self.options.planted, &client.contender) {
             (Some(Mutant::LockForever), _) => return !client.session.is_closing(),
-            (Some(Mutant::LockWhileClosing), Some(contender)) if client.session.is_closing() => contender.lived_until,
+            (Some(Mutant::LockWhileClosing), Some(contender)) if client.session.is_closing() => {
+                contender.lived_until
+            }
             _ => client.session.lives_until(),
         };
         is_certain(self.client_millis(c), Some(until))
@@ -218,17 +257,24 @@ impl World {
     /// Takes the contender's next step, if one is due.
     pub(super) fn contend(&mut self, c: usize) {
         let client = &self.clients[c];
-        let able = client.session.state().is_connected() && !client.session.is_closing() && !client.retired;
+        let able = client.session.state().is_connected()
+            && !client.session.is_closing()
+            && !client.retired;
         if !able || client.contender.is_none() {
             return;
         }
         let lives_until = client.session.lives_until();
-        self.clients[c].contender.iter_mut().for_each(|contender| contender.lived_until = lives_until);
+        self.clients[c]
+            .contender
+            .iter_mut()
+            .for_each(|contender| contender.lived_until = lives_until);
         self.contender_decides(c);
         let contender = self.clients[c].contender.as_mut().expect("looked at above");
         if contender.next == Next::Ask {
             let ask = contender.ask.clone().expect("there is one to be asked");
-            let moves = !self.healed && matches!(ask, Ask::Create { .. }) && contender.random.chance(MOVES_PERCENT);
+            let moves = !self.healed
+                && matches!(ask, Ask::Create { .. })
+                && contender.random.chance(MOVES_PERCENT);
             self.submit_lock_request(c, &ask);
             if moves {
                 self.flush_client(c);
@@ -249,7 +295,9 @@ impl World {
                 let leave = turn.leave();
                 contender.leave(leave);
             }
-            Phase::Holding { turn, placed, lost, .. } if due || *lost || !certain => {
+            Phase::Holding {
+                turn, placed, lost, ..
+            } if due || *lost || !certain => {
                 contender.left = Some(placed.clone());
                 let leave = turn.leave();
                 contender.leave(leave);
@@ -274,47 +322,92 @@ impl World {
             _ => placed.node.clone(),
         };
         let ops = [
-            MultiOp::Check(CheckVersionRequest { path: check.into(), version: -1 }),
-            MultiOp::SetData(SetDataRequest { path: STORE.into(), data: Some(fence.as_bytes()), version: -1 }),
+            MultiOp::Check(CheckVersionRequest {
+                path: check.into(),
+                version: -1,
+            }),
+            MultiOp::SetData(SetDataRequest {
+                path: STORE.into(),
+                data: Some(fence.as_bytes()),
+                version: -1,
+            }),
         ];
-        let number = self.submit(c, Operation::Multi { parts: ops.len() }, call::multi(&ops).request);
-        self.clients[c].contender.as_mut().expect("there is one").writing = Some(number);
+        let number = self.submit(
+            c,
+            Operation::Multi { parts: ops.len() },
+            call::multi(&ops).request,
+        );
+        self.clients[c]
+            .contender
+            .as_mut()
+            .expect("there is one")
+            .writing = Some(number);
     }
 
     fn submit_lock_request(&mut self, c: usize, ask: &Ask) {
         if let Some(result) = self.mutant_response(c, ask) {
-            self.lock_steps(c, Input::Answer { session: self.clients[c].session.id(), result });
+            self.lock_steps(
+                c,
+                Input::Answer {
+                    session: self.clients[c].session.id(),
+                    result,
+                },
+            );
             return;
         }
         let unwatched = self.options.planted == Some(Mutant::LockUnwatched);
         let (op, request) = requested(ask, unwatched);
         let number = self.submit(c, op, request);
-        self.clients[c].contender.as_mut().expect("there is one").next = Next::Answer(number);
+        self.clients[c]
+            .contender
+            .as_mut()
+            .expect("there is one")
+            .next = Next::Answer(number);
     }
 
     /// The response that a mutant forges instead of sending the request.
     fn mutant_response(&self, c: usize, ask: &Ask) -> Option<Result<Answer, ClientError>> {
         let contender = self.clients[c].contender.as_ref()?;
         match (self.options.planted?, ask, &contender.phase) {
-            (Mutant::LockSecondNode, Ask::Delete { .. }, Phase::InLine(_)) => Some(Ok(Answer::Done)),
+            (Mutant::LockSecondNode, Ask::Delete { .. }, Phase::InLine(_)) => {
+                Some(Ok(Answer::Done))
+            }
             _ => None,
         }
     }
 
     /// Called for every response to this client.
-    pub(super) fn on_lock_response(&mut self, c: usize, number: u64, result: Result<&Reply, ClientError>) {
+    pub(super) fn on_lock_response(
+        &mut self,
+        c: usize,
+        number: u64,
+        result: Result<&Reply, ClientError>,
+    ) {
         let client = &mut self.clients[c];
-        let Some(contender) = &mut client.contender else { return };
+        let Some(contender) = &mut client.contender else {
+            return;
+        };
         if contender.writing == Some(number) {
             contender.writing = None;
             let missing = |reply: &Reply| {
-                let results = read_multi_results(&mut Reader::unbounded(&reply.body)).unwrap_or_default();
+                let results =
+                    read_multi_results(&mut Reader::unbounded(&reply.body)).unwrap_or_default();
                 call::multi_failure(&results) == Some((1, ErrorCode::NoNode))
             };
             if result.is_ok_and(missing) && !client.session.is_closing() {
                 let (path, data) = (STORE.to_string(), b"0".to_vec());
-                let request = call::create2(&path, Some(&data), &acl::open_acl(), CreateMode::Persistent).request;
-                self.submit(c, Operation::Create { path, data, sequential: false }, request);
+                let request =
+                    call::create2(&path, Some(&data), &acl::open_acl(), CreateMode::Persistent)
+                        .request;
+                self.submit(
+                    c,
+                    Operation::Create {
+                        path,
+                        data,
+                        sequential: false,
+                    },
+                    request,
+                );
             }
             return;
         }
@@ -329,7 +422,9 @@ impl World {
         let mut result = result.and_then(|reply| read(&ask, reply));
         let mut session = client.session.id();
         match (contender.planted, &mut result) {
-            (Some(Mutant::LockByName), Ok(Answer::Stat(Some(stat)))) => session.0 = stat.ephemeral_owner,
+            (Some(Mutant::LockByName), Ok(Answer::Stat(Some(stat)))) => {
+                session.0 = stat.ephemeral_owner
+            }
             (Some(Mutant::LockSecondNode), Ok(Answer::Names(names)))
                 if matches!(contender.phase, Phase::Leaving(_)) =>
             {
@@ -337,7 +432,9 @@ impl World {
                 names.sort();
                 names.truncate(1);
             }
-            (Some(Mutant::LockAfterEvent), Ok(Answer::Names(names))) if !contender.watched.is_empty() => {
+            (Some(Mutant::LockAfterEvent), Ok(Answer::Names(names)))
+                if !contender.watched.is_empty() =>
+            {
                 names.retain(|name| name.starts_with(&contender.prefix));
             }
             _ => {}
@@ -347,7 +444,9 @@ impl World {
 
     /// Called for every watch event of this client.
     pub(super) fn lock_changed(&mut self, c: usize, event: &WatchEvent) {
-        let Some(contender) = &mut self.clients[c].contender else { return };
+        let Some(contender) = &mut self.clients[c].contender else {
+            return;
+        };
         if contender.next == Next::Event && contender.watched == event.path {
             self.lock_steps(c, Input::Changed(event.kind));
         }
@@ -357,22 +456,42 @@ impl World {
         let (now, healed) = (self.now, self.healed);
         let client = &mut self.clients[c];
         let contender = client.contender.as_mut().expect("there is one");
-        let Some(outcome) = contender.advance(input) else { return };
+        let Some(outcome) = contender.advance(input) else {
+            return;
+        };
         let rest = now + contender.random.around(REST_US);
-        match (outcome, std::mem::replace(&mut contender.phase, Phase::Resting)) {
+        match (
+            outcome,
+            std::mem::replace(&mut contender.phase, Phase::Resting),
+        ) {
             (Ok(Some(mut placed)), Phase::InLine(turn)) => {
                 if contender.planted == Some(Mutant::LockFenceOfName) {
-                    placed.fence.0 =
-                        placed.node[placed.node.len() - 10..].parse().expect("the server has put a number there");
+                    placed.fence.0 = placed.node[placed.node.len() - 10..]
+                        .parse()
+                        .expect("the server has put a number there");
                 }
                 contender.hold(turn, placed.clone(), now, healed);
                 self.lock_is_held(c, placed);
             }
-            (_, Phase::Holding { turn, placed, vigil, .. }) => {
-                contender.phase = Phase::Holding { turn, placed, vigil, lost: true };
+            (
+                _,
+                Phase::Holding {
+                    turn,
+                    placed,
+                    vigil,
+                    ..
+                },
+            ) => {
+                contender.phase = Phase::Holding {
+                    turn,
+                    placed,
+                    vigil,
+                    lost: true,
+                };
             }
             (Ok(None), Phase::Leaving(_)) => {
-                let (prefix, session) = (format!("{}{KIND}", contender.prefix), client.session.id());
+                let (prefix, session) =
+                    (format!("{}{KIND}", contender.prefix), client.session.id());
                 contender.rest(rest);
                 if !client.session.state().is_final() {
                     self.check.on_lock_left(session, &prefix);
@@ -384,7 +503,13 @@ impl World {
     }
 
     fn lock_is_held(&mut self, c: usize, placed: Placed) {
-        self.trace.note(self.now, Actor::Client(c), "holds lock", &[placed.fence.0], || placed.node.clone());
+        self.trace.note(
+            self.now,
+            Actor::Client(c),
+            "holds lock",
+            &[placed.fence.0],
+            || placed.node.clone(),
+        );
         let others = self.other_holders(c);
         let Some(holder) = self.holder(c) else { return };
         let contender = self.clients[c].contender.as_mut().expect("there is one");
@@ -398,7 +523,14 @@ fn requested(ask: &Ask, unwatched: bool) -> (Operation, Request) {
     match ask.clone() {
         Ask::Create { path, data, mode } => {
             let request = call::create2(&path, Some(&data), &acl::open_acl(), mode).request;
-            (Operation::Create { path, data, sequential: mode.is_sequential() }, request)
+            (
+                Operation::Create {
+                    path,
+                    data,
+                    sequential: mode.is_sequential(),
+                },
+                request,
+            )
         }
         Ask::Delete { path } => {
             let request = call::delete(&path, -1).request;
@@ -422,14 +554,25 @@ fn requested(ask: &Ask, unwatched: bool) -> (Operation, Request) {
 
 fn read(ask: &Ask, reply: &Reply) -> Result<Answer, ClientError> {
     match ask {
-        Ask::Create { path, data, mode } => {
-            call::create2(path, Some(data), &[], *mode).reader().read(reply, "").map(|_| Answer::Done)
-        }
-        Ask::Delete { path } => call::delete(path, -1).reader().read(reply, "").map(|()| Answer::Done),
-        Ask::Children { path } => {
-            call::get_children2(path, false).reader().read(reply, "").map(|(names, _)| Answer::Names(names))
-        }
-        Ask::Exists { path, watch } => call::exists(path, *watch).reader().read(reply, "").map(Answer::Stat),
-        Ask::Sync { path } => call::sync(path).reader().read(reply, "").map(|_| Answer::Done),
+        Ask::Create { path, data, mode } => call::create2(path, Some(data), &[], *mode)
+            .reader()
+            .read(reply, "")
+            .map(|_| Answer::Done),
+        Ask::Delete { path } => call::delete(path, -1)
+            .reader()
+            .read(reply, "")
+            .map(|()| Answer::Done),
+        Ask::Children { path } => call::get_children2(path, false)
+            .reader()
+            .read(reply, "")
+            .map(|(names, _)| Answer::Names(names)),
+        Ask::Exists { path, watch } => call::exists(path, *watch)
+            .reader()
+            .read(reply, "")
+            .map(Answer::Stat),
+        Ask::Sync { path } => call::sync(path)
+            .reader()
+            .read(reply, "")
+            .map(|_| Answer::Done),
     }
 }

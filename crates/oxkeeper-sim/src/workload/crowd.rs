@@ -21,12 +21,18 @@ impl World {
     /// Opens sessions from the clients' machines on all servers at once. Returns their timeout in milliseconds.
     pub(crate) fn open_idle_sessions(&mut self, seed: u64, sessions: u64) -> u64 {
         let r = &mut Random::new(seed, "crowd");
-        let timeout_ms =
-            r.between(2 * self.options.tick_ms, self.options.session_timeout_ms.max(2 * self.options.tick_ms));
+        let timeout_ms = r.between(
+            2 * self.options.tick_ms,
+            self.options
+                .session_timeout_ms
+                .max(2 * self.options.tick_ms),
+        );
         for n in 0..sessions {
             let (server, client) = (r.index(self.hosts.len()), r.index(self.clients.len()));
             let bytes = initial_bytes(r, timeout_ms as i32);
-            let Some(key) = self.accept_client(server, client, CROWD_GENERATION + n) else { continue };
+            let Some(key) = self.accept_client(server, client, CROWD_GENERATION + n) else {
+                continue;
+            };
             self.net.send(self.now, key, 0, Message::Bytes(bytes));
             self.check.counts.crowd += 1;
             if r.chance(30) {
@@ -47,7 +53,9 @@ impl World {
         let r = &mut Random::new(seed, "flood");
         // A read-only server may show uncommitted state, so the model cannot place its watches.
         let client = &self.clients[c];
-        let may_watch = client.session.state().is_connected() && !client.is_read_only && client.watches.len() < 12;
+        let may_watch = client.session.state().is_connected()
+            && !client.is_read_only
+            && client.watches.len() < 12;
 
         for n in 0..requests {
             let (op, request) = match r.below(10) {
@@ -82,7 +90,9 @@ impl World {
         let r = &mut Random::new(seed, "wave");
         for c in 0..self.clients.len() {
             let client = &self.clients[c];
-            let Some((_, server)) = client.conn else { continue };
+            let Some((_, server)) = client.conn else {
+                continue;
+            };
             if client.away || client.retired || !client.session.state().is_connected() {
                 continue;
             }
@@ -124,7 +134,11 @@ fn initial_bytes(r: &mut Random, timeout_ms: i32) -> Vec<u8> {
     let mut append = |request: Request| {
         xid += 1;
         frame::append(&mut bytes, |b| {
-            RequestHeader { xid: Xid(xid), op: request.op.number() }.write(&mut Writer::new(b));
+            RequestHeader {
+                xid: Xid(xid),
+                op: request.op.number(),
+            }
+            .write(&mut Writer::new(b));
             b.extend_from_slice(&request.body);
         });
     };

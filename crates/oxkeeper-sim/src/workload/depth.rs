@@ -16,7 +16,11 @@ pub(super) struct Depth {
 impl Depth {
     pub fn new(client: usize, options: &RunOptions) -> Depth {
         let random = Random::new(options.seed ^ (client as u64 + 1) << 40, "pipeline depth");
-        Depth { random, is_enabled: options.pipeline > 1, debt: 0 }
+        Depth {
+            random,
+            is_enabled: options.pipeline > 1,
+            debt: 0,
+        }
     }
 
     /// How many requests to send in place of `count`.

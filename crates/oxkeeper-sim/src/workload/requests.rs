@@ -75,13 +75,25 @@ impl Operation {
     pub(crate) fn adds_data(&self) -> bool {
         matches!(
             self,
-            Operation::Create { .. } | Operation::Set { .. } | Operation::SetAcl { .. } | Operation::Multi { .. }
+            Operation::Create { .. }
+                | Operation::Set { .. }
+                | Operation::SetAcl { .. }
+                | Operation::Multi { .. }
         )
     }
 
     pub fn is_write(&self) -> bool {
         use Operation::*;
-        matches!(self, Create { .. } | Set { .. } | Delete { .. } | SetAcl { .. } | Multi { .. } | Reconfig | Close)
+        matches!(
+            self,
+            Create { .. }
+                | Set { .. }
+                | Delete { .. }
+                | SetAcl { .. }
+                | Multi { .. }
+                | Reconfig
+                | Close
+        )
     }
     /// The watch that the response registers.
     pub fn watch(&self, found: bool) -> Option<(Watching, &str)> {
@@ -90,8 +102,14 @@ impl Operation {
             Operation::Exists { path, watch: true } if found => Some((Watching::Data, path)),
             Operation::Exists { path, watch: true } => Some((Watching::Exist, path)),
             Operation::Children { path, watch: true } if found => Some((Watching::Child, path)),
-            Operation::AddWatch { path, recursive: true } if found => Some((Watching::Recursive, path)),
-            Operation::AddWatch { path, recursive: false } if found => Some((Watching::Persistent, path)),
+            Operation::AddWatch {
+                path,
+                recursive: true,
+            } if found => Some((Watching::Recursive, path)),
+            Operation::AddWatch {
+                path,
+                recursive: false,
+            } if found => Some((Watching::Persistent, path)),
             _ => None,
         }
     }
@@ -103,7 +121,8 @@ pub fn members(r: &mut Random, machines: usize) -> (Operation, Request) {
     let request = match r.below(4) {
         0 => call::reconfig(None, Some(&(machine + 1).to_string()), None, -1),
         n => {
-            let (key, value) = RunOptions::line(machine, if n == 1 { "observer" } else { "participant" });
+            let (key, value) =
+                RunOptions::line(machine, if n == 1 { "observer" } else { "participant" });
             call::reconfig(Some(&format!("{key}={value}")), None, None, -1)
         }
     };
@@ -125,7 +144,12 @@ pub(crate) fn any(r: &mut Random) -> String {
 }
 
 /// Draws a request, and bounds the client's `watches` and the sequential nodes that it has `made`.
-pub fn draw(r: &mut Random, data: Vec<u8>, watches: usize, made: &mut Vec<String>) -> (Operation, Request) {
+pub fn draw(
+    r: &mut Random,
+    data: Vec<u8>,
+    watches: usize,
+    made: &mut Vec<String>,
+) -> (Operation, Request) {
     if made.len() > 2
         && let Some(path) = made.pop()
     {
@@ -143,7 +167,11 @@ pub fn draw(r: &mut Random, data: Vec<u8>, watches: usize, made: &mut Vec<String
         34..=41 => delete(r, version),
         42..=43 => {
             let path = child(r);
-            let list = if r.chance(50) { acl::open_acl() } else { vec![Acl::new(Perms::ALL, Id::anyone())] };
+            let list = if r.chance(50) {
+                acl::open_acl()
+            } else {
+                vec![Acl::new(Perms::ALL, Id::anyone())]
+            };
             let request = call::set_acl(&path, &list, version).request;
             (Operation::SetAcl { path, list }, request)
         }
@@ -160,7 +188,11 @@ pub fn draw(r: &mut Random, data: Vec<u8>, watches: usize, made: &mut Vec<String
             (Operation::Exists { path, watch }, request)
         }
         85..=95 => {
-            let path = if r.chance(20) { "/".to_string() } else { top(r) };
+            let path = if r.chance(20) {
+                "/".to_string()
+            } else {
+                top(r)
+            };
             let request = call::get_children2(&path, watch).request;
             (Operation::Children { path, watch }, request)
         }
@@ -183,16 +215,31 @@ fn draw_rare(r: &mut Random, data: Vec<u8>) -> (Operation, Request) {
         0..=19 => {
             // Short enough to expire during the run: the leader checks every few seconds.
             let (path, mode) = match r.below(3) {
-                0 => (format!("{}/t", top(r)), CreateMode::PersistentSequentialWithTtl),
+                0 => (
+                    format!("{}/t", top(r)),
+                    CreateMode::PersistentSequentialWithTtl,
+                ),
                 _ => (child(r), CreateMode::PersistentWithTtl),
             };
             let ttl_ms = r.between(500, 6_000) as i64;
-            let request = call::create_ttl(&path, Some(&data), &acl::open_acl(), mode, ttl_ms).request;
-            (Operation::Create { path, data, sequential: mode.is_sequential() }, request)
+            let request =
+                call::create_ttl(&path, Some(&data), &acl::open_acl(), mode, ttl_ms).request;
+            (
+                Operation::Create {
+                    path,
+                    data,
+                    sequential: mode.is_sequential(),
+                },
+                request,
+            )
         }
         20..=29 => {
             let path = child(r);
-            let perms = if r.chance(60) { Perms::ALL } else { Perms(Perms::READ.0 | Perms::ADMIN.0) };
+            let perms = if r.chance(60) {
+                Perms::ALL
+            } else {
+                Perms(Perms::READ.0 | Perms::ADMIN.0)
+            };
             let list = vec![Acl::new(perms, Id::anyone())];
             let request = call::set_acl(&path, &list, -1).request;
             (Operation::SetAcl { path, list }, request)
@@ -203,28 +250,51 @@ fn draw_rare(r: &mut Random, data: Vec<u8>) -> (Operation, Request) {
             (Operation::GetAcl { path }, request)
         }
         45..=59 => {
-            let path = if r.chance(20) { "/".to_string() } else { top(r) };
+            let path = if r.chance(20) {
+                "/".to_string()
+            } else {
+                top(r)
+            };
             let request = call::get_all_children_number(&path).request;
             (Operation::Count { path }, request)
         }
         60..=74 => {
-            let prefix = if r.chance(50) { "/".to_string() } else { top(r) };
+            let prefix = if r.chance(50) {
+                "/".to_string()
+            } else {
+                top(r)
+            };
             let request = call::get_ephemerals(&prefix).request;
             (Operation::Ephemerals { prefix }, request)
         }
         75..=95 => {
-            let parts: Vec<(bool, String)> = (0..r.between(1, 4)).map(|_| (r.chance(60), any(r))).collect();
-            let ops: Vec<MultiOp> = parts.iter().map(|(data, path)| read_op(*data, path)).collect();
+            let parts: Vec<(bool, String)> = (0..r.between(1, 4))
+                .map(|_| (r.chance(60), any(r)))
+                .collect();
+            let ops: Vec<MultiOp> = parts
+                .iter()
+                .map(|(data, path)| read_op(*data, path))
+                .collect();
             let request = call::multi_read(&ops).request;
             (Operation::MultiRead { parts }, request)
         }
-        _ => (Operation::Close, call::raw(OpCode::CloseSession, "", Vec::new()).request),
+        _ => (
+            Operation::Close,
+            call::raw(OpCode::CloseSession, "", Vec::new()).request,
+        ),
     }
 }
 
 fn read_op(data: bool, path: &str) -> MultiOp<'_> {
-    let request = PathWatchRequest { path: path.into(), watch: false };
-    if data { MultiOp::GetData(request) } else { MultiOp::GetChildren(request) }
+    let request = PathWatchRequest {
+        path: path.into(),
+        watch: false,
+    };
+    if data {
+        MultiOp::GetData(request)
+    } else {
+        MultiOp::GetChildren(request)
+    }
 }
 
 /// A write of the frequent kinds.
@@ -275,7 +345,10 @@ fn create(r: &mut Random, data: Vec<u8>) -> (Operation, Request) {
         3..=5 => (child(r), CreateMode::Persistent),
         6 => (format!("{}/s", top(r)), CreateMode::PersistentSequential),
         7 => (format!("{}/x", top(r)), CreateMode::EphemeralSequential),
-        8 => (format!("/n{}/e{}", r.below(4), r.below(4)), CreateMode::Ephemeral),
+        8 => (
+            format!("/n{}/e{}", r.below(4), r.below(4)),
+            CreateMode::Ephemeral,
+        ),
         _ => (child(r), CreateMode::Container),
     };
     let request = if mode == CreateMode::Container || r.chance(50) {
@@ -283,7 +356,14 @@ fn create(r: &mut Random, data: Vec<u8>) -> (Operation, Request) {
     } else {
         call::create(&path, Some(&data), &acl::open_acl(), mode).request
     };
-    (Operation::Create { path, data, sequential: mode.is_sequential() }, request)
+    (
+        Operation::Create {
+            path,
+            data,
+            sequential: mode.is_sequential(),
+        },
+        request,
+    )
 }
 
 fn multi(r: &mut Random, data: &[u8]) -> (Operation, Request) {
@@ -296,12 +376,26 @@ fn multi(r: &mut Random, data: &[u8]) -> (Operation, Request) {
                     path: any(r).into(),
                     data: Some(data),
                     acl: Some(acl::open_acl()),
-                    flags: if r.chance(30) { CreateMode::Ephemeral.flag() } else { CreateMode::Persistent.flag() },
+                    flags: if r.chance(30) {
+                        CreateMode::Ephemeral.flag()
+                    } else {
+                        CreateMode::Persistent.flag()
+                    },
                 },
             },
-            1 => MultiOp::SetData(SetDataRequest { path: any(r).into(), data: Some(data), version: -1 }),
-            2 => MultiOp::Delete(DeleteRequest { path: any(r).into(), version: -1 }),
-            _ => MultiOp::Check(CheckVersionRequest { path: top(r).into(), version: -1 }),
+            1 => MultiOp::SetData(SetDataRequest {
+                path: any(r).into(),
+                data: Some(data),
+                version: -1,
+            }),
+            2 => MultiOp::Delete(DeleteRequest {
+                path: any(r).into(),
+                version: -1,
+            }),
+            _ => MultiOp::Check(CheckVersionRequest {
+                path: top(r).into(),
+                version: -1,
+            }),
         })
         .collect();
     let request = call::multi(&ops).request;

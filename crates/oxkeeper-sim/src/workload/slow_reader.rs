@@ -23,7 +23,11 @@ pub(crate) fn handshake(timeout_us: u64) -> Vec<u8> {
 pub(crate) fn ping() -> Vec<u8> {
     let mut bytes = Vec::new();
     frame::append(&mut bytes, |b| {
-        RequestHeader { xid: XID_PING, op: OpCode::Ping.number() }.write(&mut Writer::new(b))
+        RequestHeader {
+            xid: XID_PING,
+            op: OpCode::Ping.number(),
+        }
+        .write(&mut Writer::new(b))
     });
     bytes
 }
@@ -34,7 +38,11 @@ pub(crate) fn requests(limit: usize) -> (Vec<u8>, usize) {
     let mut bytes = Vec::new();
     for request in 0..count {
         frame::append(&mut bytes, |b| {
-            RequestHeader { xid: XID_SET_WATCHES, op: OpCode::SetWatches.number() }.write(&mut Writer::new(b));
+            RequestHeader {
+                xid: XID_SET_WATCHES,
+                op: OpCode::SetWatches.number(),
+            }
+            .write(&mut Writer::new(b));
             // The last zxid seen, then the data watches.
             b.extend(0i64.to_be_bytes());
             b.extend((PATHS_PER_REQUEST as i32).to_be_bytes());

@@ -43,14 +43,20 @@ fn precedes(earlier: &MemberStatus, later: &MemberStatus) -> bool {
         // An ensemble that started empty may have run up a higher epoch.
         (Some(own), _) if earlier.is_empty => !later.is_empty && !holds(later, own),
         (_, Some(theirs)) if holds(earlier, theirs) || earlier.is_empty => false,
-        (Some(own), Some(theirs)) => theirs.id.descends_from(own.id) || theirs.origin.matches(earlier.position),
-        (None, Some(theirs)) => theirs.id.generation > 0 && earlier.position.zxid < theirs.origin.zxid,
+        (Some(own), Some(theirs)) => {
+            theirs.id.descends_from(own.id) || theirs.origin.matches(earlier.position)
+        }
+        (None, Some(theirs)) => {
+            theirs.id.generation > 0 && earlier.position.zxid < theirs.origin.zxid
+        }
         (_, None) => false,
     }
 }
 
 fn is_foreign(a: &MemberStatus, b: &MemberStatus) -> bool {
-    let Some(identity) = a.confirmed() else { return false };
+    let Some(identity) = a.confirmed() else {
+        return false;
+    };
     if a.is_empty || b.is_empty || precedes(a, b) || precedes(b, a) {
         return false;
     }
@@ -60,21 +66,32 @@ fn is_foreign(a: &MemberStatus, b: &MemberStatus) -> bool {
     // A history that began empty has given its identity to every member, unless that ran ZooKeeper or lost the file.
     let began_empty = identity.origin.zxid <= Zxid::ZERO;
     let is_stranger = b.identity.is_some() || a.remembered.is_none();
-    let is_copy = a.position.matches(b.position) || (a.oldest_node.is_some() && a.oldest_node == b.oldest_node);
+    let is_copy = a.position.matches(b.position)
+        || (a.oldest_node.is_some() && a.oldest_node == b.oldest_node);
     b.confirmed().is_some() || (began_empty && is_stranger && !is_copy)
 }
 
 /// Whether an established leader in the history of `b` lacked transactions that `a` knows to be committed.
 fn lacks_commits(b: &MemberStatus, a: &MemberStatus) -> bool {
-    let Some((in_a, in_b)) = last_common(&a.terms, &b.terms) else { return false };
-    let Some(fork) = b.terms.get(in_b + 1) else { return false };
+    let Some((in_a, in_b)) = last_common(&a.terms, &b.terms) else {
+        return false;
+    };
+    let Some(fork) = b.terms.get(in_b + 1) else {
+        return false;
+    };
     has_writes_from(b, in_b + 1) && (has_writes_from(a, in_a + 1) || a.committed > fork.after)
 }
 
 /// Whether an ensemble term from index `from` on holds a transaction, which only an established leader proposes.
 fn has_writes_from(member: &MemberStatus, from: usize) -> bool {
-    let ends = member.terms.iter().skip(from + 1).map(|term| term.after).chain([member.position.zxid]);
-    let has_writes = |(term, end): (&Term, Zxid)| term.kind != TermKind::Standalone && end.epoch() == term.epoch;
+    let ends = member
+        .terms
+        .iter()
+        .skip(from + 1)
+        .map(|term| term.after)
+        .chain([member.position.zxid]);
+    let has_writes =
+        |(term, end): (&Term, Zxid)| term.kind != TermKind::Standalone && end.epoch() == term.epoch;
     member.terms.iter().skip(from).zip(ends).any(has_writes)
 }
 
@@ -91,11 +108,22 @@ pub enum Distrust {
 
 /// Why `witness` must not count `member`, if there is a reason.
 pub fn distrust(member: &MemberStatus, witness: &MemberStatus) -> Option<Distrust> {
-    if member.is_degraded || witness.is_degraded || witness.is_empty || member.position.matches(witness.position) {
+    if member.is_degraded
+        || witness.is_degraded
+        || witness.is_empty
+        || member.position.matches(witness.position)
+    {
         return None;
     }
-    if let Some(run) = member.terms.last().filter(|term| term.kind == TermKind::Standalone) {
-        let last_writer = witness.terms.iter().rfind(|term| term.after < witness.position.zxid);
+    if let Some(run) = member
+        .terms
+        .last()
+        .filter(|term| term.kind == TermKind::Standalone)
+    {
+        let last_writer = witness
+            .terms
+            .iter()
+            .rfind(|term| term.after < witness.position.zxid);
         // No ensemble writes in epoch 0.
         let conflicts = witness.position.zxid > run.after
             && witness.position.zxid.epoch() > Epoch(0)
@@ -106,7 +134,9 @@ pub fn distrust(member: &MemberStatus, witness: &MemberStatus) -> Option<Distrus
     if member.is_trusted {
         return None;
     }
-    let previous = witness.remembered.filter(|directory| *directory != member.directory);
+    let previous = witness
+        .remembered
+        .filter(|directory| *directory != member.directory);
     if member.is_empty {
         // A member that every quorum needs has acknowledged nothing that the others lack.
         return previous.and(member.can_abstain.then_some(Distrust::Emptied));
@@ -128,7 +158,8 @@ pub fn is_unexplained(epoch: Epoch, witness: &MemberStatus) -> bool {
     let has_changed = witness.remembered.is_some_and(|directory| directory != 0);
     let has_history = witness.confirmed().is_some() && !witness.is_empty && !witness.is_degraded;
     // A server that has just lost its quorum may not know of the next epoch yet.
-    let is_beyond_quorum = witness.is_serving && epoch.0 > witness.current_epoch.0.saturating_add(1);
+    let is_beyond_quorum =
+        witness.is_serving && epoch.0 > witness.current_epoch.0.saturating_add(1);
     has_history && epoch > witness.current_epoch && (has_changed || is_beyond_quorum)
 }
 
@@ -136,8 +167,12 @@ pub fn is_unexplained(epoch: Epoch, witness: &MemberStatus) -> bool {
 ///
 /// It counts once every voter has shown that it has no more, as when the survivor's files were copied to the others.
 pub fn is_copy_on_new_disk(member: &MemberStatus, witness: &MemberStatus) -> bool {
-    let is_replaced = witness.remembered.is_some_and(|directory| directory != 0 && directory != member.directory);
-    let is_copy = member.position.matches(witness.position) && !witness.is_empty && lacks_identity(member, witness);
+    let is_replaced = witness
+        .remembered
+        .is_some_and(|directory| directory != 0 && directory != member.directory);
+    let is_copy = member.position.matches(witness.position)
+        && !witness.is_empty
+        && lacks_identity(member, witness);
     is_replaced && is_copy && !member.is_trusted && !member.is_degraded && !witness.is_degraded
 }
 
@@ -147,7 +182,9 @@ pub fn is_ahead(a: &MemberStatus, b: &MemberStatus) -> bool {
 }
 
 fn lacks_identity(member: &MemberStatus, witness: &MemberStatus) -> bool {
-    witness.confirmed().is_some_and(|identity| member.confirmed().is_none() || !holds(member, identity))
+    witness
+        .confirmed()
+        .is_some_and(|identity| member.confirmed().is_none() || !holds(member, identity))
 }
 
 /// Whether a majority of `new` voters can exist without a member of some majority of `old`, so that both could commit.
@@ -175,7 +212,9 @@ pub fn should_resume(
         };
     }
     while !is_quorum(&voting) {
-        let Some((_, id)) = candidates.pop_last() else { return false };
+        let Some((_, id)) = candidates.pop_last() else {
+            return false;
+        };
         voting.insert(id);
     }
     voting.contains(&me)

@@ -35,7 +35,11 @@ impl BlockBuffer {
         self.reserve(bytes);
         let capacity = self.memory.capacity();
         write(&mut self.memory);
-        assert_eq!(self.memory.capacity(), capacity, "wrote more than the reserved {bytes} bytes");
+        assert_eq!(
+            self.memory.capacity(),
+            capacity,
+            "wrote more than the reserved {bytes} bytes"
+        );
     }
     /// Appends zeros up to this offset in the file.
     pub fn pad_to(&mut self, end: u64) {
@@ -46,10 +50,16 @@ impl BlockBuffer {
     /// Marks everything before `end` as written. Keeps only the partial block before `end`, and shrinks the allocation
     /// to `kept_bytes_max`.
     pub fn written_to(&mut self, end: u64, kept_bytes_max: usize) {
-        assert!(self.offset <= end && end <= self.end(), "{end} is not in {}..{}", self.offset, self.end());
+        assert!(
+            self.offset <= end && end <= self.end(),
+            "{end} is not in {}..{}",
+            self.offset,
+            self.end()
+        );
         let whole = (end / BLOCK_BYTES * BLOCK_BYTES - self.offset) as usize;
         let tail = (end % BLOCK_BYTES) as usize;
-        self.memory.copy_within(self.start + whole..self.start + whole + tail, self.start);
+        self.memory
+            .copy_within(self.start + whole..self.start + whole + tail, self.start);
         self.memory.truncate(self.start + tail);
         self.offset += whole as u64;
         if self.memory.capacity() > kept_bytes_max {
@@ -86,7 +96,10 @@ mod tests {
 
     fn append(buffer: &mut BlockBuffer, bytes: &[u8]) {
         buffer.append(bytes.len(), |memory| memory.extend_from_slice(bytes));
-        assert!(buffer.content().as_ptr().addr().is_multiple_of(BLOCK), "not aligned");
+        assert!(
+            buffer.content().as_ptr().addr().is_multiple_of(BLOCK),
+            "not aligned"
+        );
     }
 
     #[test]
@@ -118,6 +131,10 @@ mod tests {
         append(&mut buffer, &vec![1; 100 * BLOCK + 5]);
         buffer.written_to(buffer.end(), 2 * BLOCK);
         assert_eq!(buffer.content(), [1; 5]);
-        assert!(buffer.memory.capacity() <= 3 * BLOCK, "{} bytes are kept", buffer.memory.capacity());
+        assert!(
+            buffer.memory.capacity() <= 3 * BLOCK,
+            "{} bytes are kept",
+            buffer.memory.capacity()
+        );
     }
 }

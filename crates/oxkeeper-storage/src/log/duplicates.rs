@@ -17,7 +17,12 @@ pub(super) struct DuplicateFinder {
 
 impl DuplicateFinder {
     /// Whether an identical record occurs earlier in `files`. `record` must come from the last of them.
-    pub fn is_duplicate(&mut self, disk: &dyn Disk, files: &[LogFile], record: &RawRecord) -> StorageResult<bool> {
+    pub fn is_duplicate(
+        &mut self,
+        disk: &dyn Disk,
+        files: &[LogFile],
+        record: &RawRecord,
+    ) -> StorageResult<bool> {
         if let Some((index, mut reader)) = self.cursor.take()
             && let Next::Record(found) = reader.read_next()?
             && found.zxid == record.zxid
@@ -26,8 +31,14 @@ impl DuplicateFinder {
             return Ok(found.body == record.body);
         }
         for (index, file) in files.iter().enumerate() {
-            let Opened::Log(mut reader) = LogFileReader::open(disk, &file.path)? else { continue };
-            let end = if index + 1 == files.len() { record.offset } else { u64::MAX };
+            let Opened::Log(mut reader) = LogFileReader::open(disk, &file.path)? else {
+                continue;
+            };
+            let end = if index + 1 == files.len() {
+                record.offset
+            } else {
+                u64::MAX
+            };
             let mut last = Zxid::NONE;
             while let Next::Record(found) = reader.read_next()? {
                 if found.offset >= end || found.zxid > record.zxid {

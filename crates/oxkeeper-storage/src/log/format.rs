@@ -34,7 +34,11 @@ pub fn adler32(bytes: &[u8]) -> u32 {
 /// Appends one record.
 pub fn write_record(out: &mut Vec<u8>, body: &[u8]) {
     let length = i32::try_from(body.len()).expect("a transaction is shorter than 2 GiB");
-    assert!(body.len() >= BODY_BYTES_MIN, "transaction of {} bytes: shorter than its header", body.len());
+    assert!(
+        body.len() >= BODY_BYTES_MIN,
+        "transaction of {} bytes: shorter than its header",
+        body.len()
+    );
     out.reserve(record_bytes(body.len()));
     out.extend_from_slice(&u64::from(adler32(body)).to_be_bytes());
     out.extend_from_slice(&length.to_be_bytes());
@@ -50,13 +54,20 @@ pub const fn record_bytes(body_bytes: usize) -> usize {
 /// The size that the record at the start of `bytes` claims, if its header is plausible. The upper half of the checksum
 /// is always zero, which rules out most offsets.
 pub(super) fn claimed_bytes(bytes: &[u8]) -> Option<usize> {
-    let [0, 0, 0, 0, _, _, _, _, length @ ..] = *bytes.first_chunk::<RECORD_HEAD_BYTES>()? else { return None };
-    usize::try_from(i32::from_be_bytes(length)).ok().filter(|length| *length >= BODY_BYTES_MIN).map(record_bytes)
+    let [0, 0, 0, 0, _, _, _, _, length @ ..] = *bytes.first_chunk::<RECORD_HEAD_BYTES>()? else {
+        return None;
+    };
+    usize::try_from(i32::from_be_bytes(length))
+        .ok()
+        .filter(|length| *length >= BODY_BYTES_MIN)
+        .map(record_bytes)
 }
 
 /// The zxid in a body: after session (8 bytes) and cxid (4).
 pub fn body_zxid(body: &[u8]) -> Zxid {
-    Zxid(i64::from_be_bytes(body[12..20].try_into().expect("8 bytes")))
+    Zxid(i64::from_be_bytes(
+        body[12..20].try_into().expect("8 bytes"),
+    ))
 }
 
 /// The file size to preallocate before writing up to `end`. Returns `allocated` if that is enough.

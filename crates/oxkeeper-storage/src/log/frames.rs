@@ -48,16 +48,27 @@ pub struct Frames {
 
 impl Frames {
     pub fn open(disk: &dyn Disk, path: &Path) -> StorageResult<Frames> {
-        let file = disk.open_read(path).map_err(|e| StorageError::io("open", path, e))?;
-        let left = file.length().map_err(|e| StorageError::io("stat", path, e))?;
-        Ok(Frames { source: BufReader::new(FileSource::new(file)), left })
+        let file = disk
+            .open_read(path)
+            .map_err(|e| StorageError::io("open", path, e))?;
+        let left = file
+            .length()
+            .map_err(|e| StorageError::io("stat", path, e))?;
+        Ok(Frames {
+            source: BufReader::new(FileSource::new(file)),
+            left,
+        })
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], FrameError> {
         let mut bytes = [0; N];
         let n = read_full(&mut self.source, &mut bytes)?;
         self.left = self.left.saturating_sub(n as u64);
-        if n < N { Err(FrameError::EndOfFile) } else { Ok(bytes) }
+        if n < N {
+            Err(FrameError::EndOfFile)
+        } else {
+            Ok(bytes)
+        }
     }
 
     /// Call this first.
@@ -90,7 +101,10 @@ impl Frames {
         let mut body = vec![0; bytes];
         let n = read_full(&mut self.source, &mut body)?;
         self.left = self.left.saturating_sub(n as u64);
-        Ok((n == bytes).then(|| Frame { checksum, body: body.into() }))
+        Ok((n == bytes).then(|| Frame {
+            checksum,
+            body: body.into(),
+        }))
     }
 
     /// The byte after a record's body, which is [`super::format::RECORD_END`] if the record is complete.

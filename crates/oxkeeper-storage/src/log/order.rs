@@ -20,7 +20,10 @@ pub(crate) fn is_next_number(last: Zxid, next: Zxid) -> bool {
 /// stores what it receives after a SNAP or TRUNC only in its next snapshot. A snapshot at ⟨e, 0⟩ came from a leader
 /// that had proposed nothing yet, so its name does not show what it holds.
 pub(crate) fn hides_hole(last: Zxid, next: Zxid, snapshots: &[Zxid]) -> bool {
-    last.epoch() != next.epoch() && snapshots.iter().any(|snapshot| last < *snapshot && *snapshot < next)
+    last.epoch() != next.epoch()
+        && snapshots
+            .iter()
+            .any(|snapshot| last < *snapshot && *snapshot < next)
 }
 
 /// Whether `record` is an error transaction without a zxid of its own. ZooKeeper 3.9.0 to 3.9.6 logs an undecodable
@@ -28,6 +31,7 @@ pub(crate) fn hides_hole(last: Zxid, next: Zxid, snapshots: &[Zxid]) -> bool {
 /// `PrepRequestProcessor.pRequestHelper`). It changes nothing and is not part of the history.
 pub(crate) fn repeats_zxid(last: Zxid, record: &RawRecord) -> bool {
     let zxid = record.zxid;
-    let is_before_the_first = zxid.counter() == 0 && zxid.epoch() > last.epoch() && !is_next_number(last, zxid);
+    let is_before_the_first =
+        zxid.counter() == 0 && zxid.epoch() > last.epoch() && !is_next_number(last, zxid);
     is_refusal(&record.body) && (zxid == last || is_before_the_first)
 }

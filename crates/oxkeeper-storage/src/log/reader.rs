@@ -51,22 +51,45 @@ pub enum Stop {
     /// A length of 0, or the end of the file: the end of the log (DK015).
     Clean { offset: u64 },
     /// An incomplete record. Recovery truncates it (DK025), unless valid records follow (DK026).
-    Torn { offset: u64, expected: String, got: String },
+    Torn {
+        offset: u64,
+        expected: String,
+        got: String,
+    },
     /// A complete but corrupt record (DK024).
-    Bad { offset: u64, expected: String, got: String },
+    Bad {
+        offset: u64,
+        expected: String,
+        got: String,
+    },
 }
 
 impl Stop {
     pub fn offset(&self) -> u64 {
         match self {
-            Stop::Clean { offset } | Stop::Torn { offset, .. } | Stop::Bad { offset, .. } => *offset,
+            Stop::Clean { offset } | Stop::Torn { offset, .. } | Stop::Bad { offset, .. } => {
+                *offset
+            }
         }
     }
     /// Converts this into an error about `path`. `last_good` is the last transaction read.
     pub fn into_error(self, path: &Path, last_good: Zxid) -> StorageError {
         let (offset, expected, got) = match self {
-            Stop::Clean { offset } => (offset, "a transaction".to_string(), "the end of the log".to_string()),
-            Stop::Torn { offset, expected, got } | Stop::Bad { offset, expected, got } => (offset, expected, got),
+            Stop::Clean { offset } => (
+                offset,
+                "a transaction".to_string(),
+                "the end of the log".to_string(),
+            ),
+            Stop::Torn {
+                offset,
+                expected,
+                got,
+            }
+            | Stop::Bad {
+                offset,
+                expected,
+                got,
+            } => (offset, expected, got),
         };
         StorageError::damaged(path, offset, last_good, expected, got, LOG_ADVICE)
     }
@@ -95,20 +118,46 @@ pub struct LogFileReader {
 impl LogFileReader {
     /// Opens a log and checks its magic number. Like ZooKeeper, it ignores the version and dbid (DK028).
     pub fn open(disk: &dyn Disk, path: &Path) -> StorageResult<Opened> {
-        let file = disk.open_read(path).map_err(|e| StorageError::io("open", path, e))?;
-        let length = file.length().map_err(|e| StorageError::io("stat", path, e))?;
+        let file = disk
+            .open_read(path)
+            .map_err(|e| StorageError::io("open", path, e))?;
+        let length = file
+            .length()
+            .map_err(|e| StorageError::io("stat", path, e))?;
         let mut header = [0; HEADER_BYTES];
-        let n = file.read_at(0, &mut header).map_err(|e| StorageError::io("read", path, e))?;
+        let n = file
+            .read_at(0, &mut header)
+            .map_err(|e| StorageError::io("read", path, e))?;
         if header[..4] == format::MAGIC && n == HEADER_BYTES {
             let (path, offset) = (path.to_path_buf(), HEADER_BYTES as u64);
-            return Ok(Opened::Log(LogFileReader { file, path, offset, chunk: Bytes::new(), at: 0, length }));
+            return Ok(Opened::Log(LogFileReader {
+                file,
+                path,
+                offset,
+                chunk: Bytes::new(),
+                at: 0,
+                length,
+            }));
         }
-        let written = header.iter().rposition(|b| *b != 0).map_or(0, |last| last + 1);
+        let written = header
+            .iter()
+            .rposition(|b| *b != 0)
+            .map_or(0, |last| last + 1);
         if header[..written] == format::header()[..written] {
             return Ok(Opened::NoHeader);
         }
-        let (expected, got) = (format!("{:02x?} (ZKLG)", format::MAGIC), format!("{:02x?}", &header[..4]));
-        Err(StorageError::damaged(path, 0, Zxid::NONE, expected, got, LOG_ADVICE))
+        let (expected, got) = (
+            format!("{:02x?} (ZKLG)", format::MAGIC),
+            format!("{:02x?}", &header[..4]),
+        );
+        Err(StorageError::damaged(
+            path,
+            0,
+            Zxid::NONE,
+            expected,
+            got,
+            LOG_ADVICE,
+        ))
     }
 
     pub fn path(&self) -> &Path {
@@ -140,25 +189,44 @@ impl LogFileReader {
             return Ok(Next::Stop(if self.ahead().iter().all(|b| *b == 0) {
                 Stop::Clean { offset }
             } else {
-                torn(offset, "a record", format!("{have} bytes and the end of the file"))
+                torn(
+                    offset,
+                    "a record",
+                    format!("{have} bytes and the end of the file"),
+                )
             }));
         }
-        let head: [u8; RECORD_HEAD_BYTES] =
-            self.ahead()[..RECORD_HEAD_BYTES].try_into().expect("the buffer holds a header");
+        let head: [u8; RECORD_HEAD_BYTES] = self.ahead()[..RECORD_HEAD_BYTES]
+            .try_into()
+            .expect("the buffer holds a header");
         let length = i32::from_be_bytes(head[8..].try_into().expect("4 bytes"));
         if length == 0 {
             return Ok(Next::Stop(Stop::Clean { offset }));
         }
         if length < format::BODY_BYTES_MIN as i32 {
-            let (expected, got) = (format!("a length of at least {}", format::BODY_BYTES_MIN), length.to_string());
+            let (expected, got) = (
+                format!("a length of at least {}", format::BODY_BYTES_MIN),
+                length.to_string(),
+            );
             return Ok(Next::Stop(match has_unwritten_sector(offset, &head) {
-                true => Stop::Torn { offset, expected, got },
-                false => Stop::Bad { offset, expected, got },
+                true => Stop::Torn {
+                    offset,
+                    expected,
+                    got,
+                },
+                false => Stop::Bad {
+                    offset,
+                    expected,
+                    got,
+                },
             }));
         }
         let total = record_bytes(length as usize);
         if offset + total as u64 > self.length {
-            self.length = self.file.length().map_err(|e| StorageError::io("stat", &self.path, e))?;
+            self.length = self
+                .file
+                .length()
+                .map_err(|e| StorageError::io("stat", &self.path, e))?;
         }
         let fits = offset + total as u64 <= self.length;
         if fits && total as u64 > WINDOW_BYTES {
@@ -169,15 +237,25 @@ impl LogFileReader {
         }
         if !fits || self.fill(total)? < total {
             let left = self.length.saturating_sub(offset);
-            return Ok(Next::Stop(torn(offset, format!("a record of {total} bytes"), format!("{left} bytes"))));
+            return Ok(Next::Stop(torn(
+                offset,
+                format!("a record of {total} bytes"),
+                format!("{left} bytes"),
+            )));
         }
         if let Some(stop) = validate(offset, &self.ahead()[..total]) {
             return Ok(Next::Stop(stop));
         }
-        let body = self.chunk.slice(self.at + RECORD_HEAD_BYTES..self.at + total - 1);
+        let body = self
+            .chunk
+            .slice(self.at + RECORD_HEAD_BYTES..self.at + total - 1);
         self.at += total;
         self.offset += total as u64;
-        Ok(Next::Record(RawRecord { offset, zxid: format::body_zxid(&body), body }))
+        Ok(Next::Record(RawRecord {
+            offset,
+            zxid: format::body_zxid(&body),
+            body,
+        }))
     }
 
     fn ahead(&self) -> &[u8] {
@@ -209,7 +287,9 @@ impl LogFileReader {
 
     /// After a stop, skips to the next valid record. Returns false if there is none.
     pub(crate) fn skip_to_next_record(&mut self) -> StorageResult<bool> {
-        let Some(next) = self.look_beyond(u64::MAX)?.next_record else { return Ok(false) };
+        let Some(next) = self.look_beyond(u64::MAX)?.next_record else {
+            return Ok(false);
+        };
         self.offset = next;
         self.discard_read_ahead();
         Ok(true)
@@ -218,7 +298,8 @@ impl LogFileReader {
     /// Examines the `window` bytes after a stop, to distinguish a torn tail from corruption.
     pub fn look_beyond(&self, window: u64) -> StorageResult<Beyond> {
         let rest = self.length.saturating_sub(self.offset).min(window);
-        let beyond = Window::new(&*self.file, WINDOW_BYTES).look_beyond(self.offset..self.offset + rest);
+        let beyond =
+            Window::new(&*self.file, WINDOW_BYTES).look_beyond(self.offset..self.offset + rest);
         beyond.map_err(|e| StorageError::io("read", &self.path, e))
     }
 }
@@ -246,16 +327,34 @@ pub(crate) fn record_at(bytes: &[u8]) -> Option<(Zxid, usize)> {
 
 /// Validates a complete record. Returns `None` if it is valid.
 fn validate(offset: u64, record: &[u8]) -> Option<Stop> {
-    let (end, body) = (record[record.len() - 1], &record[RECORD_HEAD_BYTES..record.len() - 1]);
+    let (end, body) = (
+        record[record.len() - 1],
+        &record[RECORD_HEAD_BYTES..record.len() - 1],
+    );
     let (expected, got) = mismatch(record, body.len(), format::adler32(body), end)?;
-    Some(corrupt(offset, end == 0 || has_unwritten_sector(offset, record), expected, got))
+    Some(corrupt(
+        offset,
+        end == 0 || has_unwritten_sector(offset, record),
+        expected,
+        got,
+    ))
 }
 
 /// Like [`validate`], but without buffering the record: a corrupt length must not decide how much is allocated.
-fn validate_in_file(file: &dyn DiskFile, offset: u64, head: &[u8], total: usize) -> io::Result<Option<Stop>> {
+fn validate_in_file(
+    file: &dyn DiskFile,
+    offset: u64,
+    head: &[u8],
+    total: usize,
+) -> io::Result<Option<Stop>> {
     let (mut window, end) = (Window::new(file, WINDOW_BYTES), offset + total as u64);
-    let (actual, end_byte) = (window.body_checksum(offset..end)?, window.get(end - 1..end)?[0]);
-    let Some((expected, got)) = mismatch(head, total - record_bytes(0), actual, end_byte) else { return Ok(None) };
+    let (actual, end_byte) = (
+        window.body_checksum(offset..end)?,
+        window.get(end - 1..end)?[0],
+    );
+    let Some((expected, got)) = mismatch(head, total - record_bytes(0), actual, end_byte) else {
+        return Ok(None);
+    };
     let (mut is_torn, first) = (end_byte == 0, offset + 4);
     for piece in window.pieces(first - first % SECTOR_BYTES..end) {
         let start = piece.start.max(first);
@@ -268,14 +367,33 @@ fn validate_in_file(file: &dyn DiskFile, offset: u64, head: &[u8], total: usize)
 fn mismatch(head: &[u8], body_bytes: usize, actual: u32, end: u8) -> Option<(String, String)> {
     let checksum = i64::from_be_bytes(head[..8].try_into().expect("8 bytes"));
     if end != format::RECORD_END {
-        return Some((format!("0x42 after a record of {body_bytes} bytes"), format!("0x{end:02x}")));
+        return Some((
+            format!("0x42 after a record of {body_bytes} bytes"),
+            format!("0x{end:02x}"),
+        ));
     }
-    (i64::from(actual) != checksum)
-        .then(|| (format!("checksum 0x{checksum:x}"), format!("0x{actual:x} over {body_bytes} bytes")))
+    (i64::from(actual) != checksum).then(|| {
+        (
+            format!("checksum 0x{checksum:x}"),
+            format!("0x{actual:x} over {body_bytes} bytes"),
+        )
+    })
 }
 
 fn corrupt(offset: u64, is_torn: bool, expected: String, got: String) -> Stop {
-    if is_torn { Stop::Torn { offset, expected, got } } else { Stop::Bad { offset, expected, got } }
+    if is_torn {
+        Stop::Torn {
+            offset,
+            expected,
+            got,
+        }
+    } else {
+        Stop::Bad {
+            offset,
+            expected,
+            got,
+        }
+    }
 }
 
 /// Whether the record's part of some sector is all zeros. Ignores the first four bytes, which are always zero.
@@ -297,7 +415,11 @@ fn has_zero_sector(offset: u64, record: &[u8]) -> bool {
 }
 
 fn torn(offset: u64, expected: impl Into<String>, got: impl Into<String>) -> Stop {
-    Stop::Torn { offset, expected: expected.into(), got: got.into() }
+    Stop::Torn {
+        offset,
+        expected: expected.into(),
+        got: got.into(),
+    }
 }
 
 /// Reads a log from a given zxid, across files, even while it is being written (DK032).
@@ -318,8 +440,20 @@ pub struct LogReader {
 impl LogReader {
     /// Reads transactions with `zxid >= from`, starting in the newest file that may hold the first of them.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, from: Zxid) -> StorageResult<LogReader> {
-        let files = logs_from(&list_logs(&*disk, dir)?, from).iter().rev().cloned().collect();
-        Ok(LogReader { disk, dir: dir.to_path_buf(), files, current: None, from, last: None, snapshots: Vec::new() })
+        let files = logs_from(&list_logs(&*disk, dir)?, from)
+            .iter()
+            .rev()
+            .cloned()
+            .collect();
+        Ok(LogReader {
+            disk,
+            dir: dir.to_path_buf(),
+            files,
+            current: None,
+            from,
+            last: None,
+            snapshots: Vec::new(),
+        })
     }
 
     /// Supplies the snapshots, complete or not, which reveal gaps at epoch boundaries.
@@ -330,7 +464,8 @@ impl LogReader {
 
     /// The total size of the files left to read, for comparison with a snapshot (`snapshotSizeFactor`).
     pub fn size_bytes(&self) -> u64 {
-        self.files.iter().map(|f| f.length).sum::<u64>() + self.current.as_ref().map_or(0, |(f, _)| f.length)
+        self.files.iter().map(|f| f.length).sum::<u64>()
+            + self.current.as_ref().map_or(0, |(f, _)| f.length)
     }
 
     /// The next transaction, or `None` at the current end of the log; a later call sees new appends. Fails on a gap, or
@@ -340,20 +475,30 @@ impl LogReader {
             if self.current.is_none() && !self.open_next()? {
                 return Ok(None);
             }
-            let Some((_, reader)) = &mut self.current else { unreachable!("opened above") };
+            let Some((_, reader)) = &mut self.current else {
+                unreachable!("opened above")
+            };
             match reader.read_next()? {
                 // Skip duplicates, and error records that are not part of the history.
                 Next::Record(record) if self.last.is_some_and(|last| record.zxid <= last) => {}
-                Next::Record(record) if repeats_zxid(self.last.unwrap_or(Zxid(i64::MIN)), &record) => {}
+                Next::Record(record)
+                    if repeats_zxid(self.last.unwrap_or(Zxid(i64::MIN)), &record) => {}
                 Next::Record(record) => {
                     // A gap at an epoch boundary matters only within the requested range.
                     let is_hole = |last: Zxid| {
-                        let is_hidden = last >= self.from && hides_hole(last, record.zxid, &self.snapshots);
+                        let is_hidden =
+                            last >= self.from && hides_hole(last, record.zxid, &self.snapshots);
                         !comes_next(last, record.zxid) || is_hidden
                     };
                     if let Some(last) = self.last.filter(|last| is_hole(*last)) {
                         let (path, offset) = (reader.path().to_path_buf(), record.offset);
-                        return Err(StorageError::Gap { path, offset, last, got: record.zxid, advice: GAP_ADVICE });
+                        return Err(StorageError::Gap {
+                            path,
+                            offset,
+                            last,
+                            got: record.zxid,
+                            advice: GAP_ADVICE,
+                        });
                     }
                     self.last = Some(record.zxid);
                     if record.zxid >= self.from {
@@ -373,7 +518,10 @@ impl LogReader {
     fn advance_file(&mut self, stop: Stop) -> StorageResult<bool> {
         let (file, reader) = self.current.as_mut().expect("a file was being read");
         if self.files.is_empty() {
-            let newer = list_logs(&*self.disk, &self.dir)?.into_iter().rev().take_while(|f| f.first > file.first);
+            let newer = list_logs(&*self.disk, &self.dir)?
+                .into_iter()
+                .rev()
+                .take_while(|f| f.first > file.first);
             self.files = newer.collect();
             if self.files.is_empty() {
                 // A record in the live file may be half written; a later call will see all of it.
@@ -395,8 +543,14 @@ impl LogReader {
     fn open_next(&mut self) -> StorageResult<bool> {
         if self.files.is_empty() {
             // No file existed yet, or the last one had no header yet.
-            let from = self.last.map_or(self.from, |last| Zxid(last.0.saturating_add(1)));
-            self.files = logs_from(&list_logs(&*self.disk, &self.dir)?, from).iter().rev().cloned().collect();
+            let from = self
+                .last
+                .map_or(self.from, |last| Zxid(last.0.saturating_add(1)));
+            self.files = logs_from(&list_logs(&*self.disk, &self.dir)?, from)
+                .iter()
+                .rev()
+                .cloned()
+                .collect();
         }
         while let Some(file) = self.files.pop() {
             match LogFileReader::open(&*self.disk, &file.path)? {
@@ -414,7 +568,11 @@ impl LogReader {
 impl LogFileReader {
     /// Rewinds to `record`, which must be the last one returned.
     fn step_back(&mut self, record: &RawRecord) {
-        assert_eq!(record.end(), self.offset, "only the last record can be returned again");
+        assert_eq!(
+            record.end(),
+            self.offset,
+            "only the last record can be returned again"
+        );
         self.offset = record.offset;
         self.discard_read_ahead();
     }
@@ -423,7 +581,9 @@ impl LogFileReader {
 /// The zxid of the last complete transaction in a log, if any (`getLastLoggedZxid`).
 pub fn last_logged_zxid(disk: &dyn Disk, dir: &Path) -> StorageResult<Option<Zxid>> {
     for file in list_logs(disk, dir)?.iter().rev() {
-        let Opened::Log(mut reader) = LogFileReader::open(disk, &file.path)? else { continue };
+        let Opened::Log(mut reader) = LogFileReader::open(disk, &file.path)? else {
+            continue;
+        };
         let mut last = None;
         while let Next::Record(record) = reader.read_next()? {
             last = Some(record.zxid);

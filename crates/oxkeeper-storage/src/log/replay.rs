@@ -98,16 +98,25 @@ pub fn replay_log(
     range: Range<'_>,
     visit: &mut dyn FnMut(&Path, RawRecord) -> StorageResult<()>,
 ) -> StorageResult<LogReport> {
-    let Range { after, refuse_gap, synced, snapshots } = range;
+    let Range {
+        after,
+        refuse_gap,
+        synced,
+        snapshots,
+    } = range;
     // A killed process may have left unsynced directory changes. Make the state that recovery sees durable.
-    disk.sync_dir(dir).map_err(|e| StorageError::io("sync directory", dir, e))?;
+    disk.sync_dir(dir)
+        .map_err(|e| StorageError::io("sync directory", dir, e))?;
     let mut report = LogReport::default();
     let from = Zxid(after.0.saturating_add(1));
     let all = remove_without_records(disk, dir, list_logs(disk, dir)?, range, &mut report)?;
     let files = logs_from(&all, from);
-    let (mut last, mut saw_after, mut duplicates) = (after, after == Zxid::ZERO, DuplicateFinder::default());
+    let (mut last, mut saw_after, mut duplicates) =
+        (after, after == Zxid::ZERO, DuplicateFinder::default());
     for (index, file) in files.iter().enumerate() {
-        let Opened::Log(mut reader) = LogFileReader::open(disk, &file.path)? else { continue };
+        let Opened::Log(mut reader) = LogFileReader::open(disk, &file.path)? else {
+            continue;
+        };
         report.files.push(file.path.clone());
         let stop = loop {
             let record = match reader.read_next()? {
@@ -129,13 +138,24 @@ pub fn replay_log(
                 continue;
             }
             let proven = report.transactions > 0 || !refuse_gap || saw_after;
-            let is_sure = is_next_number(last, record.zxid) || (proven && !hides_hole(last, record.zxid, snapshots));
+            let is_sure = is_next_number(last, record.zxid)
+                || (proven && !hides_hole(last, record.zxid, snapshots));
             if !comes_next(last, record.zxid) || !is_sure {
                 let (path, offset) = (file.path.clone(), record.offset);
                 if report.transactions > 0 || refuse_gap {
-                    return Err(StorageError::Gap { path, offset, last, got: record.zxid, advice: GAP_ADVICE });
+                    return Err(StorageError::Gap {
+                        path,
+                        offset,
+                        last,
+                        got: record.zxid,
+                        advice: GAP_ADVICE,
+                    });
                 }
-                report.gap = Some(Gap { path, after, found: record.zxid });
+                report.gap = Some(Gap {
+                    path,
+                    after,
+                    found: record.zxid,
+                });
             }
             last = record.zxid;
             report.transactions += 1;
@@ -143,7 +163,14 @@ pub fn replay_log(
         };
         let last_good = report.last_logged.unwrap_or(file.first);
         let is_last = index + 1 == files.len();
-        check_end(disk, &reader, stop, is_last, End { last_good, synced }, &mut report)?;
+        check_end(
+            disk,
+            &reader,
+            stop,
+            is_last,
+            End { last_good, synced },
+            &mut report,
+        )?;
         if is_last {
             make_durable(disk, file)?;
         }
@@ -154,8 +181,11 @@ pub fn replay_log(
 /// After a process crash, some records may be only in the page cache. They now count in elections and acknowledgements,
 /// so they must survive a power loss.
 fn make_durable(disk: &dyn Disk, newest: &LogFile) -> StorageResult<()> {
-    let file = disk.open_read(&newest.path).map_err(|e| StorageError::io("open", &newest.path, e))?;
-    file.sync_data().map_err(|e| StorageError::io("sync", &newest.path, e))
+    let file = disk
+        .open_read(&newest.path)
+        .map_err(|e| StorageError::io("open", &newest.path, e))?;
+    file.sync_data()
+        .map_err(|e| StorageError::io("sync", &newest.path, e))
 }
 
 /// Removes files that a crash left without a complete record; nothing in them was acknowledged. Such a file misleads
@@ -174,7 +204,9 @@ fn remove_without_records(
         let is_last = kept.is_empty();
         let opened = match LogFileReader::open(disk, &file.path) {
             // Corruption is harmless in a file that replay skips, because a later one starts at or before `from`.
-            Err(StorageError::Damaged(_)) if kept.last().is_some_and(|later| later.first <= from) => {
+            Err(StorageError::Damaged(_))
+                if kept.last().is_some_and(|later| later.first <= from) =>
+            {
                 kept.push(file);
                 continue;
             }
@@ -186,11 +218,16 @@ fn remove_without_records(
                 Next::Record(_) => true,
                 Next::Stop(stop) if is_last => {
                     // Even the first transaction is missing.
-                    let end = End { last_good: Zxid(file.first.0 - 1), synced: range.synced };
+                    let end = End {
+                        last_good: Zxid(file.first.0 - 1),
+                        synced: range.synced,
+                    };
                     check_end(disk, &reader, stop, true, end, report)?;
                     false
                 }
-                Next::Stop(Stop::Clean { offset }) => reader.look_beyond(CLEAN_WINDOW_BYTES)?.written_end > offset,
+                Next::Stop(Stop::Clean { offset }) => {
+                    reader.look_beyond(CLEAN_WINDOW_BYTES)?.written_end > offset
+                }
                 // Replay handles this if it reads the file.
                 Next::Stop(_) => true,
             },
@@ -217,14 +254,31 @@ fn is_repeated(after: Zxid, record: &RawRecord, report: &LogReport) -> bool {
 
 fn count_skipped(skipped: &mut Option<Repeated>, path: &Path, record: &RawRecord) {
     let (path, offset, zxid) = (path.to_path_buf(), record.offset, record.zxid);
-    skipped.get_or_insert(Repeated { path, offset, zxid, count: 0 }).count += 1;
+    skipped
+        .get_or_insert(Repeated {
+            path,
+            offset,
+            zxid,
+            count: 0,
+        })
+        .count += 1;
 }
 
 /// Zxids must increase. ZooKeeper only warns when it logs one that does not, and applies it again on replay.
 fn check_order(path: &Path, record: &RawRecord, report: &mut LogReport) -> StorageResult<()> {
     if let Some(last) = report.last_logged.filter(|last| record.zxid <= *last) {
-        let (expected, got) = (format!("a transaction after {last}"), record.zxid.to_string());
-        return Err(StorageError::damaged(path, record.offset, last, expected, got, LOG_ADVICE));
+        let (expected, got) = (
+            format!("a transaction after {last}"),
+            record.zxid.to_string(),
+        );
+        return Err(StorageError::damaged(
+            path,
+            record.offset,
+            last,
+            expected,
+            got,
+            LOG_ADVICE,
+        ));
     }
     report.last_logged = Some(record.zxid);
     Ok(())
@@ -254,13 +308,19 @@ fn check_end(
         // that maintains `.lastSynced` truncates torn tails, so below `synced` any further records mean corruption.
         _ if !is_last => {
             let is_known = last_good < synced;
-            let beyond = if is_known { reader.look_beyond(u64::MAX)? } else { return Ok(()) };
+            let beyond = if is_known {
+                reader.look_beyond(u64::MAX)?
+            } else {
+                return Ok(());
+            };
             return match beyond.last_record.is_some() || beyond.is_whole {
                 true => Err(stop.into_error(path, last_good)),
                 false => Ok(()),
             };
         }
-        Stop::Clean { .. } if reader.look_beyond(CLEAN_WINDOW_BYTES)?.written_end == offset => return Ok(()),
+        Stop::Clean { .. } if reader.look_beyond(CLEAN_WINDOW_BYTES)?.written_end == offset => {
+            return Ok(());
+        }
         Stop::Clean { .. } => "zeros, but bytes after them".to_string(),
         Stop::Torn { expected, got, .. } => format!("expected {expected}, got {got}"),
     };
@@ -268,18 +328,43 @@ fn check_end(
     let beyond = reader.look_beyond(u64::MAX)?;
     if beyond.is_whole {
         let got = format!("{reason}; its checksum matches a different length");
-        return Err(StorageError::damaged(path, offset, last_good, "a transaction", got, LOG_ADVICE));
+        return Err(StorageError::damaged(
+            path,
+            offset,
+            last_good,
+            "a transaction",
+            got,
+            LOG_ADVICE,
+        ));
     }
     if last_good < synced {
         let expected = format!("the transactions through {synced}, which were synced");
-        return Err(StorageError::damaged(path, offset, last_good, expected, reason, LOG_ADVICE));
+        return Err(StorageError::damaged(
+            path, offset, last_good, expected, reason, LOG_ADVICE,
+        ));
     }
-    if let Some(record) = beyond.last_record.filter(|record| *record > offset + TORN_BYTES_MAX) {
+    if let Some(record) = beyond
+        .last_record
+        .filter(|record| *record > offset + TORN_BYTES_MAX)
+    {
         let got = format!("{reason}; there are valid transactions after it up to offset {record}");
-        return Err(StorageError::damaged(path, offset, last_good, "a transaction", got, LOG_ADVICE));
+        return Err(StorageError::damaged(
+            path,
+            offset,
+            last_good,
+            "a transaction",
+            got,
+            LOG_ADVICE,
+        ));
     }
     cut(disk, path, offset)?;
     let bytes = beyond.written_end - offset;
-    report.cut = Some(Cut { path: path.to_path_buf(), offset, bytes, last_good, reason });
+    report.cut = Some(Cut {
+        path: path.to_path_buf(),
+        offset,
+        bytes,
+        last_good,
+        reason,
+    });
     Ok(())
 }

@@ -27,7 +27,12 @@ const SMALL: LogOptions = LogOptions {
 };
 
 fn range(after: i64, refuse_gap: bool) -> Range<'static> {
-    Range { after: Zxid(after), refuse_gap, synced: Zxid::NONE, snapshots: &[] }
+    Range {
+        after: Zxid(after),
+        refuse_gap,
+        synced: Zxid::NONE,
+        snapshots: &[],
+    }
 }
 
 struct Fixture {
@@ -42,7 +47,12 @@ impl Fixture {
         Fixture { disk, dirs }
     }
     fn writer(&self, options: LogOptions, last: i64) -> LogWriter {
-        LogWriter::new(Arc::new(self.disk.clone()), self.dirs.clone(), options, Zxid(last))
+        LogWriter::new(
+            Arc::new(self.disk.clone()),
+            self.dirs.clone(),
+            options,
+            Zxid(last),
+        )
     }
     /// A log with one file per list of zxids.
     fn with_files(files: &[&[i64]]) -> Fixture {
@@ -65,15 +75,21 @@ impl Fixture {
     }
     fn replay(&self, after: i64) -> (Vec<i64>, StorageResult<LogReport>) {
         let mut zxids = Vec::new();
-        let report = replay_log(&self.disk, &self.dirs.logs, range(after, false), &mut |_, record| {
-            assert_eq!(&record.body[..], &body(record.zxid.0)[..]);
-            zxids.push(record.zxid.0);
-            Ok(())
-        });
+        let report = replay_log(
+            &self.disk,
+            &self.dirs.logs,
+            range(after, false),
+            &mut |_, record| {
+                assert_eq!(&record.body[..], &body(record.zxid.0)[..]);
+                zxids.push(record.zxid.0);
+                Ok(())
+            },
+        );
         (zxids, report)
     }
     fn read_from(&self, from: i64) -> Vec<i64> {
-        let mut reader = LogReader::open(Arc::new(self.disk.clone()), &self.dirs.logs, Zxid(from)).unwrap();
+        let mut reader =
+            LogReader::open(Arc::new(self.disk.clone()), &self.dirs.logs, Zxid(from)).unwrap();
         std::iter::from_fn(|| reader.read_next().unwrap().map(|r| r.zxid.0)).collect()
     }
 }
@@ -99,7 +115,10 @@ fn file_layout_matches_zookeeper() {
     let bytes = fixture.disk.bytes_of(&fixture.path(1)).unwrap();
     assert_eq!(bytes.len(), 67_108_880, "16 bytes and 64 MiB (DK017)");
     assert_eq!(&bytes[..16], b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0");
-    assert_eq!(&bytes[16..24], &u64::from(format::adler32(&body(1))).to_be_bytes());
+    assert_eq!(
+        &bytes[16..24],
+        &u64::from(format::adler32(&body(1))).to_be_bytes()
+    );
     assert_eq!(&bytes[24..28], &(body(1).len() as u32).to_be_bytes());
     assert_eq!(&bytes[28..28 + body(1).len()], &body(1)[..]);
     assert_eq!(bytes[28 + body(1).len()], b'B');
@@ -110,7 +129,11 @@ fn file_layout_matches_zookeeper() {
 fn preallocation_grows_in_whole_steps() {
     assert_eq!(format::padded_size(100, 16, 65536), 16 + 65536);
     assert_eq!(format::padded_size(60_000, 65552, 65536), 65552);
-    assert_eq!(format::padded_size(61_456, 65552, 65536), 65552 + 65536, "fewer than 4096 bytes left");
+    assert_eq!(
+        format::padded_size(61_456, 65552, 65536),
+        65552 + 65536,
+        "fewer than 4096 bytes left"
+    );
     assert_eq!(format::padded_size(300_000, 16, 65536), 16 + 5 * 65536);
     assert_eq!(format::padded_size(300_000, 16, 0), 16, "switched off");
 }
@@ -118,27 +141,45 @@ fn preallocation_grows_in_whole_steps() {
 #[test]
 fn without_preallocation_the_file_ends_with_the_last_record() {
     let fixture = Fixture::new();
-    let mut writer = fixture.writer(LogOptions { preallocate_bytes: 0, ..SMALL }, 0);
+    let mut writer = fixture.writer(
+        LogOptions {
+            preallocate_bytes: 0,
+            ..SMALL
+        },
+        0,
+    );
     for zxid in 1..=3 {
         writer.append(Zxid(zxid), &body(zxid)).unwrap();
         writer.sync().unwrap();
     }
     let expected = 16 + (1..=3).map(record_length).sum::<usize>();
-    assert_eq!(fixture.disk.bytes_of(&fixture.path(1)).unwrap().len(), expected);
+    assert_eq!(
+        fixture.disk.bytes_of(&fixture.path(1)).unwrap().len(),
+        expected
+    );
     assert_eq!(fixture.replay(0).0, [1, 2, 3]);
 }
 
 #[test]
 fn file_over_the_size_limit_is_rolled_after_the_sync() {
     let fixture = Fixture::new();
-    let mut writer = fixture.writer(LogOptions { file_bytes_max: Some(200), ..SMALL }, 0);
+    let mut writer = fixture.writer(
+        LogOptions {
+            file_bytes_max: Some(200),
+            ..SMALL
+        },
+        0,
+    );
     for zxid in 1..=6 {
         writer.append(Zxid(zxid), &body(zxid)).unwrap();
         writer.sync().unwrap();
     }
     let files = crate::names::list_logs(&fixture.disk, &fixture.dirs.logs).unwrap();
     assert!(files.len() > 1, "{files:?}");
-    assert!(files[..files.len() - 1].iter().all(|f| f.length > 200), "{files:?}");
+    assert!(
+        files[..files.len() - 1].iter().all(|f| f.length > 200),
+        "{files:?}"
+    );
     assert_eq!(fixture.replay(0).0, [1, 2, 3, 4, 5, 6]);
 }
 
@@ -155,7 +196,10 @@ fn member(fixture: &Fixture) -> Persister {
 
 fn append(zxid: i64, bytes: usize) -> Persist {
     let txn = [&body(zxid)[..32], &vec![7; bytes]].concat();
-    Persist::Append { zxid: Zxid(zxid), txn: txn.into() }
+    Persist::Append {
+        zxid: Zxid(zxid),
+        txn: txn.into(),
+    }
 }
 
 #[test]
@@ -167,7 +211,11 @@ fn a_batch_that_grows_the_file_takes_one_sync() {
 
         let before = fixture.disk.calls();
         persister.persist(&batch).unwrap();
-        assert_eq!(fixture.disk.calls() - before, 3, "one call each to extend, write and sync");
+        assert_eq!(
+            fixture.disk.calls() - before,
+            3,
+            "one call each to extend, write and sync"
+        );
 
         fixture.disk.crash(Loss::Everything);
         assert_eq!(fixture.read_from(1).len(), 33);
@@ -180,11 +228,19 @@ fn only_the_first_log_and_epochs_wait_for_last_synced() {
     let stored = || LastSynced::read(&fixture.disk, &fixture.dirs).unwrap().logs;
     let mut persister = member(&fixture);
 
-    persister.persist(&[Persist::RollLog, append(2, 100)]).unwrap();
+    persister
+        .persist(&[Persist::RollLog, append(2, 100)])
+        .unwrap();
     assert_eq!(stored(), [Zxid(1)]);
     assert_eq!(persister.take_last_synced().unwrap().logs, [1, 2].map(Zxid));
 
-    persister.persist(&[Persist::RollLog, append(3, 100), Persist::AcceptedEpoch(Epoch(1))]).unwrap();
+    persister
+        .persist(&[
+            Persist::RollLog,
+            append(3, 100),
+            Persist::AcceptedEpoch(Epoch(1)),
+        ])
+        .unwrap();
     assert_eq!(stored(), [1, 2, 3].map(Zxid));
     assert_eq!(persister.take_last_synced(), None);
 }
@@ -193,9 +249,14 @@ fn only_the_first_log_and_epochs_wait_for_last_synced() {
 fn last_synced_forgets_a_purged_log_but_not_a_lost_one() {
     let fixture = Fixture::new();
     let mut persister = member(&fixture);
-    persister.persist(&[Persist::RollLog, append(2, 100)]).unwrap();
+    persister
+        .persist(&[Persist::RollLog, append(2, 100)])
+        .unwrap();
 
-    fixture.disk.create(&fixture.dirs.snapshot_path(Zxid(1), Compression::None)).unwrap();
+    fixture
+        .disk
+        .create(&fixture.dirs.snapshot_path(Zxid(1), Compression::None))
+        .unwrap();
     persister.persist(&[Persist::RollLog]).unwrap();
     fixture.disk.remove(&fixture.path(1)).unwrap();
     fixture.disk.remove(&fixture.path(2)).unwrap();
@@ -207,13 +268,22 @@ fn last_synced_forgets_a_purged_log_but_not_a_lost_one() {
 #[test]
 fn oversized_batch_is_synced_in_parts() {
     let fixture = Fixture::new();
-    let mut writer = fixture.writer(LogOptions { preallocate_bytes: 0, ..SMALL }, 0);
+    let mut writer = fixture.writer(
+        LogOptions {
+            preallocate_bytes: 0,
+            ..SMALL
+        },
+        0,
+    );
     let before = fixture.disk.calls();
     let large = |zxid: i64| [&body(zxid)[..32], &vec![7; UNSYNCED_BYTES_MAX / 3]].concat();
     for zxid in 1..=4 {
         writer.append(Zxid(zxid), &large(zxid)).unwrap();
     }
-    assert!(fixture.disk.calls() > before + 1, "three bodies exceed the unsynced limit");
+    assert!(
+        fixture.disk.calls() > before + 1,
+        "three bodies exceed the unsynced limit"
+    );
     writer.sync().unwrap();
     assert_eq!(fixture.read_from(1), [1, 2, 3, 4]);
 }
@@ -224,7 +294,11 @@ fn a_zxid_that_does_not_increase_is_refused() {
     let mut writer = fixture.writer(SMALL, 5);
     assert!(matches!(
         writer.append(Zxid(5), &body(5)),
-        Err(StorageError::ZxidOrder { last: Zxid(5), got: Zxid(5), .. })
+        Err(StorageError::ZxidOrder {
+            last: Zxid(5),
+            got: Zxid(5),
+            ..
+        })
     ));
 }
 
@@ -242,10 +316,12 @@ fn reading_starts_in_the_right_file_and_crosses_files() {
 fn reader_follows_appends_and_rolls() {
     let fixture = Fixture::new();
     let mut writer = fixture.writer(SMALL, 0);
-    let mut reader = LogReader::open(Arc::new(fixture.disk.clone()), &fixture.dirs.logs, Zxid(1)).unwrap();
+    let mut reader =
+        LogReader::open(Arc::new(fixture.disk.clone()), &fixture.dirs.logs, Zxid(1)).unwrap();
     writer.append(Zxid(1), &body(1)).unwrap();
     writer.sync().unwrap();
-    let mut reader2 = LogReader::open(Arc::new(fixture.disk.clone()), &fixture.dirs.logs, Zxid(1)).unwrap();
+    let mut reader2 =
+        LogReader::open(Arc::new(fixture.disk.clone()), &fixture.dirs.logs, Zxid(1)).unwrap();
     assert_eq!(reader2.read_next().unwrap().unwrap().zxid, Zxid(1));
     assert_eq!(reader2.read_next().unwrap(), None);
     for zxid in 2..=9 {
@@ -265,7 +341,11 @@ fn reader_follows_appends_and_rolls() {
         assert_eq!(reader2.read_next().unwrap().unwrap().zxid, Zxid(zxid));
     }
     assert_eq!(reader2.read_next().unwrap(), None);
-    assert_eq!(reader.read_next().unwrap().map(|r| r.zxid), Some(Zxid(1)), "opened before there was a file");
+    assert_eq!(
+        reader.read_next().unwrap().map(|r| r.zxid),
+        Some(Zxid(1)),
+        "opened before there was a file"
+    );
 }
 
 /// Tries every offset at which a crash may tear the last record.
@@ -282,14 +362,22 @@ fn torn_tail_is_truncated_and_reported() {
                 }
             });
             let (zxids, report) = fixture.replay(0);
-            let report = report.unwrap_or_else(|e| panic!("{kept} bytes kept, padded {padded}: {e}"));
+            let report =
+                report.unwrap_or_else(|e| panic!("{kept} bytes kept, padded {padded}: {e}"));
             assert_eq!(zxids, [1, 2]);
             // The first four bytes of a record are zeros, as padding is.
             match report.cut {
                 Some(cut) => assert_eq!((cut.offset, cut.last_good), (start as u64, Zxid(2))),
-                None => assert!(kept <= 4, "{kept} bytes kept, padded {padded}: not reported"),
+                None => assert!(
+                    kept <= 4,
+                    "{kept} bytes kept, padded {padded}: not reported"
+                ),
             }
-            assert_eq!(fixture.replay(0).1.unwrap().cut, None, "truncated only once");
+            assert_eq!(
+                fixture.replay(0).1.unwrap().cut,
+                None,
+                "truncated only once"
+            );
         }
     }
 }
@@ -323,7 +411,11 @@ fn unwritten_sector_inside_a_record_is_a_torn_tail() {
         fixture.damage(1, |bytes| bytes[sector * 512..(sector + 1) * 512].fill(0));
         let (read, report) = fixture.replay(0);
         let report = report.unwrap_or_else(|e| panic!("sector {sector}: {e}"));
-        assert_eq!((read, report.cut.is_some()), (vec![1], true), "sector {sector}");
+        assert_eq!(
+            (read, report.cut.is_some()),
+            (vec![1], true),
+            "sector {sector}"
+        );
     }
 }
 
@@ -354,7 +446,11 @@ fn corruption_before_the_last_file_fails_replay() {
     let cut_short = Fixture::with_files(&[&[1, 2, 3], &[4, 5]]);
     cut_short.damage(1, |bytes| bytes.truncate(16 + record_length(1) + 30));
     match cut_short.replay(0).1 {
-        Err(StorageError::Gap { last: Zxid(1), got: Zxid(4), .. }) => {}
+        Err(StorageError::Gap {
+            last: Zxid(1),
+            got: Zxid(4),
+            ..
+        }) => {}
         other => panic!("{other:?}"),
     }
 }
@@ -362,21 +458,37 @@ fn corruption_before_the_last_file_fails_replay() {
 #[test]
 fn zeros_far_before_valid_records_are_corruption() {
     let fixture = Fixture::new();
-    let mut writer = fixture.writer(LogOptions { preallocate_bytes: 0, ..SMALL }, 0);
+    let mut writer = fixture.writer(
+        LogOptions {
+            preallocate_bytes: 0,
+            ..SMALL
+        },
+        0,
+    );
     let large = |zxid: i64| [&body(zxid)[..32], &vec![7; 6 << 20]].concat();
     for zxid in 1..=6 {
         writer.append(Zxid(zxid), &large(zxid)).unwrap();
     }
     writer.sync().unwrap();
     fixture.damage(1, |bytes| bytes[16 + 100..16 + 100 + 512 * 2].fill(0));
-    let report = replay_log(&fixture.disk, &fixture.dirs.logs, range(0, false), &mut |_, _| Ok(()));
-    assert!(matches!(report, Err(StorageError::Damaged(_))), "{report:?}");
+    let report = replay_log(
+        &fixture.disk,
+        &fixture.dirs.logs,
+        range(0, false),
+        &mut |_, _| Ok(()),
+    );
+    assert!(
+        matches!(report, Err(StorageError::Damaged(_))),
+        "{report:?}"
+    );
 }
 
 #[test]
 fn old_torn_tail_is_accepted_without_a_gap() {
     let fixture = Fixture::with_files(&[&[1, 2, 3]]);
-    fixture.damage(1, |bytes| bytes.truncate(16 + record_length(1) + record_length(2) + 20));
+    fixture.damage(1, |bytes| {
+        bytes.truncate(16 + record_length(1) + record_length(2) + 20)
+    });
     let mut writer = fixture.writer(SMALL, 2);
     writer.append(Zxid(3), &body(3)).unwrap();
     writer.sync().unwrap();
@@ -388,7 +500,11 @@ fn old_torn_tail_is_accepted_without_a_gap() {
 #[test]
 fn empty_file_does_not_hide_records_in_an_older_one() {
     let zxids = [0x1_0000_0001, 0x7_0000_0001, 0x7_0000_0002, 0x7_0000_0003];
-    for left in [&[][..], &format::header(), &[&format::header()[..], &[0, 0, 0, 0, 1, 2, 3]].concat()] {
+    for left in [
+        &[][..],
+        &format::header(),
+        &[&format::header()[..], &[0, 0, 0, 0, 1, 2, 3]].concat(),
+    ] {
         let fixture = Fixture::with_files(&[&zxids]);
         let file = fixture.disk.create(&fixture.path(0x7_0000_0001)).unwrap();
         file.write_at(0, left).unwrap();
@@ -401,7 +517,12 @@ fn empty_file_does_not_hide_records_in_an_older_one() {
         );
 
         let fixture = Fixture::with_files(&[&zxids]);
-        fixture.disk.create(&fixture.path(0x7_0000_0001)).unwrap().write_at(0, left).unwrap();
+        fixture
+            .disk
+            .create(&fixture.path(0x7_0000_0001))
+            .unwrap()
+            .write_at(0, left)
+            .unwrap();
         truncate_history(&fixture.disk, &fixture.dirs, Zxid(0x7_0000_0001)).unwrap();
         assert_eq!(fixture.read_from(0), zxids[..2]);
     }
@@ -413,7 +534,11 @@ fn a_last_file_without_a_header_is_removed() {
         let fixture = Fixture::with_files(&[&[1, 2], &[3]]);
         fixture.damage(3, |bytes| *bytes = left.to_vec());
         let (zxids, report) = fixture.replay(0);
-        assert_eq!((zxids, report.unwrap().removed), (vec![1, 2], vec![fixture.path(3)]), "{left:?}");
+        assert_eq!(
+            (zxids, report.unwrap().removed),
+            (vec![1, 2], vec![fixture.path(3)]),
+            "{left:?}"
+        );
         assert!(!fixture.disk.exists(&fixture.path(3)));
     }
     let foreign = Fixture::with_files(&[&[1]]);
@@ -426,13 +551,39 @@ fn gap_after_snapshot_is_reported_and_gap_in_log_fails() {
     let fixture = Fixture::with_files(&[&[5, 6]]);
     let (zxids, report) = fixture.replay(3);
     let gap = report.unwrap().gap.unwrap();
-    assert_eq!((zxids, gap.after, gap.found), (vec![5, 6], Zxid(3), Zxid(5)));
-    let refused = replay_log(&fixture.disk, &fixture.dirs.logs, range(3, true), &mut |_, _| Ok(()));
-    assert!(matches!(refused, Err(StorageError::Gap { last: Zxid(3), got: Zxid(5), .. })));
+    assert_eq!(
+        (zxids, gap.after, gap.found),
+        (vec![5, 6], Zxid(3), Zxid(5))
+    );
+    let refused = replay_log(
+        &fixture.disk,
+        &fixture.dirs.logs,
+        range(3, true),
+        &mut |_, _| Ok(()),
+    );
+    assert!(matches!(
+        refused,
+        Err(StorageError::Gap {
+            last: Zxid(3),
+            got: Zxid(5),
+            ..
+        })
+    ));
     let inside = Fixture::with_files(&[&[1, 2, 4]]);
-    assert!(matches!(inside.replay(0).1, Err(StorageError::Gap { last: Zxid(2), got: Zxid(4), .. })));
+    assert!(matches!(
+        inside.replay(0).1,
+        Err(StorageError::Gap {
+            last: Zxid(2),
+            got: Zxid(4),
+            ..
+        })
+    ));
     let covered = Fixture::with_files(&[&[1, 2], &[6, 7]]);
-    assert_eq!(covered.replay(5).0, [6, 7], "a snapshot at 5 was installed in between");
+    assert_eq!(
+        covered.replay(5).0,
+        [6, 7],
+        "a snapshot at 5 was installed in between"
+    );
 }
 
 #[test]
@@ -442,7 +593,11 @@ fn truncation_keeps_the_zxid_and_nothing_after_it() {
         let done = truncate_history(&fixture.disk, &fixture.dirs, Zxid(target)).unwrap();
         assert_eq!(done.is_some(), target <= 6, "truncated to {target}");
         fixture.disk.crash(crate::fault_disk::Loss::Everything);
-        assert_eq!(fixture.replay(0).0, (1..=left).collect::<Vec<_>>(), "truncated to {target}");
+        assert_eq!(
+            fixture.replay(0).0,
+            (1..=left).collect::<Vec<_>>(),
+            "truncated to {target}"
+        );
     }
 }
 
@@ -460,10 +615,16 @@ fn observer_sees_each_sync_and_its_file() {
     struct Seen(Arc<std::sync::Mutex<Vec<String>>>);
     impl SyncObserver for Seen {
         fn sync_begins(&mut self, path: &Path) {
-            self.0.lock().unwrap().push(format!("begin {}", path.display()));
+            self.0
+                .lock()
+                .unwrap()
+                .push(format!("begin {}", path.display()));
         }
         fn sync_ended(&mut self, path: &Path, file_bytes: u64) {
-            self.0.lock().unwrap().push(format!("end {} {file_bytes}", path.display()));
+            self.0
+                .lock()
+                .unwrap()
+                .push(format!("end {} {file_bytes}", path.display()));
         }
     }
     let (fixture, seen) = (Fixture::new(), Seen::default());
@@ -473,9 +634,16 @@ fn observer_sees_each_sync_and_its_file() {
         writer.append(Zxid(zxid), &body(zxid)).unwrap();
     }
     writer.sync().unwrap();
-    assert_eq!(*seen.0.lock().unwrap(), ["begin /data/version-2/log.1", "end /data/version-2/log.1 8208"]);
+    assert_eq!(
+        *seen.0.lock().unwrap(),
+        [
+            "begin /data/version-2/log.1",
+            "end /data/version-2/log.1 8208"
+        ]
+    );
     assert!(
-        writer::slow_sync_text("Sync", 1200, 8208).starts_with("fsync-ing the write ahead log in Sync took 1200ms")
+        writer::slow_sync_text("Sync", 1200, 8208)
+            .starts_with("fsync-ing the write ahead log in Sync took 1200ms")
     );
 }
 
@@ -492,18 +660,37 @@ fn batches_are_written_as_whole_blocks_where_space_is_reserved() {
     let writes = fixture.disk.durable_writes();
     assert_eq!((writes.of_blocks, writes.others), (71, 0));
     drop(writer);
-    let mut writer = fixture.writer(LogOptions { preallocate_bytes: 0, ..SMALL }, 500);
+    let mut writer = fixture.writer(
+        LogOptions {
+            preallocate_bytes: 0,
+            ..SMALL
+        },
+        500,
+    );
     writer.append(Zxid(501), &body(501)).unwrap();
     writer.sync().unwrap();
-    assert_eq!(fixture.disk.durable_writes().others, 1, "without reserved space a file has the length of its records");
-    assert_eq!(fixture.disk.bytes_of(&fixture.path(501)).unwrap().len(), 16 + format::record_bytes(body(501).len()));
+    assert_eq!(
+        fixture.disk.durable_writes().others,
+        1,
+        "without reserved space a file has the length of its records"
+    );
+    assert_eq!(
+        fixture.disk.bytes_of(&fixture.path(501)).unwrap().len(),
+        16 + format::record_bytes(body(501).len())
+    );
 }
 
 #[test]
 fn zeros_are_written_ahead_of_small_batches_only() {
     for (records, expected) in [(1, ZERO_AHEAD_BYTES), (1000, 0)] {
         let fixture = Fixture::new();
-        let mut writer = fixture.writer(LogOptions { preallocate_bytes: 64 << 20, ..SMALL }, 0);
+        let mut writer = fixture.writer(
+            LogOptions {
+                preallocate_bytes: 64 << 20,
+                ..SMALL
+            },
+            0,
+        );
         let mut bytes = HEADER_BYTES;
         for zxid in 1..=records {
             writer.append(Zxid(zxid), &body(zxid)).unwrap();
@@ -511,23 +698,42 @@ fn zeros_are_written_ahead_of_small_batches_only() {
         }
         writer.sync().unwrap();
         let expected = expected.max((bytes as u64).next_multiple_of(BLOCK_BYTES));
-        assert_eq!(fixture.disk.durable_writes().bytes, expected, "for {bytes} bytes of records");
+        assert_eq!(
+            fixture.disk.durable_writes().bytes,
+            expected,
+            "for {bytes} bytes of records"
+        );
     }
 }
 
 #[test]
 fn the_last_logged_zxid_is_that_of_the_last_whole_record() {
     let fixture = Fixture::with_files(&[&[1, 2], &[3, 4]]);
-    assert_eq!(reader::last_logged_zxid(&fixture.disk, &fixture.dirs.logs).unwrap(), Some(Zxid(4)));
+    assert_eq!(
+        reader::last_logged_zxid(&fixture.disk, &fixture.dirs.logs).unwrap(),
+        Some(Zxid(4))
+    );
     fixture.damage(3, |bytes| bytes.truncate(20));
-    assert_eq!(reader::last_logged_zxid(&fixture.disk, &fixture.dirs.logs).unwrap(), Some(Zxid(2)));
-    assert!(matches!(LogFileReader::open(&fixture.disk, &fixture.path(3)).unwrap(), Opened::Log(_)));
+    assert_eq!(
+        reader::last_logged_zxid(&fixture.disk, &fixture.dirs.logs).unwrap(),
+        Some(Zxid(2))
+    );
+    assert!(matches!(
+        LogFileReader::open(&fixture.disk, &fixture.path(3)).unwrap(),
+        Opened::Log(_)
+    ));
 }
 
 #[test]
 fn a_record_that_could_not_be_read_back_is_not_written() {
     let fixture = Fixture::new();
-    let mut writer = fixture.writer(LogOptions { record_bytes_max: body(1).len(), ..SMALL }, 0);
+    let mut writer = fixture.writer(
+        LogOptions {
+            record_bytes_max: body(1).len(),
+            ..SMALL
+        },
+        0,
+    );
     writer.append(Zxid(1), &body(1)).unwrap();
     let mut long = body(2);
     long.push(0);
@@ -544,7 +750,13 @@ fn a_record_that_could_not_be_read_back_is_not_written() {
 fn power_loss_drops_acknowledged_writes_without_force_sync() {
     for force_sync in [true, false] {
         let fixture = Fixture::new();
-        let mut writer = fixture.writer(LogOptions { force_sync, ..SMALL }, 0);
+        let mut writer = fixture.writer(
+            LogOptions {
+                force_sync,
+                ..SMALL
+            },
+            0,
+        );
         writer.append(Zxid(1), &body(1)).unwrap();
         writer.sync().unwrap();
         fixture.disk.crash(Loss::Everything);
@@ -561,7 +773,10 @@ fn record_larger_than_the_window_is_validated() {
     writer.append(Zxid(1), &long).unwrap();
     writer.sync().unwrap();
     let next = || {
-        let Opened::Log(mut reader) = LogFileReader::open(&fixture.disk, &fixture.path(1)).unwrap() else { panic!() };
+        let Opened::Log(mut reader) = LogFileReader::open(&fixture.disk, &fixture.path(1)).unwrap()
+        else {
+            panic!()
+        };
         reader.read_next().unwrap()
     };
     assert!(matches!(next(), Next::Record(record) if record.body == long));

@@ -26,7 +26,11 @@ pub struct Truncated {
 
 /// Removes every transaction after `zxid`, including the snapshots that contain any. Returns `None` and changes nothing
 /// if the remaining files could not rebuild the history up to `zxid`; the server then needs a snapshot from the leader.
-pub fn truncate_history(disk: &dyn Disk, dirs: &Dirs, zxid: Zxid) -> StorageResult<Option<Truncated>> {
+pub fn truncate_history(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    zxid: Zxid,
+) -> StorageResult<Option<Truncated>> {
     let snapshots = list_snapshots(disk, &dirs.snapshots)?;
     match leads_to(disk, dirs, &snapshots, zxid) {
         Ok(true) => {}
@@ -41,13 +45,21 @@ pub fn truncate_history(disk: &dyn Disk, dirs: &Dirs, zxid: Zxid) -> StorageResu
     }
     let log = truncate_log(disk, &dirs.logs, zxid)?;
     done.removed.extend(log.removed);
-    Ok(Some(Truncated { cut: log.cut, ..done }))
+    Ok(Some(Truncated {
+        cut: log.cut,
+        ..done
+    }))
 }
 
 /// Whether a snapshot plus the log can rebuild the history up to `zxid`, or up to the preceding transaction if `zxid`
 /// is absent. They cannot if that part of the log was purged or replaced by a leader's snapshot. Truncating would then
 /// fall back to an older snapshot and lose acknowledged writes.
-fn leads_to(disk: &dyn Disk, dirs: &Dirs, snapshots: &[SnapshotFile], zxid: Zxid) -> StorageResult<bool> {
+fn leads_to(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    snapshots: &[SnapshotFile],
+    zxid: Zxid,
+) -> StorageResult<bool> {
     let zxids: Vec<Zxid> = snapshots.iter().map(|snapshot| snapshot.zxid).collect();
     let mut base = snapshots.is_empty().then_some(Zxid::ZERO);
     for snapshot in snapshots.iter().skip_while(|s| s.zxid > zxid) {
@@ -56,19 +68,27 @@ fn leads_to(disk: &dyn Disk, dirs: &Dirs, snapshots: &[SnapshotFile], zxid: Zxid
             break;
         }
     }
-    let Some(mut last) = base else { return Ok(false) };
+    let Some(mut last) = base else {
+        return Ok(false);
+    };
     let all = list_logs(disk, &dirs.logs)?;
     for file in logs_from(&all, Zxid(last.0.saturating_add(1))) {
-        let Opened::Log(mut reader) = LogFileReader::open(disk, &file.path)? else { continue };
+        let Opened::Log(mut reader) = LogFileReader::open(disk, &file.path)? else {
+            continue;
+        };
         loop {
             match reader.read_next()? {
                 Next::Record(record) if record.zxid <= last || repeats_zxid(last, &record) => {}
-                Next::Record(record) if !comes_next(last, record.zxid) || hides_hole(last, record.zxid, &zxids) => {
+                Next::Record(record)
+                    if !comes_next(last, record.zxid) || hides_hole(last, record.zxid, &zxids) =>
+                {
                     return Ok(last == zxid);
                 }
                 Next::Record(record) if record.zxid > zxid => return Ok(true),
                 Next::Record(record) => last = record.zxid,
-                Next::Stop(stop @ Stop::Bad { .. }) => return Err(stop.into_error(&file.path, last)),
+                Next::Stop(stop @ Stop::Bad { .. }) => {
+                    return Err(stop.into_error(&file.path, last));
+                }
                 Next::Stop(_) => break,
             }
         }
@@ -127,39 +147,67 @@ struct End {
 /// Finds the first transaction after `zxid`, even if `zxid` itself is absent (BG029), or else the end of the records.
 /// Returns `None` if the file holds no transaction up to `zxid`.
 fn end_of(disk: &dyn Disk, log: &LogFile, zxid: Zxid) -> StorageResult<Option<End>> {
-    let Opened::Log(mut reader) = LogFileReader::open(disk, &log.path)? else { return Ok(None) };
+    let Opened::Log(mut reader) = LogFileReader::open(disk, &log.path)? else {
+        return Ok(None);
+    };
     let mut last = None;
     let (offset, has_more) = loop {
         match reader.read_next()? {
             Next::Record(record) if record.zxid > zxid => break (record.offset, true),
             Next::Record(record) => last = Some(record.zxid),
-            Next::Stop(stop @ Stop::Bad { .. }) => return Err(stop.into_error(&log.path, last.unwrap_or(log.first))),
+            Next::Stop(stop @ Stop::Bad { .. }) => {
+                return Err(stop.into_error(&log.path, last.unwrap_or(log.first)));
+            }
             Next::Stop(stop) => break (stop.offset(), false),
         }
     };
-    Ok(last.map(|last| End { offset, last, has_more }))
+    Ok(last.map(|last| End {
+        offset,
+        last,
+        has_more,
+    }))
 }
 
 /// Durably truncates a file in place to `length` bytes.
 pub fn cut(disk: &dyn Disk, path: &Path, length: u64) -> StorageResult<()> {
-    assert!(length >= HEADER_BYTES as u64, "{}: truncated to {length} bytes, less than a header", path.display());
-    let file = disk.open(path).map_err(|e| StorageError::io("open", path, e))?;
-    file.set_length(length).map_err(|e| StorageError::io("truncate", path, e))?;
-    file.sync_data().map_err(|e| StorageError::io("sync", path, e))
+    assert!(
+        length >= HEADER_BYTES as u64,
+        "{}: truncated to {length} bytes, less than a header",
+        path.display()
+    );
+    let file = disk
+        .open(path)
+        .map_err(|e| StorageError::io("open", path, e))?;
+    file.set_length(length)
+        .map_err(|e| StorageError::io("truncate", path, e))?;
+    file.sync_data()
+        .map_err(|e| StorageError::io("sync", path, e))
 }
 
 /// Removes the files that a leader's snapshot at `zxid` replaces, and returns them: first older snapshots, then the
 /// log. No older snapshot may remain, because recovery from it could not detect the gap before a log that starts a new
 /// epoch. Newer snapshots are kept, since recovery may have skipped one as unreadable.
-pub fn remove_history_before(disk: &dyn Disk, dirs: &Dirs, zxid: Zxid) -> StorageResult<Vec<PathBuf>> {
+pub fn remove_history_before(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    zxid: Zxid,
+) -> StorageResult<Vec<PathBuf>> {
     let paths = history_before(disk, dirs, zxid)?;
-    paths.iter().try_for_each(|path| remove_durably(disk, path.parent().unwrap_or(&dirs.logs), path))?;
+    paths
+        .iter()
+        .try_for_each(|path| remove_durably(disk, path.parent().unwrap_or(&dirs.logs), path))?;
     Ok(paths)
 }
 
 /// The files that [`remove_history_before`] removes, in its order.
-pub(crate) fn history_before(disk: &dyn Disk, dirs: &Dirs, zxid: Zxid) -> StorageResult<Vec<PathBuf>> {
-    let older = list_snapshots(disk, &dirs.snapshots)?.into_iter().filter(|snapshot| snapshot.zxid < zxid);
+pub(crate) fn history_before(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    zxid: Zxid,
+) -> StorageResult<Vec<PathBuf>> {
+    let older = list_snapshots(disk, &dirs.snapshots)?
+        .into_iter()
+        .filter(|snapshot| snapshot.zxid < zxid);
     let logs = list_logs(disk, &dirs.logs)?.into_iter().map(|log| log.path);
     Ok(older.map(|snapshot| snapshot.path).chain(logs).collect())
 }
@@ -167,14 +215,21 @@ pub(crate) fn history_before(disk: &dyn Disk, dirs: &Dirs, zxid: Zxid) -> Storag
 /// Like [`remove_durably`], but costs no sync if the file is absent.
 pub(crate) fn remove_if_present(disk: &dyn Disk, dir: &Path, name: &str) -> StorageResult<()> {
     let path = dir.join(name);
-    if disk.exists(&path) { remove_durably(disk, dir, &path) } else { Ok(()) }
+    if disk.exists(&path) {
+        remove_durably(disk, dir, &path)
+    } else {
+        Ok(())
+    }
 }
 
 /// Removes a file and syncs its directory. The file may be missing, because `oxkeeper cleanup` can run concurrently.
 pub fn remove_durably(disk: &dyn Disk, dir: &Path, path: &Path) -> StorageResult<()> {
     match disk.remove(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(StorageError::io("remove", path, error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            return Err(StorageError::io("remove", path, error));
+        }
         _ => {}
     }
-    disk.sync_dir(dir).map_err(|e| StorageError::io("sync directory", dir, e))
+    disk.sync_dir(dir)
+        .map_err(|e| StorageError::io("sync directory", dir, e))
 }

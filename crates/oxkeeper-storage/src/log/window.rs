@@ -20,12 +20,19 @@ pub(super) struct Window<'a> {
 
 impl<'a> Window<'a> {
     pub fn new(file: &'a dyn DiskFile, size: u64) -> Window<'a> {
-        Window { file, size, start: 0, bytes: None }
+        Window {
+            file,
+            size,
+            start: 0,
+            bytes: None,
+        }
     }
 
     /// Bytes past the end of the file read as zeros.
     pub fn get(&mut self, range: Range<u64>) -> io::Result<&[u8]> {
-        let covers = |bytes: &Vec<u8>| self.start <= range.start && range.end <= self.start + bytes.len() as u64;
+        let covers = |bytes: &Vec<u8>| {
+            self.start <= range.start && range.end <= self.start + bytes.len() as u64
+        };
         if !self.bytes.as_ref().is_some_and(covers) {
             let mut bytes = vec![0; (range.end - range.start) as usize];
             self.file.read_at(range.start, &mut bytes)?;
@@ -38,7 +45,8 @@ impl<'a> Window<'a> {
     /// Splits `range` into parts that fit the window. An empty range is one part.
     pub fn pieces(&self, range: Range<u64>) -> impl DoubleEndedIterator<Item = Range<u64>> + use<> {
         let (Range { start, end }, size) = (range, self.size);
-        (0..(end - start).div_ceil(size).max(1)).map(move |n| start + n * size..end.min(start + (n + 1) * size))
+        (0..(end - start).div_ceil(size).max(1))
+            .map(move |n| start + n * size..end.min(start + (n + 1) * size))
     }
 
     /// The checksum of the body of the record that occupies `record`.
@@ -54,9 +62,18 @@ impl<'a> Window<'a> {
     pub fn look_beyond(&mut self, range: Range<u64>) -> io::Result<Beyond> {
         let written = range.start..self.written_end(range)?;
         let last_record = self.find_record(written.clone(), true)?;
-        let next_record = if last_record.is_some() { self.find_record(written.clone(), false)? } else { None };
+        let next_record = if last_record.is_some() {
+            self.find_record(written.clone(), false)?
+        } else {
+            None
+        };
         let is_whole = self.is_record(written.start..next_record.unwrap_or(written.end))?;
-        Ok(Beyond { written_end: written.end, next_record, last_record, is_whole })
+        Ok(Beyond {
+            written_end: written.end,
+            next_record,
+            last_record,
+            is_whole,
+        })
     }
 
     fn written_end(&mut self, range: Range<u64>) -> io::Result<u64> {
@@ -77,7 +94,10 @@ impl<'a> Window<'a> {
             let bytes = self.get(start..end)?;
             while let Some(at) = next(&mut piece, last) {
                 let rest = &bytes[(at - start) as usize..];
-                let Some(record_end) = format::claimed_bytes(rest).map(|bytes| at + bytes as u64) else { continue };
+                let Some(record_end) = format::claimed_bytes(rest).map(|bytes| at + bytes as u64)
+                else {
+                    continue;
+                };
                 let is_valid = if record_end <= end {
                     record_at(rest).is_some()
                 } else {
@@ -104,7 +124,11 @@ impl<'a> Window<'a> {
 }
 
 fn next<I: DoubleEndedIterator>(items: &mut I, from_back: bool) -> Option<I::Item> {
-    if from_back { items.next_back() } else { items.next() }
+    if from_back {
+        items.next_back()
+    } else {
+        items.next()
+    }
 }
 
 #[cfg(test)]
@@ -129,11 +153,24 @@ mod tests {
             let mut corrupt = log.clone();
             corrupt[at] ^= 0x40;
             file.write_at(0, &corrupt).unwrap();
-            let look = |size| Window::new(&*file, size).look_beyond(0..log.len() as u64).unwrap();
+            let look = |size| {
+                Window::new(&*file, size)
+                    .look_beyond(0..log.len() as u64)
+                    .unwrap()
+            };
             let expected = look(WINDOW_BYTES);
             if at < starts[1] as usize {
-                let (next_record, last_record, is_whole) = (Some(starts[1]), Some(starts[3]), (8..12).contains(&at));
-                assert_eq!(expected, Beyond { written_end, next_record, last_record, is_whole });
+                let (next_record, last_record, is_whole) =
+                    (Some(starts[1]), Some(starts[3]), (8..12).contains(&at));
+                assert_eq!(
+                    expected,
+                    Beyond {
+                        written_end,
+                        next_record,
+                        last_record,
+                        is_whole
+                    }
+                );
             }
             assert_eq!([1, 13, 64, 200].map(look), [expected; 4], "byte {at}");
         }

@@ -124,8 +124,14 @@ impl LogWriter {
     /// `last` is the last transaction in the log (or of the snapshot, if that is newer): appends must come after it.
     pub fn new(disk: Arc<dyn Disk>, dirs: Dirs, options: LogOptions, last: Zxid) -> LogWriter {
         let (ahead, unsynced) = (options.zero_ahead_bytes, options.unsynced_bytes_max);
-        assert!(ahead > 0 && ahead % BLOCK_BYTES == 0, "{ahead} bytes of zeros ahead are not whole blocks");
-        assert!(unsynced <= UNSYNCED_BYTES_MAX, "{unsynced} unsynced bytes exceed what recovery assumes");
+        assert!(
+            ahead > 0 && ahead % BLOCK_BYTES == 0,
+            "{ahead} bytes of zeros ahead are not whole blocks"
+        );
+        assert!(
+            unsynced <= UNSYNCED_BYTES_MAX,
+            "{unsynced} unsynced bytes exceed what recovery assumes"
+        );
         LogWriter {
             disk,
             dirs,
@@ -150,11 +156,19 @@ impl LogWriter {
     }
     /// See [`crate::Persister::fit_to_volume`].
     pub(crate) fn fit_to_volume(&mut self, disk: Arc<dyn Disk>, margin: u64) {
-        assert!(self.current.is_none(), "the open log file would bypass the new disk");
+        assert!(
+            self.current.is_none(),
+            "the open log file would bypass the new disk"
+        );
         self.disk = disk;
-        let LogOptions { file_bytes_max, zero_ahead_bytes, .. } = &mut self.options;
+        let LogOptions {
+            file_bytes_max,
+            zero_ahead_bytes,
+            ..
+        } = &mut self.options;
         *file_bytes_max = Some(file_bytes_max.map_or(margin, |max| max.min(margin)));
-        *zero_ahead_bytes = (margin / 8 / BLOCK_BYTES * BLOCK_BYTES).clamp(BLOCK_BYTES, *zero_ahead_bytes);
+        *zero_ahead_bytes =
+            (margin / 8 / BLOCK_BYTES * BLOCK_BYTES).clamp(BLOCK_BYTES, *zero_ahead_bytes);
     }
     /// The last transaction appended.
     pub fn last(&self) -> Zxid {
@@ -171,20 +185,41 @@ impl LogWriter {
     /// Encodes one transaction; it is durable after [`LogWriter::sync`].
     pub fn append(&mut self, zxid: Zxid, body: &[u8]) -> StorageResult<()> {
         if zxid <= self.last {
-            let path = self.current.as_ref().map_or_else(|| self.dirs.log_path(zxid), |c| c.path.clone());
-            return Err(StorageError::ZxidOrder { path, last: self.last, got: zxid });
+            let path = self
+                .current
+                .as_ref()
+                .map_or_else(|| self.dirs.log_path(zxid), |c| c.path.clone());
+            return Err(StorageError::ZxidOrder {
+                path,
+                last: self.last,
+                got: zxid,
+            });
         }
         let (bytes, max) = (body.len(), self.options.record_bytes_max);
         if bytes > max {
-            let path = self.current.as_ref().map_or_else(|| self.dirs.log_path(zxid), |c| c.path.clone());
-            return Err(StorageError::RecordTooLongToWrite { path, zxid, bytes, max });
+            let path = self
+                .current
+                .as_ref()
+                .map_or_else(|| self.dirs.log_path(zxid), |c| c.path.clone());
+            return Err(StorageError::RecordTooLongToWrite {
+                path,
+                zxid,
+                bytes,
+                max,
+            });
         }
-        assert_eq!(format::body_zxid(body), zxid, "the body has a different zxid");
+        assert_eq!(
+            format::body_zxid(body),
+            zxid,
+            "the body has a different zxid"
+        );
         if self.current.is_none() {
             self.start_file(zxid)?;
             self.anchor = Some(Anchor::of_first_transaction(zxid, body));
         }
-        self.buffer.append(format::record_bytes(body.len()), |out| format::write_record(out, body));
+        self.buffer.append(format::record_bytes(body.len()), |out| {
+            format::write_record(out, body)
+        });
         self.last = zxid;
         if self.buffer.content().len() >= self.options.unsynced_bytes_max {
             self.sync()?;
@@ -200,7 +235,9 @@ impl LogWriter {
         let new_file = self.new_file.take();
         if new_file.is_some() {
             let dir = &self.dirs.logs;
-            self.disk.sync_dir(dir).map_err(|e| StorageError::io("sync directory", dir, e))?;
+            self.disk
+                .sync_dir(dir)
+                .map_err(|e| StorageError::io("sync directory", dir, e))?;
         }
 
         if new_file.is_some() || self.bytes_appended - self.noted_at >= BYTES_BETWEEN {
@@ -208,8 +245,16 @@ impl LogWriter {
             self.note_progress(new_file)?;
         }
 
-        let max = self.options.file_bytes_max.unwrap_or(u64::MAX).min(self.roll_bytes);
-        if self.current.as_ref().is_some_and(|current| current.written > max) {
+        let max = self
+            .options
+            .file_bytes_max
+            .unwrap_or(u64::MAX)
+            .min(self.roll_bytes);
+        if self
+            .current
+            .as_ref()
+            .is_some_and(|current| current.written > max)
+        {
             self.close_file()?;
         }
         Ok(())
@@ -223,11 +268,16 @@ impl LogWriter {
     }
 
     fn close_file(&mut self) -> StorageResult<()> {
-        let Some(current) = self.current.take() else { return Ok(()) };
+        let Some(current) = self.current.take() else {
+            return Ok(());
+        };
         self.buffer.clear();
         if current.allocated > current.written {
             // Frees the zeros that were written ahead. Readers skip them, so this need not be durable.
-            current.file.set_length(current.written).map_err(|e| StorageError::io("trim", &current.path, e))?;
+            current
+                .file
+                .set_length(current.written)
+                .map_err(|e| StorageError::io("trim", &current.path, e))?;
         }
         Ok(())
     }
@@ -240,18 +290,40 @@ impl LogWriter {
     }
 
     fn start_file(&mut self, first: Zxid) -> StorageResult<()> {
-        assert_eq!(self.buffer.end(), 0, "bytes of another file are not written yet");
+        assert_eq!(
+            self.buffer.end(),
+            0,
+            "bytes of another file are not written yet"
+        );
         let path = self.dirs.log_path(first);
-        let file = self.disk.create_direct(&path).map_err(|e| StorageError::io("create", &path, e))?;
+        let file = self
+            .disk
+            .create_direct(&path)
+            .map_err(|e| StorageError::io("create", &path, e))?;
         self.new_file = Some(first);
-        self.buffer.append(HEADER_BYTES, |out| out.extend_from_slice(&format::header()));
-        self.current = Some(Current { path, file, written: 0, allocated: 0, zeroed: 0 });
+        self.buffer
+            .append(HEADER_BYTES, |out| out.extend_from_slice(&format::header()));
+        self.current = Some(Current {
+            path,
+            file,
+            written: 0,
+            allocated: 0,
+            zeroed: 0,
+        });
         Ok(())
     }
 
     /// Writes the buffered records, as whole blocks if the file is long enough, and syncs them if `durable` is set.
     fn write_out(&mut self, durable: bool) -> StorageResult<()> {
-        let LogWriter { current: Some(current), buffer, observer, .. } = self else { return Ok(()) };
+        let LogWriter {
+            current: Some(current),
+            buffer,
+            observer,
+            ..
+        } = self
+        else {
+            return Ok(());
+        };
         let end = buffer.end();
         if end == current.written {
             return Ok(());
@@ -263,14 +335,32 @@ impl LogWriter {
             let last_block = current.allocated / BLOCK_BYTES * BLOCK_BYTES;
             let step = self.options.zero_ahead_bytes;
             let is_small = end - current.written < ZEROS_FOR_BATCHES_BELOW;
-            let ahead = if is_small && block_end > current.zeroed { end.next_multiple_of(step) } else { block_end };
+            let ahead = if is_small && block_end > current.zeroed {
+                end.next_multiple_of(step)
+            } else {
+                block_end
+            };
             buffer.pad_to(ahead.min(last_block));
         }
-        let skipped = if in_blocks { 0 } else { (current.written - buffer.offset()) as usize };
-        let (from, bytes) = (buffer.offset() + skipped as u64, &buffer.content()[skipped..]);
-        let Current { path, file, allocated, .. } = &*current;
+        let skipped = if in_blocks {
+            0
+        } else {
+            (current.written - buffer.offset()) as usize
+        };
+        let (from, bytes) = (
+            buffer.offset() + skipped as u64,
+            &buffer.content()[skipped..],
+        );
+        let Current {
+            path,
+            file,
+            allocated,
+            ..
+        } = &*current;
         let done = if durable {
-            observed(observer, path, *allocated, || file.write_durable_at(from, bytes))
+            observed(observer, path, *allocated, || {
+                file.write_durable_at(from, bytes)
+            })
         } else {
             file.write_at(from, bytes)
         };
@@ -315,7 +405,14 @@ impl Current {
                 self.allocated = wanted;
                 Ok(())
             }
-            Err(e) if matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => Ok(()),
+            Err(e)
+                if matches!(
+                    e.kind(),
+                    io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+                ) =>
+            {
+                Ok(())
+            }
             Err(e) => Err(StorageError::io("preallocate", &self.path, e)),
         }
     }

@@ -38,7 +38,10 @@ impl fmt::Display for Moved {
         let (from, to) = (self.from.display(), self.to.display());
         match self.kept_bytes {
             None => write!(f, "moved {from} to {to}"),
-            Some(bytes) => write!(f, "copied {from} to {to}, and truncated the original to {bytes} bytes"),
+            Some(bytes) => write!(
+                f,
+                "copied {from} to {to}, and truncated the original to {bytes} bytes"
+            ),
         }
     }
 }
@@ -52,8 +55,15 @@ pub fn advice(last: Zxid) -> String {
 }
 
 /// The zxid with which [`accept_loss_after`] lets a degraded member vote again. The error is the reason why there is none.
-pub fn last_recoverable(disk: Arc<dyn Disk>, dirs: &Dirs, options: &RecoverOptions) -> StorageResult<Zxid> {
-    let options = &RecoverOptions { heals: false, ..options.clone() };
+pub fn last_recoverable(
+    disk: Arc<dyn Disk>,
+    dirs: &Dirs,
+    options: &RecoverOptions,
+) -> StorageResult<Zxid> {
+    let options = &RecoverOptions {
+        heals: false,
+        ..options.clone()
+    };
     match recover(Arc::new(OverlayDisk::new(disk.clone())), dirs, options) {
         Ok(recovered) => Ok(recovered.last),
         Err(refusal) => last_kept(disk, dirs, options, &refusal)?.ok_or(refusal),
@@ -68,14 +78,21 @@ pub fn last_kept(
     options: &RecoverOptions,
     refusal: &StorageError,
 ) -> StorageResult<Option<Zxid>> {
-    let options = &RecoverOptions { heals: false, ..options.clone() };
+    let options = &RecoverOptions {
+        heals: false,
+        ..options.clone()
+    };
     let overlay = Arc::new(OverlayDisk::new(disk));
     if identity::is_pairing_error(refusal) {
-        return Ok(recover(overlay, dirs, options).ok().map(|recovered| recovered.last));
+        return Ok(recover(overlay, dirs, options)
+            .ok()
+            .map(|recovered| recovered.last));
     }
     let mut position = failure_position(refusal, dirs);
     for _ in 0..ATTEMPTS_MAX {
-        let Some((path, offset)) = position else { return Ok(None) };
+        let Some((path, offset)) = position else {
+            return Ok(None);
+        };
         let logs = list_logs(&*overlay, &dirs.logs)?;
         for later in logs.iter().rev().take_while(|log| log.path != path) {
             remove_durably(&*overlay, &dirs.logs, &later.path)?;
@@ -112,9 +129,16 @@ pub fn accept_loss_after(
     last: Zxid,
 ) -> StorageResult<Vec<Moved>> {
     let dry_run = |options| {
-        recover(Arc::new(OverlayDisk::new(disk.clone())), dirs, options).map(|found| (found.last, found.epochs))
+        recover(Arc::new(OverlayDisk::new(disk.clone())), dirs, options)
+            .map(|found| (found.last, found.epochs))
     };
-    let (as_member, options) = (options, &RecoverOptions { heals: false, ..options.clone() });
+    let (as_member, options) = (
+        options,
+        &RecoverOptions {
+            heals: false,
+            ..options.clone()
+        },
+    );
     let refusal = match dry_run(options) {
         Ok((kept, epochs)) => {
             let is_unpaired = identity::check_pairing(&*disk, dirs, options).is_err();
@@ -122,12 +146,19 @@ pub fn accept_loss_after(
             let is_empty_member = options.epochs && !identity::has_data(&*disk, dirs)?;
             let has_loss = match degraded::reason(&*disk, dirs) {
                 Some(refusal) if kept != last => {
-                    return Err(StorageError::OtherLoss { accepted: last, last: kept, refusal });
+                    return Err(StorageError::OtherLoss {
+                        accepted: last,
+                        last: kept,
+                        refusal,
+                    });
                 }
                 Some(_) => true,
                 // A member that has not started since its files were restored has no marker yet.
                 None => {
-                    kept == last && (is_unpaired || is_empty_member || (as_member.heals && dry_run(as_member).is_err()))
+                    kept == last
+                        && (is_unpaired
+                            || is_empty_member
+                            || (as_member.heals && dry_run(as_member).is_err()))
                 }
             };
             if has_loss {
@@ -143,7 +174,11 @@ pub fn accept_loss_after(
     match last_kept(disk.clone(), dirs, options, &refusal)? {
         None => return Err(refusal),
         Some(kept) if kept != last => {
-            return Err(StorageError::OtherLoss { accepted: last, last: kept, refusal: refusal.to_string() });
+            return Err(StorageError::OtherLoss {
+                accepted: last,
+                last: kept,
+                refusal: refusal.to_string(),
+            });
         }
         Some(_) => {}
     }
@@ -159,13 +194,24 @@ pub fn accept_loss_after(
 /// Moves everything after `last` into a subdirectory, newest first. A crash therefore leaves a prefix of the history,
 /// and repeating the command continues from there.
 fn move_after(disk: &dyn Disk, dirs: &Dirs, last: Zxid) -> StorageResult<Vec<Moved>> {
-    let mut aside = Aside { disk, last, moved: Vec::new() };
-    for snapshot in list_snapshots(disk, &dirs.snapshots)?.iter().take_while(|snapshot| snapshot.zxid > last) {
+    let mut aside = Aside {
+        disk,
+        last,
+        moved: Vec::new(),
+    };
+    for snapshot in list_snapshots(disk, &dirs.snapshots)?
+        .iter()
+        .take_while(|snapshot| snapshot.zxid > last)
+    {
         aside.take(&snapshot.path)?;
     }
     let mut is_end = true;
     for log in list_logs(disk, &dirs.logs)?.iter().rev() {
-        let end = if log.first > last { None } else { end_of(disk, &log.path, last, is_end)? };
+        let end = if log.first > last {
+            None
+        } else {
+            end_of(disk, &log.path, last, is_end)?
+        };
         match end {
             None if is_end => aside.take(&log.path)?,
             // An unreadable older file that recovery does not need.
@@ -197,7 +243,12 @@ fn move_after(disk: &dyn Disk, dirs: &Dirs, last: Zxid) -> StorageResult<Vec<Mov
 
 /// Returns `None` if nothing in the file is kept, `Some(None)` if all of it is, and otherwise the offset to truncate
 /// at. Corruption counts only in the newest file that is kept (`is_end`).
-fn end_of(disk: &dyn Disk, path: &Path, last: Zxid, is_end: bool) -> StorageResult<Option<Option<u64>>> {
+fn end_of(
+    disk: &dyn Disk,
+    path: &Path,
+    last: Zxid,
+    is_end: bool,
+) -> StorageResult<Option<Option<u64>>> {
     let mut reader = match LogFileReader::open(disk, path) {
         Ok(Opened::Log(reader)) => reader,
         Ok(Opened::NoHeader) | Err(StorageError::Damaged(_)) => return Ok(None),
@@ -206,12 +257,14 @@ fn end_of(disk: &dyn Disk, path: &Path, last: Zxid, is_end: bool) -> StorageResu
     let mut keeps_some = false;
     loop {
         match reader.read_next()? {
-            Next::Record(record) if record.zxid > last => return Ok(keeps_some.then_some(Some(record.offset))),
+            Next::Record(record) if record.zxid > last => {
+                return Ok(keeps_some.then_some(Some(record.offset)));
+            }
             Next::Record(_) => keeps_some = true,
             Next::Stop(stop) => {
                 let offset = stop.offset();
-                let is_clean =
-                    matches!(stop, Stop::Clean { .. }) && reader.look_beyond(u64::MAX)?.written_end == offset;
+                let is_clean = matches!(stop, Stop::Clean { .. })
+                    && reader.look_beyond(u64::MAX)?.written_end == offset;
                 return Ok(keeps_some.then_some((is_end && !is_clean).then_some(offset)));
             }
         }
@@ -235,13 +288,19 @@ impl Aside<'_> {
                 dir.join(format!(
                     "lost-after-{:x}{}",
                     self.last.0,
-                    if n == 1 { String::new() } else { format!("-{n}") }
+                    if n == 1 {
+                        String::new()
+                    } else {
+                        format!("-{n}")
+                    }
                 ))
             })
             .find(|aside| !self.disk.exists(&aside.join(name)))
             .expect("some number is free");
         if !self.disk.is_dir(&aside) {
-            self.disk.create_dir_all(&aside).map_err(|e| StorageError::io("create directory", &aside, e))?;
+            self.disk
+                .create_dir_all(&aside)
+                .map_err(|e| StorageError::io("create directory", &aside, e))?;
             self.sync(dir)?;
         }
         Ok(aside.join(name))
@@ -249,10 +308,16 @@ impl Aside<'_> {
 
     fn take(&mut self, path: &Path) -> StorageResult<()> {
         let to = self.destination(path)?;
-        self.disk.rename(path, &to).map_err(|e| StorageError::io("move aside", path, e))?;
+        self.disk
+            .rename(path, &to)
+            .map_err(|e| StorageError::io("move aside", path, e))?;
         self.sync(to.parent().expect("the path has a parent"))?;
         self.sync(path.parent().unwrap_or(Path::new("")))?;
-        self.moved.push(Moved { from: path.to_path_buf(), to, kept_bytes: None });
+        self.moved.push(Moved {
+            from: path.to_path_buf(),
+            to,
+            kept_bytes: None,
+        });
         Ok(())
     }
 
@@ -262,11 +327,17 @@ impl Aside<'_> {
         replaced::copy(self.disk, path, &to)?;
         self.sync(to.parent().expect("the path has a parent"))?;
         cut(self.disk, path, offset)?;
-        self.moved.push(Moved { from: path.to_path_buf(), to, kept_bytes: Some(offset) });
+        self.moved.push(Moved {
+            from: path.to_path_buf(),
+            to,
+            kept_bytes: Some(offset),
+        });
         Ok(())
     }
 
     fn sync(&self, dir: &Path) -> StorageResult<()> {
-        self.disk.sync_dir(dir).map_err(|e| StorageError::io("sync directory", dir, e))
+        self.disk
+            .sync_dir(dir)
+            .map_err(|e| StorageError::io("sync directory", dir, e))
     }
 }

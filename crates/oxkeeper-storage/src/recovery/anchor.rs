@@ -18,7 +18,10 @@ pub struct Anchor {
 
 impl Anchor {
     pub(crate) fn of_first_transaction(zxid: Zxid, body: &[u8]) -> Anchor {
-        Anchor { zxid, checksum: Some(simd_adler32::adler32(&body)) }
+        Anchor {
+            zxid,
+            checksum: Some(simd_adler32::adler32(&body)),
+        }
     }
 
     pub fn of_files(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Option<Anchor>> {
@@ -27,17 +30,25 @@ impl Anchor {
                 return Ok(Some(anchor));
             }
         }
-        Ok(list_snapshots(disk, &dirs.snapshots)?.first().map(|file| Anchor { zxid: file.zxid, checksum: None }))
+        Ok(list_snapshots(disk, &dirs.snapshots)?
+            .first()
+            .map(|file| Anchor {
+                zxid: file.zxid,
+                checksum: None,
+            }))
     }
 
     /// `None` if the first transaction is unreadable.
     fn of_log(disk: &dyn Disk, dirs: &Dirs, zxid: Zxid) -> StorageResult<Option<Anchor>> {
-        let first = LogFileReader::open(disk, &dirs.log_path(zxid)).and_then(|opened| match opened {
-            Opened::Log(mut reader) => reader.read_next().map(Some),
-            Opened::NoHeader => Ok(None),
-        });
+        let first =
+            LogFileReader::open(disk, &dirs.log_path(zxid)).and_then(|opened| match opened {
+                Opened::Log(mut reader) => reader.read_next().map(Some),
+                Opened::NoHeader => Ok(None),
+            });
         match first {
-            Ok(Some(Next::Record(record))) => Ok(Some(Anchor::of_first_transaction(zxid, &record.body))),
+            Ok(Some(Next::Record(record))) => {
+                Ok(Some(Anchor::of_first_transaction(zxid, &record.body)))
+            }
             Err(error) if !is_loss(&error) => Err(error),
             _ => Ok(None),
         }
@@ -45,13 +56,20 @@ impl Anchor {
 
     /// Whether the file is still there, or a later snapshot up to `snapshot_ahead` has replaced it. Corruption is for
     /// recovery to judge.
-    pub(crate) fn holds(self, disk: &dyn Disk, dirs: &Dirs, snapshot_ahead: Option<Zxid>) -> StorageResult<bool> {
+    pub(crate) fn holds(
+        self,
+        disk: &dyn Disk,
+        dirs: &Dirs,
+        snapshot_ahead: Option<Zxid>,
+    ) -> StorageResult<bool> {
         if self.checksum.is_some() && disk.exists(&dirs.log_path(self.zxid)) {
             return Ok(Anchor::of_log(disk, dirs, self.zxid)?.is_none_or(|found| found == self));
         }
         let snapshots = list_snapshots(disk, &dirs.snapshots)?;
-        let is_replaced =
-            snapshots.first().is_some_and(|file| file.zxid > self.zxid && Some(file.zxid) <= snapshot_ahead);
-        Ok(is_replaced || (self.checksum.is_none() && snapshots.iter().any(|file| file.zxid == self.zxid)))
+        let is_replaced = snapshots
+            .first()
+            .is_some_and(|file| file.zxid > self.zxid && Some(file.zxid) <= snapshot_ahead);
+        Ok(is_replaced
+            || (self.checksum.is_none() && snapshots.iter().any(|file| file.zxid == self.zxid)))
     }
 }

@@ -54,7 +54,10 @@ impl Continuity {
             is_verified: false,
             boundaries: Vec::new(),
             lacks_a_write: false,
-            mismatch: snapshot_differs.then_some(Mismatch { zxid: snapshot, log: None }),
+            mismatch: snapshot_differs.then_some(Mismatch {
+                zxid: snapshot,
+                log: None,
+            }),
         }
     }
 
@@ -74,7 +77,8 @@ impl Continuity {
         }
         self.last = record.zxid;
 
-        if !self.boundaries.is_empty() && !self.lacks_a_write && !tree.is_awaiting_snapshot_digest() {
+        if !self.boundaries.is_empty() && !self.lacks_a_write && !tree.is_awaiting_snapshot_digest()
+        {
             self.lacks_a_write = depends_on_missing_write(tree, txn);
         }
     }
@@ -84,7 +88,10 @@ impl Continuity {
             DigestCheck::Unchecked => {}
             DigestCheck::Mismatch { .. } => {
                 self.is_verified = false;
-                self.mismatch.get_or_insert_with(|| Mismatch { zxid: self.last, log: Some(path.to_path_buf()) });
+                self.mismatch.get_or_insert_with(|| Mismatch {
+                    zxid: self.last,
+                    log: Some(path.to_path_buf()),
+                });
             }
             DigestCheck::Match => {
                 self.is_verified = true;
@@ -115,10 +122,20 @@ impl Continuity {
             return Ok(());
         }
 
-        let terms = HistoryRecord::load_matching(disk, dirs)?.unwrap_or_default().terms;
-        let by_history = self.boundaries.iter().find(|boundary| terms.iter().any(|term| boundary.contradicts(term)));
-        let by_counters = self.boundaries.first().filter(|boundary| boundary.is_verified && self.lacks_a_write);
-        let Some(gap) = by_history.or(by_counters) else { return Ok(()) };
+        let terms = HistoryRecord::load_matching(disk, dirs)?
+            .unwrap_or_default()
+            .terms;
+        let by_history = self
+            .boundaries
+            .iter()
+            .find(|boundary| terms.iter().any(|term| boundary.contradicts(term)));
+        let by_counters = self
+            .boundaries
+            .first()
+            .filter(|boundary| boundary.is_verified && self.lacks_a_write);
+        let Some(gap) = by_history.or(by_counters) else {
+            return Ok(());
+        };
 
         Err(StorageError::Gap {
             path: gap.path.clone(),
@@ -145,11 +162,21 @@ fn depends_on_missing_write(tree: &Tree, txn: &Txn) -> bool {
     let skips = |current: i32, new: i32| new != -1 && new.wrapping_sub(current) > 1;
 
     match txn {
-        Txn::Create { path, parent_cversion, .. }
-        | Txn::CreateContainer { path, parent_cversion, .. }
-        | Txn::CreateTtl { path, parent_cversion, .. }
-            if is_digested(path) =>
-        {
+        Txn::Create {
+            path,
+            parent_cversion,
+            ..
+        }
+        | Txn::CreateContainer {
+            path,
+            parent_cversion,
+            ..
+        }
+        | Txn::CreateTtl {
+            path,
+            parent_cversion,
+            ..
+        } if is_digested(path) => {
             let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
             stat(parent).is_none_or(|stat| skips(stat.cversion, *parent_cversion))
         }

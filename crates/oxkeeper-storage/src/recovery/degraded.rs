@@ -10,7 +10,9 @@ use crate::error::{StorageError, StorageResult};
 use crate::last_synced::LastSynced;
 use crate::log::order::is_next_number;
 use crate::log::truncate::{remove_durably, remove_if_present};
-use crate::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER, Dirs, LAST_SYNCED, list_logs, list_snapshots};
+use crate::names::{
+    ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER, Dirs, LAST_SYNCED, list_logs, list_snapshots,
+};
 use crate::overlay_disk::OverlayDisk;
 use crate::recovery::gap::Hole;
 use crate::recovery::identity;
@@ -18,7 +20,8 @@ use crate::recovery::marker::{Kind, Marker};
 use crate::recovery::pairing::Mismatch;
 use crate::recovery::rollback::{self, DataState};
 use crate::recovery::startup::{
-    Epochs, Recent, RecoverOptions, Recovered, RecoveryReport, prepare_dirs, recover, remove_leftovers,
+    Epochs, Recent, RecoverOptions, Recovered, RecoveryReport, prepare_dirs, recover,
+    remove_leftovers,
 };
 use crate::staged_disk;
 use oxkeeper_tree::Tree;
@@ -32,7 +35,11 @@ pub use crate::legacy::is_wounded;
 
 /// Like [`recover()`], but changes no file if it refuses, and starts degraded if peers can repair the loss
 /// ([`RecoverOptions::heals`]).
-pub fn recover_member(disk: Arc<dyn Disk>, dirs: &Dirs, options: &RecoverOptions) -> StorageResult<Recovered> {
+pub fn recover_member(
+    disk: Arc<dyn Disk>,
+    dirs: &Dirs,
+    options: &RecoverOptions,
+) -> StorageResult<Recovered> {
     recover_and_classify(disk, dirs, options).map(|(recovered, _)| recovered)
 }
 
@@ -42,22 +49,32 @@ pub fn recover_and_classify(
     dirs: &Dirs,
     options: &RecoverOptions,
 ) -> StorageResult<(Recovered, DataState)> {
-    let lacks_logs = options.heals && Mismatch::find(&*disk, dirs, options)? == Some(Mismatch::NoLogs);
+    let lacks_logs =
+        options.heals && Mismatch::find(&*disk, dirs, options)? == Some(Mismatch::NoLogs);
     if !lacks_logs {
         identity::check_pairing(&*disk, dirs, options)?;
     }
     prepare_dirs(&*disk, dirs, options)?;
     let mark = Marker::load(&*disk, dirs);
-    if let Some(Marker { kind, why, rolled_back_to }) = mark.clone() {
-        let evidence_is_corrupt =
-            disk.exists(&dirs.snapshots.join(LAST_SYNCED)) && LastSynced::load(&*disk, dirs)?.is_none();
+    if let Some(Marker {
+        kind,
+        why,
+        rolled_back_to,
+    }) = mark.clone()
+    {
+        let evidence_is_corrupt = disk.exists(&dirs.snapshots.join(LAST_SYNCED))
+            && LastSynced::load(&*disk, dirs)?.is_none();
         // Without `heals`, recovery does not look at the evidence.
         if kind == Kind::Lost || evidence_is_corrupt || (!options.heals && kind != Kind::Gap) {
             if !options.heals {
-                return Err(StorageError::Wounded { path: dirs.snapshots.join(DEGRADED_MARKER), why });
+                return Err(StorageError::Wounded {
+                    path: dirs.snapshots.join(DEGRADED_MARKER),
+                    why,
+                });
             }
-            let state =
-                rolled_back_to.filter(|_| kind == Kind::Lost).map_or(DataState::NotRolledBack, DataState::RolledBack);
+            let state = rolled_back_to
+                .filter(|_| kind == Kind::Lost)
+                .map_or(DataState::NotRolledBack, DataState::RolledBack);
             return Ok((degraded(&*disk, dirs, options, why, None)?, state));
         }
     }
@@ -65,11 +82,17 @@ pub fn recover_and_classify(
     let lacked_logs = mark.as_ref().is_some_and(|mark| mark.kind == Kind::NoLogs);
     if lacks_logs || (lacked_logs && !identity::has_logs(&*disk, dirs)?) {
         let rolled_back_to = rolled_back_to(&disk, dirs, options, None)?;
-        let marker = Marker { kind: Kind::NoLogs, why: Mismatch::NoLogs.describe(dirs), rolled_back_to };
+        let marker = Marker {
+            kind: Kind::NoLogs,
+            why: Mismatch::NoLogs.describe(dirs),
+            rolled_back_to,
+        };
         return resume_or_degrade(disk, dirs, options, marker, None);
     }
     let recovered = match staged_disk::on_success(&disk, |disk| recover(disk, dirs, options)) {
-        Err(refusal) if options.heals && is_loss(&refusal) => return handle_loss(disk, dirs, options, &refusal),
+        Err(refusal) if options.heals && is_loss(&refusal) => {
+            return handle_loss(disk, dirs, options, &refusal);
+        }
         other => other?,
     };
     if mark.is_some() {
@@ -77,7 +100,14 @@ pub fn recover_and_classify(
     }
     let has_no_log = recovered.last != Zxid::NONE && recovered.report.log.last_logged.is_none();
     let resumed = has_no_log || rollback::is_approved(&*disk, dirs, recovered.last)?;
-    Ok((recovered, if resumed { DataState::Resumed } else { DataState::NotRolledBack }))
+    Ok((
+        recovered,
+        if resumed {
+            DataState::Resumed
+        } else {
+            DataState::NotRolledBack
+        },
+    ))
 }
 
 fn handle_loss(
@@ -89,15 +119,31 @@ fn handle_loss(
     // Only `.lastSynced` can confirm that a hole was filled.
     let hole = LastSynced::load(&*disk, dirs)?.and_then(|_| Hole::of(refusal, &*disk, dirs));
     let may_be_consistent = hole.is_none() || matches!(refusal, StorageError::LostLog { .. });
-    let rolled_back = if may_be_consistent { rolled_back_to(&disk, dirs, options, hole.as_ref())? } else { None };
-    let lacks_snapshot =
-        matches!(refusal, StorageError::LogsWithoutSnapshot { .. } | StorageError::NoReadableSnapshot { .. });
+    let rolled_back = if may_be_consistent {
+        rolled_back_to(&disk, dirs, options, hole.as_ref())?
+    } else {
+        None
+    };
+    let lacks_snapshot = matches!(
+        refusal,
+        StorageError::LogsWithoutSnapshot { .. } | StorageError::NoReadableSnapshot { .. }
+    );
     let kind = match hole {
         Some(_) => Kind::Gap,
         None if rolled_back.is_some() || lacks_snapshot => Kind::Recheck,
         None => Kind::Lost,
     };
-    resume_or_degrade(disk, dirs, options, Marker { kind, why: refusal.fact(), rolled_back_to: rolled_back }, hole)
+    resume_or_degrade(
+        disk,
+        dirs,
+        options,
+        Marker {
+            kind,
+            why: refusal.fact(),
+            rolled_back_to: rolled_back,
+        },
+        hole,
+    )
 }
 
 /// Applies an approved restore, or marks the member as degraded.
@@ -114,7 +160,9 @@ fn resume_or_degrade(
         return Ok((accept_files(disk, dirs, options)?, DataState::Resumed));
     }
     marker.store(&*disk, dirs)?;
-    let state = marker.rolled_back_to.map_or(DataState::NotRolledBack, DataState::RolledBack);
+    let state = marker
+        .rolled_back_to
+        .map_or(DataState::NotRolledBack, DataState::RolledBack);
     Ok((degraded(&*disk, dirs, options, marker.why, hole)?, state))
 }
 
@@ -125,14 +173,23 @@ fn rolled_back_to(
     options: &RecoverOptions,
     hole: Option<&Hole>,
 ) -> StorageResult<Option<Zxid>> {
-    let without_peers = RecoverOptions { heals: false, recent_max: 0, ..options.clone() };
-    let Recovered { last, report, .. } = match recover(Arc::new(OverlayDisk::new(disk.clone())), dirs, &without_peers) {
+    let without_peers = RecoverOptions {
+        heals: false,
+        recent_max: 0,
+        ..options.clone()
+    };
+    let Recovered { last, report, .. } = match recover(
+        Arc::new(OverlayDisk::new(disk.clone())),
+        dirs,
+        &without_peers,
+    ) {
         Err(error) if is_loss(&error) => return Ok(None),
         other => other?,
     };
     // Another member's backup splits the same transactions into other files, which only looks like a hole.
     let digests_match = options.tree.digest_enabled && report.digest_mismatch.is_none();
-    let is_contiguous = hole.is_none_or(|hole| digests_match || is_next_number(hole.after, hole.before));
+    let is_contiguous =
+        hole.is_none_or(|hole| digests_match || is_next_number(hole.after, hole.before));
     Ok((is_contiguous && report.log.gap.is_none() && last != Zxid::NONE).then_some(last))
 }
 
@@ -143,14 +200,30 @@ fn degraded(
     why: String,
     hole: Option<Hole>,
 ) -> StorageResult<Recovered> {
-    let mut report = RecoveryReport { wound: Some(why), hole, ..RecoveryReport::default() };
+    let mut report = RecoveryReport {
+        wound: Some(why),
+        hole,
+        ..RecoveryReport::default()
+    };
     remove_leftovers(disk, dirs, &mut report)?;
     let mut tree = Tree::new(options.tree);
     tree.set_last_processed(Zxid::NONE);
     // The member claims no current epoch until a leader's is on disk.
-    let epochs = Some(Epochs { accepted: promised(disk, dirs)?, current: Epoch(0) });
-    let recent = Recent { txns: Vec::new(), after: Zxid::NONE };
-    Ok(Recovered { tree, last: Zxid::NONE, epochs, recent, report })
+    let epochs = Some(Epochs {
+        accepted: promised(disk, dirs)?,
+        current: Epoch(0),
+    });
+    let recent = Recent {
+        txns: Vec::new(),
+        after: Zxid::NONE,
+    };
+    Ok(Recovered {
+        tree,
+        last: Zxid::NONE,
+        epochs,
+        recent,
+        report,
+    })
 }
 
 /// Why this server is degraded, or `None` if it is not.
@@ -175,17 +248,42 @@ pub fn is_permanent(disk: &dyn Disk, dirs: &Dirs) -> bool {
 
 /// Called when a leader's history up to `last` starts to replace the files, or with `None` when the evidence of the loss is
 /// removed. The member then stays degraded until a repair completes.
-pub(crate) fn on_replacement(disk: &dyn Disk, dirs: &Dirs, last: Option<Zxid>) -> StorageResult<()> {
-    let Some(marker) = Marker::load(disk, dirs) else { return Ok(()) };
-    let rolled_back_to = marker.rolled_back_to.zip(last).map(|(own, last)| own.min(last));
-    Marker { kind: Kind::Lost, rolled_back_to, ..marker }.store(disk, dirs)
+pub(crate) fn on_replacement(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    last: Option<Zxid>,
+) -> StorageResult<()> {
+    let Some(marker) = Marker::load(disk, dirs) else {
+        return Ok(());
+    };
+    let rolled_back_to = marker
+        .rolled_back_to
+        .zip(last)
+        .map(|(own, last)| own.min(last));
+    Marker {
+        kind: Kind::Lost,
+        rolled_back_to,
+        ..marker
+    }
+    .store(disk, dirs)
 }
 
 /// Makes the files as they are the member's whole history, and drops the evidence that there was more.
-pub(crate) fn accept_files(disk: Arc<dyn Disk>, dirs: &Dirs, options: &RecoverOptions) -> StorageResult<Recovered> {
+pub(crate) fn accept_files(
+    disk: Arc<dyn Disk>,
+    dirs: &Dirs,
+    options: &RecoverOptions,
+) -> StorageResult<Recovered> {
     prepare_dirs(&*disk, dirs, options)?;
     let promised = promised(&*disk, dirs)?;
-    let mut recovered = recover(disk.clone(), dirs, &RecoverOptions { heals: false, ..options.clone() })?;
+    let mut recovered = recover(
+        disk.clone(),
+        dirs,
+        &RecoverOptions {
+            heals: false,
+            ..options.clone()
+        },
+    )?;
     if let Some(Epochs { accepted, current }) = &mut recovered.epochs {
         // Claiming an epoch whose history is gone could win an election against a member with more data.
         *current = recovered.last.epoch().min(*current);
@@ -230,7 +328,11 @@ pub fn is_loss(refusal: &StorageError) -> bool {
         | StorageError::LostLog { .. }
         | StorageError::LostEpoch { .. }
         | StorageError::LostHistory { .. } => true,
-        StorageError::Io { action: "read", source, .. } => is_bad_medium(source),
+        StorageError::Io {
+            action: "read",
+            source,
+            ..
+        } => is_bad_medium(source),
         _ => false,
     }
 }
@@ -255,11 +357,18 @@ pub(crate) fn promised(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Epoch> {
         Err(error) if is_loss(&error) => Ok(None),
         other => other.map(|epoch| epoch.filter(|epoch| epoch.0 >= 0)),
     };
-    let logs = list_logs(disk, &dirs.logs)?.into_iter().map(|log| log.first.epoch());
-    let snapshots = list_snapshots(disk, &dirs.snapshots)?.into_iter().map(|s| s.zxid.epoch());
+    let logs = list_logs(disk, &dirs.logs)?
+        .into_iter()
+        .map(|log| log.first.epoch());
+    let snapshots = list_snapshots(disk, &dirs.snapshots)?
+        .into_iter()
+        .map(|s| s.zxid.epoch());
     let named = logs.chain(snapshots).max().unwrap_or(Epoch(0));
     let noted = LastSynced::load(disk, dirs)?.map(|noted| noted.accepted);
     let files = [read(ACCEPTED_EPOCH)?.max(noted), read(CURRENT_EPOCH)?];
-    let plausible = files.into_iter().flatten().find(|epoch| epoch.0 <= named.0 + EPOCH_LEAP_MAX);
+    let plausible = files
+        .into_iter()
+        .flatten()
+        .find(|epoch| epoch.0 <= named.0 + EPOCH_LEAP_MAX);
     Ok(plausible.map_or(named, |epoch| epoch.max(named)))
 }

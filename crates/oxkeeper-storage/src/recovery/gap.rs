@@ -38,20 +38,30 @@ impl Hole {
                 let logs = list_logs(disk, &dirs.logs).ok()?;
                 let first = parse_log_name(path.file_name()?.to_str()?)?;
                 let next = logs.partition_point(|log| log.first < first);
-                (last_before(disk, &logs[..next], first)?, logs.get(next)?.first, None)
+                (
+                    last_before(disk, &logs[..next], first)?,
+                    logs.get(next)?.first,
+                    None,
+                )
             }
             StorageError::Damaged(damage) => {
                 let logs = list_logs(disk, &dirs.logs).ok()?;
                 let index = logs.iter().position(|log| log.path == damage.path)?;
                 let bytes = read_all(disk, &damage.path).ok()?;
                 let parts = Parts::of(&bytes);
-                let after = parts.last.or_else(|| last_before(disk, &logs[..index], logs[index].first))?;
+                let after = parts
+                    .last
+                    .or_else(|| last_before(disk, &logs[..index], logs[index].first))?;
                 let before = parts.next.or_else(|| Some(logs.get(index + 1)?.first))?;
                 (after, before, Some(logs[index].clone()))
             }
             _ => return None,
         };
-        (after < before).then_some(Hole { after, before, damaged })
+        (after < before).then_some(Hole {
+            after,
+            before,
+            damaged,
+        })
     }
 
     /// Writes the missing transactions back into the log. Returns false and changes nothing if they do not fit the gap.
@@ -61,10 +71,15 @@ impl Hole {
         }
         let noted = LastSynced::load(disk, dirs)?.map_or(Vec::new(), |noted| noted.logs);
         let damaged = match &self.damaged {
-            Some(log) => read_all(disk, &log.path).map_err(|e| StorageError::io("read", &log.path, e))?,
+            Some(log) => {
+                read_all(disk, &log.path).map_err(|e| StorageError::io("read", &log.path, e))?
+            }
             None => Vec::new(),
         };
-        let (parts, of_damaged) = (Parts::of(&damaged), self.damaged.as_ref().map(|log| log.first));
+        let (parts, of_damaged) = (
+            Parts::of(&damaged),
+            self.damaged.as_ref().map(|log| log.first),
+        );
         // A file is named after its first transaction. Recreate the files that `.lastSynced` lists.
         let mut files: Vec<(Zxid, Vec<u8>)> = Vec::new();
         if let (Some(first), Some(_)) = (of_damaged, parts.last) {
@@ -78,7 +93,9 @@ impl Hole {
             let (_, file) = files.last_mut().expect("a file was just added");
             format::write_record(file, txn);
         }
-        let Some((last, file)) = files.last_mut() else { return Ok(false) };
+        let Some((last, file)) = files.last_mut() else {
+            return Ok(false);
+        };
         if of_damaged.is_some_and(|first| first != *last && !parts.rest.is_empty()) {
             return Ok(false);
         }
@@ -99,8 +116,15 @@ impl Hole {
     fn fits(&self, txns: &[Bytes]) -> bool {
         let mut last = self.after;
         let follows = |zxid| comes_next(std::mem::replace(&mut last, zxid), zxid);
-        let are_txns = txns.iter().all(|txn| txn.len() >= format::BODY_BYTES_MIN && TxnEntry::read(txn).is_ok());
-        are_txns && txns.iter().map(|txn| format::body_zxid(txn)).chain([self.before]).all(follows)
+        let are_txns = txns
+            .iter()
+            .all(|txn| txn.len() >= format::BODY_BYTES_MIN && TxnEntry::read(txn).is_ok());
+        are_txns
+            && txns
+                .iter()
+                .map(|txn| format::body_zxid(txn))
+                .chain([self.before])
+                .all(follows)
     }
 }
 
@@ -113,11 +137,16 @@ pub fn txns_between(
     before: Zxid,
     take: &mut dyn FnMut(Bytes) -> bool,
 ) -> StorageResult<bool> {
-    let snapshots: Vec<Zxid> = list_snapshots(disk, &dirs.snapshots)?.iter().map(|snapshot| snapshot.zxid).collect();
+    let snapshots: Vec<Zxid> = list_snapshots(disk, &dirs.snapshots)?
+        .iter()
+        .map(|snapshot| snapshot.zxid)
+        .collect();
     let logs = list_logs(disk, &dirs.logs)?;
     // Zxids show no gap between epochs, so nothing that is missing or unreadable within the range may be skipped.
     let expected = LastSynced::load(disk, dirs)?.map_or(Vec::new(), |noted| noted.logs);
-    if expected.iter().any(|first| after < *first && *first < before && logs.iter().all(|log| log.first != *first)) {
+    if expected.iter().any(|first| {
+        after < *first && *first < before && logs.iter().all(|log| log.first != *first)
+    }) {
         return Ok(false);
     }
     let mut last = None;
@@ -134,7 +163,10 @@ pub fn txns_between(
                 Next::Stop(_) if last.is_none() && reader.skip_to_next_record()? => continue,
                 Next::Stop(stop) if last.is_some() => {
                     let beyond = reader.look_beyond(u64::MAX)?;
-                    if matches!(stop, Stop::Bad { .. }) || beyond.last_record.is_some() || beyond.is_whole {
+                    if matches!(stop, Stop::Bad { .. })
+                        || beyond.last_record.is_some()
+                        || beyond.is_whole
+                    {
                         return Ok(false);
                     }
                     break;
@@ -142,7 +174,8 @@ pub fn txns_between(
                 Next::Stop(_) => break,
             };
             let zxid = record.zxid;
-            if zxid < after || last.is_some_and(|last| zxid <= last || repeats_zxid(last, &record)) {
+            if zxid < after || last.is_some_and(|last| zxid <= last || repeats_zxid(last, &record))
+            {
                 continue;
             }
             let follows = match last {
@@ -181,15 +214,29 @@ struct Parts<'a> {
 
 impl Parts<'_> {
     fn of(bytes: &[u8]) -> Parts<'_> {
-        let written = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-        let Some(records) = bytes[..written].get(HEADER_BYTES..) else { return Parts::default() };
+        let written = bytes
+            .iter()
+            .rposition(|byte| *byte != 0)
+            .map_or(0, |last| last + 1);
+        let Some(records) = bytes[..written].get(HEADER_BYTES..) else {
+            return Parts::default();
+        };
         let (mut at, mut last) = (0, None);
-        while let Some((zxid, length)) = record_at(&records[at..]).filter(|(zxid, _)| last.is_none_or(|l| l < *zxid)) {
+        while let Some((zxid, length)) =
+            record_at(&records[at..]).filter(|(zxid, _)| last.is_none_or(|l| l < *zxid))
+        {
             (at, last) = (at + length, Some(zxid));
         }
-        let is_next = |at: &usize| record_at(&records[*at..]).is_some_and(|(zxid, _)| last.is_none_or(|l| l < zxid));
+        let is_next = |at: &usize| {
+            record_at(&records[*at..]).is_some_and(|(zxid, _)| last.is_none_or(|l| l < zxid))
+        };
         let next = (at..records.len()).find(is_next);
         let rest = next.map_or(&[][..], |next| &records[next..]);
-        Parts { whole: &records[..at], last, rest, next: record_at(rest).map(|(zxid, _)| zxid) }
+        Parts {
+            whole: &records[..at],
+            last,
+            rest,
+            next: record_at(rest).map(|(zxid, _)| zxid),
+        }
     }
 }

@@ -61,7 +61,9 @@ impl HistoryRecord {
 
     pub fn store(&self, disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
         let pairing = self.pairing();
-        if !dirs.are_one() && read_text(disk, &dirs.logs.join(PAIRING_FILE))?.as_ref() != Some(&pairing) {
+        if !dirs.are_one()
+            && read_text(disk, &dirs.logs.join(PAIRING_FILE))?.as_ref() != Some(&pairing)
+        {
             replace_file(disk, &dirs.logs, PAIRING_FILE, pairing.as_bytes())?;
         }
         replace_file(disk, &dirs.snapshots, HISTORY_FILE, self.text().as_bytes())
@@ -74,78 +76,161 @@ impl HistoryRecord {
 
     /// Like [`HistoryRecord::load`], but without what the data files contradict.
     pub fn load_matching(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Option<HistoryRecord>> {
-        let Some(record) = HistoryRecord::load(disk, &dirs.snapshots)? else { return Ok(None) };
-        let holds = record.anchor.map_or(Ok(true), |anchor| anchor.holds(disk, dirs, record.snapshot_ahead))?;
+        let Some(record) = HistoryRecord::load(disk, &dirs.snapshots)? else {
+            return Ok(None);
+        };
+        let holds = record.anchor.map_or(Ok(true), |anchor| {
+            anchor.holds(disk, dirs, record.snapshot_ahead)
+        })?;
         Ok(Some(if holds { record } else { record.void() }))
     }
 
     /// After a later `currentEpoch`, ZooKeeper has run here or other files were copied in.
     fn in_epoch(self, current: Epoch) -> HistoryRecord {
-        if current <= self.epoch { self } else { HistoryRecord { epoch: current, ..self.void() } }
+        if current <= self.epoch {
+            self
+        } else {
+            HistoryRecord {
+                epoch: current,
+                ..self.void()
+            }
+        }
     }
 
     /// The identity remains as a suggestion, so that a backup continues after the whole ensemble was rolled back.
     fn void(self) -> HistoryRecord {
-        let identity = self.identity.map(|identity| Identity { confirmed: false, ..identity });
-        HistoryRecord { identity, ..HistoryRecord::default() }
+        let identity = self.identity.map(|identity| Identity {
+            confirmed: false,
+            ..identity
+        });
+        HistoryRecord {
+            identity,
+            ..HistoryRecord::default()
+        }
     }
 
     pub(super) fn pairing(&self) -> String {
-        let cluster = self.identity.map(|identity| format!("{:x}", identity.id.cluster));
-        format!("directory={:x}\ncluster={}\n", self.directory, cluster.unwrap_or_default())
+        let cluster = self
+            .identity
+            .map(|identity| format!("{:x}", identity.id.cluster));
+        format!(
+            "directory={:x}\ncluster={}\n",
+            self.directory,
+            cluster.unwrap_or_default()
+        )
     }
 
     fn text(&self) -> String {
-        let HistoryRecord { directory, identity, epoch, committed, is_trusted, has_log_dir, .. } = self;
+        let HistoryRecord {
+            directory,
+            identity,
+            epoch,
+            committed,
+            is_trusted,
+            has_log_dir,
+            ..
+        } = self;
         let join = |items: Vec<String>| items.join(",");
-        let term = |term: &Term| format!("{:x}:{:x}:{:x}:{}", term.epoch.0, term.token, term.after.0, term.kind as u8);
-        let mut text = identity.map_or_else(String::new, |Identity { id, origin, confirmed }| {
-            format!("history={id}\norigin={:x}:{:x}\nconfirmed={confirmed}\n", origin.zxid.0, origin.digest)
-        });
-        text.extend(self.unverified_after.map(|after| format!("unverified={:x}\n", after.0)));
+        let term = |term: &Term| {
+            format!(
+                "{:x}:{:x}:{:x}:{}",
+                term.epoch.0, term.token, term.after.0, term.kind as u8
+            )
+        };
+        let mut text = identity.map_or_else(
+            String::new,
+            |Identity {
+                 id,
+                 origin,
+                 confirmed,
+             }| {
+                format!(
+                    "history={id}\norigin={:x}:{:x}\nconfirmed={confirmed}\n",
+                    origin.zxid.0, origin.digest
+                )
+            },
+        );
+        text.extend(
+            self.unverified_after
+                .map(|after| format!("unverified={:x}\n", after.0)),
+        );
         text.extend(self.server.map(|server| format!("server={:x}\n", server.0)));
         text.extend(self.anchor.map(|Anchor { zxid, checksum }| match checksum {
             Some(checksum) => format!("log={:x}:{checksum:x}\n", zxid.0),
             None => format!("snapshot={:x}\n", zxid.0),
         }));
-        text.extend(self.snapshot_ahead.map(|zxid| format!("ahead={:x}\n", zxid.0)));
+        text.extend(
+            self.snapshot_ahead
+                .map(|zxid| format!("ahead={:x}\n", zxid.0)),
+        );
         text.extend(self.is_chosen.then_some("chosen=true\n"));
-        text.extend(self.chosen_at.filter(|_| self.is_chosen).map(|time| format!("chosenAt={:x}\n", time.0)));
+        text.extend(
+            self.chosen_at
+                .filter(|_| self.is_chosen)
+                .map(|time| format!("chosenAt={:x}\n", time.0)),
+        );
         text += &format!(
             "directory={directory:x}\nepoch={:x}\ncommitted={:x}\ntrusted={is_trusted}\nlogDir={has_log_dir}\n\
              voters={}\npeers={}\nterms={}\n",
             epoch.0,
             committed.0,
             join(self.voters.iter().map(|id| format!("{:x}", id.0)).collect()),
-            join(self.peers.iter().map(|(id, directory)| format!("{:x}:{directory:x}", id.0)).collect()),
+            join(
+                self.peers
+                    .iter()
+                    .map(|(id, directory)| format!("{:x}:{directory:x}", id.0))
+                    .collect()
+            ),
             join(self.terms.iter().map(term).collect()),
         );
-        format!("{text}adler32={:08x}\n", simd_adler32::adler32(&text.as_bytes()))
+        format!(
+            "{text}adler32={:08x}\n",
+            simd_adler32::adler32(&text.as_bytes())
+        )
     }
 
     fn parse(text: &str) -> Option<HistoryRecord> {
         let (text, checksum) = text.rsplit_once("adler32=")?;
-        u32::from_str_radix(checksum.trim(), 16).ok().filter(|sum| *sum == simd_adler32::adler32(&text.as_bytes()))?;
+        u32::from_str_radix(checksum.trim(), 16)
+            .ok()
+            .filter(|sum| *sum == simd_adler32::adler32(&text.as_bytes()))?;
         let list = |key| Some(value(text, key)?.split(',').filter(|item| !item.is_empty()));
         let number = |key| numbers(value(text, key)?).map(|[number]| number);
         let flag = |key| value(text, key)?.parse::<bool>().ok();
         let identity = || {
             let [zxid, digest] = numbers(value(text, "origin")?)?;
-            let origin = Position { zxid: Zxid(zxid), digest: digest as u64 };
-            Some(Identity { id: value(text, "history")?.parse().ok()?, origin, confirmed: flag("confirmed")? })
+            let origin = Position {
+                zxid: Zxid(zxid),
+                digest: digest as u64,
+            };
+            Some(Identity {
+                id: value(text, "history")?.parse().ok()?,
+                origin,
+                confirmed: flag("confirmed")?,
+            })
         };
         let term = |item| {
             let [epoch, token, after, kind] = numbers(item)?;
             let kind = TermKind::from_number(kind)?;
-            Some(Term { epoch: Epoch(epoch), token: token as u64, after: Zxid(after), kind })
+            Some(Term {
+                epoch: Epoch(epoch),
+                token: token as u64,
+                after: Zxid(after),
+                kind,
+            })
         };
         let peer = |item| numbers(item).map(|[id, directory]| (ServerId(id), directory as u64));
-        let log = value(text, "log").and_then(numbers).map(|[zxid, checksum]| (zxid, Some(checksum as u32)));
+        let log = value(text, "log")
+            .and_then(numbers)
+            .map(|[zxid, checksum]| (zxid, Some(checksum as u32)));
         let anchor = log.or(number("snapshot").map(|zxid| (zxid, None)));
         Some(HistoryRecord {
             directory: number("directory")? as u64,
             server: number("server").map(ServerId),
-            anchor: anchor.map(|(zxid, checksum)| Anchor { zxid: Zxid(zxid), checksum }),
+            anchor: anchor.map(|(zxid, checksum)| Anchor {
+                zxid: Zxid(zxid),
+                checksum,
+            }),
             snapshot_ahead: number("ahead").map(Zxid),
             identity: identity(),
             epoch: Epoch(number("epoch")?),
@@ -155,20 +240,30 @@ impl HistoryRecord {
             is_chosen: flag("chosen").unwrap_or(false),
             chosen_at: number("chosenAt").map(Millis),
             has_log_dir: flag("logDir")?,
-            voters: list("voters")?.map(|item| numbers(item).map(|[id]| ServerId(id))).collect::<Option<_>>()?,
+            voters: list("voters")?
+                .map(|item| numbers(item).map(|[id]| ServerId(id)))
+                .collect::<Option<_>>()?,
             peers: list("peers")?.map(peer).collect::<Option<_>>()?,
-            terms: list("terms")?.take(TERMS_MAX).map(term).collect::<Option<_>>()?,
+            terms: list("terms")?
+                .take(TERMS_MAX)
+                .map(term)
+                .collect::<Option<_>>()?,
         })
     }
 }
 
 pub(super) fn value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
-    text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
+    text.lines()
+        .find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
 }
 
 /// Exactly `N` hexadecimal numbers, separated by colons.
 fn numbers<const N: usize>(text: &str) -> Option<[i64; N]> {
-    let parsed = text.split(':').map(|hex| u64::from_str_radix(hex, 16).ok().map(|number| number as i64));
+    let parsed = text.split(':').map(|hex| {
+        u64::from_str_radix(hex, 16)
+            .ok()
+            .map(|number| number as i64)
+    });
     parsed.collect::<Option<Vec<_>>>()?.try_into().ok()
 }
 
@@ -185,21 +280,46 @@ pub(super) fn read_text(disk: &dyn Disk, path: &Path) -> StorageResult<Option<St
 /// The confirmed identity of the data in `dir`, which is `dataDir/version-2`.
 pub fn read_id(disk: &dyn Disk, dir: &Path) -> StorageResult<Option<HistoryId>> {
     let identity = HistoryRecord::load(disk, dir)?.and_then(|record| record.identity);
-    Ok(identity.filter(|identity| identity.confirmed).map(|identity| identity.id))
+    Ok(identity
+        .filter(|identity| identity.confirmed)
+        .map(|identity| identity.id))
 }
 
 /// Marks `dir` as the start of the history `id`. `origin` is the restored snapshot, with the zxid of its new epoch.
-pub fn write_restored(disk: &dyn Disk, dir: &Path, id: HistoryId, origin: Position) -> StorageResult<()> {
-    let identity = Some(Identity { id, origin, confirmed: true });
-    let (anchor, epoch) = (Some(Anchor { zxid: origin.zxid, checksum: None }), origin.zxid.epoch());
-    let record = HistoryRecord { identity, anchor, epoch, is_trusted: true, ..HistoryRecord::default() };
+pub fn write_restored(
+    disk: &dyn Disk,
+    dir: &Path,
+    id: HistoryId,
+    origin: Position,
+) -> StorageResult<()> {
+    let identity = Some(Identity {
+        id,
+        origin,
+        confirmed: true,
+    });
+    let (anchor, epoch) = (
+        Some(Anchor {
+            zxid: origin.zxid,
+            checksum: None,
+        }),
+        origin.zxid.epoch(),
+    );
+    let record = HistoryRecord {
+        identity,
+        anchor,
+        epoch,
+        is_trusted: true,
+        ..HistoryRecord::default()
+    };
     replace_file(disk, dir, HISTORY_FILE, record.text().as_bytes())
 }
 
 /// Whether the directories hold a log, or a snapshot other than the initial one.
 pub fn has_data(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<bool> {
     let has_snapshot = disk.is_dir(&dirs.snapshots)
-        && list_snapshots(disk, &dirs.snapshots)?.iter().any(|snapshot| snapshot.zxid > Zxid::ZERO);
+        && list_snapshots(disk, &dirs.snapshots)?
+            .iter()
+            .any(|snapshot| snapshot.zxid > Zxid::ZERO);
     Ok(has_snapshot || has_logs(disk, dirs)?)
 }
 
@@ -214,10 +334,20 @@ pub fn reconcile(
     dirs: &Dirs,
     random: &mut dyn FnMut() -> u64,
 ) -> HistoryRecord {
-    let Recovered { tree, last, epochs, report, .. } = recovered;
+    let Recovered {
+        tree,
+        last,
+        epochs,
+        report,
+        ..
+    } = recovered;
     // Hidden files survive `rm version-2/*`.
-    let was_emptied = |record: &HistoryRecord| report.created && (record.identity.is_some() || record.epoch.0 > 0);
-    let mut record = stored.filter(|record| !was_emptied(record)).unwrap_or_default();
+    let was_emptied = |record: &HistoryRecord| {
+        report.created && (record.identity.is_some() || record.epoch.0 > 0)
+    };
+    let mut record = stored
+        .filter(|record| !was_emptied(record))
+        .unwrap_or_default();
     if let Some(epochs) = epochs {
         record = record.in_epoch(epochs.current);
     }
@@ -230,33 +360,64 @@ pub fn reconcile(
         return record;
     }
     // Files from before a restore were put back.
-    record.identity.take_if(|identity| identity.id.generation > 0 && *last < identity.origin.zxid);
+    record
+        .identity
+        .take_if(|identity| identity.id.generation > 0 && *last < identity.origin.zxid);
     record.committed = record.committed.min(*last);
-    record.terms.retain(|term| term.after <= *last && report.digest_mismatch.is_none());
-    let standalone = record.terms.last().filter(|term| term.kind == TermKind::Standalone).copied();
+    record
+        .terms
+        .retain(|term| term.after <= *last && report.digest_mismatch.is_none());
+    let standalone = record
+        .terms
+        .last()
+        .filter(|term| term.kind == TermKind::Standalone)
+        .copied();
     if epochs.is_none() {
-        let origin = Position { zxid: *last, digest: tree.digest() };
-        let identity = record.identity.unwrap_or(Identity { id: HistoryId::new(random()), origin, confirmed: true });
-        record.identity = Some(Identity { confirmed: true, ..identity });
+        let origin = Position {
+            zxid: *last,
+            digest: tree.digest(),
+        };
+        let identity = record.identity.unwrap_or(Identity {
+            id: HistoryId::new(random()),
+            origin,
+            confirmed: true,
+        });
+        record.identity = Some(Identity {
+            confirmed: true,
+            ..identity
+        });
         record.peers.clear();
         // A member derives missing epoch files from the last zxid.
         record.epoch = record.epoch.max(last.epoch());
         if standalone.is_none() {
-            let term = Term { epoch: last.epoch(), token: random(), after: *last, kind: TermKind::Standalone };
+            let term = Term {
+                epoch: last.epoch(),
+                token: random(),
+                after: *last,
+                kind: TermKind::Standalone,
+            };
             HistoryRecord::push_term(&mut record.terms, term);
         }
     } else if standalone.is_some_and(|term| term.after == *last) {
         // The standalone run wrote nothing.
         record.terms.pop();
-        record.identity.take_if(|_| *last == Zxid::ZERO && record.epoch.0 == 0);
+        record
+            .identity
+            .take_if(|_| *last == Zxid::ZERO && record.epoch.0 == 0);
     }
     record
 }
 
 /// Finds the transactions of a standalone ZooKeeper, which changes no epoch and no hidden file: it starts a log that
 /// `.lastSynced` does not list. Call it before that file is updated. A crash can look the same, which at worst keeps a needless copy.
-pub fn note_unlisted_logs(disk: &dyn Disk, dirs: &Dirs, record: &mut HistoryRecord) -> StorageResult<()> {
-    let Some(term) = record.terms.last() else { return Ok(()) };
+pub fn note_unlisted_logs(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    record: &mut HistoryRecord,
+) -> StorageResult<()> {
+    let Some(term) = record.terms.last() else {
+        return Ok(());
+    };
     let synced = LastSynced::load(disk, dirs)?;
     let is_unlisted = |first: Zxid| match (&synced, record.anchor) {
         (Some(synced), _) => first > synced.last && !synced.logs.contains(&first),
@@ -264,8 +425,12 @@ pub fn note_unlisted_logs(disk: &dyn Disk, dirs: &Dirs, record: &mut HistoryReco
         (None, Some(anchor)) => term.kind != TermKind::Standalone && first > anchor.zxid,
         (None, None) => term.kind != TermKind::Standalone && first > term.after,
     };
-    let unlisted = list_logs(disk, &dirs.logs)?.into_iter().find(|log| is_unlisted(log.first));
-    record.unverified_after = record.unverified_after.or(unlisted.map(|log| Zxid(log.first.0 - 1)));
+    let unlisted = list_logs(disk, &dirs.logs)?
+        .into_iter()
+        .find(|log| is_unlisted(log.first));
+    record.unverified_after = record
+        .unverified_after
+        .or(unlisted.map(|log| Zxid(log.first.0 - 1)));
     Ok(())
 }
 
@@ -277,15 +442,40 @@ pub(crate) fn is_trusted(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<bool> {
 pub(crate) fn accept(disk: &dyn Disk, dirs: &Dirs, epochs: Option<Epochs>) -> StorageResult<()> {
     let stored = HistoryRecord::load_matching(disk, dirs)?.unwrap_or_default();
     let stored = stored.in_epoch(epochs.map_or(Epoch(0), |epochs| epochs.current));
-    let stored =
-        if has_data(disk, dirs)? { stored } else { HistoryRecord { epoch: stored.epoch, ..Default::default() } };
-    let (anchor, has_log_dir, peers) = (Anchor::of_files(disk, dirs)?, !dirs.are_one(), BTreeMap::new());
-    HistoryRecord { is_trusted: true, server: None, anchor, has_log_dir, peers, ..stored }.store(disk, dirs)
+    let stored = if has_data(disk, dirs)? {
+        stored
+    } else {
+        HistoryRecord {
+            epoch: stored.epoch,
+            ..Default::default()
+        }
+    };
+    let (anchor, has_log_dir, peers) = (
+        Anchor::of_files(disk, dirs)?,
+        !dirs.are_one(),
+        BTreeMap::new(),
+    );
+    HistoryRecord {
+        is_trusted: true,
+        server: None,
+        anchor,
+        has_log_dir,
+        peers,
+        ..stored
+    }
+    .store(disk, dirs)
 }
 
 /// Records that the other members are to adopt these files, which must have been accepted.
 pub(crate) fn choose(disk: &dyn Disk, dirs: &Dirs, chosen_at: Option<Millis>) -> StorageResult<()> {
     let stored = HistoryRecord::load_matching(disk, dirs)?.unwrap_or_default();
-    let stored = stored.in_epoch(read_epoch(disk, &dirs.snapshots, CURRENT_EPOCH)?.unwrap_or_default());
-    HistoryRecord { is_chosen: true, chosen_at, is_trusted: true, ..stored }.store(disk, dirs)
+    let stored =
+        stored.in_epoch(read_epoch(disk, &dirs.snapshots, CURRENT_EPOCH)?.unwrap_or_default());
+    HistoryRecord {
+        is_chosen: true,
+        chosen_at,
+        is_trusted: true,
+        ..stored
+    }
+    .store(disk, dirs)
 }

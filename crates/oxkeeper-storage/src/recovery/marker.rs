@@ -19,8 +19,12 @@ pub(super) enum Kind {
     NoLogs,
 }
 
-const NAMES: [(Kind, &str); 4] =
-    [(Kind::Lost, "lost"), (Kind::Gap, "gap"), (Kind::Recheck, "recheck"), (Kind::NoLogs, "no-logs")];
+const NAMES: [(Kind, &str); 4] = [
+    (Kind::Lost, "lost"),
+    (Kind::Gap, "gap"),
+    (Kind::Recheck, "recheck"),
+    (Kind::NoLogs, "no-logs"),
+];
 
 const ZXID_KEY: &str = " lastZxid=";
 
@@ -38,7 +42,11 @@ pub(super) struct Marker {
 
 impl Marker {
     pub fn lost(why: String) -> Marker {
-        Marker { kind: Kind::Lost, why, rolled_back_to: None }
+        Marker {
+            kind: Kind::Lost,
+            why,
+            rolled_back_to: None,
+        }
     }
 
     pub fn load(disk: &dyn Disk, dirs: &Dirs) -> Option<Marker> {
@@ -54,27 +62,59 @@ impl Marker {
     }
 
     pub fn store(&self, disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
-        let (_, name) = NAMES.iter().find(|(kind, _)| *kind == self.kind).expect("every kind has a name");
-        let zxid = self.rolled_back_to.map(|last| format!("{ZXID_KEY}{:x}", last.0)).unwrap_or_default();
+        let (_, name) = NAMES
+            .iter()
+            .find(|(kind, _)| *kind == self.kind)
+            .expect("every kind has a name");
+        let zxid = self
+            .rolled_back_to
+            .map(|last| format!("{ZXID_KEY}{:x}", last.0))
+            .unwrap_or_default();
         let text = format!("{}\nkind={name}{zxid}", self.why);
-        replace_file(disk, &dirs.snapshots, DEGRADED_MARKER, &[text.as_bytes(), END].concat())
+        replace_file(
+            disk,
+            &dirs.snapshots,
+            DEGRADED_MARKER,
+            &[text.as_bytes(), END].concat(),
+        )
     }
 
     fn parse(bytes: &[u8]) -> Marker {
-        let typed = bytes.strip_suffix(END).and_then(|text| str::from_utf8(text).ok()?.rsplit_once("\nkind="));
+        let typed = bytes
+            .strip_suffix(END)
+            .and_then(|text| str::from_utf8(text).ok()?.rsplit_once("\nkind="));
         if let Some((why, line)) = typed {
             let (name, zxid) = line.split_once(ZXID_KEY).unwrap_or((line, ""));
-            let kind = NAMES.iter().find(|(_, known)| *known == name).map_or(Kind::Lost, |(kind, _)| *kind);
-            return Marker { kind, why: why.into(), rolled_back_to: i64::from_str_radix(zxid, 16).ok().map(Zxid) };
+            let kind = NAMES
+                .iter()
+                .find(|(_, known)| *known == name)
+                .map_or(Kind::Lost, |(kind, _)| *kind);
+            return Marker {
+                kind,
+                why: why.into(),
+                rolled_back_to: i64::from_str_radix(zxid, 16).ok().map(Zxid),
+            };
         }
         let text = String::from_utf8_lossy(bytes);
         let earlier_releases = [
-            (Kind::Gap, "\nOther members may have the transactions that are missing."),
-            (Kind::Recheck, "\nThe files are checked again at every start."),
+            (
+                Kind::Gap,
+                "\nOther members may have the transactions that are missing.",
+            ),
+            (
+                Kind::Recheck,
+                "\nThe files are checked again at every start.",
+            ),
         ];
-        let found = earlier_releases.into_iter().find_map(|(kind, suffix)| Some((kind, text.strip_suffix(suffix)?)));
+        let found = earlier_releases
+            .into_iter()
+            .find_map(|(kind, suffix)| Some((kind, text.strip_suffix(suffix)?)));
         let (kind, why) = found.unwrap_or((Kind::Lost, &text));
-        Marker { kind, why: why.into(), rolled_back_to: None }
+        Marker {
+            kind,
+            why: why.into(),
+            rolled_back_to: None,
+        }
     }
 }
 
@@ -87,10 +127,23 @@ mod tests {
     fn markers_of_earlier_releases_keep_their_meaning() {
         for (text, kind) in [
             ("why", Kind::Lost),
-            ("why\nOther members may have the transactions that are missing.", Kind::Gap),
-            ("why\nThe files are checked again at every start.", Kind::Recheck),
+            (
+                "why\nOther members may have the transactions that are missing.",
+                Kind::Gap,
+            ),
+            (
+                "why\nThe files are checked again at every start.",
+                Kind::Recheck,
+            ),
         ] {
-            assert_eq!(Marker::parse(text.as_bytes()), Marker { kind, why: "why".into(), rolled_back_to: None });
+            assert_eq!(
+                Marker::parse(text.as_bytes()),
+                Marker {
+                    kind,
+                    why: "why".into(),
+                    rolled_back_to: None
+                }
+            );
         }
     }
 
@@ -99,13 +152,22 @@ mod tests {
         let (disk, dirs) = (FaultDisk::new(), Dirs::new("/data".as_ref(), None));
         disk.create_dir_all(&dirs.snapshots).unwrap();
         for ((kind, _), rolled_back_to) in
-            NAMES.into_iter().zip([Some(Zxid(0x2_0000_000a)), None, Some(Zxid::ZERO), None])
+            NAMES
+                .into_iter()
+                .zip([Some(Zxid(0x2_0000_000a)), None, Some(Zxid::ZERO), None])
         {
-            let marker = Marker { kind, why: "why".into(), rolled_back_to };
+            let marker = Marker {
+                kind,
+                why: "why".into(),
+                rolled_back_to,
+            };
             marker.store(&disk, &dirs).unwrap();
             assert_eq!(Marker::load(&disk, &dirs), Some(marker));
             let bytes = read_all(&disk, &dirs.snapshots.join(DEGRADED_MARKER)).unwrap();
-            assert_eq!(Marker::parse(String::from_utf8_lossy(&bytes).as_bytes()).kind, Kind::Lost);
+            assert_eq!(
+                Marker::parse(String::from_utf8_lossy(&bytes).as_bytes()).kind,
+                Kind::Lost
+            );
         }
         assert_eq!(Marker::parse(b"why\nkind=unknown\n\xff").kind, Kind::Lost);
     }

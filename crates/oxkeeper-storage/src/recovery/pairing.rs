@@ -1,6 +1,8 @@
 //! Checks that `dataDir` and a separate `dataLogDir` are both mounted, and belong together.
 
-use super::identity::{HISTORY_FILE, HistoryRecord, PAIRING_FILE, has_data, has_logs, read_text, value};
+use super::identity::{
+    HISTORY_FILE, HistoryRecord, PAIRING_FILE, has_data, has_logs, read_text, value,
+};
 use crate::disk::Disk;
 use crate::epoch_file::read_epoch;
 use crate::error::{StorageError, StorageResult};
@@ -19,18 +21,36 @@ pub(super) enum Mismatch {
 }
 
 impl Mismatch {
-    pub fn find(disk: &dyn Disk, dirs: &Dirs, options: &RecoverOptions) -> StorageResult<Option<Mismatch>> {
-        let has_snapshots = disk.is_dir(&dirs.snapshots) && !list_snapshots(disk, &dirs.snapshots)?.is_empty();
-        let record = if has_snapshots { HistoryRecord::load(disk, &dirs.snapshots)? } else { None };
-        let pairing = if dirs.are_one() { None } else { read_text(disk, &dirs.logs.join(PAIRING_FILE))? };
+    pub fn find(
+        disk: &dyn Disk,
+        dirs: &Dirs,
+        options: &RecoverOptions,
+    ) -> StorageResult<Option<Mismatch>> {
+        let has_snapshots =
+            disk.is_dir(&dirs.snapshots) && !list_snapshots(disk, &dirs.snapshots)?.is_empty();
+        let record = if has_snapshots {
+            HistoryRecord::load(disk, &dirs.snapshots)?
+        } else {
+            None
+        };
+        let pairing = if dirs.are_one() {
+            None
+        } else {
+            read_text(disk, &dirs.logs.join(PAIRING_FILE))?
+        };
         Ok(match (has_snapshots, has_logs(disk, dirs)?, pairing) {
-            (true, false, None) if expects_log_dir(disk, dirs, record.as_ref())? => Some(Mismatch::NoLogs),
+            (true, false, None) if expects_log_dir(disk, dirs, record.as_ref())? => {
+                Some(Mismatch::NoLogs)
+            }
             (false, true, Some(_))
-                if !disk.exists(&dirs.snapshots.join(HISTORY_FILE)) && !options.trust_empty_snapshot =>
+                if !disk.exists(&dirs.snapshots.join(HISTORY_FILE))
+                    && !options.trust_empty_snapshot =>
             {
                 Some(Mismatch::NoSnapshots)
             }
-            (true, true, Some(theirs)) if record.is_some_and(|record| is_foreign(&record.pairing(), &theirs)) => {
+            (true, true, Some(theirs))
+                if record.is_some_and(|record| is_foreign(&record.pairing(), &theirs)) =>
+            {
                 Some(Mismatch::Foreign)
             }
             _ => None,
@@ -59,37 +79,61 @@ impl Mismatch {
 
 /// Fails if one of `dataDir` and `dataLogDir` is not mounted, or belongs to another ensemble. Changes nothing.
 pub fn check_pairing(disk: &dyn Disk, dirs: &Dirs, options: &RecoverOptions) -> StorageResult<()> {
-    let Some(mismatch) = Mismatch::find(disk, dirs, options)? else { return Ok(()) };
+    let Some(mismatch) = Mismatch::find(disk, dirs, options)? else {
+        return Ok(());
+    };
     let mut problem = mismatch.describe(dirs);
     if options.epochs && mismatch != Mismatch::Foreign {
         problem += ". If the volume is lost, `oxkeeper resolve --discard ZOO_CFG` copies the ensemble's data";
     }
-    Err(StorageError::io(PAIRING_ACTION, &dirs.snapshots, io::Error::other(problem)))
+    Err(StorageError::io(
+        PAIRING_ACTION,
+        &dirs.snapshots,
+        io::Error::other(problem),
+    ))
 }
 
 pub(crate) const PAIRING_ACTION: &str = "start from";
 
 /// Whether [`check_pairing`] returned this error.
 pub fn is_pairing_error(error: &StorageError) -> bool {
-    matches!(error, StorageError::Io { action: PAIRING_ACTION, .. })
+    matches!(
+        error,
+        StorageError::Io {
+            action: PAIRING_ACTION,
+            ..
+        }
+    )
 }
 
 /// Before the first start of this release, only `.lastSynced` shows that there were logs; or, after ZooKeeper, a member that has
 /// had a leader but would start with an empty tree. ZooKeeper creates the log directory at every start.
-fn expects_log_dir(disk: &dyn Disk, dirs: &Dirs, record: Option<&HistoryRecord>) -> StorageResult<bool> {
+fn expects_log_dir(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    record: Option<&HistoryRecord>,
+) -> StorageResult<bool> {
     match record {
         Some(record) => Ok(record.has_log_dir),
         None if dirs.are_one() => Ok(false),
-        None => Ok(LastSynced::load(disk, dirs)?.is_some_and(|synced| !synced.logs.is_empty())
-            || (!disk.is_dir(&dirs.logs)
-                && matches!(read_epoch(disk, &dirs.snapshots, CURRENT_EPOCH), Ok(Some(Epoch(1..))))
-                && !has_data(disk, dirs)?)),
+        None => Ok(
+            LastSynced::load(disk, dirs)?.is_some_and(|synced| !synced.logs.is_empty())
+                || (!disk.is_dir(&dirs.logs)
+                    && matches!(
+                        read_epoch(disk, &dirs.snapshots, CURRENT_EPOCH),
+                        Ok(Some(Epoch(1..)))
+                    )
+                    && !has_data(disk, dirs)?),
+        ),
     }
 }
 
 /// Directories of one cluster may be mixed, because a restore by copying files does that.
 fn is_foreign(ours: &str, theirs: &str) -> bool {
-    let differs =
-        |key| value(ours, key).zip(value(theirs, key)).is_some_and(|(a, b)| a != b && !a.is_empty() && !b.is_empty());
+    let differs = |key| {
+        value(ours, key)
+            .zip(value(theirs, key))
+            .is_some_and(|(a, b)| a != b && !a.is_empty() && !b.is_empty())
+    };
     differs("directory") && differs("cluster")
 }

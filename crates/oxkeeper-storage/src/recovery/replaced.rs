@@ -6,7 +6,8 @@ use crate::disk::Disk;
 use crate::error::{StorageError, StorageResult};
 use crate::log::{LogReader, format};
 use crate::names::{
-    ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER, Dirs, LAST_SYNCED, list_logs, list_snapshots, log_name, logs_from,
+    ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER, Dirs, LAST_SYNCED, list_logs, list_snapshots,
+    log_name, logs_from,
 };
 use crate::recovery::identity::{HISTORY_FILE, PAIRING_FILE};
 use crate::snapshot::compression::{FileSink, FileSource};
@@ -28,7 +29,11 @@ pub struct Replaced(pub Dirs);
 impl fmt::Display for Replaced {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0.snapshots.display())?;
-        if self.0.are_one() { Ok(()) } else { write!(f, " and {}", self.0.logs.display()) }
+        if self.0.are_one() {
+            Ok(())
+        } else {
+            write!(f, " and {}", self.0.logs.display())
+        }
     }
 }
 
@@ -36,15 +41,27 @@ impl Replaced {
     /// Creates the first unused directory for a history that ends at `last`.
     pub(crate) fn create(disk: &dyn Disk, dirs: &Dirs, last: Zxid) -> StorageResult<Replaced> {
         let named = |n: u32| {
-            let suffix = if n == 1 { String::new() } else { format!("-{n}") };
+            let suffix = if n == 1 {
+                String::new()
+            } else {
+                format!("-{n}")
+            };
             let name = format!("{PREFIX}{:x}{suffix}", last.0.max(0));
-            Dirs { snapshots: dirs.snapshots.join(&name), logs: dirs.logs.join(&name) }
+            Dirs {
+                snapshots: dirs.snapshots.join(&name),
+                logs: dirs.logs.join(&name),
+            }
         };
         // An empty one is left over from an attempt that failed.
-        let is_unused = |dir: &Path| !disk.exists(dir) || disk.list(dir).is_ok_and(|files| files.is_empty());
-        let to = (1..).map(named).find(|to| is_unused(&to.snapshots) && is_unused(&to.logs)).expect("one is unused");
+        let is_unused =
+            |dir: &Path| !disk.exists(dir) || disk.list(dir).is_ok_and(|files| files.is_empty());
+        let to = (1..)
+            .map(named)
+            .find(|to| is_unused(&to.snapshots) && is_unused(&to.logs))
+            .expect("one is unused");
         for (dir, parent) in [(&to.snapshots, &dirs.snapshots), (&to.logs, &dirs.logs)] {
-            disk.create_dir_all(dir).map_err(|e| StorageError::io("create directory", dir, e))?;
+            disk.create_dir_all(dir)
+                .map_err(|e| StorageError::io("create directory", dir, e))?;
             sync_dir(disk, parent)?;
         }
         Ok(Replaced(to))
@@ -52,26 +69,48 @@ impl Replaced {
 
     /// The new path of a file in `dirs`.
     fn destination(&self, dirs: &Dirs, path: &Path) -> PathBuf {
-        let dir = if path.parent() == Some(&dirs.snapshots) { &self.0.snapshots } else { &self.0.logs };
+        let dir = if path.parent() == Some(&dirs.snapshots) {
+            &self.0.snapshots
+        } else {
+            &self.0.logs
+        };
         dir.join(path.file_name().unwrap_or_default())
     }
 
     /// Moves files of `dirs` here, each durably before the next.
-    pub(crate) fn take(&self, disk: &dyn Disk, dirs: &Dirs, paths: &[PathBuf]) -> StorageResult<()> {
+    pub(crate) fn take(
+        &self,
+        disk: &dyn Disk,
+        dirs: &Dirs,
+        paths: &[PathBuf],
+    ) -> StorageResult<()> {
         for path in paths {
             let to = self.destination(dirs, path);
-            disk.rename(path, &to).map_err(|e| StorageError::io("move aside", path, e))?;
-            [&to, path].into_iter().filter_map(|path| path.parent()).try_for_each(|dir| sync_dir(disk, dir))?;
+            disk.rename(path, &to)
+                .map_err(|e| StorageError::io("move aside", path, e))?;
+            [&to, path]
+                .into_iter()
+                .filter_map(|path| path.parent())
+                .try_for_each(|dir| sync_dir(disk, dir))?;
         }
         Ok(())
     }
 
     /// Runs `fill`, and removes what it wrote if it fails: the originals are still in place, and the disk may be full.
-    fn filled(self, disk: &dyn Disk, fill: impl FnOnce(&Replaced) -> StorageResult<()>) -> StorageResult<Replaced> {
+    fn filled(
+        self,
+        disk: &dyn Disk,
+        fill: impl FnOnce(&Replaced) -> StorageResult<()>,
+    ) -> StorageResult<Replaced> {
         let dirs = [&self.0.snapshots, &self.0.logs];
-        if let Err(error) = fill(&self).and_then(|()| dirs.iter().try_for_each(|dir| sync_dir(disk, dir))) {
+        if let Err(error) =
+            fill(&self).and_then(|()| dirs.iter().try_for_each(|dir| sync_dir(disk, dir)))
+        {
             for dir in dirs {
-                disk.list(dir).into_iter().flatten().for_each(|file| drop(disk.remove(&dir.join(file.name))));
+                disk.list(dir)
+                    .into_iter()
+                    .flatten()
+                    .for_each(|file| drop(disk.remove(&dir.join(file.name))));
             }
             return Err(error);
         }
@@ -85,11 +124,25 @@ impl Replaced {
 pub fn move_all(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Option<Replaced>> {
     let (mut paths, newest) = data_files(disk, dirs)?;
     let has_files = !paths.is_empty();
-    let state = [CURRENT_EPOCH, ACCEPTED_EPOCH, LAST_SYNCED, DEGRADED_MARKER, HISTORY_FILE]
-        .map(|name| dirs.snapshots.join(name));
-    paths.extend([dirs.logs.join(PAIRING_FILE)].into_iter().chain(state).filter(|path| disk.exists(path)));
+    let state = [
+        CURRENT_EPOCH,
+        ACCEPTED_EPOCH,
+        LAST_SYNCED,
+        DEGRADED_MARKER,
+        HISTORY_FILE,
+    ]
+    .map(|name| dirs.snapshots.join(name));
+    paths.extend(
+        [dirs.logs.join(PAIRING_FILE)]
+            .into_iter()
+            .chain(state)
+            .filter(|path| disk.exists(path)),
+    );
     if !has_files {
-        return paths.iter().try_for_each(|path| remove(disk, path)).map(|()| None);
+        return paths
+            .iter()
+            .try_for_each(|path| remove(disk, path))
+            .map(|()| None);
     }
     let replaced = Replaced::create(disk, dirs, newest)?;
     replaced.take(disk, dirs, &paths)?;
@@ -100,15 +153,25 @@ pub fn move_all(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Option<Replaced>>
 /// The originals stay in place. `None` if the files hold nothing after `shared`.
 ///
 /// A short tail is kept alone, because an ordinary failover can leave one. [`Zxid::NONE`] keeps everything.
-pub fn keep_after(disk: &Arc<dyn Disk>, dirs: &Dirs, shared: Zxid, new_last: Zxid) -> StorageResult<Option<Replaced>> {
+pub fn keep_after(
+    disk: &Arc<dyn Disk>,
+    dirs: &Dirs,
+    shared: Zxid,
+    new_last: Zxid,
+) -> StorageResult<Option<Replaced>> {
     match short_tail(disk, dirs, shared) {
         Some(tail) if tail.is_empty() => Ok(None),
         Some(tail) => {
             let mut log = format::header().to_vec();
-            tail.iter().for_each(|body| format::write_record(&mut log, body));
-            let [first, last] = [&tail[0], &tail[tail.len() - 1]].map(|body| format::body_zxid(body));
-            let fill = |to: &Replaced| write(&**disk, &to.0.logs.join(log_name(first)), &mut &log[..]);
-            Replaced::create(&**disk, dirs, last)?.filled(&**disk, fill).map(Some)
+            tail.iter()
+                .for_each(|body| format::write_record(&mut log, body));
+            let [first, last] =
+                [&tail[0], &tail[tail.len() - 1]].map(|body| format::body_zxid(body));
+            let fill =
+                |to: &Replaced| write(&**disk, &to.0.logs.join(log_name(first)), &mut &log[..]);
+            Replaced::create(&**disk, dirs, last)?
+                .filled(&**disk, fill)
+                .map(Some)
         }
         None => keep_all(&**disk, dirs, new_last),
     }
@@ -120,8 +183,11 @@ fn short_tail(disk: &Arc<dyn Disk>, dirs: &Dirs, shared: Zxid) -> Option<Vec<byt
     if shared == Zxid::NONE || snapshots.iter().any(|snapshot| snapshot.zxid > shared) {
         return None;
     }
-    let (mut reader, mut tail, mut bytes) =
-        (LogReader::open(disk.clone(), &dirs.logs, Zxid(shared.0 + 1)).ok()?, Vec::new(), 0);
+    let (mut reader, mut tail, mut bytes) = (
+        LogReader::open(disk.clone(), &dirs.logs, Zxid(shared.0 + 1)).ok()?,
+        Vec::new(),
+        0,
+    );
     while let Some(record) = reader.read_next().ok()? {
         bytes += record.body.len();
         if bytes > TAIL_BYTES_MAX {
@@ -139,7 +205,10 @@ fn keep_all(disk: &dyn Disk, dirs: &Dirs, new_last: Zxid) -> StorageResult<Optio
     }
     // A truncation shortens this file in place, which a link would share.
     let logs = list_logs(disk, &dirs.logs)?;
-    let truncated = logs_from(&logs, new_last).first().filter(|log| log.first <= new_last).map(|log| &log.path);
+    let truncated = logs_from(&logs, new_last)
+        .first()
+        .filter(|log| log.first <= new_last)
+        .map(|log| &log.path);
     let state = [CURRENT_EPOCH, ACCEPTED_EPOCH, HISTORY_FILE].map(|name| dirs.snapshots.join(name));
     let fill = |replaced: &Replaced| {
         for path in files.iter().chain(&state).filter(|path| disk.exists(path)) {
@@ -150,23 +219,39 @@ fn keep_all(disk: &dyn Disk, dirs: &Dirs, new_last: Zxid) -> StorageResult<Optio
         }
         Ok(())
     };
-    Replaced::create(disk, dirs, newest)?.filled(disk, fill).map(Some)
+    Replaced::create(disk, dirs, newest)?
+        .filled(disk, fill)
+        .map(Some)
 }
 
 /// Logs newest first, then snapshots newest first, so that removing them in order leaves a prefix of the history; and the
 /// highest zxid in their names.
 fn data_files(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<(Vec<PathBuf>, Zxid)> {
-    let logs = if disk.is_dir(&dirs.logs) { list_logs(disk, &dirs.logs)? } else { Vec::new() };
-    let snapshots = if disk.is_dir(&dirs.snapshots) { list_snapshots(disk, &dirs.snapshots)? } else { Vec::new() };
+    let logs = if disk.is_dir(&dirs.logs) {
+        list_logs(disk, &dirs.logs)?
+    } else {
+        Vec::new()
+    };
+    let snapshots = if disk.is_dir(&dirs.snapshots) {
+        list_snapshots(disk, &dirs.snapshots)?
+    } else {
+        Vec::new()
+    };
     let logs = logs.into_iter().rev().map(|log| (log.path, log.first));
-    let (paths, zxids): (Vec<_>, Vec<_>) = logs.chain(snapshots.into_iter().map(|file| (file.path, file.zxid))).unzip();
+    let (paths, zxids): (Vec<_>, Vec<_>) = logs
+        .chain(snapshots.into_iter().map(|file| (file.path, file.zxid)))
+        .unzip();
     Ok((paths, zxids.into_iter().max().unwrap_or(Zxid::ZERO)))
 }
 
 /// Copies a file durably. Unreadable sectors become zeros, so that one bad sector does not block a repair.
 pub(crate) fn copy(disk: &dyn Disk, from: &Path, to: &Path) -> StorageResult<()> {
-    let source = disk.open_read(from).map_err(|e| StorageError::io("open", from, e))?;
-    let length = source.length().map_err(|e| StorageError::io("stat", from, e))?;
+    let source = disk
+        .open_read(from)
+        .map_err(|e| StorageError::io("open", from, e))?;
+    let length = source
+        .length()
+        .map_err(|e| StorageError::io("stat", from, e))?;
     match write(disk, to, &mut FileSource::new(source).take(length)) {
         Err(StorageError::Io { source, .. }) if super::degraded::is_bad_medium(&source) => {
             salvage(disk, from, to, length)
@@ -177,7 +262,9 @@ pub(crate) fn copy(disk: &dyn Disk, from: &Path, to: &Path) -> StorageResult<()>
 
 fn salvage(disk: &dyn Disk, from: &Path, to: &Path, length: u64) -> StorageResult<()> {
     const SECTOR_BYTES: usize = 512;
-    let source = disk.open_read(from).map_err(|e| StorageError::io("open", from, e))?;
+    let source = disk
+        .open_read(from)
+        .map_err(|e| StorageError::io("open", from, e))?;
     let write_readable = || {
         let (target, mut sector) = (disk.create(to)?, [0; SECTOR_BYTES]);
         for offset in (0..length).step_by(SECTOR_BYTES) {
@@ -191,8 +278,14 @@ fn salvage(disk: &dyn Disk, from: &Path, to: &Path, length: u64) -> StorageResul
 }
 
 fn write(disk: &dyn Disk, path: &Path, content: &mut dyn Read) -> StorageResult<()> {
-    let mut sink = FileSink::new(disk.create(path).map_err(|e| StorageError::io("create", path, e))?);
-    io::copy(content, &mut sink).and_then(|_| sink.finish()).map(drop).map_err(|e| StorageError::io("write", path, e))
+    let mut sink = FileSink::new(
+        disk.create(path)
+            .map_err(|e| StorageError::io("create", path, e))?,
+    );
+    io::copy(content, &mut sink)
+        .and_then(|_| sink.finish())
+        .map(drop)
+        .map_err(|e| StorageError::io("write", path, e))
 }
 
 fn remove(disk: &dyn Disk, path: &Path) -> StorageResult<()> {
@@ -200,5 +293,6 @@ fn remove(disk: &dyn Disk, path: &Path) -> StorageResult<()> {
 }
 
 fn sync_dir(disk: &dyn Disk, dir: &Path) -> StorageResult<()> {
-    disk.sync_dir(dir).map_err(|e| StorageError::io("sync directory", dir, e))
+    disk.sync_dir(dir)
+        .map_err(|e| StorageError::io("sync directory", dir, e))
 }

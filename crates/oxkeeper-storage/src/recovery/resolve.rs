@@ -51,18 +51,32 @@ impl fmt::Display for Decision {
 
 impl Decision {
     /// Whether the decision fits the files. Changes nothing, and is safe while the server runs.
-    pub fn check(self, disk: Arc<dyn Disk>, dirs: &Dirs, options: &RecoverOptions) -> Result<(), String> {
+    pub fn check(
+        self,
+        disk: Arc<dyn Disk>,
+        dirs: &Dirs,
+        options: &RecoverOptions,
+    ) -> Result<(), String> {
         match self {
             Decision::Discard if options.epochs => Ok(()),
-            Decision::Discard => Err("this server is standalone, so there is no ensemble to copy data from".into()),
+            Decision::Discard => {
+                Err("this server is standalone, so there is no ensemble to copy data from".into())
+            }
             Decision::Keep(named) => {
-                let options = RecoverOptions { in_service: true, ..options.clone() };
-                match freeze(disk, dirs).and_then(|view| last_recoverable(Arc::new(view), dirs, &options)) {
+                let options = RecoverOptions {
+                    in_service: true,
+                    ..options.clone()
+                };
+                match freeze(disk, dirs)
+                    .and_then(|view| last_recoverable(Arc::new(view), dirs, &options))
+                {
                     Ok(last) if last == named => Ok(()),
-                    Ok(Zxid::NONE) => Err("this server has no data to keep, and db.autocreate is false".into()),
-                    Ok(last) => {
-                        Err(format!("this server's history ends at zxid {last}, not {named}. Nothing was changed"))
+                    Ok(Zxid::NONE) => {
+                        Err("this server has no data to keep, and db.autocreate is false".into())
                     }
+                    Ok(last) => Err(format!(
+                        "this server's history ends at zxid {last}, not {named}. Nothing was changed"
+                    )),
                     Err(error) => Err(error.to_string()),
                 }
             }
@@ -76,12 +90,20 @@ impl Decision {
 
     /// The caller holds the directory lock, and no server uses the files. [`Decision::Keep`] lapses if another member has
     /// a write from after the wall-clock `time`.
-    pub fn apply_at(self, time: Option<Millis>, disk: Arc<dyn Disk>, dirs: &Dirs, options: &RecoverOptions) -> Outcome {
+    pub fn apply_at(
+        self,
+        time: Option<Millis>,
+        disk: Arc<dyn Disk>,
+        dirs: &Dirs,
+        options: &RecoverOptions,
+    ) -> Outcome {
         self.check(disk.clone(), dirs, options)?;
         let done = match self {
             Decision::Keep(last) => keep(disk, dirs, options, last, time),
             Decision::Discard => move_all(&*disk, dirs).map(|replaced| match replaced {
-                Some(replaced) => format!("moved this server's data to {replaced}; it will copy the leader's"),
+                Some(replaced) => {
+                    format!("moved this server's data to {replaced}; it will copy the leader's")
+                }
                 None => format!("{} holds no data to move", dirs.snapshots.display()),
             }),
         };
@@ -112,8 +134,14 @@ fn keep(
 pub fn quoted_path(config: &Path) -> String {
     let path = std::path::absolute(config).unwrap_or_else(|_| config.to_path_buf());
     let path = path.to_string_lossy();
-    let is_plain = path.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
-    if is_plain { path.into() } else { format!("'{}'", path.replace('\'', r"'\''")) }
+    let is_plain = path
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
+    if is_plain {
+        path.into()
+    } else {
+        format!("'{}'", path.replace('\'', r"'\''"))
+    }
 }
 
 /// Tells the operator how to continue from the files as they are. `config` is quoted for a shell.
@@ -132,7 +160,11 @@ pub fn keep_advice(last: Zxid, config: &str, options: &RecoverOptions) -> String
 
 /// A warning if these files were kept, and the other members have yet to adopt them. `config` is quoted for a shell.
 #[doc(hidden)]
-pub fn pending_warning(disk: &dyn Disk, dirs: &Dirs, config: &str) -> StorageResult<Option<String>> {
+pub fn pending_warning(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    config: &str,
+) -> StorageResult<Option<String>> {
     let chosen = HistoryRecord::load(disk, &dirs.snapshots)?.filter(|record| record.is_chosen);
 
     Ok(chosen.map(|record| pending_decision(record.chosen_at, config)))
@@ -151,27 +183,42 @@ pub struct Request {
 
 impl Request {
     pub fn new(decision: Decision, time: Millis, is_awaited: bool) -> Request {
-        Request { decision, time, is_awaited }
+        Request {
+            decision,
+            time,
+            is_awaited,
+        }
     }
 
     /// Fails if another request is pending.
     pub fn submit(&self, disk: &dyn Disk, dirs: &Dirs) -> Result<(), String> {
         if let Some(Ok(other)) = Request::find(disk, dirs, self.time) {
-            return Err(format!("`resolve {}` is still pending; try again in a minute", other.decision));
+            return Err(format!(
+                "`resolve {}` is still pending; try again in a minute",
+                other.decision
+            ));
         }
         let decision = match self.decision {
             Decision::Keep(last) => format!("keep={:x}", last.0),
             Decision::Discard => "discard=true".into(),
         };
-        let text = format!("{decision}\ntime={}\nawaited={}\n", self.time.0, self.is_awaited);
-        replace_file(disk, &dirs.snapshots, REQUEST_FILE, text.as_bytes()).map_err(|error| error.to_string())
+        let text = format!(
+            "{decision}\ntime={}\nawaited={}\n",
+            self.time.0, self.is_awaited
+        );
+        replace_file(disk, &dirs.snapshots, REQUEST_FILE, text.as_bytes())
+            .map_err(|error| error.to_string())
     }
 
     /// The pending request, or why it must be removed and ignored.
     pub fn find(disk: &dyn Disk, dirs: &Dirs, now: Millis) -> Option<Result<Request, String>> {
         let path = dirs.snapshots.join(REQUEST_FILE);
-        let problem = match read_all(disk, &path).map(|bytes| Request::parse(&String::from_utf8_lossy(&bytes))) {
-            Ok(Some(request)) if request.time.0.abs_diff(now.0) <= LIFETIME_MS => return Some(Ok(request)),
+        let problem = match read_all(disk, &path)
+            .map(|bytes| Request::parse(&String::from_utf8_lossy(&bytes)))
+        {
+            Ok(Some(request)) if request.time.0.abs_diff(now.0) <= LIFETIME_MS => {
+                return Some(Ok(request));
+            }
             Ok(Some(request)) => format!("`resolve {}` has expired", request.decision),
             Ok(None) => "it is malformed".into(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
@@ -186,13 +233,20 @@ impl Request {
             (None, Some("true")) => Decision::Discard,
             _ => return None,
         };
-        Some(Request::new(decision, Millis(value(text, "time")?.parse().ok()?), value(text, "awaited")?.parse().ok()?))
+        Some(Request::new(
+            decision,
+            Millis(value(text, "time")?.parse().ok()?),
+            value(text, "awaited")?.parse().ok()?,
+        ))
     }
 
     /// Removes the file, and returns false if it was gone. So a request is either applied or withdrawn, never both.
     pub fn take(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<bool> {
         let path = dirs.snapshots.join(REQUEST_FILE);
-        match disk.remove(&path).and_then(|()| disk.sync_dir(&dirs.snapshots)) {
+        match disk
+            .remove(&path)
+            .and_then(|()| disk.sync_dir(&dirs.snapshots))
+        {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             Err(error) => Err(StorageError::io("remove", &path, error)),
@@ -202,16 +256,32 @@ impl Request {
     /// Leaves the outcome for the command, if one is waiting.
     pub fn report(&self, disk: &dyn Disk, dirs: &Dirs, outcome: &Outcome) -> StorageResult<()> {
         let (Ok(message) | Err(message)) = outcome;
-        let text = format!("time={}\napplied={}\n{message}", self.time.0, outcome.is_ok());
-        if self.is_awaited { replace_file(disk, &dirs.snapshots, OUTCOME_FILE, text.as_bytes()) } else { Ok(()) }
+        let text = format!(
+            "time={}\napplied={}\n{message}",
+            self.time.0,
+            outcome.is_ok()
+        );
+        if self.is_awaited {
+            replace_file(disk, &dirs.snapshots, OUTCOME_FILE, text.as_bytes())
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns and removes the outcome of this request, once there is one.
     pub fn take_outcome(&self, disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Option<Outcome>> {
         let text = read_text(disk, &dirs.snapshots.join(OUTCOME_FILE))?.unwrap_or_default();
-        let own = text.strip_prefix(&format!("time={}\napplied=", self.time.0)).and_then(|rest| rest.split_once('\n'));
-        let Some((applied, message)) = own else { return Ok(None) };
+        let own = text
+            .strip_prefix(&format!("time={}\napplied=", self.time.0))
+            .and_then(|rest| rest.split_once('\n'));
+        let Some((applied, message)) = own else {
+            return Ok(None);
+        };
         remove_if_present(disk, &dirs.snapshots, OUTCOME_FILE)?;
-        Ok(Some(if applied == "true" { Ok(message.into()) } else { Err(message.into()) }))
+        Ok(Some(if applied == "true" {
+            Ok(message.into())
+        } else {
+            Err(message.into())
+        }))
     }
 }

@@ -52,18 +52,30 @@ impl Upload {
         create_dirs(&*disk, dirs)?;
         let path = dirs.snapshots.join(PARTIAL);
         let file = disk.create(&path).map_err(failed("create", &path))?;
-        Ok(Upload { disk, path, file, length: 0 })
+        Ok(Upload {
+            disk,
+            path,
+            file,
+            length: 0,
+        })
     }
 
     pub fn append(&mut self, bytes: &[u8]) -> StorageResult<()> {
-        self.file.write_at(self.length, bytes).map_err(failed("write", &self.path))?;
+        self.file
+            .write_at(self.length, bytes)
+            .map_err(failed("write", &self.path))?;
         self.length += bytes.len() as u64;
         Ok(())
     }
 
     /// Refuses a record above `record_bytes_max`, as ZooKeeper does. Call it before [`Upload::validate`], which has no such limit.
     pub fn check_lengths(&self, record_bytes_max: usize) -> StorageResult<()> {
-        snapshot::reader::verify_within(&*self.disk, &unnamed(&*self.disk, &self.path)?, record_bytes_max).map(drop)
+        snapshot::reader::verify_within(
+            &*self.disk,
+            &unnamed(&*self.disk, &self.path)?,
+            record_bytes_max,
+        )
+        .map(drop)
     }
 
     /// Loads the whole snapshot as the next start will, and returns its zxid.
@@ -73,16 +85,38 @@ impl Upload {
 
     /// Like [`Upload::validate`]. If the tree needs more than `memory_max`, it checks only the records and the checksums.
     pub fn validate_within(&self, options: TreeOptions, memory_max: u64) -> StorageResult<Zxid> {
-        load(&*self.disk, &self.path, ImageLoader::within(options, memory_max)).map(|tree| tree.last_processed())
+        load(
+            &*self.disk,
+            &self.path,
+            ImageLoader::within(options, memory_max),
+        )
+        .map(|tree| tree.last_processed())
     }
 
     /// Stores the running server's epoch and history again if its files were moved away. The restore builds on both.
-    pub fn remember(&self, dirs: &Dirs, epoch: Epoch, history: Option<HistoryId>) -> StorageResult<()> {
+    pub fn remember(
+        &self,
+        dirs: &Dirs,
+        epoch: Epoch,
+        history: Option<HistoryId>,
+    ) -> StorageResult<()> {
         let (disk, dir) = (&*self.disk, &dirs.snapshots);
         if let Some(id) = history.filter(|_| !disk.exists(&dir.join(HISTORY_FILE))) {
-            write_restored(disk, dir, id, Position { zxid: Zxid::new(epoch, 0), digest: 0 })?;
+            write_restored(
+                disk,
+                dir,
+                id,
+                Position {
+                    zxid: Zxid::new(epoch, 0),
+                    digest: 0,
+                },
+            )?;
         }
-        if highest_epoch(disk, dirs)? < epoch { write_epoch(disk, dir, ACCEPTED_EPOCH, epoch) } else { Ok(()) }
+        if highest_epoch(disk, dirs)? < epoch {
+            write_epoch(disk, dir, ACCEPTED_EPOCH, epoch)
+        } else {
+            Ok(())
+        }
     }
 
     /// Makes the next start restore this upload.
@@ -113,18 +147,34 @@ pub struct Pending {
 }
 
 impl Pending {
-    pub fn find(disk: &dyn Disk, dirs: &Dirs, options: TreeOptions) -> StorageResult<Option<Pending>> {
+    pub fn find(
+        disk: &dyn Disk,
+        dirs: &Dirs,
+        options: TreeOptions,
+    ) -> StorageResult<Option<Pending>> {
         let path = dirs.snapshots.join(PENDING);
         if !disk.exists(&path) {
             return Ok(None);
         }
         // The digest goes into the new identity, which must not depend on this server's settings.
-        let tree = load(disk, &path, ImageLoader::new(TreeOptions { digest_enabled: true, ..options }))?;
+        let tree = load(
+            disk,
+            &path,
+            ImageLoader::new(TreeOptions {
+                digest_enabled: true,
+                ..options
+            }),
+        )?;
         let (length, checksum) = checksum(disk, &path).map_err(failed("read", &path))?;
         let zxid = tree.last_processed();
         let epoch = highest_epoch(disk, dirs)?.max(zxid.epoch());
         let parent = read_id(disk, &dirs.snapshots)?;
-        Ok(Some(Pending { tree, fingerprint: [zxid.0, length as i64, checksum.into()], epoch, parent }))
+        Ok(Some(Pending {
+            tree,
+            fingerprint: [zxid.0, length as i64, checksum.into()],
+            epoch,
+            parent,
+        }))
     }
 
     /// The point of no return. `highest` is the highest [`Pending::epoch`] of all voters.
@@ -135,7 +185,15 @@ impl Pending {
         highest: Epoch,
         options: &RecoverOptions,
     ) -> StorageResult<()> {
-        stage(disk, dirs, &mut self.tree, Epoch(highest.0 + 1), self.parent, &options.snapshot, &|_| {})
+        stage(
+            disk,
+            dirs,
+            &mut self.tree,
+            Epoch(highest.0 + 1),
+            self.parent,
+            &options.snapshot,
+            &|_| {},
+        )
     }
 }
 
@@ -147,8 +205,12 @@ pub fn highest_epoch(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Epoch> {
         return Ok(promised);
     }
     // Without data files, `promised` takes a high epoch for corruption.
-    let accepted = read_epoch(disk, &dirs.snapshots, ACCEPTED_EPOCH).ok().flatten();
-    Ok(accepted.filter(|epoch| *epoch < EPOCH_MAX).map_or(promised, |epoch| epoch.max(promised)))
+    let accepted = read_epoch(disk, &dirs.snapshots, ACCEPTED_EPOCH)
+        .ok()
+        .flatten();
+    Ok(accepted
+        .filter(|epoch| *epoch < EPOCH_MAX)
+        .map_or(promised, |epoch| epoch.max(promised)))
 }
 
 /// The point of no return. All servers that stage the same tree, epoch and parent get the same state. `progress` counts bytes.
@@ -162,21 +224,42 @@ pub fn stage(
     progress: &dyn Fn(usize),
 ) -> StorageResult<()> {
     // With the epoch, because one state restored twice gives two histories.
-    let state = Position { zxid: tree.last_processed(), digest: tree.digest() ^ epoch.0 as u64 };
+    let state = Position {
+        zxid: tree.last_processed(),
+        digest: tree.digest() ^ epoch.0 as u64,
+    };
     let zxid = Zxid::new(epoch, 0);
     detach(tree, zxid);
-    let staging = Dirs { snapshots: dirs.snapshots.join(STAGING), logs: dirs.logs.clone() };
+    let staging = Dirs {
+        snapshots: dirs.snapshots.join(STAGING),
+        logs: dirs.logs.clone(),
+    };
     create_dirs(&*disk, &staging)?;
     crate::recovery::startup::remove_leftovers(&*disk, &staging, &mut Default::default())?;
-    let origin = Position { zxid, digest: tree.digest() };
-    write_restored(&*disk, &staging.snapshots, HistoryId::restored(parent, state), origin)?;
+    let origin = Position {
+        zxid,
+        digest: tree.digest(),
+    };
+    write_restored(
+        &*disk,
+        &staging.snapshots,
+        HistoryId::restored(parent, state),
+        origin,
+    )?;
     let image = tree.freeze();
     let mut cursor = tree.image_cursor(image);
-    let written = snapshot::write_snapshot(disk.clone(), &staging, zxid, options, origin.digest, &mut |out, wanted| {
-        let state = tree.image_next(&mut cursor, out, wanted);
-        progress(out.len());
-        state
-    });
+    let written = snapshot::write_snapshot(
+        disk.clone(),
+        &staging,
+        zxid,
+        options,
+        origin.digest,
+        &mut |out, wanted| {
+            let state = tree.image_next(&mut cursor, out, wanted);
+            progress(out.len());
+            state
+        },
+    );
     tree.thaw(image);
     let file = written?;
     snapshot::verify(&*disk, &file)
@@ -186,11 +269,24 @@ pub fn stage(
 
 /// Closes all sessions, whose clients may have given up their locks since, and forgets the source's membership.
 fn detach(tree: &mut Tree, zxid: Zxid) {
-    let owners = tree.sessions_with_ephemerals().filter(|id| matches!(owner(tree, id.0), Owner::Session(_)));
-    let sessions: BTreeSet<_> = owners.chain(tree.sessions().iter().map(|(id, _)| id)).collect();
+    let owners = tree
+        .sessions_with_ephemerals()
+        .filter(|id| matches!(owner(tree, id.0), Owner::Session(_)));
+    let sessions: BTreeSet<_> = owners
+        .chain(tree.sessions().iter().map(|(id, _)| id))
+        .collect();
     for session in sessions {
-        let header = TxnHeader { session, cxid: 0, zxid, time: 0 };
-        tree.replay(&TxnEntry { header, txn: Txn::CloseSession { paths: None }, digest: None });
+        let header = TxnHeader {
+            session,
+            cxid: 0,
+            zxid,
+            time: 0,
+        };
+        tree.replay(&TxnEntry {
+            header,
+            txn: Txn::CloseSession { paths: None },
+            digest: None,
+        });
     }
     if tree.contains(oxkeeper_types::path::CONFIG) {
         tree.write_config("", Zxid::ZERO, Millis(0));
@@ -206,7 +302,9 @@ pub fn owner(tree: &Tree, raw: i64) -> Owner {
     match raw {
         0 => Owner::None,
         CONTAINER_OWNER => Owner::Container,
-        _ if has_ttl_mark && !tree.sessions().contains(SessionId(raw)) => Owner::Ttl { ttl_ms: raw & TTL_MS_MAX },
+        _ if has_ttl_mark && !tree.sessions().contains(SessionId(raw)) => Owner::Ttl {
+            ttl_ms: raw & TTL_MS_MAX,
+        },
         _ => Owner::Session(SessionId(raw)),
     }
 }
@@ -222,39 +320,69 @@ impl Installed {
     /// Tells the operator where the previous data is.
     pub fn describe_replaced(&self) -> String {
         let describe = |replaced| format!("the replaced files are in {replaced}");
-        self.replaced.as_ref().map_or_else(|| "no files were left to replace".into(), describe)
+        self.replaced
+            .as_ref()
+            .map_or_else(|| "no files were left to replace".into(), describe)
     }
 }
 
 /// Completes a staged restore, if there is one. A standalone server needs no epoch files.
-pub fn install(disk: &dyn Disk, dirs: &Dirs, needs_epochs: bool) -> StorageResult<Option<Installed>> {
+pub fn install(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    needs_epochs: bool,
+) -> StorageResult<Option<Installed>> {
     let staging = dirs.snapshots.join(STAGING);
-    let staged = if disk.is_dir(&staging) { list_snapshots(disk, &staging)?.pop() } else { None };
-    let Some(staged) = staged else { return Ok(None) };
+    let staged = if disk.is_dir(&staging) {
+        list_snapshots(disk, &staging)?.pop()
+    } else {
+        None
+    };
+    let Some(staged) = staged else {
+        return Ok(None);
+    };
     let replaced = replaced::move_all(disk, dirs)?;
     remove_if_present(disk, &dirs.snapshots, PENDING)?;
     // Copied, not moved: a repeat after a crash needs it again.
-    if let Some(identity) = HistoryRecord::load(disk, &staging)?.and_then(|record| record.identity) {
+    if let Some(identity) = HistoryRecord::load(disk, &staging)?.and_then(|record| record.identity)
+    {
         write_restored(disk, &dirs.snapshots, identity.id, identity.origin)?;
     }
-    for name in [ACCEPTED_EPOCH, CURRENT_EPOCH].into_iter().filter(|_| needs_epochs) {
+    for name in [ACCEPTED_EPOCH, CURRENT_EPOCH]
+        .into_iter()
+        .filter(|_| needs_epochs)
+    {
         write_epoch(disk, &dirs.snapshots, name, staged.zxid.epoch())?;
     }
-    rename(disk, &staged.path, &dirs.snapshot_path(staged.zxid, staged.compression))?;
-    Ok(Some(Installed { zxid: staged.zxid, replaced }))
+    rename(
+        disk,
+        &staged.path,
+        &dirs.snapshot_path(staged.zxid, staged.compression),
+    )?;
+    Ok(Some(Installed {
+        zxid: staged.zxid,
+        replaced,
+    }))
 }
 
 /// An upload has no file name, so its compression and zxid come from its content.
 fn unnamed(disk: &dyn Disk, path: &Path) -> StorageResult<SnapshotFile> {
     let mut magic = [0; SNAPPY_MAGIC.len()];
-    let length = disk.open_read(path).and_then(|file| file.read_at(0, &mut magic).and(file.length()));
+    let length = disk
+        .open_read(path)
+        .and_then(|file| file.read_at(0, &mut magic).and(file.length()));
     let length = length.map_err(failed("read", path))?;
     let compression = match magic {
         SNAPPY_MAGIC => Compression::Snappy,
         _ if magic.starts_with(&GZIP_MAGIC) => Compression::Gzip,
         _ => Compression::None,
     };
-    Ok(SnapshotFile { zxid: Zxid::ZERO, compression, path: path.to_owned(), length })
+    Ok(SnapshotFile {
+        zxid: Zxid::ZERO,
+        compression,
+        path: path.to_owned(),
+        length,
+    })
 }
 
 fn load(disk: &dyn Disk, path: &Path, loader: ImageLoader) -> StorageResult<Tree> {
@@ -262,8 +390,14 @@ fn load(disk: &dyn Disk, path: &Path, loader: ImageLoader) -> StorageResult<Tree
     // Checksums first, so that no tree is built from a corrupt file.
     let zxid = snapshot::verify(disk, &file)?.last_processed;
     let Some(zxid) = zxid.filter(|zxid| *zxid >= Zxid::ZERO && zxid.epoch() < EPOCH_MAX) else {
-        let expected = "a final zxid, as written since ZooKeeper 3.9 (serializeLastProcessedZxid.enabled)";
-        return Err(snapshot::reader::damaged(&file, file.length, expected, "none that is valid"));
+        let expected =
+            "a final zxid, as written since ZooKeeper 3.9 (serializeLastProcessedZxid.enabled)";
+        return Err(snapshot::reader::damaged(
+            &file,
+            file.length,
+            expected,
+            "none that is valid",
+        ));
     };
     Ok(snapshot::reader::load_with(disk, &SnapshotFile { zxid, ..file }, loader)?.tree)
 }
@@ -279,13 +413,20 @@ fn checksum(disk: &dyn Disk, path: &Path) -> io::Result<(u64, u32)> {
 }
 
 fn create_dirs(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
-    [&dirs.snapshots, &dirs.logs].into_iter().try_for_each(|dir| create_dir(disk, dir))
+    [&dirs.snapshots, &dirs.logs]
+        .into_iter()
+        .try_for_each(|dir| create_dir(disk, dir))
 }
 
 fn create_dir(disk: &dyn Disk, dir: &Path) -> StorageResult<()> {
-    disk.create_dir_all(dir).map_err(failed("create directory", dir))?;
-    let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    disk.sync_dir(parent).map_err(failed("sync directory", parent))
+    disk.create_dir_all(dir)
+        .map_err(failed("create directory", dir))?;
+    let parent = dir
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
+    disk.sync_dir(parent)
+        .map_err(failed("sync directory", parent))
 }
 
 fn rename(disk: &dyn Disk, from: &Path, to: &Path) -> StorageResult<()> {

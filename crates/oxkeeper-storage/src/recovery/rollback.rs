@@ -33,7 +33,12 @@ pub enum DataState {
 
 /// Lets the next recovery accept files that end at `last`.
 pub fn approve(disk: &dyn Disk, dirs: &Dirs, last: Zxid) -> StorageResult<()> {
-    replace_file(disk, &dirs.snapshots, MARKER, marker_text(disk, dirs, last)?.as_bytes())
+    replace_file(
+        disk,
+        &dirs.snapshots,
+        MARKER,
+        marker_text(disk, dirs, last)?.as_bytes(),
+    )
 }
 
 pub(crate) fn is_approved(disk: &dyn Disk, dirs: &Dirs, last: Zxid) -> StorageResult<bool> {
@@ -51,5 +56,9 @@ pub(crate) fn remove_marker(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
 
 /// The epoch makes a marker that ended up in a backup worthless after the next election.
 fn marker_text(disk: &dyn Disk, dirs: &Dirs, last: Zxid) -> StorageResult<String> {
-    Ok(format!("acceptedEpoch={}\nlastZxid={:x}\n", promised(disk, dirs)?.0, last.0))
+    Ok(format!(
+        "acceptedEpoch={}\nlastZxid={:x}\n",
+        promised(disk, dirs)?.0,
+        last.0
+    ))
 }

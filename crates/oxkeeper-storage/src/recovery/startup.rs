@@ -16,8 +16,8 @@ use crate::log::reader::last_logged_zxid;
 use crate::log::replay::{Gap, LogReport, Range, replay_log};
 use crate::log::truncate::history_before;
 use crate::names::{
-    ACCEPTED_EPOCH, CURRENT_EPOCH, Dirs, INITIALIZE, SnapshotFile, is_tmp_name, list_logs, list_snapshots,
-    looks_like_log, looks_like_snapshot, tmp_name,
+    ACCEPTED_EPOCH, CURRENT_EPOCH, Dirs, INITIALIZE, SnapshotFile, is_tmp_name, list_logs,
+    list_snapshots, looks_like_log, looks_like_snapshot, tmp_name,
 };
 use crate::recovery::continuity::Continuity;
 use crate::recovery::gap::Hole;
@@ -146,7 +146,11 @@ pub struct RecoveryReport {
 }
 
 /// Recovers a server's state and prepares its directories for writing.
-pub fn recover(disk: Arc<dyn Disk>, dirs: &Dirs, options: &RecoverOptions) -> StorageResult<Recovered> {
+pub fn recover(
+    disk: Arc<dyn Disk>,
+    dirs: &Dirs,
+    options: &RecoverOptions,
+) -> StorageResult<Recovered> {
     let mut report = RecoveryReport::default();
     prepare_dirs(&*disk, dirs, options)?;
     if !options.in_service {
@@ -160,41 +164,92 @@ pub fn recover(disk: Arc<dyn Disk>, dirs: &Dirs, options: &RecoverOptions) -> St
         // The operator has asked for an empty database.
         last_synced::remove(&*disk, dirs)?;
     }
-    let noted = if options.heals { load_last_synced(&*disk, dirs, &mut report)? } else { None };
+    let noted = if options.heals {
+        load_last_synced(&*disk, dirs, &mut report)?
+    } else {
+        None
+    };
     let synced = noted.as_ref().map_or(Zxid::NONE, |noted| noted.last);
-    let mut tail = Tail { max: options.recent_max, ..Tail::default() };
+    let mut tail = Tail {
+        max: options.recent_max,
+        ..Tail::default()
+    };
     let mut tree = match choose_snapshot(&*disk, dirs, options, &mut report)? {
         Some(loaded) => {
             let after = loaded.tree.last_processed();
-            noted.iter().try_for_each(|noted| noted.check_logs(&*disk, dirs, after))?;
-            replay(&*disk, dirs, loaded, ReplayRange { after, synced }, options, &mut tail, &mut report)?
+            noted
+                .iter()
+                .try_for_each(|noted| noted.check_logs(&*disk, dirs, after))?;
+            replay(
+                &*disk,
+                dirs,
+                loaded,
+                ReplayRange { after, synced },
+                options,
+                &mut tail,
+                &mut report,
+            )?
         }
-        None => without_snapshot(&disk, dirs, options, !markers.is_empty(), noted.as_ref(), &mut tail, &mut report)?,
+        None => without_snapshot(
+            &disk,
+            dirs,
+            options,
+            !markers.is_empty(),
+            noted.as_ref(),
+            &mut tail,
+            &mut report,
+        )?,
     };
     report.stale_sessions = tree.remove_stale_ephemerals();
     let last = tree.last_processed();
     if last < synced {
-        return Err(StorageError::LostEnd { logs: dirs.logs.clone(), last, synced });
+        return Err(StorageError::LostEnd {
+            logs: dirs.logs.clone(),
+            last,
+            synced,
+        });
     }
-    let epochs = if options.epochs { Some(recover_epochs(&*disk, dirs, last, options, &mut report)?) } else { None };
+    let epochs = if options.epochs {
+        Some(recover_epochs(&*disk, dirs, last, options, &mut report)?)
+    } else {
+        None
+    };
     // Remove the markers last, so that they survive a crash during recovery. ZooKeeper removes them first.
     for marker in markers {
-        disk.remove(&marker).map_err(|e| StorageError::io("remove", &marker, e))?;
+        disk.remove(&marker)
+            .map_err(|e| StorageError::io("remove", &marker, e))?;
         sync_dir(&*disk, marker.parent().unwrap_or(Path::new("")))?;
         report.initialize_markers.push(marker);
     }
-    Ok(Recovered { tree, last, epochs, recent: tail.finish(last), report })
+    Ok(Recovered {
+        tree,
+        last,
+        epochs,
+        recent: tail.finish(last),
+        report,
+    })
 }
 
 /// Loads [`crate::last_synced`] if it still applies, and repairs the epoch files from it.
-fn load_last_synced(disk: &dyn Disk, dirs: &Dirs, report: &mut RecoveryReport) -> StorageResult<Option<LastSynced>> {
-    let Some(noted) = LastSynced::load(disk, dirs)? else { return Ok(None) };
+fn load_last_synced(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    report: &mut RecoveryReport,
+) -> StorageResult<Option<LastSynced>> {
+    let Some(noted) = LastSynced::load(disk, dirs)? else {
+        return Ok(None);
+    };
     report.epochs_derived = noted.repair_epochs(disk, dirs)?;
-    Ok(if noted.counts(disk, dirs)? { Some(noted) } else { None })
+    Ok(if noted.counts(disk, dirs)? {
+        Some(noted)
+    } else {
+        None
+    })
 }
 
 fn sync_dir(disk: &dyn Disk, dir: &Path) -> StorageResult<()> {
-    disk.sync_dir(dir).map_err(|e| StorageError::io("sync directory", dir, e))
+    disk.sync_dir(dir)
+        .map_err(|e| StorageError::io("sync directory", dir, e))
 }
 
 /// Creates missing directories if that is allowed (DK009), and checks that logs and snapshots are not mixed (DK008).
@@ -206,8 +261,14 @@ pub fn prepare_dirs(disk: &dyn Disk, dirs: &Dirs, options: &RecoverOptions) -> S
         if !options.directory_autocreate {
             return Err(StorageError::MissingDir { path: dir.clone() });
         }
-        disk.create_dir_all(dir).map_err(|e| StorageError::io("create directory", dir, e))?;
-        for parent in dir.ancestors().skip(1).take(2).filter(|parent| !parent.as_os_str().is_empty()) {
+        disk.create_dir_all(dir)
+            .map_err(|e| StorageError::io("create directory", dir, e))?;
+        for parent in dir
+            .ancestors()
+            .skip(1)
+            .take(2)
+            .filter(|parent| !parent.as_os_str().is_empty())
+        {
             sync_dir(disk, parent)?;
         }
     }
@@ -219,8 +280,20 @@ pub fn refuse_mixed_dirs(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
     if dirs.are_one() {
         return Ok(());
     }
-    refuse_mixed(disk, &dirs.logs, looks_like_snapshot, "snapshot", "transaction logs (dataLogDir)")?;
-    refuse_mixed(disk, &dirs.snapshots, looks_like_log, "log", "snapshots (dataDir)")
+    refuse_mixed(
+        disk,
+        &dirs.logs,
+        looks_like_snapshot,
+        "snapshot",
+        "transaction logs (dataLogDir)",
+    )?;
+    refuse_mixed(
+        disk,
+        &dirs.snapshots,
+        looks_like_log,
+        "log",
+        "snapshots (dataDir)",
+    )
 }
 
 fn refuse_mixed(
@@ -230,21 +303,35 @@ fn refuse_mixed(
     kind: &'static str,
     expected: &'static str,
 ) -> StorageResult<()> {
-    let entries = disk.list(dir).map_err(|e| StorageError::io("list", dir, e))?;
+    let entries = disk
+        .list(dir)
+        .map_err(|e| StorageError::io("list", dir, e))?;
     match entries.into_iter().find(|e| is_foreign(&e.name)) {
-        Some(found) => Err(StorageError::MixedDirs { dir: dir.to_path_buf(), found: found.name, kind, expected }),
+        Some(found) => Err(StorageError::MixedDirs {
+            dir: dir.to_path_buf(),
+            found: found.name,
+            kind,
+            expected,
+        }),
         None => Ok(()),
     }
 }
 
 /// Removes unfinished snapshots (DK005). Temporary epoch files stay, because one may hold the valid epoch (DK079).
-pub(crate) fn remove_leftovers(disk: &dyn Disk, dirs: &Dirs, report: &mut RecoveryReport) -> StorageResult<()> {
-    let entries = disk.list(&dirs.snapshots).map_err(|e| StorageError::io("list", &dirs.snapshots, e))?;
+pub(crate) fn remove_leftovers(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    report: &mut RecoveryReport,
+) -> StorageResult<()> {
+    let entries = disk
+        .list(&dirs.snapshots)
+        .map_err(|e| StorageError::io("list", &dirs.snapshots, e))?;
     for entry in entries {
         let snapshot = looks_like_snapshot(entry.name.strip_prefix('.').unwrap_or(&entry.name));
         if is_tmp_name(&entry.name) && snapshot {
             let path = dirs.snapshots.join(&entry.name);
-            disk.remove(&path).map_err(|e| StorageError::io("remove", &path, e))?;
+            disk.remove(&path)
+                .map_err(|e| StorageError::io("remove", &path, e))?;
             report.removed.push(path);
         }
     }
@@ -276,7 +363,10 @@ fn choose_snapshot(
             break;
         }
         if !looks_valid(disk, &file)? {
-            let why = format!("it is incomplete ({} bytes): its writer was interrupted", file.length);
+            let why = format!(
+                "it is incomplete ({} bytes): its writer was interrupted",
+                file.length
+            );
             report.rejected.push((file.path, why));
             continue;
         }
@@ -284,10 +374,15 @@ fn choose_snapshot(
         match snapshot::load(disk, &file, options.tree) {
             Ok(loaded) => {
                 // ZooKeeper may not have synced this snapshot, and the state now depends on it.
-                let handle = disk.open_read(&file.path).map_err(|e| StorageError::io("open", &file.path, e))?;
-                handle.sync_data().map_err(|e| StorageError::io("sync", &file.path, e))?;
+                let handle = disk
+                    .open_read(&file.path)
+                    .map_err(|e| StorageError::io("open", &file.path, e))?;
+                handle
+                    .sync_data()
+                    .map_err(|e| StorageError::io("sync", &file.path, e))?;
                 report.acls_missing = loaded.acls_missing;
-                report.too_long = Some(loaded.longest.clone()).filter(|(_, bytes)| *bytes > options.record_bytes_max);
+                report.too_long = Some(loaded.longest.clone())
+                    .filter(|(_, bytes)| *bytes > options.record_bytes_max);
                 report.snapshot = Some(file);
                 return Ok(Some(loaded));
             }
@@ -345,9 +440,17 @@ fn replay(
         continuity: Continuity::new(after, report.digest_mismatch.is_some(), options.epochs),
     };
     tail.after = after;
-    let snapshots: Vec<Zxid> = list_snapshots(disk, &dirs.snapshots)?.iter().map(|snapshot| snapshot.zxid).collect();
+    let snapshots: Vec<Zxid> = list_snapshots(disk, &dirs.snapshots)?
+        .iter()
+        .map(|snapshot| snapshot.zxid)
+        .collect();
     let synced_after_snapshot = if synced > after { synced } else { Zxid::NONE };
-    let range = Range { after, refuse_gap, synced: synced_after_snapshot, snapshots: &snapshots };
+    let range = Range {
+        after,
+        refuse_gap,
+        synced: synced_after_snapshot,
+        snapshots: &snapshots,
+    };
     let started = std::time::Instant::now();
     report.log = replay_log(disk, &dirs.logs, range, &mut |path, record| {
         replayer.replay(path, &record)?;
@@ -358,9 +461,17 @@ fn replay(
     if let Some(Gap { path, after, found }) = &report.log.gap {
         // With `.lastSynced`, every transaction is logged, so any gap is a loss, even beyond the recorded zxid
         // (simulator seed 95816).
-        if synced != Zxid::NONE || (!comes_next(*after, *found) && replayer.continues_another_tree()) {
+        if synced != Zxid::NONE
+            || (!comes_next(*after, *found) && replayer.continues_another_tree())
+        {
             let (path, last, got) = (path.clone(), *after, *found);
-            return Err(StorageError::Gap { path, offset: 0, last, got, advice: GAP_ADVICE });
+            return Err(StorageError::Gap {
+                path,
+                offset: 0,
+                last,
+                got,
+                advice: GAP_ADVICE,
+            });
         }
         tail.forget_before(*found);
     }
@@ -374,21 +485,33 @@ fn replay(
         && ((after, got) != (Zxid::ZERO, Zxid::new(Epoch(1), 1)) || replayer.continuity.lacks_a_write())
         && replayer.continues_another_tree()
     {
-        return Err(StorageError::Gap { path: path.clone(), offset: 0, last: after, got, advice: GAP_ADVICE });
+        return Err(StorageError::Gap {
+            path: path.clone(),
+            offset: 0,
+            last: after,
+            got,
+            advice: GAP_ADVICE,
+        });
     }
     replayer.continuity.refuse_gap(disk, dirs)?;
-    if options.epochs && report.log.transactions == 0 && report.log.last_logged.is_some_and(|last| last < after) {
+    if options.epochs
+        && report.log.transactions == 0
+        && report.log.last_logged.is_some_and(|last| last < after)
+    {
         // An interrupted installation of a leader's snapshot leaves such logs, and they may belong to another history.
         // Once more transactions follow, the break would be undetectable and learners would get them as committed
         // (BG013, simulator seed 2808). Move them aside instead of deleting them, since they may be the only copy.
         let older = history_before(disk, dirs, after)?;
-        Replaced::create(disk, dirs, report.log.last_logged.unwrap_or(after))?.take(disk, dirs, &older)?;
+        Replaced::create(disk, dirs, report.log.last_logged.unwrap_or(after))?
+            .take(disk, dirs, &older)?;
         report.log.removed.extend(older);
     }
     report.refused = replayer.refused;
     report.digest_mismatch = report.digest_mismatch.or(replayer.digest_mismatch);
     report.snapshot_digest_missed = replayer.tree.is_awaiting_snapshot_digest();
-    replayer.tree.set_recovery_mismatch(replayer.continuity.lasting_mismatch());
+    replayer
+        .tree
+        .set_recovery_mismatch(replayer.continuity.lasting_mismatch());
     Ok(replayer.tree)
 }
 
@@ -418,14 +541,22 @@ impl Tail {
 
     /// The transaction before `first` is unknown, so no learner can be synchronised from there.
     fn forget_before(&mut self, first: Zxid) {
-        if self.records.front().is_some_and(|oldest| oldest.zxid == first) {
+        if self
+            .records
+            .front()
+            .is_some_and(|oldest| oldest.zxid == first)
+        {
             self.drop_oldest();
         }
     }
 
     /// Copies the bodies, so that they do not keep whole read buffers alive.
     fn finish(self, last: Zxid) -> Recent {
-        let txns: Vec<_> = self.records.into_iter().map(|r| (r.zxid, Bytes::copy_from_slice(&r.body))).collect();
+        let txns: Vec<_> = self
+            .records
+            .into_iter()
+            .map(|r| (r.zxid, Bytes::copy_from_slice(&r.body)))
+            .collect();
         let after = if txns.is_empty() { last } else { self.after };
         Recent { txns, after }
     }
@@ -452,7 +583,13 @@ impl Replayer {
         let (bytes, max) = (record.body.len(), self.record_bytes_max);
         if bytes > max {
             let (path, offset, zxid) = (path.to_path_buf(), record.offset, record.zxid);
-            return Err(StorageError::RecordTooLong { path, offset, zxid, bytes, max });
+            return Err(StorageError::RecordTooLong {
+                path,
+                offset,
+                zxid,
+                bytes,
+                max,
+            });
         }
         let entry = TxnEntry::read(&record.body).map_err(|e| StorageError::Replay {
             path: path.to_path_buf(),
@@ -463,14 +600,15 @@ impl Replayer {
                      so that this server resyncs from its ensemble",
         })?;
         let mismatches = self.tree.digest_mismatches();
-        self.continuity.before_txn(&self.tree, path, record, &entry.txn);
+        self.continuity
+            .before_txn(&self.tree, path, record, &entry.txn);
         let outcome = self.tree.replay(&entry);
         self.continuity.after_txn(path, outcome.digest);
         self.first.get_or_insert(record.zxid);
         self.digest_matched |= outcome.digest == DigestCheck::Match;
         self.refused += u64::from(outcome.refused);
-        let mismatch =
-            matches!(outcome.digest, DigestCheck::Mismatch { .. }) || self.tree.digest_mismatches() > mismatches;
+        let mismatch = matches!(outcome.digest, DigestCheck::Mismatch { .. })
+            || self.tree.digest_mismatches() > mismatches;
         if mismatch && self.digest_mismatch.is_none() {
             self.digest_mismatch = Some(record.zxid);
         }
@@ -492,20 +630,38 @@ fn without_snapshot(
     if last_logged_zxid(&**disk, &dirs.logs)?.is_some() {
         if !options.trust_empty_snapshot {
             let log = list_logs(&**disk, &dirs.logs)?.swap_remove(0).path;
-            return Err(StorageError::LogsWithoutSnapshot { snapshots: dirs.snapshots.clone(), log });
+            return Err(StorageError::LogsWithoutSnapshot {
+                snapshots: dirs.snapshots.clone(),
+                log,
+            });
         }
         report.snapshot_wanted = true;
-        let loaded =
-            LoadedSnapshot { tree, trailers: Default::default(), acls_missing: 0, longest: Default::default() };
-        noted.iter().try_for_each(|noted| noted.check_logs(&**disk, dirs, Zxid::ZERO))?;
-        let range = ReplayRange { after: Zxid::ZERO, synced: noted.map_or(Zxid::NONE, |noted| noted.last) };
+        let loaded = LoadedSnapshot {
+            tree,
+            trailers: Default::default(),
+            acls_missing: 0,
+            longest: Default::default(),
+        };
+        noted
+            .iter()
+            .try_for_each(|noted| noted.check_logs(&**disk, dirs, Zxid::ZERO))?;
+        let range = ReplayRange {
+            after: Zxid::ZERO,
+            synced: noted.map_or(Zxid::NONE, |noted| noted.last),
+        };
         return replay(&**disk, dirs, loaded, range, options, tail, report);
     }
-    let epoch_file =
-        [CURRENT_EPOCH, ACCEPTED_EPOCH].map(|name| dirs.snapshots.join(name)).into_iter().find(|p| disk.exists(p));
+    let epoch_file = [CURRENT_EPOCH, ACCEPTED_EPOCH]
+        .map(|name| dirs.snapshots.join(name))
+        .into_iter()
+        .find(|p| disk.exists(p));
     if let Some(path) = epoch_file.filter(|_| options.heals && !marked) {
         let (snapshots, logs) = (dirs.snapshots.clone(), dirs.logs.clone());
-        return Err(StorageError::LostHistory { path, snapshots, logs });
+        return Err(StorageError::LostHistory {
+            path,
+            snapshots,
+            logs,
+        });
     }
     let mut tree = tree;
     if marked || options.database_autocreate {
@@ -538,10 +694,14 @@ fn recover_epochs(
     match found {
         // The lost value could be anything between the last transaction's epoch and the accepted one.
         [Ok(None), Ok(Some(promised))] if options.heals && promised > last.epoch() => {
-            return Err(StorageError::LostEpoch { path: dir.join(CURRENT_EPOCH) });
+            return Err(StorageError::LostEpoch {
+                path: dir.join(CURRENT_EPOCH),
+            });
         }
         [Ok(Some(_)), Ok(None)] if options.heals => {
-            return Err(StorageError::LostEpoch { path: dir.join(ACCEPTED_EPOCH) });
+            return Err(StorageError::LostEpoch {
+                path: dir.join(ACCEPTED_EPOCH),
+            });
         }
         // Write `acceptedEpoch` first, so that a crash between the two writes does not look like a loss.
         [Ok(None), Ok(None)] => {
@@ -562,13 +722,23 @@ fn recover_epochs(
     let promised = read_epoch(disk, dir, ACCEPTED_EPOCH)?;
     if last.epoch() > current {
         // A crash between syncing and renaming the temporary file leaves the valid epoch there (BG016).
-        match read_epoch(disk, dir, &tmp_name(CURRENT_EPOCH)).ok().flatten().filter(|tmp| *tmp >= last.epoch()) {
+        match read_epoch(disk, dir, &tmp_name(CURRENT_EPOCH))
+            .ok()
+            .flatten()
+            .filter(|tmp| *tmp >= last.epoch())
+        {
             Some(tmp) => current = derive(CURRENT_EPOCH, tmp)?,
             // A crash during synchronisation. The leader's history is written before `currentEpoch`, so that NEWLEADER
             // is never acknowledged without it, and the epoch was already accepted. Until the rest arrives, this server
             // loses elections to any that has it.
             None if promised.is_some_and(|promised| promised >= last.epoch()) => {}
-            None => return Err(StorageError::CurrentEpochBehind { path: dir.join(CURRENT_EPOCH), current, last }),
+            None => {
+                return Err(StorageError::CurrentEpochBehind {
+                    path: dir.join(CURRENT_EPOCH),
+                    current,
+                    last,
+                });
+            }
         }
     }
     let accepted = match promised {
@@ -577,16 +747,24 @@ fn recover_epochs(
         None => derive(ACCEPTED_EPOCH, last.epoch().max(current))?,
     };
     if accepted < current {
-        return Err(StorageError::AcceptedEpochBehind { path: dir.join(ACCEPTED_EPOCH), accepted, current });
+        return Err(StorageError::AcceptedEpochBehind {
+            path: dir.join(ACCEPTED_EPOCH),
+            accepted,
+            current,
+        });
     }
     if options.heals && accepted.0 > current.max(last.epoch()).0 + EPOCH_LEAP_MAX {
         // Elections cannot plausibly reach this epoch, and every leader would reject the server.
-        return Err(StorageError::BadEpochFile { path: dir.join(ACCEPTED_EPOCH), got: accepted.0.to_string() });
+        return Err(StorageError::BadEpochFile {
+            path: dir.join(ACCEPTED_EPOCH),
+            got: accepted.0.to_string(),
+        });
     }
     for name in [CURRENT_EPOCH, ACCEPTED_EPOCH].map(tmp_name) {
         let path = dir.join(name);
         if disk.exists(&path) {
-            disk.remove(&path).map_err(|e| StorageError::io("remove", &path, e))?;
+            disk.remove(&path)
+                .map_err(|e| StorageError::io("remove", &path, e))?;
             report.removed.push(path);
         }
     }
@@ -599,8 +777,20 @@ mod tests {
 
     #[test]
     fn the_recent_transactions_are_bounded_by_bytes() {
-        let (mut tail, body) = (Tail { max: 500, ..Tail::default() }, Bytes::from(vec![0; 1 << 20]));
-        (1..=100).for_each(|zxid| tail.push(RawRecord { zxid: Zxid(zxid), offset: 0, body: body.clone() }));
+        let (mut tail, body) = (
+            Tail {
+                max: 500,
+                ..Tail::default()
+            },
+            Bytes::from(vec![0; 1 << 20]),
+        );
+        (1..=100).for_each(|zxid| {
+            tail.push(RawRecord {
+                zxid: Zxid(zxid),
+                offset: 0,
+                body: body.clone(),
+            })
+        });
         assert_eq!((tail.records.len(), tail.after), (8, Zxid(92)));
     }
 }

@@ -31,13 +31,22 @@ pub struct FileSink {
 
 impl FileSink {
     pub fn new(file: Box<dyn DiskFile>) -> FileSink {
-        FileSink { file, buffer: Vec::with_capacity(BUFFER_BYTES), written: 0, synced: 0 }
+        FileSink {
+            file,
+            buffer: Vec::with_capacity(BUFFER_BYTES),
+            written: 0,
+            synced: 0,
+        }
     }
     fn write_buffer(&mut self) -> io::Result<()> {
         self.file.write_at(self.written, &self.buffer)?;
         self.written += self.buffer.len() as u64;
         self.buffer.clear();
-        if self.written - self.synced >= SYNC_BYTES { self.sync() } else { Ok(()) }
+        if self.written - self.synced >= SYNC_BYTES {
+            self.sync()
+        } else {
+            Ok(())
+        }
     }
     /// Syncs what has left the buffer.
     fn sync(&mut self) -> io::Result<()> {
@@ -123,7 +132,12 @@ impl SnappyWriter {
         sink.buffer.extend_from_slice(&1i32.to_be_bytes());
         sink.buffer.extend_from_slice(&1i32.to_be_bytes());
         let (block, packed) = (Vec::with_capacity(SNAPPY_BLOCK_BYTES), Vec::new());
-        SnappyWriter { sink, block, packed, encoder: snap::raw::Encoder::new() }
+        SnappyWriter {
+            sink,
+            block,
+            packed,
+            encoder: snap::raw::Encoder::new(),
+        }
     }
     fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
@@ -137,8 +151,12 @@ impl SnappyWriter {
         Ok(())
     }
     fn write_block(&mut self) -> io::Result<()> {
-        self.packed.resize(snap::raw::max_compress_len(self.block.len()), 0);
-        let n = self.encoder.compress(&self.block, &mut self.packed).map_err(io::Error::other)?;
+        self.packed
+            .resize(snap::raw::max_compress_len(self.block.len()), 0);
+        let n = self
+            .encoder
+            .compress(&self.block, &mut self.packed)
+            .map_err(io::Error::other)?;
         let length = i32::try_from(n).expect("a block is small");
         self.sink.write_all(&length.to_be_bytes())?;
         self.sink.write_all(&self.packed[..n])?;
@@ -182,9 +200,9 @@ pub fn unpack(file: Box<dyn DiskFile>, compression: Compression) -> io::Result<B
             let buffered = io::BufReader::with_capacity(BUFFER_BYTES, source);
             Box::new(flate2::bufread::MultiGzDecoder::new(buffered))
         }
-        Compression::Snappy => {
-            Box::new(SnappyReader::new(Box::new(io::BufReader::with_capacity(BUFFER_BYTES, source)))?)
-        }
+        Compression::Snappy => Box::new(SnappyReader::new(Box::new(
+            io::BufReader::with_capacity(BUFFER_BYTES, source),
+        ))?),
     })
 }
 
@@ -203,10 +221,18 @@ impl SnappyReader {
         source.read_exact(&mut header)?;
         let compatible = i32::from_be_bytes(header[12..].try_into().expect("4 bytes"));
         if header[..8] != SNAPPY_MAGIC || compatible > 1 {
-            return Err(invalid(format!("expected a snappy stream of version 1, got {header:02x?}")));
+            return Err(invalid(format!(
+                "expected a snappy stream of version 1, got {header:02x?}"
+            )));
         }
         let (packed, block) = (Vec::new(), Vec::new());
-        Ok(SnappyReader { source, packed, block, at: 0, decoder: snap::raw::Decoder::new() })
+        Ok(SnappyReader {
+            source,
+            packed,
+            block,
+            at: 0,
+            decoder: snap::raw::Decoder::new(),
+        })
     }
 
     /// The next block, empty at the end of the stream.
@@ -236,16 +262,26 @@ impl SnappyReader {
             return Err(invalid(format!("a snappy block of {length} bytes")));
         }
         self.packed.clear();
-        let got = (&mut self.source).take(length as u64).read_to_end(&mut self.packed)?;
+        let got = (&mut self.source)
+            .take(length as u64)
+            .read_to_end(&mut self.packed)?;
         if got < length as usize {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, format!("{got} of {length} bytes of a block")));
+            return Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                format!("{got} of {length} bytes of a block"),
+            ));
         }
-        let unpacked = snap::raw::decompress_len(&self.packed).map_err(|e| invalid(e.to_string()))?;
+        let unpacked =
+            snap::raw::decompress_len(&self.packed).map_err(|e| invalid(e.to_string()))?;
         if unpacked > SNAPPY_BLOCK_BYTES_MAX {
-            return Err(invalid(format!("a snappy block that unpacks to {unpacked} bytes")));
+            return Err(invalid(format!(
+                "a snappy block that unpacks to {unpacked} bytes"
+            )));
         }
         self.block.resize(unpacked, 0);
-        self.decoder.decompress(&self.packed, &mut self.block).map_err(|e| invalid(e.to_string()))?;
+        self.decoder
+            .decompress(&self.packed, &mut self.block)
+            .map_err(|e| invalid(e.to_string()))?;
         Ok(())
     }
 }

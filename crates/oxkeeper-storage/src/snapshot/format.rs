@@ -105,8 +105,13 @@ pub fn read_tail(mut checksum: Checksum, tail: &[u8]) -> Result<Trailers, BadTai
         Some(33) => (true, false),
         Some(54) => (true, true),
         _ => {
-            let expected = "a seal and 0, 21, 33 or 54 bytes of trailers after the last node".to_string();
-            return Err(BadTail { at: 0, expected, got: format!("{} bytes", tail.len()) });
+            let expected =
+                "a seal and 0, 21, 33 or 54 bytes of trailers after the last node".to_string();
+            return Err(BadTail {
+                at: 0,
+                expected,
+                got: format!("{} bytes", tail.len()),
+            });
         }
     };
     let mut at = check_seal(&mut checksum, tail, 0, 0)?;
@@ -127,11 +132,20 @@ pub fn read_tail(mut checksum: Checksum, tail: &[u8]) -> Result<Trailers, BadTai
 }
 
 /// Adds `tail[from..at]` to the checksum, verifies the seal at `at`, and returns the offset after it.
-fn check_seal(checksum: &mut Checksum, tail: &[u8], from: usize, at: usize) -> Result<usize, BadTail> {
+fn check_seal(
+    checksum: &mut Checksum,
+    tail: &[u8],
+    from: usize,
+    at: usize,
+) -> Result<usize, BadTail> {
     checksum.update(&tail[from..at]);
     let (stored, actual) = (long(tail, at), i64::from(checksum.value()));
     if stored != actual {
-        return Err(BadTail { at, expected: format!("checksum 0x{stored:x}"), got: format!("0x{actual:x}") });
+        return Err(BadTail {
+            at,
+            expected: format!("checksum 0x{stored:x}"),
+            got: format!("0x{actual:x}"),
+        });
     }
     checksum.update(&tail[at..at + SEAL_BYTES]);
     Ok(at + SEAL_BYTES)

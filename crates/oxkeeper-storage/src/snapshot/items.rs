@@ -35,7 +35,11 @@ pub enum Item<'a> {
 
 /// Passes every record to `visit`, then verifies the seals. Records may therefore be visited before an error is
 /// returned.
-pub fn read_items(disk: &dyn Disk, file: &SnapshotFile, visit: &mut dyn FnMut(Item<'_>)) -> StorageResult<Trailers> {
+pub fn read_items(
+    disk: &dyn Disk,
+    file: &SnapshotFile,
+    visit: &mut dyn FnMut(Item<'_>),
+) -> StorageResult<Trailers> {
     reader::read(disk, file, &mut ItemScanner::new(visit))
 }
 
@@ -59,7 +63,12 @@ pub(super) struct ItemScanner<'v> {
 
 impl<'v> ItemScanner<'v> {
     pub(super) fn new(visit: &'v mut dyn FnMut(Item<'_>)) -> ItemScanner<'v> {
-        ItemScanner { visit, phase: Phase::SessionCount, carry: Vec::new(), at: 0 }
+        ItemScanner {
+            visit,
+            phase: Phase::SessionCount,
+            carry: Vec::new(),
+            at: 0,
+        }
     }
 
     fn scan(&mut self, bytes: &[u8]) -> Result<usize, (u64, String)> {
@@ -83,7 +92,10 @@ impl<'v> ItemScanner<'v> {
             Phase::SessionCount => Phase::Sessions(r.int()?),
             Phase::Sessions(n) if n <= 0 => Phase::AclCount,
             Phase::Sessions(n) => {
-                (self.visit)(Item::Session { id: SessionId(r.long()?), timeout: Millis(r.int()?.into()) });
+                (self.visit)(Item::Session {
+                    id: SessionId(r.long()?),
+                    timeout: Millis(r.int()?.into()),
+                });
                 Phase::Sessions(n - 1)
             }
             Phase::AclCount => Phase::Acls(r.int()?),
@@ -99,7 +111,12 @@ impl<'v> ItemScanner<'v> {
                     Phase::Done
                 } else {
                     let (data, acl, stat) = (r.buffer()?, r.long()?, read_stat_persisted(r)?);
-                    (self.visit)(Item::Node { path, data, acl, stat });
+                    (self.visit)(Item::Node {
+                        path,
+                        data,
+                        acl,
+                        stat,
+                    });
                     Phase::Nodes
                 }
             }

@@ -3,7 +3,9 @@
 //! It reads the formats of all releases, with or without trailers and compression.
 
 use super::compression::{GZIP_MAGIC, SNAPPY_MAGIC, read_full, read_part, unpack};
-use super::format::{self, Checksum, HEADER_BYTES, LAST_BYTES, SEAL_BYTES, TAIL_BYTES_MAX, Trailers};
+use super::format::{
+    self, Checksum, HEADER_BYTES, LAST_BYTES, SEAL_BYTES, TAIL_BYTES_MAX, Trailers,
+};
 use super::items::ItemScanner;
 use crate::disk::Disk;
 use crate::error::{SNAPSHOT_ADVICE, StorageError, StorageResult};
@@ -50,7 +52,11 @@ impl Body for ImageLoader {
 }
 
 /// Loads a snapshot into a tree.
-pub fn load(disk: &dyn Disk, file: &SnapshotFile, options: TreeOptions) -> StorageResult<LoadedSnapshot> {
+pub fn load(
+    disk: &dyn Disk,
+    file: &SnapshotFile,
+    options: TreeOptions,
+) -> StorageResult<LoadedSnapshot> {
     load_with(disk, file, ImageLoader::new(options))
 }
 
@@ -60,10 +66,16 @@ pub(crate) fn load_with(
     mut loader: ImageLoader,
 ) -> StorageResult<LoadedSnapshot> {
     let trailers = read(disk, file, &mut loader)?;
-    let mut loaded =
-        loader.finish().map_err(|e| damaged(file, HEADER_BYTES as u64 + e.at, "a tree", &e.to_string()))?;
+    let mut loaded = loader
+        .finish()
+        .map_err(|e| damaged(file, HEADER_BYTES as u64 + e.at, "a tree", &e.to_string()))?;
     loaded.tree.set_last_processed(file.zxid);
-    Ok(LoadedSnapshot { tree: loaded.tree, trailers, acls_missing: loaded.acls_missing, longest: loaded.longest })
+    Ok(LoadedSnapshot {
+        tree: loaded.tree,
+        trailers,
+        acls_missing: loaded.acls_missing,
+        longest: loaded.longest,
+    })
 }
 
 /// Like [`load`], but returns the tree even if the data after the nodes is corrupt. Dump tools use this, because
@@ -75,7 +87,9 @@ pub fn load_unsealed(
 ) -> StorageResult<(Tree, StorageResult<Trailers>)> {
     let mut loader = ImageLoader::new(options);
     let trailers = read_body(disk, file, &mut loader, usize::MAX)?;
-    let loaded = loader.finish().map_err(|e| damaged(file, HEADER_BYTES as u64 + e.at, "a tree", &e.to_string()))?;
+    let loaded = loader
+        .finish()
+        .map_err(|e| damaged(file, HEADER_BYTES as u64 + e.at, "a tree", &e.to_string()))?;
     Ok((loaded.tree, trailers))
 }
 
@@ -86,12 +100,25 @@ pub fn verify(disk: &dyn Disk, file: &SnapshotFile) -> StorageResult<Trailers> {
 
 /// Like [`verify`], for a file from an untrusted source, whose checksum says nothing about its lengths.
 /// It stops once it has buffered more than `record_bytes_max` of one record.
-pub(crate) fn verify_within(disk: &dyn Disk, file: &SnapshotFile, record_bytes_max: usize) -> StorageResult<Trailers> {
-    read_body(disk, file, &mut ItemScanner::new(&mut |_| {}), record_bytes_max)?
+pub(crate) fn verify_within(
+    disk: &dyn Disk,
+    file: &SnapshotFile,
+    record_bytes_max: usize,
+) -> StorageResult<Trailers> {
+    read_body(
+        disk,
+        file,
+        &mut ItemScanner::new(&mut |_| {}),
+        record_bytes_max,
+    )?
 }
 
 /// Reads a whole snapshot into `body`, and checks every seal.
-pub(super) fn read(disk: &dyn Disk, file: &SnapshotFile, body: &mut dyn Body) -> StorageResult<Trailers> {
+pub(super) fn read(
+    disk: &dyn Disk,
+    file: &SnapshotFile,
+    body: &mut dyn Body,
+) -> StorageResult<Trailers> {
     read_body(disk, file, body, usize::MAX)?
 }
 
@@ -102,15 +129,25 @@ fn read_body(
     body: &mut dyn Body,
     record_bytes_max: usize,
 ) -> StorageResult<StorageResult<Trailers>> {
-    let handle = disk.open_read(&file.path).map_err(|e| StorageError::io("open", &file.path, e))?;
+    let handle = disk
+        .open_read(&file.path)
+        .map_err(|e| StorageError::io("open", &file.path, e))?;
     let mut offset = 0;
     let mut source = unpack(handle, file.compression).map_err(|e| read_error(file, 0, e))?;
     let mut checksum = Checksum::default();
     let mut header = [0; HEADER_BYTES];
     let n = read_full(&mut *source, &mut header).map_err(|e| read_error(file, 0, e))?;
     if n < HEADER_BYTES || header[..4] != format::MAGIC {
-        let expected = format!("{:02x?} (ZKSN) and a header of {HEADER_BYTES} bytes", format::MAGIC);
-        return Err(damaged(file, 0, &expected, &format!("{:02x?}", &header[..n])));
+        let expected = format!(
+            "{:02x?} (ZKSN) and a header of {HEADER_BYTES} bytes",
+            format::MAGIC
+        );
+        return Err(damaged(
+            file,
+            0,
+            &expected,
+            &format!("{:02x?}", &header[..n]),
+        ));
     }
     checksum.update(&header);
     offset += HEADER_BYTES as u64;
@@ -120,17 +157,31 @@ fn read_body(
         // A compressed stream may fail at its very end, after the body is complete.
         let (n, failure) = read_part(&mut *source, &mut chunk);
         if n == 0 && failure.is_none() {
-            return Err(damaged(file, offset, "more of the snapshot", "the end of the file"));
+            return Err(damaged(
+                file,
+                offset,
+                "more of the snapshot",
+                "the end of the file",
+            ));
         }
         let bytes = &chunk[..n];
-        let taken = body
-            .feed(bytes)
-            .map_err(|(at, what)| damaged(file, HEADER_BYTES as u64 + at, "a body that can be loaded", &what))?;
+        let taken = body.feed(bytes).map_err(|(at, what)| {
+            damaged(
+                file,
+                HEADER_BYTES as u64 + at,
+                "a body that can be loaded",
+                &what,
+            )
+        })?;
         checksum.update(&bytes[..taken]);
         offset += taken as u64;
         if let Some(error) = failure {
             let error = read_error(file, offset, error);
-            return if body.is_done() { Ok(Err(error)) } else { Err(error) };
+            return if body.is_done() {
+                Ok(Err(error))
+            } else {
+                Err(error)
+            };
         }
         if body.is_done() {
             let tail = match read_to_tail_end(&mut *source, &bytes[taken..]) {
@@ -143,13 +194,17 @@ fn read_body(
         let buffered = body.buffered_bytes();
         let record = offset - buffered as u64;
         if buffered > record_bytes_max {
-            let expected = format!("a record of at most {record_bytes_max} bytes (jute.maxbuffer and its extrasize)");
+            let expected = format!(
+                "a record of at most {record_bytes_max} bytes (jute.maxbuffer and its extrasize)"
+            );
             return Err(damaged(file, record, &expected, "a longer one"));
         }
         if buffered > UNVERIFIED_BYTES_MAX && !is_verified {
             is_verified = last_seal_matches(disk, file).map_err(|e| read_error(file, record, e))?;
             if !is_verified {
-                let got = format!("a record of over {UNVERIFIED_BYTES_MAX} bytes in a file with a wrong checksum");
+                let got = format!(
+                    "a record of over {UNVERIFIED_BYTES_MAX} bytes in a file with a wrong checksum"
+                );
                 return Err(damaged(file, record, "a valid record", &got));
             }
         }
@@ -160,7 +215,12 @@ fn read_body(
 fn last_seal_matches(disk: &dyn Disk, file: &SnapshotFile) -> io::Result<bool> {
     let mut source = unpack(disk.open_read(&file.path)?, file.compression)?;
     let (mut checksum, mut held) = (Checksum::default(), Vec::new());
-    while source.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut held)? > 0 {
+    while source
+        .by_ref()
+        .take(CHUNK_BYTES as u64)
+        .read_to_end(&mut held)?
+        > 0
+    {
         let sealed = held.len().saturating_sub(SEAL_BYTES);
         checksum.update(&held[..sealed]);
         held.drain(..sealed);
@@ -179,8 +239,12 @@ fn read_to_tail_end(source: &mut dyn Read, have: &[u8]) -> io::Result<Vec<u8>> {
 /// ZooKeeper's cheap check for a complete snapshot (DK050): the end of an uncompressed file, or the start of a
 /// compressed one.
 pub fn looks_valid(disk: &dyn Disk, file: &SnapshotFile) -> StorageResult<bool> {
-    let handle = disk.open_read(&file.path).map_err(|e| StorageError::io("open", &file.path, e))?;
-    let length = handle.length().map_err(|e| StorageError::io("stat", &file.path, e))?;
+    let handle = disk
+        .open_read(&file.path)
+        .map_err(|e| StorageError::io("open", &file.path, e))?;
+    let length = handle
+        .length()
+        .map_err(|e| StorageError::io("stat", &file.path, e))?;
     let (offset, expected): (u64, &[u8]) = match file.compression {
         Compression::None if length < 10 => return Ok(false),
         Compression::None => (length - LAST_BYTES.len() as u64, &LAST_BYTES),
@@ -188,19 +252,33 @@ pub fn looks_valid(disk: &dyn Disk, file: &SnapshotFile) -> StorageResult<bool> 
         Compression::Snappy => (0, &SNAPPY_MAGIC),
     };
     let mut bytes = vec![0; expected.len()];
-    let n = handle.read_at(offset, &mut bytes).map_err(|e| StorageError::io("read", &file.path, e))?;
+    let n = handle
+        .read_at(offset, &mut bytes)
+        .map_err(|e| StorageError::io("read", &file.path, e))?;
     Ok(bytes[..n] == *expected)
 }
 
 pub(crate) fn damaged(file: &SnapshotFile, offset: u64, expected: &str, got: &str) -> StorageError {
-    StorageError::damaged(&file.path, offset, file.zxid, expected, got, SNAPSHOT_ADVICE)
+    StorageError::damaged(
+        &file.path,
+        offset,
+        file.zxid,
+        expected,
+        got,
+        SNAPSHOT_ADVICE,
+    )
 }
 
 /// Decompression errors are corruption; all others are I/O errors.
 fn read_error(file: &SnapshotFile, offset: u64, error: io::Error) -> StorageError {
     match error.kind() {
         io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidInput => {
-            damaged(file, offset, "bytes that can be unpacked", &error.to_string())
+            damaged(
+                file,
+                offset,
+                "bytes that can be unpacked",
+                &error.to_string(),
+            )
         }
         _ => StorageError::io("read", &file.path, error),
     }

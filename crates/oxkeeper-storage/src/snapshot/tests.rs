@@ -30,9 +30,20 @@ fn tree() -> Tree {
     let mut zxid = 0;
     let mut apply = |session: i64, txn: Txn| {
         zxid += 1;
-        let header =
-            TxnHeader { session: SessionId(session), cxid: 0, zxid: Zxid(zxid), time: 1_700_000_000_000 + zxid };
-        let applied = tree.apply(&TxnEntry { header, txn, digest: None }, &mut Vec::new());
+        let header = TxnHeader {
+            session: SessionId(session),
+            cxid: 0,
+            zxid: Zxid(zxid),
+            time: 1_700_000_000_000 + zxid,
+        };
+        let applied = tree.apply(
+            &TxnEntry {
+                header,
+                txn,
+                digest: None,
+            },
+            &mut Vec::new(),
+        );
         assert!(!applied.is_refused(), "{applied:?}");
     };
     let create = |path: String, data: Option<Bytes>, acl: Vec<Acl>, ephemeral| Txn::Create {
@@ -45,13 +56,33 @@ fn tree() -> Tree {
     };
     apply(0x77, Txn::CreateSession { timeout_ms: 30000 });
     apply(0x78, Txn::CreateSession { timeout_ms: 4000 });
-    let digest_acl = vec![Acl::new(Perms::READ, Id::new("digest", "u:p")), Acl::new(Perms::ALL, Id::anyone())];
+    let digest_acl = vec![
+        Acl::new(Perms::READ, Id::new("digest", "u:p")),
+        Acl::new(Perms::ALL, Id::anyone()),
+    ];
     for n in 0..400usize {
-        let data = [None, Some(Bytes::new()), Some(Bytes::from(vec![n as u8; n * n % 4000]))][n % 3].clone();
-        let acl = if n % 7 == 0 { digest_acl.clone() } else { open_acl() };
+        let data = [
+            None,
+            Some(Bytes::new()),
+            Some(Bytes::from(vec![n as u8; n * n % 4000])),
+        ][n % 3]
+            .clone();
+        let acl = if n % 7 == 0 {
+            digest_acl.clone()
+        } else {
+            open_acl()
+        };
         apply(0, create(format!("/n{n}"), data, acl, false));
         if n % 5 == 0 {
-            apply(0x77, create(format!("/n{n}/e"), Some(Bytes::from_static(b"mine")), open_acl(), true));
+            apply(
+                0x77,
+                create(
+                    format!("/n{n}/e"),
+                    Some(Bytes::from_static(b"mine")),
+                    open_acl(),
+                    true,
+                ),
+            );
         }
     }
     tree
@@ -64,11 +95,19 @@ fn write(disk: &FaultDisk, dirs: &Dirs, options: &SnapshotOptions) -> SnapshotFi
 #[test]
 fn every_compression_and_trailer_combination_round_trips() {
     for compression in ALL {
-        for (digest, last_processed) in [(true, true), (true, false), (false, true), (false, false)] {
+        for (digest, last_processed) in [(true, true), (true, false), (false, true), (false, false)]
+        {
             let (disk, dirs) = fixture();
-            let options = SnapshotOptions { compression, digest, last_processed };
+            let options = SnapshotOptions {
+                compression,
+                digest,
+                last_processed,
+            };
             let file = write(&disk, &dirs, &options);
-            assert_eq!(list_snapshots(&disk, &dirs.snapshots).unwrap(), std::slice::from_ref(&file));
+            assert_eq!(
+                list_snapshots(&disk, &dirs.snapshots).unwrap(),
+                std::slice::from_ref(&file)
+            );
             assert!(looks_valid(&disk, &file).unwrap());
             let loaded = load(&disk, &file, TreeOptions::default()).unwrap();
             let original = tree();
@@ -76,7 +115,10 @@ fn every_compression_and_trailer_combination_round_trips() {
             assert_eq!(loaded.tree.node_count(), original.node_count());
             assert_eq!(loaded.tree.last_processed(), original.last_processed());
             assert_eq!(loaded.tree.sessions().len(), 2);
-            assert_eq!(loaded.trailers, options.trailers(original.last_processed(), original.digest()));
+            assert_eq!(
+                loaded.trailers,
+                options.trailers(original.last_processed(), original.digest())
+            );
         }
     }
 }
@@ -86,18 +128,36 @@ fn uncompressed_layout_matches_zookeeper() {
     let (disk, dirs) = fixture();
     let file = write(&disk, &dirs, &SnapshotOptions::default());
     let bytes = disk.bytes_of(&file.path).unwrap();
-    assert_eq!(&bytes[..16], b"ZKSN\0\0\0\x02\xff\xff\xff\xff\xff\xff\xff\xff");
+    assert_eq!(
+        &bytes[..16],
+        b"ZKSN\0\0\0\x02\xff\xff\xff\xff\xff\xff\xff\xff"
+    );
     assert_eq!(bytes[bytes.len() - 5..], [0, 0, 0, 1, b'/']);
     let body_end = bytes.len() - SEAL_BYTES - 54;
-    assert_eq!(bytes[body_end - 5..body_end], [0, 0, 0, 1, b'/'], "the end mark of the nodes");
-    let zxid = i64::from_be_bytes(bytes[bytes.len() - 21..bytes.len() - 13].try_into().unwrap());
+    assert_eq!(
+        bytes[body_end - 5..body_end],
+        [0, 0, 0, 1, b'/'],
+        "the end mark of the nodes"
+    );
+    let zxid = i64::from_be_bytes(
+        bytes[bytes.len() - 21..bytes.len() - 13]
+            .try_into()
+            .unwrap(),
+    );
     assert_eq!(Zxid(zxid), file.zxid);
 }
 
 #[test]
 fn items_and_tree_agree() {
     let (disk, dirs) = fixture();
-    let file = write(&disk, &dirs, &SnapshotOptions { compression: Compression::Snappy, ..Default::default() });
+    let file = write(
+        &disk,
+        &dirs,
+        &SnapshotOptions {
+            compression: Compression::Snappy,
+            ..Default::default()
+        },
+    );
     let tree = tree();
     let (mut sessions, mut lists, mut nodes) = (0, 0, 0);
     read_items(&disk, &file, &mut |item| match item {
@@ -106,14 +166,20 @@ fn items_and_tree_agree() {
             assert_eq!(tree.sessions().get(id), Some(timeout));
         }
         Item::AclList { .. } => lists += 1,
-        Item::Node { path, data, stat, .. } => {
+        Item::Node {
+            path, data, stat, ..
+        } => {
             nodes += 1;
             let node = tree.node(&path).unwrap_or_else(|| panic!("no {path}"));
             assert_eq!((node.data(), node.stat_persisted()), (data, stat), "{path}");
         }
     })
     .unwrap();
-    assert_eq!((sessions, lists, nodes), (2, 2, tree.node_count() - 1), "ZooKeeper counts the root twice");
+    assert_eq!(
+        (sessions, lists, nodes),
+        (2, 2, tree.node_count() - 1),
+        "ZooKeeper counts the root twice"
+    );
 }
 
 #[test]
@@ -121,7 +187,10 @@ fn every_flipped_byte_is_detected() {
     let (disk, dirs) = fixture();
     let file = write(&disk, &dirs, &SnapshotOptions::default());
     let length = disk.bytes_of(&file.path).unwrap().len();
-    let offsets = (0..length).step_by(997).chain(length - TAIL_BYTES_MAX - 20..length).chain(0..4);
+    let offsets = (0..length)
+        .step_by(997)
+        .chain(length - TAIL_BYTES_MAX - 20..length)
+        .chain(0..4);
     for at in offsets {
         disk.damage(&file.path, |bytes| bytes[at] ^= 0x10);
         let result = load(&disk, &file, TreeOptions::default());
@@ -136,13 +205,27 @@ fn every_flipped_byte_is_detected() {
 fn truncated_snapshot_is_rejected() {
     for compression in ALL {
         let (disk, dirs) = fixture();
-        let file = write(&disk, &dirs, &SnapshotOptions { compression, ..Default::default() });
+        let file = write(
+            &disk,
+            &dirs,
+            &SnapshotOptions {
+                compression,
+                ..Default::default()
+            },
+        );
         let whole = disk.bytes_of(&file.path).unwrap();
-        for kept in (0..whole.len()).step_by(whole.len() / 60).chain(whole.len().saturating_sub(30)..whole.len()) {
+        for kept in (0..whole.len())
+            .step_by(whole.len() / 60)
+            .chain(whole.len().saturating_sub(30)..whole.len())
+        {
             disk.damage(&file.path, |bytes| *bytes = whole[..kept].to_vec());
             let looks = looks_valid(&disk, &file).unwrap();
             match compression {
-                Compression::None => assert_eq!(looks, kept >= 10 && whole[..kept].ends_with(b"\0\0\0\x01/"), "{kept}"),
+                Compression::None => assert_eq!(
+                    looks,
+                    kept >= 10 && whole[..kept].ends_with(b"\0\0\0\x01/"),
+                    "{kept}"
+                ),
                 Compression::Gzip => assert_eq!(looks, kept >= 2, "{kept}"),
                 Compression::Snappy => assert!(looks || kept < 16, "{kept}"),
             }
@@ -150,7 +233,11 @@ fn truncated_snapshot_is_rejected() {
                 Err(StorageError::Damaged(_)) => {}
                 // Trailers are optional, so an uncompressed file that ends right after an earlier seal is valid.
                 Ok(_) if compression == Compression::None => {
-                    assert!([whole.len() - 21, whole.len() - 54].contains(&kept), "{kept} of {}", whole.len())
+                    assert!(
+                        [whole.len() - 21, whole.len() - 54].contains(&kept),
+                        "{kept} of {}",
+                        whole.len()
+                    )
                 }
                 // A gzip file without its own trailing checksum must be rejected too.
                 other => panic!("{compression:?}, {kept} of {}: {other:?}", whole.len()),
@@ -162,7 +249,8 @@ fn truncated_snapshot_is_rejected() {
 #[test]
 fn unfinished_snapshot_leaves_no_file() {
     let (disk, dirs) = fixture();
-    let mut writer = SnapshotWriter::create(Arc::new(disk.clone()), &dirs, Zxid(9), Compression::None).unwrap();
+    let mut writer =
+        SnapshotWriter::create(Arc::new(disk.clone()), &dirs, Zxid(9), Compression::None).unwrap();
     writer.write(&[0; 100_000]).unwrap();
     assert!(disk.exists(writer.tmp_path()));
     drop(writer);
@@ -174,7 +262,10 @@ fn a_full_disk_leaves_no_snapshot() {
     for compression in ALL {
         let (disk, dirs) = fixture();
         disk.set_capacity(Some(600));
-        let options = SnapshotOptions { compression, ..Default::default() };
+        let options = SnapshotOptions {
+            compression,
+            ..Default::default()
+        };
         let result = write_frozen(Arc::new(disk.clone()), &dirs, &mut tree(), &options);
         assert!(result.unwrap_err().to_string().contains("disk is full"));
         assert_eq!(disk.list(&dirs.snapshots).unwrap(), []);
@@ -188,7 +279,9 @@ fn compressed_streams_of_any_size_round_trip() {
         for size in [0, 1, 1000, 32767, 32768, 32769, 300_000] {
             let (disk, path) = (FaultDisk::new(), Path::new("/f"));
             disk.create_dir_all(Path::new("/")).unwrap();
-            let content: Vec<u8> = (0..size).map(|i| if i % 3 == 0 { random.draw() as u8 } else { 7 }).collect();
+            let content: Vec<u8> = (0..size)
+                .map(|i| if i % 3 == 0 { random.draw() as u8 } else { 7 })
+                .collect();
             let mut packer = Packer::new(FileSink::new(disk.create(path).unwrap()), compression);
             let mut rest = &content[..];
             while !rest.is_empty() {
@@ -199,7 +292,10 @@ fn compressed_streams_of_any_size_round_trip() {
             let length = packer.finish().unwrap();
             assert_eq!(length, disk.bytes_of(path).unwrap().len() as u64);
             let mut read = Vec::new();
-            unpack(disk.open_read(path).unwrap(), compression).unwrap().read_to_end(&mut read).unwrap();
+            unpack(disk.open_read(path).unwrap(), compression)
+                .unwrap()
+                .read_to_end(&mut read)
+                .unwrap();
             assert!(read == content, "{compression:?} {size}");
         }
     }
@@ -219,7 +315,8 @@ fn a_path_with_an_empty_part_is_refused() {
     }
     body.extend_from_slice(&[0, 0, 0, 1, b'/']);
     let (disk, dirs) = fixture();
-    let mut writer = SnapshotWriter::create(Arc::new(disk.clone()), &dirs, Zxid(1), Compression::None).unwrap();
+    let mut writer =
+        SnapshotWriter::create(Arc::new(disk.clone()), &dirs, Zxid(1), Compression::None).unwrap();
     writer.write(&body).unwrap();
     let file = writer.finish(&Trailers::default()).unwrap();
     let error = load(&disk, &file, TreeOptions::default()).unwrap_err();
@@ -231,7 +328,9 @@ fn concurrent_writers_at_one_zxid_use_separate_files() {
     let disk = FaultDisk::new();
     let dirs = Dirs::new(Path::new("/data"), None);
     disk.create_dir_all(&dirs.snapshots).unwrap();
-    let begin = || SnapshotWriter::create(Arc::new(disk.clone()), &dirs, Zxid(5), Compression::None).unwrap();
+    let begin = || {
+        SnapshotWriter::create(Arc::new(disk.clone()), &dirs, Zxid(5), Compression::None).unwrap()
+    };
     let mut tree = Tree::new(TreeOptions::default());
     let image = tree.freeze();
     let mut body = Vec::new();
@@ -250,24 +349,66 @@ fn concurrent_writers_at_one_zxid_use_separate_files() {
 #[test]
 fn long_record_needs_an_intact_file_and_respects_the_limit() {
     let mut tree = Tree::new(TreeOptions::default());
-    let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(1), time: 0 };
-    let txn = Txn::SetData { op: OpCode::SetData, path: "/".into(), data: Some(vec![7; 5 << 20].into()), version: 1 };
-    tree.apply(&TxnEntry { header, txn, digest: None }, &mut Vec::new());
+    let header = TxnHeader {
+        session: SessionId(1),
+        cxid: 0,
+        zxid: Zxid(1),
+        time: 0,
+    };
+    let txn = Txn::SetData {
+        op: OpCode::SetData,
+        path: "/".into(),
+        data: Some(vec![7; 5 << 20].into()),
+        version: 1,
+    };
+    tree.apply(
+        &TxnEntry {
+            header,
+            txn,
+            digest: None,
+        },
+        &mut Vec::new(),
+    );
     for compression in ALL {
         let (disk, dirs) = fixture();
-        let options = SnapshotOptions { compression, ..Default::default() };
+        let options = SnapshotOptions {
+            compression,
+            ..Default::default()
+        };
         let file = write_frozen(Arc::new(disk.clone()), &dirs, &mut tree, &options).unwrap();
-        assert_eq!(load(&disk, &file, TreeOptions::default()).unwrap().longest.1, 5 << 20);
+        assert_eq!(
+            load(&disk, &file, TreeOptions::default())
+                .unwrap()
+                .longest
+                .1,
+            5 << 20
+        );
         assert!(reader::verify_within(&disk, &file, 6 << 20).is_ok());
-        assert!(reader::verify_within(&disk, &file, 2 << 20).unwrap_err().to_string().contains("jute.maxbuffer"));
+        assert!(
+            reader::verify_within(&disk, &file, 2 << 20)
+                .unwrap_err()
+                .to_string()
+                .contains("jute.maxbuffer")
+        );
         if compression == Compression::None {
             let length = (5_i32 << 20).to_be_bytes();
             disk.damage(&file.path, |bytes| {
-                let at = bytes.windows(4).position(|window| window == length).unwrap();
+                let at = bytes
+                    .windows(4)
+                    .position(|window| window == length)
+                    .unwrap();
                 bytes[at] = 0x7f;
             });
-            for error in [load(&disk, &file, TreeOptions::default()).unwrap_err(), verify(&disk, &file).unwrap_err()] {
-                assert!(error.to_string().contains("in a file with a wrong checksum"), "{error}");
+            for error in [
+                load(&disk, &file, TreeOptions::default()).unwrap_err(),
+                verify(&disk, &file).unwrap_err(),
+            ] {
+                assert!(
+                    error
+                        .to_string()
+                        .contains("in a file with a wrong checksum"),
+                    "{error}"
+                );
             }
         }
     }

@@ -9,7 +9,9 @@ use super::format::{self, Checksum, SnapshotDigest, Trailers};
 use crate::disk::Disk;
 use crate::error::{StorageError, StorageResult};
 use crate::log::truncate::{remove_durably, remove_history_before, truncate_log};
-use crate::names::{Compression, Dirs, SnapshotFile, list_snapshots, snapshot_name, snapshot_tmp_name};
+use crate::names::{
+    Compression, Dirs, SnapshotFile, list_snapshots, snapshot_name, snapshot_tmp_name,
+};
 use crate::recovery::degraded::is_degraded;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_tree::{ImageProgress, Tree};
@@ -34,15 +36,26 @@ pub struct SnapshotOptions {
 
 impl Default for SnapshotOptions {
     fn default() -> SnapshotOptions {
-        SnapshotOptions { compression: Compression::None, digest: true, last_processed: true }
+        SnapshotOptions {
+            compression: Compression::None,
+            digest: true,
+            last_processed: true,
+        }
     }
 }
 
 impl SnapshotOptions {
     /// The trailers of a point-in-time snapshot, whose digest and zxid match its file name.
     pub fn trailers(&self, zxid: Zxid, digest: u64) -> Trailers {
-        let digest = self.digest.then_some(SnapshotDigest { zxid, version: DIGEST_VERSION, digest });
-        Trailers { digest, last_processed: self.last_processed.then_some(zxid) }
+        let digest = self.digest.then_some(SnapshotDigest {
+            zxid,
+            version: DIGEST_VERSION,
+            digest,
+        });
+        Trailers {
+            digest,
+            last_processed: self.last_processed.then_some(zxid),
+        }
     }
 }
 
@@ -68,16 +81,34 @@ impl SnapshotWriter {
         zxid: Zxid,
         compression: Compression,
     ) -> StorageResult<SnapshotWriter> {
-        assert!(zxid >= Zxid::ZERO, "a snapshot at {zxid} would have no name");
+        assert!(
+            zxid >= Zxid::ZERO,
+            "a snapshot at {zxid} would have no name"
+        );
         let dir = dirs.snapshots.clone();
         // A second transfer of the same snapshot may start before the first writer is dropped and removes its file.
         static NEXT: AtomicU64 = AtomicU64::new(0);
-        let tmp = dir.join(snapshot_tmp_name(zxid, compression, NEXT.fetch_add(1, Relaxed)));
-        let file = disk.create(&tmp).map_err(|e| StorageError::io("create", &tmp, e))?;
+        let tmp = dir.join(snapshot_tmp_name(
+            zxid,
+            compression,
+            NEXT.fetch_add(1, Relaxed),
+        ));
+        let file = disk
+            .create(&tmp)
+            .map_err(|e| StorageError::io("create", &tmp, e))?;
         let packer = Some(Packer::new(FileSink::new(file), compression));
         let checksum = Checksum::default();
-        let mut writer =
-            SnapshotWriter { disk, dir, zxid, compression, tmp, packer, checksum, sealed: None, renamed: false };
+        let mut writer = SnapshotWriter {
+            disk,
+            dir,
+            zxid,
+            compression,
+            tmp,
+            packer,
+            checksum,
+            sealed: None,
+            renamed: false,
+        };
         writer.write(&format::header())?;
         Ok(writer)
     }
@@ -90,13 +121,23 @@ impl SnapshotWriter {
 
     /// Syncs what has reached the file so far, so that a later sync has less to write.
     pub fn sync_written(&mut self) -> StorageResult<()> {
-        let packer = self.packer.as_mut().expect("a writer that failed is not used again");
-        packer.sync_written().map_err(|e| StorageError::io("sync", &self.tmp, e))
+        let packer = self
+            .packer
+            .as_mut()
+            .expect("a writer that failed is not used again");
+        packer
+            .sync_written()
+            .map_err(|e| StorageError::io("sync", &self.tmp, e))
     }
 
     fn write_raw(&mut self, bytes: &[u8]) -> StorageResult<()> {
-        let packer = self.packer.as_mut().expect("a writer that failed is not used again");
-        packer.write(bytes).map_err(|e| StorageError::io("write", &self.tmp, e))
+        let packer = self
+            .packer
+            .as_mut()
+            .expect("a writer that failed is not used again");
+        packer
+            .write(bytes)
+            .map_err(|e| StorageError::io("write", &self.tmp, e))
     }
 
     /// Completes and syncs the file under its temporary name, so that it can be read. Only the first call's trailers count.
@@ -106,22 +147,38 @@ impl SnapshotWriter {
             None => {
                 self.write_raw(&format::write_tail(self.checksum.clone(), trailers))?;
                 let packer = self.packer.take().expect("finished once");
-                packer.finish().map_err(|e| StorageError::io("sync", &self.tmp, e))?
+                packer
+                    .finish()
+                    .map_err(|e| StorageError::io("sync", &self.tmp, e))?
             }
         };
 
         self.sealed = Some(length);
-        Ok(SnapshotFile { zxid: self.zxid, compression: self.compression, path: self.tmp.clone(), length })
+        Ok(SnapshotFile {
+            zxid: self.zxid,
+            compression: self.compression,
+            path: self.tmp.clone(),
+            length,
+        })
     }
 
     /// Seals the snapshot and renames it. It is durable when this returns.
     pub fn finish(mut self, trailers: &Trailers) -> StorageResult<SnapshotFile> {
         let length = self.seal(trailers)?.length;
         let path = self.dir.join(snapshot_name(self.zxid, self.compression));
-        self.disk.rename(&self.tmp, &path).map_err(|e| StorageError::io("rename to", &path, e))?;
+        self.disk
+            .rename(&self.tmp, &path)
+            .map_err(|e| StorageError::io("rename to", &path, e))?;
         self.renamed = true;
-        self.disk.sync_dir(&self.dir).map_err(|e| StorageError::io("sync directory", &self.dir, e))?;
-        Ok(SnapshotFile { zxid: self.zxid, compression: self.compression, path, length })
+        self.disk
+            .sync_dir(&self.dir)
+            .map_err(|e| StorageError::io("sync directory", &self.dir, e))?;
+        Ok(SnapshotFile {
+            zxid: self.zxid,
+            compression: self.compression,
+            path,
+            length,
+        })
     }
 
     /// Finishes a leader's snapshot, and removes the log and all other snapshots. The old history may hold transactions
@@ -137,7 +194,10 @@ impl SnapshotWriter {
             truncate_log(&*disk, &dirs.logs, zxid)?;
         }
         let file = self.finish(trailers)?;
-        for newer in list_snapshots(&*disk, &dirs.snapshots)?.iter().take_while(|s| s.zxid > zxid) {
+        for newer in list_snapshots(&*disk, &dirs.snapshots)?
+            .iter()
+            .take_while(|s| s.zxid > zxid)
+        {
             remove_durably(&*disk, &dirs.snapshots, &newer.path)?;
         }
         remove_history_before(&*disk, dirs, zxid)?;
@@ -191,8 +251,9 @@ pub fn write_frozen(
     let image = tree.freeze();
     let (zxid, digest) = (tree.image_zxid(image), tree.image_digest(image));
     let mut cursor = tree.image_cursor(image);
-    let written =
-        write_snapshot(disk, dirs, zxid, options, digest, &mut |out, wanted| tree.image_next(&mut cursor, out, wanted));
+    let written = write_snapshot(disk, dirs, zxid, options, digest, &mut |out, wanted| {
+        tree.image_next(&mut cursor, out, wanted)
+    });
     tree.thaw(image);
     written
 }

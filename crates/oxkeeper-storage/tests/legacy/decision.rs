@@ -11,7 +11,11 @@ use std::collections::BTreeMap;
 fn resuming(states: &[DataState]) -> Vec<i64> {
     let voters: BTreeMap<_, _> = (1..).map(ServerId).zip(states.iter().copied()).collect();
     let resumes = |id| should_resume(id, &voters, |ids| 2 * ids.len() > states.len());
-    voters.iter().filter(|(id, state)| **state != Resumed && resumes(**id)).map(|(id, _)| id.0).collect()
+    voters
+        .iter()
+        .filter(|(id, state)| **state != Resumed && resumes(**id))
+        .map(|(id, _)| id.0)
+        .collect()
 }
 
 #[test]
@@ -27,8 +31,16 @@ fn the_smallest_quorum_with_the_newest_data_resumes_in_any_order() {
 #[test]
 fn neither_a_minority_nor_a_mere_majority_resumes() {
     let back = RolledBack(Zxid(9));
-    for others in [[Resumed, Resumed], [NotRolledBack, NotRolledBack], [back, NotRolledBack]] {
-        assert_eq!(resuming(&[back, others[0], others[1]]), [0; 0], "{others:?}");
+    for others in [
+        [Resumed, Resumed],
+        [NotRolledBack, NotRolledBack],
+        [back, NotRolledBack],
+    ] {
+        assert_eq!(
+            resuming(&[back, others[0], others[1]]),
+            [0; 0],
+            "{others:?}"
+        );
     }
 }
 
@@ -37,14 +49,35 @@ fn zxid(epoch: i64, counter: u32) -> Zxid {
 }
 
 fn term(epoch: i64, after: Zxid, kind: TermKind) -> Term {
-    Term { epoch: Epoch(epoch), token: (epoch as u64) << 8 | kind as u64, after, kind }
+    Term {
+        epoch: Epoch(epoch),
+        token: (epoch as u64) << 8 | kind as u64,
+        after,
+        kind,
+    }
 }
 
 /// A member with data, in the directory 1 and the first term of a history that began empty.
 fn member(id: Option<HistoryId>, last: Zxid) -> MemberStatus {
-    let mut status = MemberStatus::new(1, Position { zxid: last, digest: last.0 as u64 + 1 });
-    status.identity = id.map(|id| Identity { id, origin: Position { zxid: Zxid::ZERO, digest: 1 }, confirmed: true });
-    (status.is_empty, status.terms) = (last == Zxid::ZERO, vec![term(1, Zxid::ZERO, TermKind::Restart)]);
+    let mut status = MemberStatus::new(
+        1,
+        Position {
+            zxid: last,
+            digest: last.0 as u64 + 1,
+        },
+    );
+    status.identity = id.map(|id| Identity {
+        id,
+        origin: Position {
+            zxid: Zxid::ZERO,
+            digest: 1,
+        },
+        confirmed: true,
+    });
+    (status.is_empty, status.terms) = (
+        last == Zxid::ZERO,
+        vec![term(1, Zxid::ZERO, TermKind::Restart)],
+    );
     status
 }
 
@@ -57,14 +90,49 @@ fn both_sides_see_the_same_relation() {
     knows_it.remembered = Some(0);
     let child = OURS.map(|id| id.descendant([1]));
     for (me, peer, expected, mirrored) in [
-        (&ours, member(OURS, zxid(1, 3)), Relation::Same, Relation::Same),
-        (&ours, member(None, Zxid::ZERO), Relation::Same, Relation::Same),
-        (&ours, member(Some(HistoryId::new(8)), zxid(5, 1)), Relation::Foreign, Relation::Foreign),
-        (&ours, member(child, zxid(101, 1)), Relation::Descendant, Relation::Ancestor),
-        (&ours, member(Some(HistoryId::new(8)), Zxid::ZERO), Relation::Ancestor, Relation::Descendant),
-        (&ours, member(None, zxid(5, 1)), Relation::Foreign, Relation::Foreign),
+        (
+            &ours,
+            member(OURS, zxid(1, 3)),
+            Relation::Same,
+            Relation::Same,
+        ),
+        (
+            &ours,
+            member(None, Zxid::ZERO),
+            Relation::Same,
+            Relation::Same,
+        ),
+        (
+            &ours,
+            member(Some(HistoryId::new(8)), zxid(5, 1)),
+            Relation::Foreign,
+            Relation::Foreign,
+        ),
+        (
+            &ours,
+            member(child, zxid(101, 1)),
+            Relation::Descendant,
+            Relation::Ancestor,
+        ),
+        (
+            &ours,
+            member(Some(HistoryId::new(8)), Zxid::ZERO),
+            Relation::Ancestor,
+            Relation::Descendant,
+        ),
+        (
+            &ours,
+            member(None, zxid(5, 1)),
+            Relation::Foreign,
+            Relation::Foreign,
+        ),
         // It was a member while it ran ZooKeeper.
-        (&knows_it, member(None, zxid(5, 1)), Relation::Same, Relation::Same),
+        (
+            &knows_it,
+            member(None, zxid(5, 1)),
+            Relation::Same,
+            Relation::Same,
+        ),
         (
             &member(child, zxid(101, 1)),
             member(OURS.map(|id| id.descendant([2])), zxid(101, 2)),
@@ -72,7 +140,11 @@ fn both_sides_see_the_same_relation() {
             Relation::Foreign,
         ),
     ] {
-        assert_eq!((relation(me, &peer), relation(&peer, me)), (expected, mirrored), "{peer:?}");
+        assert_eq!(
+            (relation(me, &peer), relation(&peer, me)),
+            (expected, mirrored),
+            "{peer:?}"
+        );
     }
 }
 
@@ -92,13 +164,19 @@ fn a_clone_is_foreign_once_it_lacks_known_commits_and_has_writes_of_its_own() {
 #[test]
 fn an_empty_member_is_distrusted_only_if_it_had_another_directory() {
     let (mut empty, mut witness) = (member(None, Zxid::ZERO), member(OURS, zxid(1, 9)));
-    for (remembered, expected) in
-        [(None, None), (Some(1), None), (Some(0), Some(Distrust::Emptied)), (Some(2), Some(Distrust::Emptied))]
-    {
+    for (remembered, expected) in [
+        (None, None),
+        (Some(1), None),
+        (Some(0), Some(Distrust::Emptied)),
+        (Some(2), Some(Distrust::Emptied)),
+    ] {
         witness.remembered = remembered;
         assert_eq!(distrust(&empty, &witness), expected, "{remembered:?}");
     }
-    assert_eq!(distrust(&member(None, zxid(9, 1)), &witness), Some(Distrust::Unknown));
+    assert_eq!(
+        distrust(&member(None, zxid(9, 1)), &witness),
+        Some(Distrust::Unknown)
+    );
     assert_eq!(distrust(&member(None, zxid(1, 9)), &witness), None);
     empty.is_trusted = true;
     assert_eq!(distrust(&empty, &witness), None);
@@ -123,9 +201,18 @@ fn a_member_that_ran_zookeeper_cannot_win_with_other_nodes() {
 #[test]
 fn exact_copy_is_suspect_only_if_it_replaced_a_directory() {
     let (copy, mut witness) = (member(None, zxid(1, 9)), member(OURS, zxid(1, 9)));
-    for (remembered, expected) in [(None, false), (Some(0), false), (Some(1), false), (Some(2), true)] {
+    for (remembered, expected) in [
+        (None, false),
+        (Some(0), false),
+        (Some(1), false),
+        (Some(2), true),
+    ] {
         witness.remembered = remembered;
-        assert_eq!(is_copy_on_new_disk(&copy, &witness), expected, "{remembered:?}");
+        assert_eq!(
+            is_copy_on_new_disk(&copy, &witness),
+            expected,
+            "{remembered:?}"
+        );
     }
 }
 
@@ -142,7 +229,11 @@ fn a_later_epoch_without_a_status_needs_an_explanation() {
         (3, STRAY_DIRECTORY, false, true),
     ] {
         (witness.remembered, witness.is_serving) = (Some(remembered), is_serving);
-        assert_eq!(is_unexplained(Epoch(epoch), &witness), expected, "{epoch} {remembered} {is_serving}");
+        assert_eq!(
+            is_unexplained(Epoch(epoch), &witness),
+            expected,
+            "{epoch} {remembered} {is_serving}"
+        );
     }
 }
 
@@ -151,7 +242,10 @@ fn standalone_writes_conflict_only_with_ensemble_writes_after_the_same_point() {
     let mut forked = member(OURS, zxid(1, 8));
     forked.terms.push(term(1, zxid(1, 5), TermKind::Standalone));
     assert_eq!(distrust(&forked, &member(OURS, zxid(1, 5))), None);
-    assert_eq!(distrust(&forked, &member(OURS, zxid(1, 6))), Some(Distrust::Standalone));
+    assert_eq!(
+        distrust(&forked, &member(OURS, zxid(1, 6))),
+        Some(Distrust::Standalone)
+    );
 }
 
 #[test]
@@ -159,12 +253,37 @@ fn a_tail_is_expendable_only_after_a_failover_of_running_processes() {
     let (first, fork) = (term(1, Zxid::ZERO, TermKind::Restart), zxid(1, 5));
     let standalone = term(1, fork, TermKind::Standalone);
     for (own, last, next, expected) in [
-        (&[first][..], zxid(1, 5), term(2, fork, TermKind::Restart), Tail::Expendable),
-        (&[first], zxid(1, 6), term(2, fork, TermKind::Failover), Tail::Expendable),
-        (&[first], zxid(1, 6), term(2, fork, TermKind::Restart), Tail::After(fork)),
-        (&[first], zxid(1, 5), term(2, fork, TermKind::Unverified), Tail::Unknown),
+        (
+            &[first][..],
+            zxid(1, 5),
+            term(2, fork, TermKind::Restart),
+            Tail::Expendable,
+        ),
+        (
+            &[first],
+            zxid(1, 6),
+            term(2, fork, TermKind::Failover),
+            Tail::Expendable,
+        ),
+        (
+            &[first],
+            zxid(1, 6),
+            term(2, fork, TermKind::Restart),
+            Tail::After(fork),
+        ),
+        (
+            &[first],
+            zxid(1, 5),
+            term(2, fork, TermKind::Unverified),
+            Tail::Unknown,
+        ),
         (&[first], zxid(1, 6), standalone, Tail::Conflicting(fork)),
-        (&[first, standalone], zxid(1, 6), term(2, fork, TermKind::Failover), Tail::Conflicting(fork)),
+        (
+            &[first, standalone],
+            zxid(1, 6),
+            term(2, fork, TermKind::Failover),
+            Tail::Conflicting(fork),
+        ),
         // A rollback has reused epoch 2.
         (
             &[first, term(2, fork, TermKind::Failover)],
@@ -172,25 +291,47 @@ fn a_tail_is_expendable_only_after_a_failover_of_running_processes() {
             term(2, fork, TermKind::Restart),
             Tail::Conflicting(fork),
         ),
-        (&[], zxid(1, 6), term(2, fork, TermKind::Failover), Tail::Unknown),
+        (
+            &[],
+            zxid(1, 6),
+            term(2, fork, TermKind::Failover),
+            Tail::Unknown,
+        ),
     ] {
-        assert_eq!(tail(own, last, &[first, next]), expected, "{own:?} {last} {next:?}");
+        assert_eq!(
+            tail(own, last, &[first, next]),
+            expected,
+            "{own:?} {last} {next:?}"
+        );
     }
 }
 
 /// Server 1 has digest 1, and server 2 leads. Digest 0 stands for ZooKeeper; `None` has not responded.
 fn audited(others: &[Option<u64>]) -> Audit {
-    let at = |digest| Position { zxid: Zxid(9), digest };
+    let at = |digest| Position {
+        zxid: Zxid(9),
+        digest,
+    };
     let statuses: Vec<_> = (2..)
         .map(ServerId)
-        .zip(others.iter().map(|digest| digest.map(|digest| MemberStatus::new(1, at(digest)))))
+        .zip(
+            others
+                .iter()
+                .map(|digest| digest.map(|digest| MemberStatus::new(1, at(digest)))),
+        )
         .collect();
-    let (silent, reporting): (Vec<_>, Vec<_>) =
-        statuses.iter().partition(|(_, status)| status.as_ref().is_some_and(|status| status.position.digest == 0));
+    let (silent, reporting): (Vec<_>, Vec<_>) = statuses.iter().partition(|(_, status)| {
+        status
+            .as_ref()
+            .is_some_and(|status| status.position.digest == 0)
+    });
     let digests = Digests {
         me: ServerId(1),
         own: &[at(1)],
-        reports: reporting.iter().map(|(id, status)| (*id, status.as_ref())).collect(),
+        reports: reporting
+            .iter()
+            .map(|(id, status)| (*id, status.as_ref()))
+            .collect(),
         silent: silent.iter().map(|(id, _)| *id).collect(),
         leader: Some(ServerId(2)),
         has_mismatch: true,
@@ -204,14 +345,20 @@ fn only_a_quorum_that_agrees_takes_a_members_vote() {
     assert_eq!(audited(&[Some(2), Some(1)]), Audit::Passed);
     assert_eq!(audited(&[Some(2), None]), Audit::Pending);
     assert_eq!(audited(&[Some(2), Some(3)]), Audit::DiffersFromLeader);
-    assert_eq!(audited(&[Some(2), Some(2), Some(3), Some(1)]), Audit::DiffersFromLeader);
+    assert_eq!(
+        audited(&[Some(2), Some(2), Some(3), Some(1)]),
+        Audit::DiffersFromLeader
+    );
 }
 
 #[test]
 fn a_wrong_digest_from_zookeeper_costs_no_quorum() {
     assert_eq!(audited(&[Some(0), Some(0)]), Audit::DiffersFromLeader);
     assert_eq!(audited(&[Some(0), Some(1)]), Audit::Passed);
-    assert_eq!(audited(&[Some(0), Some(1), Some(0), Some(0)]), Audit::Passed);
+    assert_eq!(
+        audited(&[Some(0), Some(1), Some(0), Some(0)]),
+        Audit::Passed
+    );
     assert_eq!(audited(&[Some(0)]), Audit::Passed);
 }
 
@@ -219,9 +366,15 @@ fn a_wrong_digest_from_zookeeper_costs_no_quorum() {
 fn changing_one_voter_is_no_override() {
     let voters = |ids: &[i64]| ids.iter().copied().map(ServerId).collect();
     let overrides = |old: &[i64], new: &[i64]| is_override(&voters(old), &voters(new));
-    assert!(!overrides(&[], &[1]) && !overrides(&[1, 2, 3], &[1, 2, 3]) && !overrides(&[1], &[1, 2]));
+    assert!(
+        !overrides(&[], &[1]) && !overrides(&[1, 2, 3], &[1, 2, 3]) && !overrides(&[1], &[1, 2])
+    );
     assert!(!overrides(&[1, 2, 3], &[1, 2, 3, 4]) && !overrides(&[1, 2, 3], &[1, 2]));
-    assert!(overrides(&[1, 2, 3, 4, 5], &[1, 2, 3]) && overrides(&[1, 2, 3], &[1, 5]) && overrides(&[1, 2, 3], &[1]));
+    assert!(
+        overrides(&[1, 2, 3, 4, 5], &[1, 2, 3])
+            && overrides(&[1, 2, 3], &[1, 5])
+            && overrides(&[1, 2, 3], &[1])
+    );
 }
 
 /// Each transaction creates a node, or deletes it if it exists.
@@ -231,7 +384,10 @@ fn tree(transactions: &[(Zxid, &str, i64)]) -> Tree {
     let mut tree = Tree::new(Default::default());
     for &(zxid, path, time) in transactions {
         let txn = match (tree.contains(path), path.to_owned()) {
-            (true, path) => Txn::Delete { op: OpCode::Delete, path },
+            (true, path) => Txn::Delete {
+                op: OpCode::Delete,
+                path,
+            },
             (false, path) => Txn::Create {
                 op: OpCode::Create,
                 path,
@@ -241,21 +397,41 @@ fn tree(transactions: &[(Zxid, &str, i64)]) -> Tree {
                 parent_cversion: -1,
             },
         };
-        tree.replay(&TxnEntry { header: TxnHeader { session: SessionId(1), cxid: 0, zxid, time }, txn, digest: None });
+        tree.replay(&TxnEntry {
+            header: TxnHeader {
+                session: SessionId(1),
+                cxid: 0,
+                zxid,
+                time,
+            },
+            txn,
+            digest: None,
+        });
     }
     tree
 }
 
 #[test]
 fn a_snapshot_proves_only_what_its_nodes_show() {
-    let (a, b, later) = ((zxid(1, 1), "/a", 10), (zxid(1, 2), "/b", 20), (zxid(2, 1), "/z", 90));
+    let (a, b, later) = (
+        (zxid(1, 1), "/a", 10),
+        (zxid(1, 2), "/b", 20),
+        (zxid(2, 1), "/z", 90),
+    );
     for (new, expected) in [
         (&[a, b, later][..], None),
-        (&[a, b, (zxid(1, 3), "/b", 30), (zxid(1, 4), "/c", 40), later], None),
+        (
+            &[a, b, (zxid(1, 3), "/b", 30), (zxid(1, 4), "/c", 40), later],
+            None,
+        ),
         (&[a, later], Some(zxid(1, 1))),
         (&[a, (zxid(1, 2), "/b", 21), later], Some(Zxid::NONE)),
         (&[later], Some(Zxid::NONE)),
     ] {
-        assert_eq!(unproven_after(&tree(&[a, b]), &tree(new), false), expected, "{new:?}");
+        assert_eq!(
+            unproven_after(&tree(&[a, b]), &tree(new), false),
+            expected,
+            "{new:?}"
+        );
     }
 }

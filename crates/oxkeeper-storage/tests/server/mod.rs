@@ -6,10 +6,14 @@ use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};
 use oxkeeper_storage::epoch_file::write_epoch;
 use oxkeeper_storage::fault_disk::FaultDisk;
 use oxkeeper_storage::log::{LogOptions, LogWriter};
-use oxkeeper_storage::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, SnapshotFile, list_logs, list_snapshots};
+use oxkeeper_storage::names::{
+    ACCEPTED_EPOCH, CURRENT_EPOCH, SnapshotFile, list_logs, list_snapshots,
+};
 use oxkeeper_storage::recovery::startup::Recovered;
 use oxkeeper_storage::snapshot::{SnapshotOptions, SnapshotWriter, write_frozen};
-use oxkeeper_storage::{Compression, Dirs, Disk, Persister, RecoverOptions, StorageResult, recover};
+use oxkeeper_storage::{
+    Compression, Dirs, Disk, Persister, RecoverOptions, StorageResult, recover,
+};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::persist::Persist;
@@ -29,7 +33,11 @@ impl Server {
         Server::with_dirs(Dirs::new(Path::new("/data"), None))
     }
     pub fn with_dirs(dirs: Dirs) -> Server {
-        Server { disk: FaultDisk::new(), dirs, options: RecoverOptions::default() }
+        Server {
+            disk: FaultDisk::new(),
+            dirs,
+            options: RecoverOptions::default(),
+        }
     }
     /// A server that has logged `zxids` after a fresh start, with a snapshot after each zxid of `snapshots`.
     pub fn with_history(zxids: impl IntoIterator<Item = i64>, snapshots: &[i64]) -> Server {
@@ -38,7 +46,12 @@ impl Server {
         let mut persister = server.persister(last);
         for zxid in zxids {
             let txn = apply(&mut tree, zxid);
-            persister.persist(&[Persist::Append { zxid: Zxid(zxid), txn: txn.into() }]).unwrap();
+            persister
+                .persist(&[Persist::Append {
+                    zxid: Zxid(zxid),
+                    txn: txn.into(),
+                }])
+                .unwrap();
             if snapshots.contains(&zxid) {
                 server.snapshot(&mut tree, Compression::None);
                 persister.persist(&[Persist::RollLog]).unwrap();
@@ -48,22 +61,48 @@ impl Server {
         server
     }
     pub fn persister(&self, last: Zxid) -> Persister {
-        let options = LogOptions { preallocate_bytes: 4096, ..Default::default() };
-        Persister::new(LogWriter::new(Arc::new(self.disk.clone()), self.dirs.clone(), options, last))
+        let options = LogOptions {
+            preallocate_bytes: 4096,
+            ..Default::default()
+        };
+        Persister::new(LogWriter::new(
+            Arc::new(self.disk.clone()),
+            self.dirs.clone(),
+            options,
+            last,
+        ))
     }
     pub fn snapshot(&self, tree: &mut Tree, compression: Compression) -> PathBuf {
-        let options = SnapshotOptions { compression, ..Default::default() };
-        write_frozen(Arc::new(self.disk.clone()), &self.dirs, tree, &options).unwrap().path
+        let options = SnapshotOptions {
+            compression,
+            ..Default::default()
+        };
+        write_frozen(Arc::new(self.disk.clone()), &self.dirs, tree, &options)
+            .unwrap()
+            .path
     }
     /// Installs `tree` as if a leader had sent it.
-    pub fn install(&self, persister: &mut Persister, tree: &mut Tree) -> StorageResult<SnapshotFile> {
+    pub fn install(
+        &self,
+        persister: &mut Persister,
+        tree: &mut Tree,
+    ) -> StorageResult<SnapshotFile> {
         let (image, zxid) = (tree.freeze(), tree.last_processed());
         let mut body = Vec::new();
         tree.image_next(&mut tree.image_cursor(image), &mut body, usize::MAX);
         tree.thaw(image);
-        let mut writer = SnapshotWriter::create(Arc::new(self.disk.clone()), &self.dirs, zxid, Compression::None)?;
+        let mut writer = SnapshotWriter::create(
+            Arc::new(self.disk.clone()),
+            &self.dirs,
+            zxid,
+            Compression::None,
+        )?;
         writer.write(&body)?;
-        persister.install(writer, &SnapshotOptions::default().trailers(zxid, tree.digest()), zxid)
+        persister.install(
+            writer,
+            &SnapshotOptions::default().trailers(zxid, tree.digest()),
+            zxid,
+        )
     }
     pub fn recover(&self) -> StorageResult<Recovered> {
         recover(Arc::new(self.disk.clone()), &self.dirs, &self.options)
@@ -76,21 +115,46 @@ impl Server {
     }
     pub fn put_epochs(&self, accepted: i64, current: i64) {
         self.disk.create_dir_all(&self.dirs.snapshots).unwrap();
-        write_epoch(&self.disk, &self.dirs.snapshots, ACCEPTED_EPOCH, Epoch(accepted)).unwrap();
-        write_epoch(&self.disk, &self.dirs.snapshots, CURRENT_EPOCH, Epoch(current)).unwrap();
+        write_epoch(
+            &self.disk,
+            &self.dirs.snapshots,
+            ACCEPTED_EPOCH,
+            Epoch(accepted),
+        )
+        .unwrap();
+        write_epoch(
+            &self.disk,
+            &self.dirs.snapshots,
+            CURRENT_EPOCH,
+            Epoch(current),
+        )
+        .unwrap();
     }
     pub fn snapshots(&self) -> Vec<i64> {
-        list_snapshots(&self.disk, &self.dirs.snapshots).unwrap().iter().map(|s| s.zxid.0).collect()
+        list_snapshots(&self.disk, &self.dirs.snapshots)
+            .unwrap()
+            .iter()
+            .map(|s| s.zxid.0)
+            .collect()
     }
     pub fn logs(&self) -> Vec<i64> {
-        list_logs(&self.disk, &self.dirs.logs).unwrap().iter().map(|l| l.first.0).collect()
+        list_logs(&self.disk, &self.dirs.logs)
+            .unwrap()
+            .iter()
+            .map(|l| l.first.0)
+            .collect()
     }
 }
 
 /// Creates `/n<zxid>`, and returns the encoded transaction with its digest.
 pub fn apply(tree: &mut Tree, zxid: i64) -> Vec<u8> {
     let mut entry = TxnEntry {
-        header: TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(zxid), time: 1_700_000_000_000 },
+        header: TxnHeader {
+            session: SessionId(1),
+            cxid: 0,
+            zxid: Zxid(zxid),
+            time: 1_700_000_000_000,
+        },
         txn: Txn::Create {
             op: OpCode::Create,
             path: format!("/n{zxid}"),
@@ -102,7 +166,10 @@ pub fn apply(tree: &mut Tree, zxid: i64) -> Vec<u8> {
         digest: None,
     };
     assert!(!tree.apply(&entry, &mut Vec::new()).is_refused());
-    entry.digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: tree.digest() });
+    entry.digest = Some(TxnDigest {
+        version: DIGEST_VERSION,
+        tree_digest: tree.digest(),
+    });
     let mut bytes = Vec::new();
     entry.write(&mut bytes);
     bytes

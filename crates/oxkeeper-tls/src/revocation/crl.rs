@@ -20,7 +20,8 @@ use std::sync::{Mutex, PoisonError};
 use x509_parser::num_bigint::BigUint;
 use x509_parser::oid_registry as oid;
 use x509_parser::prelude::{
-    ASN1Time, DistributionPointName, FromDer, GeneralName, ParsedExtension, X509Certificate, X509Extension, X509Name,
+    ASN1Time, DistributionPointName, FromDer, GeneralName, ParsedExtension, X509Certificate,
+    X509Extension, X509Name,
 };
 
 /// For a name or an extension, whose parsed form is many times larger.
@@ -63,21 +64,43 @@ pub(super) fn parse_all(mut bytes: Vec<u8>) -> Result<Vec<Crl>, String> {
     // Editors and web servers append newlines.
     if let Some(length) = der_length.filter(|length| bytes[*length..].trim_ascii().is_empty()) {
         bytes.truncate(length);
-        return Crl::parse(bytes).map(|list| vec![list]).map_err(|defect| format!("the CRL {defect}"));
+        return Crl::parse(bytes)
+            .map(|list| vec![list])
+            .map_err(|defect| format!("the CRL {defect}"));
     }
     let mut lists = Vec::new();
-    for (label, block) in pem::blocks(&String::from_utf8_lossy(&bytes)).filter(|(label, _)| *label == "X509 CRL") {
-        let list = pem::decode(label, block).map_err(|_| Defect::Corrupt).and_then(Crl::parse);
+    for (label, block) in
+        pem::blocks(&String::from_utf8_lossy(&bytes)).filter(|(label, _)| *label == "X509 CRL")
+    {
+        let list = pem::decode(label, block)
+            .map_err(|_| Defect::Corrupt)
+            .and_then(Crl::parse);
         lists.push(list.map_err(|defect| format!("CRL number {} {defect}", lists.len() + 1))?);
     }
-    if lists.is_empty() { Err("found no CRL; expected PEM (BEGIN X509 CRL) or DER".into()) } else { Ok(lists) }
+    if lists.is_empty() {
+        Err("found no CRL; expected PEM (BEGIN X509 CRL) or DER".into())
+    } else {
+        Ok(lists)
+    }
 }
 
 #[cfg(feature = "fuzzing")]
-pub fn fuzz(bytes: &[u8], ca: &X509Certificate<'_>, algorithms: &WebPkiSupportedAlgorithms) -> Result<(), String> {
+pub fn fuzz(
+    bytes: &[u8],
+    ca: &X509Certificate<'_>,
+    algorithms: &WebPkiSupportedAlgorithms,
+) -> Result<(), String> {
     for list in parse_all(bytes.to_vec())? {
-        assert!(list.serials.iter().all(|serial| list.contains(slice(&list.der, serial))));
-        drop((list.covers(ca, &[]), list.lifetime(""), list.revokes(ca, ca, algorithms, list.this_update)));
+        assert!(
+            list.serials
+                .iter()
+                .all(|serial| list.contains(slice(&list.der, serial)))
+        );
+        drop((
+            list.covers(ca, &[]),
+            list.lifetime(""),
+            list.revokes(ca, ca, algorithms, list.this_update),
+        ));
     }
     Ok(())
 }
@@ -96,7 +119,9 @@ impl<'a> Fields<'a> {
         let mut signed = Elements(der).take(SEQUENCE)?.fields();
         let (mut fields, algorithm) = (signed.take(SEQUENCE)?.fields(), signed.take(SEQUENCE)?);
         let (_signature, _version) = (signed.take(BIT_STRING)?, fields.take(INTEGER));
-        fields.take(SEQUENCE).filter(|inner| inner.der == algorithm.der)?;
+        fields
+            .take(SEQUENCE)
+            .filter(|inner| inner.der == algorithm.der)?;
         let issuer = X509Name::from_der(small_sequence(&mut fields)?).ok()?.1;
         let time = |der| Some(unix_time(ASN1Time::from_der(der).ok()?.1));
         let this_update = time(take_time(&mut fields)?)?;
@@ -121,15 +146,24 @@ fn take_entry<'a>(entries: &mut Elements<'a>) -> Option<(&'a [u8], Elements<'a>)
     let mut fields = entries.take(SEQUENCE)?.fields();
     let (serial, _date) = (fields.take(INTEGER)?, take_time(&mut fields)?);
     let extensions = optional_list(&mut fields);
-    fields.is_empty().then_some((without_leading_zeros(serial.content), extensions))
+    fields
+        .is_empty()
+        .then_some((without_leading_zeros(serial.content), extensions))
 }
 
 fn take_extension<'a>(extensions: &mut Elements<'a>) -> Result<X509Extension<'a>, Defect> {
-    small_sequence(extensions).and_then(|der| Some(X509Extension::from_der(der).ok()?.1)).ok_or(Defect::Corrupt)
+    small_sequence(extensions)
+        .and_then(|der| Some(X509Extension::from_der(der).ok()?.1))
+        .ok_or(Defect::Corrupt)
 }
 
 fn take_time<'a>(fields: &mut Elements<'a>) -> Option<&'a [u8]> {
-    Some(fields.take(UTC_TIME).or_else(|| fields.take(GENERALIZED_TIME))?.der)
+    Some(
+        fields
+            .take(UTC_TIME)
+            .or_else(|| fields.take(GENERALIZED_TIME))?
+            .der,
+    )
 }
 
 fn small_sequence<'a>(fields: &mut Elements<'a>) -> Option<&'a [u8]> {
@@ -137,7 +171,9 @@ fn small_sequence<'a>(fields: &mut Elements<'a>) -> Option<&'a [u8]> {
 }
 
 fn optional_list<'a>(fields: &mut Elements<'a>) -> Elements<'a> {
-    fields.take(SEQUENCE).map_or(Elements(&[]), |list| list.fields())
+    fields
+        .take(SEQUENCE)
+        .map_or(Elements(&[]), |list| list.fields())
 }
 
 fn without_leading_zeros(serial: &[u8]) -> &[u8] {
@@ -149,18 +185,31 @@ fn slice<'a>(der: &'a [u8], range: &Range<u32>) -> &'a [u8] {
 }
 
 pub(super) fn uris(name: &DistributionPointName<'_>) -> Vec<String> {
-    let DistributionPointName::FullName(names) = name else { return Vec::new() };
+    let DistributionPointName::FullName(names) = name else {
+        return Vec::new();
+    };
     names
         .iter()
-        .filter_map(|name| if let GeneralName::URI(uri) = name { Some(uri.to_string()) } else { None })
+        .filter_map(|name| {
+            if let GeneralName::URI(uri) = name {
+                Some(uri.to_string())
+            } else {
+                None
+            }
+        })
         .collect()
 }
 
 impl Crl {
     fn parse(mut der: Vec<u8>) -> Result<Crl, Defect> {
         der.shrink_to_fit();
-        let Fields { issuer, this_update, next_update, mut entries, mut extensions } =
-            Fields::split(&der).ok_or(Defect::Corrupt)?;
+        let Fields {
+            issuer,
+            this_update,
+            next_update,
+            mut entries,
+            mut extensions,
+        } = Fields::split(&der).ok_or(Defect::Corrupt)?;
         let mut crl = Crl {
             der: Vec::new(),
             issuer: subject::canonical(&issuer),
@@ -189,14 +238,18 @@ impl Crl {
             crl.serials.push(start..start + serial.len() as u32);
         }
         crl.serials.shrink_to_fit();
-        crl.serials.sort_unstable_by_key(|serial| slice(&der, serial));
+        crl.serials
+            .sort_unstable_by_key(|serial| slice(&der, serial));
         Ok(Crl { der, ..crl })
     }
 
     fn apply(&mut self, extension: &X509Extension<'_>) -> Result<(), Defect> {
         match extension.parsed_extension() {
             ParsedExtension::IssuingDistributionPoint(scope) => {
-                if scope.indirect_crl || scope.only_some_reasons.is_some() || scope.only_contains_attribute_certs {
+                if scope.indirect_crl
+                    || scope.only_some_reasons.is_some()
+                    || scope.only_contains_attribute_certs
+                {
                     return Err(Defect::Incomplete);
                 }
                 self.partition = scope.distribution_point.as_ref().map(uris);
@@ -204,8 +257,12 @@ impl Crl {
                 self.covers_leaves = !scope.only_contains_ca_certs;
             }
             ParsedExtension::CRLNumber(number) => self.number = Some(number.clone()),
-            _ if extension.oid == oid::OID_X509_EXT_ISSUER_DISTRIBUTION_POINT => return Err(Defect::Corrupt),
-            _ if extension.oid == oid::OID_X509_EXT_DELTA_CRL_INDICATOR => return Err(Defect::Incomplete),
+            _ if extension.oid == oid::OID_X509_EXT_ISSUER_DISTRIBUTION_POINT => {
+                return Err(Defect::Corrupt);
+            }
+            _ if extension.oid == oid::OID_X509_EXT_DELTA_CRL_INDICATOR => {
+                return Err(Defect::Incomplete);
+            }
             _ if extension.critical => return Err(Defect::Critical(extension.oid.to_id_string())),
             _ => {}
         }
@@ -213,14 +270,25 @@ impl Crl {
     }
 
     fn contains(&self, serial: &[u8]) -> bool {
-        self.serials.binary_search_by_key(&without_leading_zeros(serial), |range| slice(&self.der, range)).is_ok()
+        self.serials
+            .binary_search_by_key(&without_leading_zeros(serial), |range| {
+                slice(&self.der, range)
+            })
+            .is_ok()
     }
 
     /// Whether the certificate, which names the distribution points `uris`, is in this list's scope.
     pub fn covers(&self, certificate: &X509Certificate<'_>, uris: &[String]) -> bool {
         self.issuer == subject::canonical(certificate.issuer())
-            && self.partition.as_ref().is_none_or(|own| own.iter().any(|uri| uris.contains(uri)))
-            && if certificate.is_ca() { self.covers_cas } else { self.covers_leaves }
+            && self
+                .partition
+                .as_ref()
+                .is_none_or(|own| own.iter().any(|uri| uris.contains(uri)))
+            && if certificate.is_ca() {
+                self.covers_cas
+            } else {
+                self.covers_leaves
+            }
     }
 
     pub fn is_from(&self, ca: &X509Certificate<'_>) -> bool {
@@ -234,7 +302,8 @@ impl Crl {
 
     /// For lists of one CA. The date comes first: numbers are optional, and go back when a CA is restored from a backup.
     pub fn supersedes(&self, other: &Crl) -> bool {
-        self.has_scope_of(other) && (self.this_update, &self.number) > (other.this_update, &other.number)
+        self.has_scope_of(other)
+            && (self.this_update, &self.number) > (other.this_update, &other.number)
     }
 
     /// Fails if the list is not authentic or is dated in the future.
@@ -244,16 +313,25 @@ impl Crl {
         algorithms: &WebPkiSupportedAlgorithms,
         now: UnixTime,
     ) -> Result<(), String> {
-        if !issuer.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.crl_sign())) {
+        if !issuer
+            .key_usage()
+            .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.crl_sign()))
+        {
             return Err("its CA lacks keyUsage cRLSign".into());
         }
         let mut signers = self.signers.lock().unwrap_or_else(PoisonError::into_inner);
         let is_authentic = || signature::is_signed_by(&self.der, issuer, algorithms) == Some(true);
-        if !*signers.entry(issuer.public_key().raw.to_vec()).or_insert_with(is_authentic) {
+        if !*signers
+            .entry(issuer.public_key().raw.to_vec())
+            .or_insert_with(is_authentic)
+        {
             return Err("the CRL is signed by another key or with a weak algorithm".into());
         }
         if self.this_update.as_secs() > now.as_secs() + CLOCK_SKEW_SECONDS {
-            return Err(format!("the CRL is not valid before {}; check the clocks", date(self.this_update)));
+            return Err(format!(
+                "the CRL is not valid before {}; check the clocks",
+                date(self.this_update)
+            ));
         }
         Ok(())
     }
@@ -268,16 +346,21 @@ impl Crl {
     ) -> Result<bool, String> {
         self.check_issued(issuer, algorithms, now)?;
         // A revocation does not expire, or an older list that is still current would undo it.
-        if self.contains(certificate.raw_serial()) { Ok(true) } else { self.check_current(now).map(|()| false) }
+        if self.contains(certificate.raw_serial()) {
+            Ok(true)
+        } else {
+            self.check_current(now).map(|()| false)
+        }
     }
 
     pub fn check_current(&self, now: UnixTime) -> Result<(), String> {
         match self.next_update {
             // Java ignores such a list, which could be replayed for ever.
             None => Err("the CRL has no nextUpdate date; publish one that has".into()),
-            Some(end) if end.as_secs() + CLOCK_SKEW_SECONDS < now.as_secs() => {
-                Err(format!("the CRL expired on {}; publish a new one", date(end)))
-            }
+            Some(end) if end.as_secs() + CLOCK_SKEW_SECONDS < now.as_secs() => Err(format!(
+                "the CRL expired on {}; publish a new one",
+                date(end)
+            )),
             Some(_) => Ok(()),
         }
     }
@@ -287,6 +370,10 @@ impl Crl {
     }
 
     pub fn lifetime(&self, location: impl Display) -> Option<Lifetime> {
-        Some(Lifetime::of_crl(location, self.this_update, self.next_update?))
+        Some(Lifetime::of_crl(
+            location,
+            self.this_update,
+            self.next_update?,
+        ))
     }
 }

@@ -51,9 +51,16 @@ pub(super) fn fetch(
     cancellation: &Cancellation,
 ) -> Result<Vec<u8>, Error> {
     let url = Url::parse(url).map_err(|error| Error::Unusable(format!("invalid URL ({error})")))?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(no_response)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(no_response)?;
     let mut cancelled = cancellation.0.subscribe();
-    let time_max = if ocsp_request.is_some() { TIMEOUT } else { CRL_TIME_MAX };
+    let time_max = if ocsp_request.is_some() {
+        TIMEOUT
+    } else {
+        CRL_TIME_MAX
+    };
     let result = runtime.block_on(async {
         tokio::select! {
             result = within(time_max, follow(url, ocsp_request, bytes_max, TIMEOUT)) => result,
@@ -66,7 +73,9 @@ pub(super) fn fetch(
 }
 
 async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Result<T, Error> {
-    tokio::time::timeout(limit, work).await.map_err(|_| no_response(format!("timed out after {} s", limit.as_secs())))
+    tokio::time::timeout(limit, work)
+        .await
+        .map_err(|_| no_response(format!("timed out after {} s", limit.as_secs())))
 }
 
 async fn follow(
@@ -85,27 +94,49 @@ async fn follow(
             return Err(Error::Unusable(format!("HTTP status {}", status.as_u16())));
         };
         let location = String::from_utf8_lossy(location.as_bytes());
-        let next = url.join(&location).ok().filter(|next| next.scheme() == "http");
-        url =
-            next.ok_or_else(|| Error::Unusable(format!("redirected to {location:.200?}, which is not an http URL")))?;
+        let next = url
+            .join(&location)
+            .ok()
+            .filter(|next| next.scheme() == "http");
+        url = next.ok_or_else(|| {
+            Error::Unusable(format!(
+                "redirected to {location:.200?}, which is not an http URL"
+            ))
+        })?;
         ocsp_request = ocsp_request.filter(|_| status != StatusCode::SEE_OTHER);
     }
-    Err(Error::Unusable(format!("more than {REDIRECTS_MAX} redirects")))
+    Err(Error::Unusable(format!(
+        "more than {REDIRECTS_MAX} redirects"
+    )))
 }
 
-async fn send(url: &Url, ocsp_request: Option<&[u8]>, step_max: Duration) -> Result<Response<Incoming>, Error> {
+async fn send(
+    url: &Url,
+    ocsp_request: Option<&[u8]>,
+    step_max: Duration,
+) -> Result<Response<Incoming>, Error> {
     let target = &url[Position::BeforePath..Position::AfterQuery];
     let request = match ocsp_request {
         Some(_) => Request::post(target).header(header::CONTENT_TYPE, "application/ocsp-request"),
         None => Request::get(target),
     };
     let request = request
-        .header(header::HOST, &url[Position::BeforeHost..Position::AfterPort])
-        .body(Full::new(Bytes::copy_from_slice(ocsp_request.unwrap_or_default())))
+        .header(
+            header::HOST,
+            &url[Position::BeforeHost..Position::AfterPort],
+        )
+        .body(Full::new(Bytes::copy_from_slice(
+            ocsp_request.unwrap_or_default(),
+        )))
         .map_err(|error| Error::Unusable(format!("invalid URL ({error})")))?;
 
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    let socket = within(step_max, TcpStream::connect((host, url.port().unwrap_or(80)))).await?.map_err(no_response)?;
+    let socket = within(
+        step_max,
+        TcpStream::connect((host, url.port().unwrap_or(80))),
+    )
+    .await?
+    .map_err(no_response)?;
     let (mut sender, connection) = hyper::client::conn::http1::Builder::new()
         .title_case_headers(true)
         .max_buf_size(HEADER_BYTES_MAX)
@@ -114,16 +145,23 @@ async fn send(url: &Url, ocsp_request: Option<&[u8]>, step_max: Duration) -> Res
         .map_err(no_response)?;
     // Its errors reach the response or the body.
     tokio::spawn(connection);
-    within(step_max, sender.send_request(request)).await?.map_err(no_response)
+    within(step_max, sender.send_request(request))
+        .await?
+        .map_err(no_response)
 }
 
 /// The buffer grows with the bytes that arrive, whatever length the server announces.
 async fn read(mut body: Incoming, bytes_max: usize, step_max: Duration) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
     while let Some(frame) = within(step_max, body.frame()).await? {
-        let Ok(data) = frame.map_err(no_response)?.into_data() else { continue };
+        let Ok(data) = frame.map_err(no_response)?.into_data() else {
+            continue;
+        };
         if bytes.len() + data.len() > bytes_max {
-            return Err(Error::Unusable(format!("larger than the limit of {} MiB", bytes_max >> 20)));
+            return Err(Error::Unusable(format!(
+                "larger than the limit of {} MiB",
+                bytes_max >> 20
+            )));
         }
         bytes.extend_from_slice(&data);
     }
@@ -144,14 +182,19 @@ mod tests {
         let server = std::thread::spawn(move || {
             let (mut socket, _) = listener.accept().unwrap();
             assert_ne!(socket.read(&mut [0; 1024]).unwrap(), 0);
-            socket.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 40\r\n\r\n").unwrap();
+            socket
+                .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 40\r\n\r\n")
+                .unwrap();
             for _ in 0..sent {
                 std::thread::sleep(Duration::from_millis(100));
                 socket.write_all(b"x").unwrap();
             }
             socket
         });
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
         let result = runtime.block_on(follow(url, None, 100, STEP_MAX));
         server.join().unwrap();
         result

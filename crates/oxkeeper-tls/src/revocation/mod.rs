@@ -44,31 +44,61 @@ pub(crate) struct Revocation {
 }
 
 impl Revocation {
-    pub fn new(key: String, file: Option<&Path>, uses_ocsp: bool, may_block: bool) -> Result<Revocation, String> {
+    pub fn new(
+        key: String,
+        file: Option<&Path>,
+        uses_ocsp: bool,
+        may_block: bool,
+    ) -> Result<Revocation, String> {
         let file = file.map(|path| Source::start(Location::File(path.to_owned())));
         if let Some(file) = &file {
-            let lists = file.lists(true).unwrap_or_else(|| Err("reading it timed out".into()));
+            let lists = file
+                .lists(true)
+                .unwrap_or_else(|| Err("reading it timed out".into()));
             lists.map_err(|error| format!("{key}: {}: {error}", file.location))?;
         }
-        Ok(Revocation { key, file, points: Mutex::default(), responders: uses_ocsp.then(Mutex::default), may_block })
+        Ok(Revocation {
+            key,
+            file,
+            points: Mutex::default(),
+            responders: uses_ocsp.then(Mutex::default),
+            may_block,
+        })
     }
 
     /// Loads the lists that our own certificate names, since peers usually share its CA. Returns whether any source is known.
     pub fn prefetch(&self, certificate: &X509Certificate<'_>) -> bool {
-        let locations: Vec<_> =
-            distribution_points(certificate).iter().filter_map(|uri| Location::parse(uri)).collect();
+        let locations: Vec<_> = distribution_points(certificate)
+            .iter()
+            .filter_map(|uri| Location::parse(uri))
+            .collect();
         // A source logs its own failures. All start at once, so that unreachable ones cost a single timeout.
-        let points: Vec<_> = locations.iter().map(|location| self.point(location.clone())).collect();
-        let _loaded = points.iter().any(|point| matches!(point.lists(true), Some(Ok(_))));
+        let points: Vec<_> = locations
+            .iter()
+            .map(|location| self.point(location.clone()))
+            .collect();
+        let _loaded = points
+            .iter()
+            .any(|point| matches!(point.lists(true), Some(Ok(_))));
         self.file.is_some() || !locations.is_empty() || self.responder(certificate).is_some()
     }
 
     /// Verifies this CA's loaded lists and protects them against rollback, even before a handshake uses them.
     pub fn track(&self, ca: &X509Certificate<'_>, algorithms: &WebPkiSupportedAlgorithms) {
-        let points = self.points.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let points = self
+            .points
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         for source in self.file.iter().chain(&points) {
             source.track(ca, algorithms);
-            for list in source.lists(false).and_then(Result::ok).iter().flatten().filter(|list| list.is_from(ca)) {
+            for list in source
+                .lists(false)
+                .and_then(Result::ok)
+                .iter()
+                .flatten()
+                .filter(|list| list.is_from(ca))
+            {
                 // The list remembers the result, and a handshake that needs it reports a failure.
                 let _result = list.check_issued(ca, algorithms, UnixTime::now());
             }
@@ -77,8 +107,13 @@ impl Revocation {
 
     /// Blocks until the first query for each certificate has ended.
     pub fn wait_for_responders(&self) {
-        let Some(responders) = &self.responders else { return };
-        let responders = responders.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let Some(responders) = &self.responders else {
+            return;
+        };
+        let responders = responders
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         responders.iter().for_each(|responder| responder.wait());
     }
 
@@ -90,19 +125,32 @@ impl Revocation {
         algorithms: &WebPkiSupportedAlgorithms,
         now: UnixTime,
     ) -> Result<(), Error> {
-        let unknown = |problems: &str| refusal(certificate, format!("has an unknown revocation status: {problems}"));
+        let unknown = |problems: &str| {
+            refusal(
+                certificate,
+                format!("has an unknown revocation status: {problems}"),
+            )
+        };
         let (mut problems, mut is_good, mut needs_points) = (Vec::new(), false, true);
         if let Some(responder) = self.responder(certificate) {
-            let query = Query::new(certificate, issuer, algorithms).map_err(|error| unknown(&error.to_string()))?;
+            let query = Query::new(certificate, issuer, algorithms)
+                .map_err(|error| unknown(&error.to_string()))?;
             let url = responder.url();
             match responder.verdict(query, self.may_block, now) {
                 // The operator's own file can still revoke it.
                 Verdict::Good => (is_good, needs_points) = (true, false),
                 Verdict::GoodEarlier => is_good = true,
-                Verdict::Revoked => return Err(refusal(certificate, format!("is revoked according to {url}"))),
+                Verdict::Revoked => {
+                    return Err(refusal(
+                        certificate,
+                        format!("is revoked according to {url}"),
+                    ));
+                }
                 // A CRL must not clear it yet: the responder may know of a later revocation.
                 Verdict::Pending => {
-                    return Err(unknown(&format!("{url}: the OCSP response {STILL_LOADING}")));
+                    return Err(unknown(&format!(
+                        "{url}: the OCSP response {STILL_LOADING}"
+                    )));
                 }
                 Verdict::Failed(problem) => problems.push(format!("{url}: {problem}")),
             }
@@ -113,23 +161,40 @@ impl Revocation {
             source.track(issuer, algorithms);
             let lists = source.lists(self.may_block);
             is_loading |= lists.is_none();
-            let is_revoked = lists.unwrap_or_else(|| Err(format!("the CRL {STILL_LOADING}"))).and_then(|lists| {
-                let covering = lists.iter().filter(|list| list.covers(certificate, &uris));
-                let verdicts = covering.map(|list| list.revokes(certificate, issuer, algorithms, now));
-                // A file may hold several lists of one CA: a revocation outranks a pass, which outranks an unusable list.
-                let verdict = verdicts.max_by_key(|verdict| verdict.as_ref().ok().copied());
-                verdict.unwrap_or_else(|| Err(format!("no CRL of {:?} covers it", subject::text(issuer.subject()))))
-            });
+            let is_revoked = lists
+                .unwrap_or_else(|| Err(format!("the CRL {STILL_LOADING}")))
+                .and_then(|lists| {
+                    let covering = lists.iter().filter(|list| list.covers(certificate, &uris));
+                    let verdicts =
+                        covering.map(|list| list.revokes(certificate, issuer, algorithms, now));
+                    // A file may hold several lists of one CA: a revocation outranks a pass, which outranks an unusable list.
+                    let verdict = verdicts.max_by_key(|verdict| verdict.as_ref().ok().copied());
+                    verdict.unwrap_or_else(|| {
+                        Err(format!(
+                            "no CRL of {:?} covers it",
+                            subject::text(issuer.subject())
+                        ))
+                    })
+                });
             match is_revoked {
                 Ok(false) => return Ok(true),
-                Ok(true) => return Err(refusal(certificate, format!("is revoked according to {}", source.location))),
+                Ok(true) => {
+                    return Err(refusal(
+                        certificate,
+                        format!("is revoked according to {}", source.location),
+                    ));
+                }
                 Err(problem) => problems.push(format!("{}: {problem}", source.location)),
             }
             Ok(false)
         };
         let is_cleared_by_file = self.file.as_deref().map_or(Ok(false), &mut clears)?;
         // The points are mirrors, so the first usable one decides.
-        for location in uris.iter().filter(|_| needs_points).filter_map(|uri| Location::parse(uri)) {
+        for location in uris
+            .iter()
+            .filter(|_| needs_points)
+            .filter_map(|uri| Location::parse(uri))
+        {
             if clears(&self.point(location))? {
                 return Ok(());
             }
@@ -139,8 +204,15 @@ impl Revocation {
             return Ok(());
         }
         if problems.is_empty() {
-            let responder = if self.responders.is_some() { "no http OCSP responder and " } else { "" };
-            problems.push(format!("it names {responder}no http or file CRL distribution point; set {}", self.key));
+            let responder = if self.responders.is_some() {
+                "no http OCSP responder and "
+            } else {
+                ""
+            };
+            problems.push(format!(
+                "it names {responder}no http or file CRL distribution point; set {}",
+                self.key
+            ));
         }
         Err(unknown(&problems.join("; ")))
     }
@@ -151,28 +223,52 @@ impl Revocation {
         let mut lifetimes = Vec::new();
         for source in self.file.iter().chain(points.iter()) {
             let lists = source.lists(false).and_then(Result::ok).unwrap_or_default();
-            lifetimes.extend(lists.iter().filter_map(|list| list.lifetime(&source.location)));
+            lifetimes.extend(
+                lists
+                    .iter()
+                    .filter_map(|list| list.lifetime(&source.location)),
+            );
         }
         lifetimes
     }
 
     /// For each CA whose lists in `crl.location` can clear no certificate, the reason.
     pub fn file_problems(&self, now: UnixTime) -> Vec<String> {
-        let Some(file) = &self.file else { return Vec::new() };
+        let Some(file) = &self.file else {
+            return Vec::new();
+        };
         let lists = file.lists(false).and_then(Result::ok).unwrap_or_default();
-        let has_current =
-            |list| lists.iter().any(|other| other.has_issuer_of(list) && other.check_current(now).is_ok());
-        let problems = lists.iter().filter(|list| !has_current(list)).filter_map(|list| list.check_current(now).err());
-        problems.map(|problem| format!("{}: {problem}", file.location)).collect()
+        let has_current = |list| {
+            lists
+                .iter()
+                .any(|other| other.has_issuer_of(list) && other.check_current(now).is_ok())
+        };
+        let problems = lists
+            .iter()
+            .filter(|list| !has_current(list))
+            .filter_map(|list| list.check_current(now).err());
+        problems
+            .map(|problem| format!("{}: {problem}", file.location))
+            .collect()
     }
 
     fn point(&self, location: Location) -> Arc<RunningSource> {
-        find_or_add(&self.points, POINTS_MAX, |source| source.location == location, || Source::start(location.clone()))
+        find_or_add(
+            &self.points,
+            POINTS_MAX,
+            |source| source.location == location,
+            || Source::start(location.clone()),
+        )
     }
 
     fn responder(&self, certificate: &X509Certificate<'_>) -> Option<Arc<Responder>> {
         let (responders, url) = (self.responders.as_ref()?, ocsp::responder_url(certificate)?);
-        Some(find_or_add(responders, RESPONDERS_MAX, |known| known.url() == url, || Responder::new(url.clone()).into()))
+        Some(find_or_add(
+            responders,
+            RESPONDERS_MAX,
+            |known| known.url() == url,
+            || Responder::new(url.clone()).into(),
+        ))
     }
 }
 
@@ -184,7 +280,11 @@ fn find_or_add<T>(
     create: impl FnOnce() -> Arc<T>,
 ) -> Arc<T> {
     let mut items = items.lock().unwrap_or_else(PoisonError::into_inner);
-    let item = items.iter().position(matches).and_then(|index| items.remove(index)).unwrap_or_else(create);
+    let item = items
+        .iter()
+        .position(matches)
+        .and_then(|index| items.remove(index))
+        .unwrap_or_else(create);
     if items.len() == capacity {
         items.pop_front();
     }
@@ -194,10 +294,17 @@ fn find_or_add<T>(
 
 /// The URIs of the complete lists that the certificate's own issuer signs.
 fn distribution_points(certificate: &X509Certificate<'_>) -> Vec<String> {
-    let points = certificate.extensions().iter().flat_map(|extension| match extension.parsed_extension() {
-        ParsedExtension::CRLDistributionPoints(points) => points.as_slice(),
-        _ => &[],
-    });
+    let points =
+        certificate
+            .extensions()
+            .iter()
+            .flat_map(|extension| match extension.parsed_extension() {
+                ParsedExtension::CRLDistributionPoints(points) => points.as_slice(),
+                _ => &[],
+            });
     let complete = points.filter(|point| point.reasons.is_none() && point.crl_issuer.is_none());
-    complete.filter_map(|point| point.distribution_point.as_ref()).flat_map(crl::uris).collect()
+    complete
+        .filter_map(|point| point.distribution_point.as_ref())
+        .flat_map(crl::uris)
+        .collect()
 }

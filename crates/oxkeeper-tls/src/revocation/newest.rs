@@ -19,13 +19,21 @@ pub(super) struct NewestLists {
 
 impl NewestLists {
     pub fn new(ca: &X509Certificate<'_>, algorithms: &WebPkiSupportedAlgorithms) -> NewestLists {
-        NewestLists { ca: ca.as_raw().to_vec(), algorithms: *algorithms, newest: Mutex::default() }
+        NewestLists {
+            ca: ca.as_raw().to_vec(),
+            algorithms: *algorithms,
+            newest: Mutex::default(),
+        }
     }
 
     /// Remembers `lists`, and replaces those that an earlier delivery supersedes. Returns whether there were any.
     pub fn apply(&self, lists: &mut [Arc<Crl>]) -> bool {
-        let (ca, now) = (rules::parse(&self.ca).expect("it was parsed before"), UnixTime::now());
-        let is_authentic = |list: &Crl| list.is_from(&ca) && list.check_issued(&ca, &self.algorithms, now).is_ok();
+        let (ca, now) = (
+            rules::parse(&self.ca).expect("it was parsed before"),
+            UnixTime::now(),
+        );
+        let is_authentic =
+            |list: &Crl| list.is_from(&ca) && list.check_issued(&ca, &self.algorithms, now).is_ok();
         let mut authentic: Vec<_> = lists.iter_mut().filter(|list| is_authentic(list)).collect();
         let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
         for list in &authentic {

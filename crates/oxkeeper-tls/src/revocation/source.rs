@@ -32,11 +32,16 @@ pub(super) enum Location {
 impl Location {
     /// `None` for other schemes, such as `ldap`.
     pub fn parse(uri: &str) -> Option<Location> {
-        let (scheme, rest) = uri.split_once(':').filter(|_| !uri.contains(char::is_control))?;
+        let (scheme, rest) = uri
+            .split_once(':')
+            .filter(|_| !uri.contains(char::is_control))?;
         if scheme.eq_ignore_ascii_case("http") {
             return Some(Location::Http(format!("http:{}", rest.replace(' ', "%20"))));
         }
-        let path = rest.strip_prefix("//localhost").or(rest.strip_prefix("//")).unwrap_or(rest);
+        let path = rest
+            .strip_prefix("//localhost")
+            .or(rest.strip_prefix("//"))
+            .unwrap_or(rest);
         let is_local = scheme.eq_ignore_ascii_case("file") && path.starts_with('/');
         is_local.then(|| Location::File(path.replace("%20", " ").into()))
     }
@@ -44,9 +49,13 @@ impl Location {
     fn read(&self, cancellation: &Cancellation) -> io::Result<Vec<u8>> {
         match self {
             // Opening a pipe would block.
-            Location::File(path) if !path.metadata()?.is_file() => Err(io::Error::other("not a regular file")),
+            Location::File(path) if !path.metadata()?.is_file() => {
+                Err(io::Error::other("not a regular file"))
+            }
             Location::File(path) => file::read(path),
-            Location::Http(url) => download::fetch(url, None, file::BYTES_MAX, cancellation).map_err(io::Error::other),
+            Location::Http(url) => {
+                download::fetch(url, None, file::BYTES_MAX, cancellation).map_err(io::Error::other)
+            }
         }
     }
 
@@ -117,9 +126,15 @@ impl Source {
             cancellation: Cancellation::default(),
         });
         let mut previous = Previous::default();
-        let thread = Periodic::spawn("crl", Arc::downgrade(&source), move |source| source.reload(&mut previous));
-        let thread = thread.map_err(|error| source.publish(Err(format!("cannot start a thread: {error}"))));
-        Arc::new(RunningSource { source, _thread: thread.ok() })
+        let thread = Periodic::spawn("crl", Arc::downgrade(&source), move |source| {
+            source.reload(&mut previous)
+        });
+        let thread =
+            thread.map_err(|error| source.publish(Err(format!("cannot start a thread: {error}"))));
+        Arc::new(RunningSource {
+            source,
+            _thread: thread.ok(),
+        })
     }
 
     /// The last lists that loaded, or `None` during the first attempt. That is awaited if `may_block`, or for a small file.
@@ -127,14 +142,23 @@ impl Source {
         let lists = self.lists.lock().unwrap_or_else(PoisonError::into_inner);
         let waits = lists.is_none() && (may_block || self.location.loads_quickly());
         // Longer than a connect or a read may take, so that its failure is reported.
-        let timeout = if waits { 2 * download::TIMEOUT } else { Duration::ZERO };
-        let waited = self.attempted.wait_timeout_while(lists, timeout, |lists| lists.is_none());
+        let timeout = if waits {
+            2 * download::TIMEOUT
+        } else {
+            Duration::ZERO
+        };
+        let waited = self
+            .attempted
+            .wait_timeout_while(lists, timeout, |lists| lists.is_none());
         waited.unwrap_or_else(PoisonError::into_inner).0.clone()
     }
 
     /// From now on, an older list of this CA does not replace a newer one.
     pub fn track(&self, ca: &X509Certificate<'_>, algorithms: &WebPkiSupportedAlgorithms) {
-        let id = (subject::canonical(ca.subject()), ca.public_key().raw.to_vec());
+        let id = (
+            subject::canonical(ca.subject()),
+            ca.public_key().raw.to_vec(),
+        );
         self.histories
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -144,9 +168,17 @@ impl Source {
 
     /// Also verifies the signatures of known CAs, so that no handshake has to.
     fn undo_rollbacks(&self, lists: &mut [Arc<Crl>]) {
-        let current = self.lists.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let current = self
+            .lists
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         let mut current = current.and_then(Result::ok).unwrap_or_default();
-        let histories = self.histories.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let histories = self
+            .histories
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         for ((name, _), history) in histories {
             // The CA may have been unknown when the current lists were loaded.
             history.apply(&mut current);
@@ -169,10 +201,16 @@ impl Source {
 
     /// Returns the pause before the next attempt.
     fn reload(&self, previous: &mut Previous) -> Duration {
-        let error = self.refresh(previous).err().filter(|_| !self.cancellation.is_cancelled());
+        let error = self
+            .refresh(previous)
+            .err()
+            .filter(|_| !self.cancellation.is_cancelled());
         if let Some(error) = error.as_ref().filter(|_| error != previous.error) {
             self.publish(Err(error.clone()));
-            tracing::warn!("cannot load the CRL {}: {error}; keeping any previous one", self.location);
+            tracing::warn!(
+                "cannot load the CRL {}: {error}; keeping any previous one",
+                self.location
+            );
         }
         previous.error = error;
         match self.location {
@@ -183,11 +221,18 @@ impl Source {
     }
 
     fn refresh(&self, previous: &mut Previous) -> Result<(), String> {
-        let stamp = if let Location::File(path) = &self.location { stamp(path) } else { None };
+        let stamp = if let Location::File(path) = &self.location {
+            stamp(path)
+        } else {
+            None
+        };
         if stamp.is_some() && stamp == previous.stamp {
             return Ok(());
         }
-        let bytes = self.location.read(&self.cancellation).map_err(|error| error.to_string())?;
+        let bytes = self
+            .location
+            .read(&self.cancellation)
+            .map_err(|error| error.to_string())?;
         previous.stamp = stamp;
         let digest = Some(Sha256::digest(&bytes).into());
         if previous.digest != digest {
@@ -211,11 +256,21 @@ mod tests {
     fn drop_aborts_a_download_and_joins_the_thread() {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let start = Instant::now();
-        let running = Source::start(Location::Http(format!("http://{}/crl", silent.local_addr().unwrap())));
+        let running = Source::start(Location::Http(format!(
+            "http://{}/crl",
+            silent.local_addr().unwrap()
+        )));
         let _connection = silent.accept().unwrap();
         let source = Arc::downgrade(&running.source);
         drop(running);
-        assert_eq!(source.strong_count(), 0, "the thread still holds the source");
-        assert!(start.elapsed() < download::TIMEOUT, "the drop waited for the download's timeout");
+        assert_eq!(
+            source.strong_count(),
+            0,
+            "the thread still holds the source"
+        );
+        assert!(
+            start.elapsed() < download::TIMEOUT,
+            "the drop waited for the download's timeout"
+        );
     }
 }

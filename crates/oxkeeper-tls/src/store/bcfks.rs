@@ -39,7 +39,9 @@ pub enum Error {
     Syntax(#[from] der::Error),
     #[error("the password is wrong, or the file is corrupt")]
     Password,
-    #[error("unsupported {0}; the file is corrupt, or needs converting to PKCS12 with keytool -importkeystore")]
+    #[error(
+        "unsupported {0}; the file is corrupt, or needs converting to PKCS12 with keytool -importkeystore"
+    )]
     Unsupported(String),
     #[error(
         "key derivation exceeds the limit of {KDF_ROUNDS_MAX} rounds per store or {} MiB; save the store with a lower cost",
@@ -123,13 +125,23 @@ struct CcmParameters {
 }
 
 pub fn read(bytes: &[u8], password: &str) -> Result<Entries, Error> {
-    read_store(bytes, &mut Keys { password, rounds_left: KDF_ROUNDS_MAX })
+    read_store(
+        bytes,
+        &mut Keys {
+            password,
+            rounds_left: KDF_ROUNDS_MAX,
+        },
+    )
 }
 
 #[cfg(feature = "fuzzing")]
 pub fn fuzz(bytes: &[u8]) -> Result<(), Error> {
-    let keys = || Keys { password: "secret", rounds_left: 64 };
-    let content = Encrypted::from_der(bytes).map(|encrypted| keys().decrypt(&encrypted, "STORE_ENCRYPTION"));
+    let keys = || Keys {
+        password: "secret",
+        rounds_left: 64,
+    };
+    let content =
+        Encrypted::from_der(bytes).map(|encrypted| keys().decrypt(&encrypted, "STORE_ENCRYPTION"));
     drop((content, read_entries(bytes, &mut keys())));
     read_store(bytes, &mut keys()).map(drop)
 }
@@ -137,7 +149,9 @@ pub fn fuzz(bytes: &[u8]) -> Result<(), Error> {
 fn read_store(bytes: &[u8], keys: &mut Keys<'_>) -> Result<Entries, Error> {
     let store = Store::from_der(bytes)?;
     if store.integrity_check.tag() != Tag::Sequence {
-        return Err(Error::Unsupported("integrity check (a signature instead of a password)".into()));
+        return Err(Error::Unsupported(
+            "integrity check (a signature instead of a password)".into(),
+        ));
     }
     let mut data = store.data.to_der()?;
     keys.verify(&store.integrity_check.decode_as()?, &data)?;
@@ -154,11 +168,16 @@ fn read_entries(data: &[u8], keys: &mut Keys<'_>) -> Result<Entries, Error> {
             CERTIFICATE => entries.trusted.push(entry.data.as_bytes().to_vec().into()),
             PRIVATE_KEY | PROTECTED_PRIVATE_KEY => {
                 let KeyEntry { key, chain } = KeyEntry::from_der(entry.data.as_bytes())?;
-                let chain = chain.iter().map(|certificate| certificate.to_der().map(CertificateDer::from));
+                let chain = chain
+                    .iter()
+                    .map(|certificate| certificate.to_der().map(CertificateDer::from));
                 let chain = chain.collect::<Result<Vec<_>, _>>()?;
                 match keys.decrypt(&key, "PRIVATE_KEY_ENCRYPTION") {
                     _ if chain.is_empty() => {}
-                    Ok(key) => entries.identities.push(Identity { chain, key: PrivatePkcs8KeyDer::from(key).into() }),
+                    Ok(key) => entries.identities.push(Identity {
+                        chain,
+                        key: PrivatePkcs8KeyDer::from(key).into(),
+                    }),
                     Err(Error::Password) => entries.locked_key = Some(entry.alias),
                     Err(error) => return Err(error),
                 }
@@ -183,12 +202,19 @@ impl Keys<'_> {
             other => return Err(Error::Unsupported(format!("MAC {other}"))),
         };
         let key = self.derive(&check.kdf, "INTEGRITY_CHECK")?;
-        if matches(&key, data, check.mac.as_bytes()) { Ok(()) } else { Err(Error::Password) }
+        if matches(&key, data, check.mac.as_bytes()) {
+            Ok(())
+        } else {
+            Err(Error::Password)
+        }
     }
 
     fn decrypt(&mut self, encrypted: &Encrypted<'_>, purpose: &str) -> Result<Vec<u8>, Error> {
         if encrypted.algorithm.oid != PBES2 {
-            return Err(Error::Unsupported(format!("encryption scheme {}", encrypted.algorithm.oid)));
+            return Err(Error::Unsupported(format!(
+                "encryption scheme {}",
+                encrypted.algorithm.oid
+            )));
         }
         let Pbes2Parameters { kdf, cipher } = encrypted.algorithm.parameters().decode_as()?;
         let (key, content) = (self.derive(&kdf, purpose)?, encrypted.content.as_bytes());
@@ -199,7 +225,11 @@ impl Keys<'_> {
                     (12, 8) => open::<Ccm<Aes256, U8, U12>>,
                     (12, 12) => open::<Ccm<Aes256, U12, U12>>,
                     (12, 16) => open::<Ccm<Aes256, U16, U12>>,
-                    sizes => return Err(Error::Unsupported(format!("CCM nonce and tag sizes {sizes:?}"))),
+                    sizes => {
+                        return Err(Error::Unsupported(format!(
+                            "CCM nonce and tag sizes {sizes:?}"
+                        )));
+                    }
                 };
                 open(&key, nonce.as_bytes(), content)
             }
@@ -211,16 +241,27 @@ impl Keys<'_> {
 
     fn derive(&mut self, kdf: &Algorithm<'_>, purpose: &str) -> Result<Vec<u8>, Error> {
         // As in PKCS12: UTF-16 with a terminator, but nothing at all for an empty password.
-        let texts = [self.password, purpose].into_iter().filter(|text| !text.is_empty());
-        let secret: Vec<_> = texts.flat_map(|text| text.encode_utf16().chain([0])).flat_map(u16::to_be_bytes).collect();
+        let texts = [self.password, purpose]
+            .into_iter()
+            .filter(|text| !text.is_empty());
+        let secret: Vec<_> = texts
+            .flat_map(|text| text.encode_utf16().chain([0]))
+            .flat_map(u16::to_be_bytes)
+            .collect();
         match kdf.oid {
             PBKDF2 => self.pbkdf2(&secret, &kdf.parameters().decode_as()?),
             SCRYPT => self.scrypt(&secret, &kdf.parameters().decode_as()?),
-            other => Err(Error::Unsupported(format!("key derivation function {other}"))),
+            other => Err(Error::Unsupported(format!(
+                "key derivation function {other}"
+            ))),
         }
     }
 
-    fn pbkdf2(&mut self, secret: &[u8], parameters: &Pbkdf2Parameters<'_>) -> Result<Vec<u8>, Error> {
+    fn pbkdf2(
+        &mut self,
+        secret: &[u8],
+        parameters: &Pbkdf2Parameters<'_>,
+    ) -> Result<Vec<u8>, Error> {
         use aws_lc_rs::pbkdf2::{PBKDF2_HMAC_SHA512, derive};
         let mut key = self.reserve(parameters.iterations.into(), parameters.key_bytes)?;
         let iterations = NonZeroU32::new(parameters.iterations).ok_or_else(bad_parameters)?;
@@ -228,8 +269,10 @@ impl Keys<'_> {
         match parameters.prf.oid {
             // The default. A reload delays handshakes, and AWS-LC's assembly is fast in every build profile.
             HMAC_SHA512 => derive(PBKDF2_HMAC_SHA512, iterations, salt, secret, &mut key),
-            HMAC_SHA3_512 => pbkdf2::pbkdf2::<SimpleHmac<Sha3_512>>(secret, salt, iterations.get(), &mut key)
-                .map_err(|_| bad_parameters())?,
+            HMAC_SHA3_512 => {
+                pbkdf2::pbkdf2::<SimpleHmac<Sha3_512>>(secret, salt, iterations.get(), &mut key)
+                    .map_err(|_| bad_parameters())?
+            }
             other => return Err(Error::Unsupported(format!("PBKDF2 function {other}"))),
         }
         Ok(key)
@@ -243,8 +286,12 @@ impl Keys<'_> {
         }
         let mut key = self.reserve(n * r * r, parameters.key_bytes)?;
         let cost = scrypt::Params::new(n.trailing_zeros() as u8, r as u32, r as u32);
-        let cost = cost.ok().filter(|_| n.is_power_of_two()).ok_or_else(bad_parameters)?;
-        scrypt::scrypt(secret, parameters.salt.as_bytes(), &cost, &mut key).map_err(|_| bad_parameters())?;
+        let cost = cost
+            .ok()
+            .filter(|_| n.is_power_of_two())
+            .ok_or_else(bad_parameters)?;
+        scrypt::scrypt(secret, parameters.salt.as_bytes(), &cost, &mut key)
+            .map_err(|_| bad_parameters())?;
         Ok(key)
     }
 
@@ -270,15 +317,25 @@ fn open<C: AeadInOut + KeyInit>(key: &[u8], nonce: &[u8], content: &[u8]) -> Opt
     let (text, tag) = content.split_at(content.len().checked_sub(size_of::<ccm::aead::Tag<C>>())?);
     let (cipher, mut text) = (C::new_from_slice(key).ok()?, text.to_vec());
     cipher
-        .decrypt_inout_detached(nonce.try_into().ok()?, &[], text.as_mut_slice().into(), tag.try_into().ok()?)
+        .decrypt_inout_detached(
+            nonce.try_into().ok()?,
+            &[],
+            text.as_mut_slice().into(),
+            tag.try_into().ok()?,
+        )
         .ok()?;
     Some(text)
 }
 
 fn unwrap(key: &[u8], content: &[u8]) -> Option<Vec<u8>> {
     // RFC 5649 needs at least one whole block, which the crate does not check.
-    let cipher = KwpAes256::new_from_slice(key).ok().filter(|_| content.len() >= 16)?;
-    cipher.unwrap_key(content, &mut vec![0; content.len()]).ok().map(<[u8]>::to_vec)
+    let cipher = KwpAes256::new_from_slice(key)
+        .ok()
+        .filter(|_| content.len() >= 16)?;
+    cipher
+        .unwrap_key(content, &mut vec![0; content.len()])
+        .ok()
+        .map(<[u8]>::to_vec)
 }
 
 #[cfg(test)]
@@ -289,16 +346,42 @@ mod tests {
     fn key_derivation_costs_are_bounded() {
         let salt = || OctetString::new([0; 8]).unwrap();
         let pbkdf2 = |iterations| {
-            let prf = Algorithm { oid: HMAC_SHA512, parameters: None };
-            Pbkdf2Parameters { salt: salt(), iterations, key_bytes: None, prf }
+            let prf = Algorithm {
+                oid: HMAC_SHA512,
+                parameters: None,
+            };
+            Pbkdf2Parameters {
+                salt: salt(),
+                iterations,
+                key_bytes: None,
+                prf,
+            }
         };
-        let mut keys = Keys { password: "", rounds_left: KDF_ROUNDS_MAX };
+        let mut keys = Keys {
+            password: "",
+            rounds_left: KDF_ROUNDS_MAX,
+        };
         for (cost, block_size) in [(1 << 22, 1), (1 << 14, 32), (u32::MAX, u16::MAX)] {
-            let parameters = ScryptParameters { salt: salt(), cost, block_size, parallelism: 1, key_bytes: None };
+            let parameters = ScryptParameters {
+                salt: salt(),
+                cost,
+                block_size,
+                parallelism: 1,
+                key_bytes: None,
+            };
             assert!(matches!(keys.scrypt(b"a", &parameters), Err(Error::Cost)));
         }
-        assert!(matches!(keys.pbkdf2(b"a", &pbkdf2(0)), Err(Error::Unsupported(_))));
+        assert!(matches!(
+            keys.pbkdf2(b"a", &pbkdf2(0)),
+            Err(Error::Unsupported(_))
+        ));
         keys.pbkdf2(b"a", &pbkdf2(1)).unwrap();
-        assert!(matches!(keys.pbkdf2(b"a", &pbkdf2(KDF_ROUNDS_MAX as u32)), Err(Error::Cost)), "costs add up");
+        assert!(
+            matches!(
+                keys.pbkdf2(b"a", &pbkdf2(KDF_ROUNDS_MAX as u32)),
+                Err(Error::Cost)
+            ),
+            "costs add up"
+        );
     }
 }

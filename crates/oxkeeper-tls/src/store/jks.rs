@@ -28,7 +28,12 @@ pub fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
     let cut = || "the file is truncated".to_owned();
     let (content, sum) = bytes.split_last_chunk::<SUM_BYTES>().ok_or_else(cut)?;
     if !password.is_empty()
-        && Sha1::new().chain_update(&password).chain_update(WHITENER).chain_update(content).finalize()[..] != sum[..]
+        && Sha1::new()
+            .chain_update(&password)
+            .chain_update(WHITENER)
+            .chain_update(content)
+            .finalize()[..]
+            != sum[..]
     {
         return Err("the password is wrong, or the file is corrupt".into());
     }
@@ -36,7 +41,9 @@ pub fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
     rest.take(MAGIC.len()).ok_or_else(cut)?;
     let version = rest.number().ok_or_else(cut)?;
     if !matches!(version, 1 | 2) {
-        return Err(format!("unsupported JKS version {version}; expected 1 or 2"));
+        return Err(format!(
+            "unsupported JKS version {version}; expected 1 or 2"
+        ));
     }
     let mut entries = Entries::default();
     for _ in 0..rest.number().ok_or_else(cut)? {
@@ -51,12 +58,21 @@ pub fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
                 let chain = chain.ok_or_else(cut)?;
                 match show(hidden, &password).filter(|_| !password.is_empty()) {
                     _ if chain.is_empty() => {}
-                    Some(key) => entries.identities.push(Identity { chain, key: PrivatePkcs8KeyDer::from(key).into() }),
+                    Some(key) => entries.identities.push(Identity {
+                        chain,
+                        key: PrivatePkcs8KeyDer::from(key).into(),
+                    }),
                     None => entries.locked_key = Some(String::from_utf8_lossy(alias).into_owned()),
                 }
             }
-            TRUSTED_CERTIFICATE => entries.trusted.push(rest.certificate(version).ok_or_else(cut)?),
-            other => return Err(format!("the file is corrupt: unknown JKS entry type {other}")),
+            TRUSTED_CERTIFICATE => entries
+                .trusted
+                .push(rest.certificate(version).ok_or_else(cut)?),
+            other => {
+                return Err(format!(
+                    "the file is corrupt: unknown JKS entry type {other}"
+                ));
+            }
         }
     }
     Ok(entries)
@@ -75,10 +91,19 @@ fn show(hidden: &[u8], password: &[u8]) -> Option<Vec<u8>> {
     let mut pad = salt.to_vec();
     let mut key = Vec::with_capacity(hidden.len());
     for piece in hidden.chunks(SUM_BYTES) {
-        pad = Sha1::new().chain_update(password).chain_update(&pad).finalize().to_vec();
+        pad = Sha1::new()
+            .chain_update(password)
+            .chain_update(&pad)
+            .finalize()
+            .to_vec();
         key.extend(piece.iter().zip(&pad).map(|(byte, pad)| byte ^ pad));
     }
-    (Sha1::new().chain_update(password).chain_update(&key).finalize()[..] == sum[..]).then_some(key)
+    (Sha1::new()
+        .chain_update(password)
+        .chain_update(&key)
+        .finalize()[..]
+        == sum[..])
+        .then_some(key)
 }
 
 /// The remaining input.
@@ -91,7 +116,9 @@ impl<'a> Bytes<'a> {
         Some(taken)
     }
     fn number(&mut self) -> Option<u32> {
-        Some(u32::from_be_bytes(self.take(4)?.try_into().expect("4 bytes")))
+        Some(u32::from_be_bytes(
+            self.take(4)?.try_into().expect("4 bytes"),
+        ))
     }
     /// Bytes with a two-byte length prefix.
     fn short(&mut self) -> Option<&'a [u8]> {

@@ -56,10 +56,15 @@ pub(crate) fn identities(file: &StoreFile) -> Result<Vec<Identity>, StoreError> 
         return Ok(found.identities);
     }
     let why = match found.locked_key {
-        Some(alias) => format!("cannot decrypt the key {alias:?}; set the store's password, which the key must share"),
+        Some(alias) => format!(
+            "cannot decrypt the key {alias:?}; set the store's password, which the key must share"
+        ),
         None => "found no private key with a certificate; a key store must hold both".to_owned(),
     };
-    Err(StoreError::Content { path: file.path.clone(), why })
+    Err(StoreError::Content {
+        path: file.path.clone(),
+        why,
+    })
 }
 
 /// Reads the store's trusted certificates.
@@ -68,7 +73,10 @@ pub fn trusted(file: &StoreFile) -> Result<Vec<CertificateDer<'static>>, StoreEr
     if found.trusted.is_empty() {
         let why =
             "found no trusted certificate; use the CA's PEM file, or import it with keytool -importcert".to_owned();
-        return Err(StoreError::Content { path: file.path.clone(), why });
+        return Err(StoreError::Content {
+            path: file.path.clone(),
+            why,
+        });
     }
     Ok(found.trusted)
 }
@@ -80,14 +88,24 @@ fn read(
 ) -> Result<Entries, StoreError> {
     let path = file.path.clone();
     let is_whole = files == [path.as_path()];
-    let kind = if is_whole { file.kind.or_else(|| StoreKind::of_file(&path)) } else { Some(StoreKind::Pem) };
+    let kind = if is_whole {
+        file.kind.or_else(|| StoreKind::of_file(&path))
+    } else {
+        Some(StoreKind::Pem)
+    };
     let kind = kind.ok_or_else(|| StoreError::Unknown { path: path.clone() })?;
     let password = password(file)?;
     // PEM files can be concatenated.
-    let bytes = files.iter().map(|path| read_file(path)).collect::<Result<Vec<_>, _>>()?.join(&b'\n');
+    let bytes = files
+        .iter()
+        .map(|path| read_file(path))
+        .collect::<Result<Vec<_>, _>>()?
+        .join(&b'\n');
     let read = match kind {
         StoreKind::Pem => pem(&bytes, password.reveal()),
-        StoreKind::Bcfks => bcfks::read(&bytes, password.reveal()).map_err(|error| error.to_string()),
+        StoreKind::Bcfks => {
+            bcfks::read(&bytes, password.reveal()).map_err(|error| error.to_string())
+        }
         // Java accepts either format for both types.
         _ if jks::is_jks(&bytes) => jks::read(&bytes, password.reveal()),
         _ => pkcs12::read(&bytes, password.reveal()),
@@ -97,28 +115,49 @@ fn read(
 
 /// The password, without a trailing line ending.
 fn password(file: &StoreFile) -> Result<Password, StoreError> {
-    let Some(path) = &file.password_path else { return Ok(file.password.clone()) };
+    let Some(path) = &file.password_path else {
+        return Ok(file.password.clone());
+    };
     let bytes = read_file(path)?;
-    let text = String::from_utf8(bytes)
-        .map_err(|_| StoreError::Content { path: path.clone(), why: "the password file must be UTF-8".into() })?;
-    Ok(text.strip_suffix('\n').map_or(text.as_str(), |text| text.strip_suffix('\r').unwrap_or(text)).into())
+    let text = String::from_utf8(bytes).map_err(|_| StoreError::Content {
+        path: path.clone(),
+        why: "the password file must be UTF-8".into(),
+    })?;
+    Ok(text
+        .strip_suffix('\n')
+        .map_or(text.as_str(), |text| {
+            text.strip_suffix('\r').unwrap_or(text)
+        })
+        .into())
 }
 
 fn read_file(path: &Path) -> Result<Vec<u8>, StoreError> {
-    crate::file::read(path).map_err(|error| StoreError::Read { path: path.to_owned(), error })
+    crate::file::read(path).map_err(|error| StoreError::Read {
+        path: path.to_owned(),
+        error,
+    })
 }
 
 /// The PKCS8 and PKCS12 libraries allocate whatever scrypt's parameters ask for, and offer no hook. So this finds the parameters by their OID.
 fn check_scrypt_memory(der: &[u8]) -> Result<(), String> {
     let oid = bcfks::SCRYPT.as_bytes();
-    for (at, _) in der.windows(oid.len()).enumerate().filter(|(_, window)| *window == oid) {
+    for (at, _) in der
+        .windows(oid.len())
+        .enumerate()
+        .filter(|(_, window)| *window == oid)
+    {
         let parameters = Elements(&der[at + oid.len()..]).take(SEQUENCE);
-        let parameters = parameters.and_then(|found| pkcs8::pkcs5::pbes2::ScryptParams::from_der(found.der).ok());
-        let Some(parameters) = parameters else { continue };
+        let parameters = parameters
+            .and_then(|found| pkcs8::pkcs5::pbes2::ScryptParams::from_der(found.der).ok());
+        let Some(parameters) = parameters else {
+            continue;
+        };
         let blocks = u128::from(parameters.cost_parameter) + u128::from(parameters.parallelization);
         if 128 * u128::from(parameters.block_size) * blocks > bcfks::SCRYPT_BYTES_MAX.into() {
             let limit = bcfks::SCRYPT_BYTES_MAX >> 20;
-            return Err(format!("scrypt needs more than the limit of {limit} MiB; encrypt the key with a lower cost"));
+            return Err(format!(
+                "scrypt needs more than the limit of {limit} MiB; encrypt the key with a lower cost"
+            ));
         }
     }
     Ok(())

@@ -14,37 +14,61 @@ use pkcs12::pbe_params::{EncryptedPrivateKeyInfo, Pkcs12PbeParams};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::asn1_rs::{Any, FromDer};
 
-const UNSUPPORTED_ENCRYPTION: &str =
-    "the private key uses an unsupported encryption scheme; convert it with openssl pkcs8 -topk8 -v2 aes-256-cbc";
+const UNSUPPORTED_ENCRYPTION: &str = "the private key uses an unsupported encryption scheme; convert it with openssl pkcs8 -topk8 -v2 aes-256-cbc";
 
 pub fn identity(bytes: &[u8], password: &str) -> Result<Entries, String> {
     let text = String::from_utf8_lossy(bytes);
     let chain = certificates(&text)?;
-    let identity = key(&text, password)?.filter(|_| !chain.is_empty()).map(|key| Identity { chain, key });
-    Ok(Entries { identities: identity.into_iter().collect(), ..Entries::default() })
+    let identity = key(&text, password)?
+        .filter(|_| !chain.is_empty())
+        .map(|key| Identity { chain, key });
+    Ok(Entries {
+        identities: identity.into_iter().collect(),
+        ..Entries::default()
+    })
 }
 
 pub fn trusted(bytes: &[u8]) -> Result<Entries, String> {
-    Ok(Entries { trusted: certificates(&String::from_utf8_lossy(bytes))?, ..Entries::default() })
+    Ok(Entries {
+        trusted: certificates(&String::from_utf8_lossy(bytes))?,
+        ..Entries::default()
+    })
 }
 
 /// The label of each block that is not commented out, and the text up to the next block.
 pub fn blocks(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let parts = text.split("-----BEGIN ");
-    let is_comment = |before: &str| before.rsplit(['\n', '\r']).next().is_some_and(|line| line.contains('#'));
-    let active = parts.clone().zip(parts.skip(1)).filter(move |(before, _)| !is_comment(before));
+    let is_comment = |before: &str| {
+        before
+            .rsplit(['\n', '\r'])
+            .next()
+            .is_some_and(|line| line.contains('#'))
+    };
+    let active = parts
+        .clone()
+        .zip(parts.skip(1))
+        .filter(move |(before, _)| !is_comment(before));
     active.filter_map(|(_, block)| block.split_once("-----"))
 }
 
 pub fn decode(label: &str, block: &str) -> Result<Vec<u8>, String> {
-    let (body, _) = block.split_once("-----END ").ok_or_else(|| format!("a {label} block has no END line"))?;
+    let (body, _) = block
+        .split_once("-----END ")
+        .ok_or_else(|| format!("a {label} block has no END line"))?;
     let body: String = body.split_whitespace().collect();
-    base64::prelude::BASE64_STANDARD.decode(body).map_err(|_| format!("a {label} block is not valid base64"))
+    base64::prelude::BASE64_STANDARD
+        .decode(body)
+        .map_err(|_| format!("a {label} block is not valid base64"))
 }
 
 fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     blocks(text)
-        .filter(|(label, _)| matches!(*label, "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE"))
+        .filter(|(label, _)| {
+            matches!(
+                *label,
+                "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE"
+            )
+        })
         .map(|(label, block)| {
             let mut der = decode(label, block)?;
             // OpenSSL appends its trust settings to a TRUSTED CERTIFICATE. Java ignores them.
@@ -65,7 +89,9 @@ fn key(text: &str, password: &str) -> Result<Option<PrivateKeyDer<'static>>, Str
             "RSA PRIVATE KEY" => PrivateKeyDer::Pkcs1(decode(label, block)?.into()),
             "EC PRIVATE KEY" => PrivateKeyDer::Sec1(decode(label, block)?.into()),
             "PRIVATE KEY" => PrivateKeyDer::Pkcs8(decode(label, block)?.into()),
-            "ENCRYPTED PRIVATE KEY" => PrivateKeyDer::Pkcs8(decrypt(&decode(label, block)?, password)?.into()),
+            "ENCRYPTED PRIVATE KEY" => {
+                PrivateKeyDer::Pkcs8(decrypt(&decode(label, block)?, password)?.into())
+            }
             _ => continue,
         }));
     }
@@ -77,24 +103,44 @@ fn decrypt(der: &[u8], password: &str) -> Result<Vec<u8>, String> {
         return Err("the private key is encrypted, but no password is set".into());
     }
     super::check_scrypt_memory(der)?;
-    let info = EncryptedPrivateKeyInfo::from_der(der).map_err(|_| "the encrypted private key is corrupt")?;
-    let key = if info.encryption_algorithm.oid == pkcs12::PKCS_12_PBE_WITH_SHAAND3_KEY_TRIPLE_DES_CBC {
-        decrypt_triple_des(&info, password)
-    } else {
-        let info = EncryptedPrivateKeyInfoRef::try_from(der).ok();
-        let info = info.filter(|info| info.encryption_algorithm.pbes2().is_some()).ok_or(UNSUPPORTED_ENCRYPTION)?;
-        info.decrypt(password).ok().map(|key| key.as_bytes().to_vec())
-    };
+    let info = EncryptedPrivateKeyInfo::from_der(der)
+        .map_err(|_| "the encrypted private key is corrupt")?;
+    let key =
+        if info.encryption_algorithm.oid == pkcs12::PKCS_12_PBE_WITH_SHAAND3_KEY_TRIPLE_DES_CBC {
+            decrypt_triple_des(&info, password)
+        } else {
+            let info = EncryptedPrivateKeyInfoRef::try_from(der).ok();
+            let info = info
+                .filter(|info| info.encryption_algorithm.pbes2().is_some())
+                .ok_or(UNSUPPORTED_ENCRYPTION)?;
+            info.decrypt(password)
+                .ok()
+                .map(|key| key.as_bytes().to_vec())
+        };
     // A wrong password yields valid padding once in 256 tries.
     key.filter(|key| PrivateKeyInfoRef::from_der(key).is_ok())
-        .ok_or_else(|| "cannot decrypt the private key: the password is wrong, or the file is corrupt".into())
+        .ok_or_else(|| {
+            "cannot decrypt the private key: the password is wrong, or the file is corrupt".into()
+        })
 }
 
 /// PBE-SHA1-3DES (RFC 7292, appendix C), which the `pkcs8` crate lacks.
 fn decrypt_triple_des(info: &EncryptedPrivateKeyInfo, password: &str) -> Option<Vec<u8>> {
-    let Pkcs12PbeParams { salt, iterations } = info.encryption_algorithm.parameters.as_ref()?.decode_as().ok()?;
-    let derive = |kind, length| derive_key_utf8::<sha1::Sha1>(password, salt.as_bytes(), kind, iterations, length).ok();
-    let (key, iv) = (derive(Pkcs12KeyType::EncryptionKey, 24)?, derive(Pkcs12KeyType::Iv, 8)?);
+    let Pkcs12PbeParams { salt, iterations } = info
+        .encryption_algorithm
+        .parameters
+        .as_ref()?
+        .decode_as()
+        .ok()?;
+    let derive = |kind, length| {
+        derive_key_utf8::<sha1::Sha1>(password, salt.as_bytes(), kind, iterations, length).ok()
+    };
+    let (key, iv) = (
+        derive(Pkcs12KeyType::EncryptionKey, 24)?,
+        derive(Pkcs12KeyType::Iv, 8)?,
+    );
     let cipher = cbc::Decryptor::<des::TdesEde3>::new_from_slices(&key, &iv).ok()?;
-    cipher.decrypt_padded_vec::<Pkcs7>(info.encrypted_data.as_bytes()).ok()
+    cipher
+        .decrypt_padded_vec::<Pkcs7>(info.encrypted_data.as_bytes())
+        .ok()
 }

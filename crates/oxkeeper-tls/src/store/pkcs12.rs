@@ -9,20 +9,33 @@ use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 /// added without `-jdktrust`.
 pub fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
     super::check_scrypt_memory(bytes)?;
-    let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|error| match error {
-        Error::MacError(_) => "the password is wrong, or the file is corrupt".to_owned(),
-        error => format!("cannot parse it as PKCS12 or JKS ({error}); check the store's type"),
-    })?;
+    let store =
+        KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|error| {
+            match error {
+                Error::MacError(_) => "the password is wrong, or the file is corrupt".to_owned(),
+                error => {
+                    format!("cannot parse it as PKCS12 or JKS ({error}); check the store's type")
+                }
+            }
+        })?;
     let mut entries = Entries::default();
     for (_, entry) in store.entries() {
         match entry {
             KeyStoreEntry::PrivateKeyChain(chain) => {
-                let certs = chain.certs().iter().map(|cert| CertificateDer::from(cert.as_der().to_vec()));
+                let certs = chain
+                    .certs()
+                    .iter()
+                    .map(|cert| CertificateDer::from(cert.as_der().to_vec()));
                 let key = PrivatePkcs8KeyDer::from(chain.key().as_der().to_vec()).into();
-                entries.identities.push(Identity { chain: certs.collect(), key });
+                entries.identities.push(Identity {
+                    chain: certs.collect(),
+                    key,
+                });
             }
             KeyStoreEntry::Certificate(cert) => {
-                entries.trusted.push(CertificateDer::from(cert.as_der().to_vec()));
+                entries
+                    .trusted
+                    .push(CertificateDer::from(cert.as_der().to_vec()));
             }
             KeyStoreEntry::Secret(_) => {}
         }

@@ -34,7 +34,9 @@ mod tests {
 
     #[test]
     fn records_end_exactly_where_a_frame_or_a_write_ends() {
-        let bytes = [3u32, 0, 300, 1].map(|n| [n.to_be_bytes().to_vec(), vec![7; n as usize]].concat()).concat();
+        let bytes = [3u32, 0, 300, 1]
+            .map(|n| [n.to_be_bytes().to_vec(), vec![7; n as usize]].concat())
+            .concat();
         for size in 1..=bytes.len() {
             let (mut frames, mut offset) = (Frames::default(), 0);
             let (mut ends, mut expected) = (BTreeSet::new(), BTreeSet::from([7, 11, 315, 320]));

@@ -26,7 +26,9 @@ impl Issuer {
     }
     /// Options with a certificate for these hosts.
     fn member(&self, name: &str, hosts: &[&str]) -> Options {
-        let mut params = CertificateParams::new(hosts.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap();
+        let mut params =
+            CertificateParams::new(hosts.iter().map(ToString::to_string).collect::<Vec<_>>())
+                .unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.own).unwrap();
@@ -53,7 +55,13 @@ fn sockets() -> (TcpStream, TcpStream) {
 fn streams(client: &Arc<Context>, server: &Arc<Context>) -> (Stream, Stream) {
     let (dialled, accepted) = sockets();
     let pair = (
-        Stream::connect(dialled, client, "localhost", Some(IpAddr::from([127, 0, 0, 1]))).unwrap(),
+        Stream::connect(
+            dialled,
+            client,
+            "localhost",
+            Some(IpAddr::from([127, 0, 0, 1])),
+        )
+        .unwrap(),
         Stream::accept(accepted, server, false),
     );
     for stream in [&pair.0, &pair.1] {
@@ -88,7 +96,10 @@ fn bytes_arrive_as_they_were_sent_in_both_directions_at_once() {
         scope.spawn(|| talk(&client));
         talk(&server);
     });
-    assert_eq!((client.stage(), server.peer_subject().as_deref()), (Stage::Secured, Some("CN=a")));
+    assert_eq!(
+        (client.stage(), server.peer_subject().as_deref()),
+        (Stage::Secured, Some("CN=a"))
+    );
     drop(client);
     assert_eq!((&server).read(&mut [0; 8]).unwrap(), 0, "the end");
 }
@@ -99,7 +110,8 @@ fn a_pinned_leaf_cannot_vouch_for_another_certificate() {
     let issuer = Issuer::new("signs");
     let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
     params.distinguished_name.push(DnType::CommonName, "pinned");
-    let pinned = CertifiedIssuer::self_signed(params.clone(), KeyPair::generate().unwrap()).unwrap();
+    let pinned =
+        CertifiedIssuer::self_signed(params.clone(), KeyPair::generate().unwrap()).unwrap();
     let file = |name: &str, text: String| {
         let path = issuer.dir.path().join(name);
         std::fs::write(&path, text).unwrap();
@@ -111,8 +123,13 @@ fn a_pinned_leaf_cannot_vouch_for_another_certificate() {
         (options.key_store, options.trust_store) = (Some(key_store), Some(trust.clone()));
         context(options)
     };
-    let own = with(file("own.pem", pinned.pem() + &pinned.key().serialize_pem()));
-    params.distinguished_name.push(DnType::CommonName, "somebody else");
+    let own = with(file(
+        "own.pem",
+        pinned.pem() + &pinned.key().serialize_pem(),
+    ));
+    params
+        .distinguished_name
+        .push(DnType::CommonName, "somebody else");
     let key = KeyPair::generate().unwrap();
     let signed = params.signed_by(&key, &pinned).unwrap();
     let other = with(file("other.pem", signed.pem() + &key.serialize_pem()));
@@ -173,7 +190,8 @@ fn a_large_read_leaves_no_buffered_plaintext() {
     thread::scope(|scope| {
         scope.spawn(|| {
             let mut client = &client;
-            sent.chunks(9999).for_each(|piece| client.write_all(piece).unwrap());
+            sent.chunks(9999)
+                .for_each(|piece| client.write_all(piece).unwrap());
             client.shutdown(Shutdown::Write).unwrap();
         });
         let (mut heard, mut chunk) = (Vec::new(), vec![0; 2 * RECORD_BYTES_MAX]);
@@ -217,7 +235,8 @@ fn handshake(client: Options, server: Options) -> [Result<(), String>; 2] {
             let done = stream.finish_handshake(TIMEOUT);
             // With TLS 1.3, a client learns of its rejection only after the handshake.
             let done = done.and_then(|()| stream.shutdown(Shutdown::Write));
-            done.and_then(|()| (&stream).read(&mut [0]).map(|_| ())).map_err(|error| error.to_string())
+            done.and_then(|()| (&stream).read(&mut [0]).map(|_| ()))
+                .map_err(|error| error.to_string())
         };
         let client = scope.spawn(move || finish(client));
         let server = finish(server);
@@ -229,13 +248,29 @@ fn handshake(client: Options, server: Options) -> [Result<(), String>; 2] {
 fn the_reverse_dns_name_of_an_address_is_not_accepted() {
     let issuer = Issuer::new("reverse");
     let named = issuer.member("a", &["localhost"]);
-    let [_, accepted] = handshake(named.clone(), Options { client_names: true, ..named });
-    assert!(accepted.unwrap_err().contains("the certificate is for localhost, not for 127.0.0.1"));
+    let [_, accepted] = handshake(
+        named.clone(),
+        Options {
+            client_names: true,
+            ..named
+        },
+    );
+    assert!(
+        accepted
+            .unwrap_err()
+            .contains("the certificate is for localhost, not for 127.0.0.1")
+    );
 }
 
 #[test]
 fn a_name_that_resolves_to_the_peer_is_confirmed_for_that_address_and_certificate_only() {
-    let certificate = |host: &str| rcgen::generate_simple_self_signed([host.to_owned()]).unwrap().cert.der().clone();
+    let certificate = |host: &str| {
+        rcgen::generate_simple_self_signed([host.to_owned()])
+            .unwrap()
+            .cert
+            .der()
+            .clone()
+    };
     let lookup = crate::name_lookup::NameLookup::default();
     let named = certificate("localhost");
     let loopback = IpAddr::from([127, 0, 0, 1]);
@@ -254,7 +289,10 @@ fn untrusted_or_misnamed_peers_are_rejected() {
     let (issuer, other) = (Issuer::new("one"), Issuer::new("other"));
     let member = || issuer.member("a", &["localhost"]);
     let refused = |done: [Result<(), String>; 2], side: usize, why: &str| {
-        assert!(done[side].as_ref().is_err_and(|error| error.contains(why)), "{why}: {done:?}");
+        assert!(
+            done[side].as_ref().is_err_and(|error| error.contains(why)),
+            "{why}: {done:?}"
+        );
     };
     assert_eq!(handshake(member(), member()), [Ok(()), Ok(())]);
 
@@ -273,25 +311,52 @@ fn untrusted_or_misnamed_peers_are_rejected() {
         let client = thread::spawn(move || client.finish_handshake(TIMEOUT).map(|()| client));
         let done = server.finish_handshake(TIMEOUT);
         drop(client.join().unwrap());
-        (done.map_err(|error| error.to_string()), server.peer_subject())
+        (
+            done.map_err(|error| error.to_string()),
+            server.peer_subject(),
+        )
     };
-    assert!(asked(ClientAuth::Need).0.unwrap_err().contains("sent no certificates"));
-    assert_eq!([ClientAuth::Want, ClientAuth::None].map(asked), [(Ok(()), None), (Ok(()), None)]);
+    assert!(
+        asked(ClientAuth::Need)
+            .0
+            .unwrap_err()
+            .contains("sent no certificates")
+    );
+    assert_eq!(
+        [ClientAuth::Want, ClientAuth::None].map(asked),
+        [(Ok(()), None), (Ok(()), None)]
+    );
 
     let elsewhere = || issuer.member("c", &["zk9"]);
-    refused(handshake(member(), elsewhere()), 0, "the certificate is for zk9, not for localhost");
+    refused(
+        handshake(member(), elsewhere()),
+        0,
+        "the certificate is for zk9, not for localhost",
+    );
     let mut lenient = member();
     lenient.server_names = false;
     assert_eq!(handshake(lenient, elsewhere())[0], Ok(()));
     // Dialled by name, and known by the address.
-    assert_eq!(handshake(member(), issuer.member("d", &["127.0.0.1"]))[0], Ok(()));
+    assert_eq!(
+        handshake(member(), issuer.member("d", &["127.0.0.1"]))[0],
+        Ok(())
+    );
 
     let mut strict = member();
     strict.client_names = true;
-    refused(handshake(elsewhere(), strict.clone()), 1, "the certificate is for zk9, not for 127.0.0.1");
+    refused(
+        handshake(elsewhere(), strict.clone()),
+        1,
+        "the certificate is for zk9, not for 127.0.0.1",
+    );
     let (client, server) = streams(&context(elsewhere()), &context(strict));
     let client = thread::spawn(move || client.finish_handshake(TIMEOUT));
-    assert!(server.with_client_hosts(vec!["zk9".into()]).finish_handshake(TIMEOUT).is_ok());
+    assert!(
+        server
+            .with_client_hosts(vec!["zk9".into()])
+            .finish_handshake(TIMEOUT)
+            .is_ok()
+    );
     client.join().unwrap().unwrap();
 }
 
@@ -312,12 +377,22 @@ fn the_first_byte_distinguishes_tls_from_plaintext() {
     let of = context(issuer.member("a", &["localhost"]));
     let (mut plain, accepted) = sockets();
     let server = Stream::accept(accepted, &of, true);
-    assert_eq!(server.receive(&mut [0; 4], false).unwrap_err().kind(), ErrorKind::WouldBlock);
+    assert_eq!(
+        server.receive(&mut [0; 4], false).unwrap_err().kind(),
+        ErrorKind::WouldBlock
+    );
     assert_eq!(server.stage(), Stage::Unknown);
     plain.write_all(b"r").unwrap();
     let mut heard = [0; 4];
     server.set_read_timeout(Some(TIMEOUT));
-    assert_eq!((server.receive(&mut heard, true).unwrap(), heard[0], server.stage()), (1, b'r', Stage::Plain));
+    assert_eq!(
+        (
+            server.receive(&mut heard, true).unwrap(),
+            heard[0],
+            server.stage()
+        ),
+        (1, b'r', Stage::Plain)
+    );
     (&server).write_all(b"imok").unwrap();
     plain.read_exact(&mut heard).unwrap();
     assert_eq!(&heard, b"imok");
@@ -326,16 +401,25 @@ fn the_first_byte_distinguishes_tls_from_plaintext() {
     let server = Stream::accept(accepted, &of, false);
     server.set_read_timeout(Some(TIMEOUT));
     plain.write_all(b"ruok").unwrap();
-    assert!((&server).read(&mut heard).unwrap_err().to_string().contains("plaintext connection to a TLS port"));
+    assert!(
+        (&server)
+            .read(&mut heard)
+            .unwrap_err()
+            .to_string()
+            .contains("plaintext connection to a TLS port")
+    );
 }
 
 #[test]
 fn non_tls_bytes_end_only_their_connection() {
     let issuer = Issuer::new("noise");
     let of = context(issuer.member("a", &["localhost"]));
-    for noise in
-        [&[22, 3, 1, 255, 255, 1, 2][..], &[22, 3, 3, 0, 4, 9, 9, 9, 9], &[23, 3, 3, 0, 1, 0], &[21, 3, 3, 0, 2, 2, 40]]
-    {
+    for noise in [
+        &[22, 3, 1, 255, 255, 1, 2][..],
+        &[22, 3, 3, 0, 4, 9, 9, 9, 9],
+        &[23, 3, 3, 0, 1, 0],
+        &[21, 3, 3, 0, 2, 2, 40],
+    ] {
         let (mut peer, accepted) = sockets();
         let server = Stream::accept(accepted, &of, false);
         server.set_read_timeout(Some(TIMEOUT));
@@ -354,12 +438,20 @@ fn changed_files_apply_to_the_next_handshake_unless_invalid() {
     let of = Arc::new(Context::for_both(options, Reload::WhenChanged).unwrap());
     let subject = |of: &Arc<Context>| {
         let (client, server) = streams(of, of);
-        let client = thread::spawn(move || client.finish_handshake(TIMEOUT).map(|()| client.peer_subject()));
+        let client = thread::spawn(move || {
+            client
+                .finish_handshake(TIMEOUT)
+                .map(|()| client.peer_subject())
+        });
         server.finish_handshake(TIMEOUT).unwrap();
         client.join().unwrap().unwrap().unwrap()
     };
     assert_eq!(subject(&of), "CN=a");
-    let newer = issuer.member("newer", &["localhost"]).key_store.unwrap().path;
+    let newer = issuer
+        .member("newer", &["localhost"])
+        .key_store
+        .unwrap()
+        .path;
     std::fs::rename(newer, &path).unwrap();
     let end = Instant::now() + TIMEOUT;
     while subject(&of) != "CN=newer" {
@@ -378,24 +470,49 @@ fn unsupported_settings_are_named() {
     let load = |change: fn(&mut Options)| {
         let mut options = member();
         change(&mut options);
-        Context::for_both(options, Reload::Never).map(|of| of.warnings).map_err(|error: TlsError| error.to_string())
+        Context::for_both(options, Reload::Never)
+            .map(|of| of.warnings)
+            .map_err(|error: TlsError| error.to_string())
     };
     assert_eq!(load(|_| {}), Ok(vec![]));
     let warnings = load(|o| {
         o.protocols = vec!["TLSv1.1".into(), "TLSv1.2".into()];
-        o.cipher_suites =
-            vec!["TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA".into(), "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256".into()];
+        o.cipher_suites = vec![
+            "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA".into(),
+            "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256".into(),
+        ];
     });
     let warnings = warnings.unwrap().join("\n");
-    assert!(warnings.contains("TLSv1.1") && warnings.contains("_CBC_SHA;"), "{warnings}");
+    assert!(
+        warnings.contains("TLSv1.1") && warnings.contains("_CBC_SHA;"),
+        "{warnings}"
+    );
     for (change, why) in [
-        ((|o| o.protocols = vec!["SSLv3".into()]) as fn(&mut Options), "ssl.enabledProtocols: none"),
-        (|o| o.cipher_suites = vec!["TLS_RSA_WITH_NULL_MD5".into()], "ssl.ciphersuites: none"),
+        (
+            (|o| o.protocols = vec!["SSLv3".into()]) as fn(&mut Options),
+            "ssl.enabledProtocols: none",
+        ),
+        (
+            |o| o.cipher_suites = vec!["TLS_RSA_WITH_NULL_MD5".into()],
+            "ssl.ciphersuites: none",
+        ),
         (|o| o.key_store = None, "ssl.keyStore.location is not set"),
-        (|o| o.trust_store = None, "ssl.trustStore.location is not set"),
-        (|o| o.trust_store = Some(StoreFile::new("/none.pem")), "ssl.trustStore: cannot read /none.pem"),
-        (|o| o.key_store = Some(StoreFile::new("/a.bcfks")), "cannot read /a.bcfks"),
-        (|o| o.key_store = Some(StoreFile::new("/a.key")), "unknown file extension"),
+        (
+            |o| o.trust_store = None,
+            "ssl.trustStore.location is not set",
+        ),
+        (
+            |o| o.trust_store = Some(StoreFile::new("/none.pem")),
+            "ssl.trustStore: cannot read /none.pem",
+        ),
+        (
+            |o| o.key_store = Some(StoreFile::new("/a.bcfks")),
+            "cannot read /a.bcfks",
+        ),
+        (
+            |o| o.key_store = Some(StoreFile::new("/a.key")),
+            "unknown file extension",
+        ),
     ] {
         let error = load(change).unwrap_err();
         assert!(error.contains(why), "{why}: {error}");

@@ -14,14 +14,22 @@ const COMPARISONS_MAX: usize = 1 << 16;
 /// Checks each certificate against the constraints of all CAs above it. `chain` runs from the leaf to the anchor.
 pub(super) fn check(chain: &[&X509Certificate<'_>], role: Role) -> Result<(), Error> {
     for (depth, ca) in chain.iter().enumerate().skip(1) {
-        for extension in ca.extensions().iter().filter(|extension| extension.oid == OID_X509_EXT_NAME_CONSTRAINTS) {
+        for extension in ca
+            .extensions()
+            .iter()
+            .filter(|extension| extension.oid == OID_X509_EXT_NAME_CONSTRAINTS)
+        {
             let constraints = Constraints::parse(extension.value)
                 .ok_or_else(|| refusal(ca, "has malformed or unsupported name constraints"))?;
             let is_anchor = depth == chain.len() - 1;
-            let host = names::common_name(chain[0]).filter(|name| is_host_name(name, role, is_anchor));
+            let host =
+                names::common_name(chain[0]).filter(|name| is_host_name(name, role, is_anchor));
             constraints.check(chain[0], host.as_deref())?;
             // Self-issued certificates (key rollover) are exempt.
-            for below in chain[1..depth].iter().filter(|ca| ca.subject().as_raw() != ca.issuer().as_raw()) {
+            for below in chain[1..depth]
+                .iter()
+                .filter(|ca| ca.subject().as_raw() != ca.issuer().as_raw())
+            {
                 constraints.check(below, None)?;
             }
         }
@@ -34,8 +42,13 @@ pub(super) fn check(chain: &[&X509Certificate<'_>], role: Role) -> Result<(), Er
 /// A client's single label is usually a user name. It stays exempt where Java exempts it: if it is not a valid DNS label, and below
 /// an anchor, whose constraints Java ignores.
 fn is_host_name(name: &str, role: Role, is_below_anchor: bool) -> bool {
-    let is_host_like = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.*".contains(c));
-    let is_user = role == Role::Client && !name.contains(['.', '*']) && (is_below_anchor || name.contains('_'));
+    let is_host_like = !name.is_empty()
+        && name
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "-_.*".contains(c));
+    let is_user = role == Role::Client
+        && !name.contains(['.', '*'])
+        && (is_below_anchor || name.contains('_'));
     name.parse::<IpAddr>().is_ok() || (is_host_like && !is_user)
 }
 
@@ -49,7 +62,10 @@ impl<'a> Constraints<'a> {
     fn parse(der: &'a [u8]) -> Option<Constraints<'a>> {
         let mut fields = Elements(der).take(SEQUENCE)?.fields();
         let mut bases = |tag| {
-            let (mut subtrees, mut bases) = (fields.take(tag).map_or(Elements(&[]), |list| list.fields()), Vec::new());
+            let (mut subtrees, mut bases) = (
+                fields.take(tag).map_or(Elements(&[]), |list| list.fields()),
+                Vec::new(),
+            );
             while !subtrees.is_empty() {
                 match GeneralName::from_der(subtrees.take(SEQUENCE)?.content).ok()? {
                     (_, GeneralName::Invalid(..)) => return None,
@@ -60,21 +76,39 @@ impl<'a> Constraints<'a> {
             }
             Some(bases)
         };
-        let constraints = Constraints { permitted: bases(0xa0)?, excluded: bases(0xa1)? };
+        let constraints = Constraints {
+            permitted: bases(0xa0)?,
+            excluded: bases(0xa1)?,
+        };
         fields.is_empty().then_some(constraints)
     }
 
     /// `host` is the common name, which counts unless an alternative name has its type.
     fn check(&self, certificate: &X509Certificate<'_>, host: Option<&str>) -> Result<(), Error> {
-        let violation = |what: &str| refusal(certificate, format!("violates its CA's name constraints with {what}"));
-        let extension = certificate.subject_alternative_name().map_err(|_| violation("a malformed subjectAltName"))?;
+        let violation = |what: &str| {
+            refusal(
+                certificate,
+                format!("violates its CA's name constraints with {what}"),
+            )
+        };
+        let extension = certificate
+            .subject_alternative_name()
+            .map_err(|_| violation("a malformed subjectAltName"))?;
         let subject = certificate.subject();
-        let emails: Vec<_> = subject.iter_email().map(|email| subject::value(email).unwrap_or_default()).collect();
+        let emails: Vec<_> = subject
+            .iter_email()
+            .map(|email| subject::value(email).unwrap_or_default())
+            .collect();
         let address = host.and_then(|host| host.parse().ok()).map(octets);
 
         let has_extension = extension.is_some();
-        let mut all = extension.map(|extension| extension.value.general_names.clone()).unwrap_or_default();
-        let common = address.as_deref().map(GeneralName::IPAddress).or(host.map(GeneralName::DNSName));
+        let mut all = extension
+            .map(|extension| extension.value.general_names.clone())
+            .unwrap_or_default();
+        let common = address
+            .as_deref()
+            .map(GeneralName::IPAddress)
+            .or(host.map(GeneralName::DNSName));
         let common = common.filter(|common| {
             // Host verification skips an address of the wrong length, so that cannot stand in for the common name.
             let is_usable =
@@ -85,7 +119,12 @@ impl<'a> Constraints<'a> {
         if !has_extension {
             all.extend(emails.iter().map(|email| GeneralName::RFC822Name(email)));
         }
-        all.extend(subject.iter().next().map(|_| GeneralName::DirectoryName(subject.clone())));
+        all.extend(
+            subject
+                .iter()
+                .next()
+                .map(|_| GeneralName::DirectoryName(subject.clone())),
+        );
 
         if all.len() * (self.permitted.len() + self.excluded.len()) > COMPARISONS_MAX {
             return Err(violation("too many names"));
@@ -98,10 +137,18 @@ impl<'a> Constraints<'a> {
 
     /// A name that cannot be compared with a subtree of its type is neither inside a permitted one nor outside an excluded one.
     fn allows(&self, name: &GeneralName<'_>) -> bool {
-        let mut permitted = self.permitted.iter().filter(|base| has_same_type(name, base)).peekable();
-        let mut excluded = self.excluded.iter().filter(|base| has_same_type(name, base));
+        let mut permitted = self
+            .permitted
+            .iter()
+            .filter(|base| has_same_type(name, base))
+            .peekable();
+        let mut excluded = self
+            .excluded
+            .iter()
+            .filter(|base| has_same_type(name, base));
         !matches!(name, GeneralName::Invalid(..))
-            && (permitted.peek().is_none() || permitted.any(|base| is_within(name, base, false) == Some(true)))
+            && (permitted.peek().is_none()
+                || permitted.any(|base| is_within(name, base, false) == Some(true)))
             && excluded.all(|base| is_within(name, base, true) == Some(false))
     }
 }
@@ -118,23 +165,37 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>, partly: bool) -> Op
     use GeneralName::{DNSName, DirectoryName, IPAddress, RFC822Name, URI};
     let is_at = |host: &str, base: &str| {
         let (host, base) = (host.trim_end_matches('.'), base.trim_end_matches('.'));
-        (base.is_empty() || base.starts_with('.') || host.len() == base.len()) && is_in_domain(host, base, partly)
+        (base.is_empty() || base.starts_with('.') || host.len() == base.len())
+            && is_in_domain(host, base, partly)
     };
     Some(match (name, base) {
         (DNSName(name), DNSName(base)) => is_in_domain(name, base, partly),
         (IPAddress(address), IPAddress(base)) => {
             let address = octets(names::ip(address)?);
-            let (network, mask) = matches!(base.len(), 8 | 32).then(|| base.split_at(base.len() / 2))?;
-            address.len() == mask.len() && (0..mask.len()).all(|at| (address[at] ^ network[at]) & mask[at] == 0)
+            let (network, mask) =
+                matches!(base.len(), 8 | 32).then(|| base.split_at(base.len() / 2))?;
+            address.len() == mask.len()
+                && (0..mask.len()).all(|at| (address[at] ^ network[at]) & mask[at] == 0)
         }
         (RFC822Name(name), RFC822Name(base)) => {
             let (_, host) = name.rsplit_once('@')?;
-            if base.contains('@') { name.eq_ignore_ascii_case(base) } else { is_at(host, base) }
+            if base.contains('@') {
+                name.eq_ignore_ascii_case(base)
+            } else {
+                is_at(host, base)
+            }
         }
-        (URI(name), URI(base)) => is_at(url::Url::parse(name).ok()?.domain().filter(|host| !host.contains('%'))?, base),
+        (URI(name), URI(base)) => is_at(
+            url::Url::parse(name)
+                .ok()?
+                .domain()
+                .filter(|host| !host.contains('%'))?,
+            base,
+        ),
         (DirectoryName(name), DirectoryName(base)) => {
             let mut parts = name.iter().map(subject::canonical_part);
-            base.iter().all(|part| parts.next() == Some(subject::canonical_part(part)))
+            base.iter()
+                .all(|part| parts.next() == Some(subject::canonical_part(part)))
         }
         _ => return None,
     })
@@ -142,7 +203,10 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>, partly: bool) -> Op
 
 /// A domain with a leading dot covers only its subdomains.
 fn is_in_domain(host: &str, domain: &str, partly: bool) -> bool {
-    let (mut labels, domain) = (host.trim_end_matches('.').rsplit('.'), domain.trim_end_matches('.'));
+    let (mut labels, domain) = (
+        host.trim_end_matches('.').rsplit('.'),
+        domain.trim_end_matches('.'),
+    );
     domain.is_empty()
         || domain.rsplit('.').all(|expected| {
             labels.next().is_some_and(|label| {
@@ -169,12 +233,21 @@ mod tests {
     fn a_subtree_that_cannot_be_enforced_is_not_dropped() {
         let permitting = |subtree: &[u8]| {
             let length = subtree.len() as u8;
-            let der = [&[SEQUENCE, length + 4, 0xa0, length + 2, SEQUENCE, length], subtree].concat();
+            let der = [
+                &[SEQUENCE, length + 4, 0xa0, length + 2, SEQUENCE, length],
+                subtree,
+            ]
+            .concat();
             Constraints::parse(&der).map(|constraints| constraints.permitted.len())
         };
         assert_eq!(permitting(b"\x82\x01a"), Some(1));
         assert_eq!(permitting(b"\x82\x01a\x80\x01\x00"), Some(1));
-        for subtree in [&b"\x82\x02a"[..], b"\x82\x01\xff", b"\x82\x01a\x81\x01\x02", b""] {
+        for subtree in [
+            &b"\x82\x02a"[..],
+            b"\x82\x01\xff",
+            b"\x82\x01a\x81\x01\x02",
+            b"",
+        ] {
             assert_eq!(permitting(subtree), None, "{subtree:?}");
         }
     }

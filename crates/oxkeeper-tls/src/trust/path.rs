@@ -37,8 +37,17 @@ pub(super) fn check(
     rules::check_usage(&leaf, role)?;
     signature::check_key_size(&leaf)?;
     let others = others.iter().filter_map(|der| rules::parse(der).ok());
-    let others: Vec<_> = others.map(|other| (subject::canonical(other.subject()), other)).collect();
-    Search { trust, others: &others, role, now, signatures_left: SIGNATURES_MAX }.complete(&[&leaf])
+    let others: Vec<_> = others
+        .map(|other| (subject::canonical(other.subject()), other))
+        .collect();
+    Search {
+        trust,
+        others: &others,
+        role,
+        now,
+        signatures_left: SIGNATURES_MAX,
+    }
+    .complete(&[&leaf])
 }
 
 /// A depth-first search, since a renewed or cross-signed CA has several certificates with one name.
@@ -59,13 +68,24 @@ impl<'a> Search<'a> {
     fn complete(&mut self, path: &Path<'a>) -> Result<(), Error> {
         let issuer = subject::canonical(path[path.len() - 1].issuer());
         let mut first_error = None;
-        for (_, anchor) in self.trust.certificates.iter().filter(|(name, _)| *name == issuer) {
-            let Err(error) = self.end_at(path, anchor) else { return Ok(()) };
+        for (_, anchor) in self
+            .trust
+            .certificates
+            .iter()
+            .filter(|(name, _)| *name == issuer)
+        {
+            let Err(error) = self.end_at(path, anchor) else {
+                return Ok(());
+            };
             first_error.get_or_insert(error);
         }
         for (_, other) in self.others.iter().filter(|(name, _)| *name == issuer) {
-            if path.len() < PATH_LENGTH_MAX && path.iter().all(|used| used.as_raw() != other.as_raw()) {
-                let Err(error) = self.continue_with(path, other) else { return Ok(()) };
+            if path.len() < PATH_LENGTH_MAX
+                && path.iter().all(|used| used.as_raw() != other.as_raw())
+            {
+                let Err(error) = self.continue_with(path, other) else {
+                    return Ok(());
+                };
                 first_error.get_or_insert(error);
             }
         }
@@ -78,7 +98,9 @@ impl<'a> Search<'a> {
         self.check_signature(path, &anchor)?;
         rules::check_anchor(&anchor)?;
         constraints::check(&[path, &[&anchor]].concat(), self.role)?;
-        let Some(revocation) = &self.trust.revocation else { return Ok(()) };
+        let Some(revocation) = &self.trust.revocation else {
+            return Ok(());
+        };
         // From the anchor down, so that a revoked CA cannot name a distribution point.
         let mut issuer = &anchor;
         for certificate in path.iter().rev() {
@@ -88,17 +110,34 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    fn continue_with(&mut self, path: &Path<'a>, issuer: &'a X509Certificate<'a>) -> Result<(), Error> {
+    fn continue_with(
+        &mut self,
+        path: &Path<'a>,
+        issuer: &'a X509Certificate<'a>,
+    ) -> Result<(), Error> {
         self.check_signature(path, issuer)?;
         rules::check_dates(issuer, self.now)?;
         rules::check_extensions(issuer)?;
         // Self-issued certificates (key rollover) do not count towards a path length.
-        rules::check_ca(issuer, path[1..].iter().filter(|ca| ca.subject().as_raw() != ca.issuer().as_raw()).count())?;
+        rules::check_ca(
+            issuer,
+            path[1..]
+                .iter()
+                .filter(|ca| ca.subject().as_raw() != ca.issuer().as_raw())
+                .count(),
+        )?;
         self.complete(&[path, &[issuer]].concat())
     }
 
-    fn check_signature(&mut self, path: &Path<'a>, issuer: &X509Certificate<'_>) -> Result<(), Error> {
-        self.signatures_left = self.signatures_left.checked_sub(1).ok_or(CertificateError::UnknownIssuer)?;
+    fn check_signature(
+        &mut self,
+        path: &Path<'a>,
+        issuer: &X509Certificate<'_>,
+    ) -> Result<(), Error> {
+        self.signatures_left = self
+            .signatures_left
+            .checked_sub(1)
+            .ok_or(CertificateError::UnknownIssuer)?;
         signature::check_certificate(path[path.len() - 1], issuer, self.trust.algorithms())
     }
 }

@@ -25,17 +25,25 @@ pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
 
 /// An error that names the certificate. The peer chooses its subject, so that is escaped.
 pub(crate) fn refusal(certificate: &X509Certificate<'_>, reason: impl Display) -> Error {
-    let text = format!("certificate {:?} {reason}", subject::text(certificate.subject()));
+    let text = format!(
+        "certificate {:?} {reason}",
+        subject::text(certificate.subject())
+    );
     CertificateError::Other(OtherError(Arc::from(Box::from(text)))).into()
 }
 
 pub(crate) fn unix_time(time: ASN1Time) -> UnixTime {
-    UnixTime::since_unix_epoch(Duration::from_secs(time.timestamp().try_into().unwrap_or(0)))
+    UnixTime::since_unix_epoch(Duration::from_secs(
+        time.timestamp().try_into().unwrap_or(0),
+    ))
 }
 
 pub(crate) fn check_dates(certificate: &X509Certificate<'_>, time: UnixTime) -> Result<(), Error> {
     let validity = certificate.validity();
-    let (not_before, not_after) = (unix_time(validity.not_before), unix_time(validity.not_after));
+    let (not_before, not_after) = (
+        unix_time(validity.not_before),
+        unix_time(validity.not_after),
+    );
     if time > not_after {
         return Err(CertificateError::ExpiredContext { time, not_after }.into());
     }
@@ -55,20 +63,31 @@ pub(super) fn check_extensions(certificate: &X509Certificate<'_>) -> Result<(), 
         oid::OID_X509_EXT_SUBJECT_ALT_NAME,
         oid::OID_X509_EXT_NAME_CONSTRAINTS,
     ];
-    certificate.extensions_map().map_err(|_| refusal(certificate, "has a duplicate extension"))?;
+    certificate
+        .extensions_map()
+        .map_err(|_| refusal(certificate, "has a duplicate extension"))?;
     for extension in certificate.extensions() {
         let id = &extension.oid;
         match extension.parsed_extension() {
             ParsedExtension::ParseError { .. } if enforced.contains(id) => {
-                return Err(refusal(certificate, format!("has a malformed extension ({id})")));
+                return Err(refusal(
+                    certificate,
+                    format!("has a malformed extension ({id})"),
+                ));
             }
             _ if enforced.contains(id) || !extension.critical => {}
             // Any policy is acceptable, so these only matter once a CA requires an explicit one.
             ParsedExtension::CertificatePolicies(_)
             | ParsedExtension::PolicyMappings(_)
             | ParsedExtension::InhibitAnyPolicy(_) => {}
-            ParsedExtension::PolicyConstraints(policy) if policy.require_explicit_policy.is_none() => {}
-            _ => return Err(refusal(certificate, format!("has an unsupported critical extension ({id})"))),
+            ParsedExtension::PolicyConstraints(policy)
+                if policy.require_explicit_policy.is_none() => {}
+            _ => {
+                return Err(refusal(
+                    certificate,
+                    format!("has an unsupported critical extension ({id})"),
+                ));
+            }
         }
     }
     Ok(())
@@ -81,35 +100,65 @@ pub(crate) fn check_usage(certificate: &X509Certificate<'_>, role: Role) -> Resu
         let missing = match (extension.parsed_extension(), role) {
             (KeyUsage(usage), _) if !usage.digital_signature() => "keyUsage digitalSignature",
             (ExtendedKeyUsage(usage), _) if usage.any => continue,
-            (ExtendedKeyUsage(usage), Role::Client) if !usage.client_auth => "extendedKeyUsage clientAuth",
-            (ExtendedKeyUsage(usage), Role::Server) if !usage.server_auth => "extendedKeyUsage serverAuth",
+            (ExtendedKeyUsage(usage), Role::Client) if !usage.client_auth => {
+                "extendedKeyUsage clientAuth"
+            }
+            (ExtendedKeyUsage(usage), Role::Server) if !usage.server_auth => {
+                "extendedKeyUsage serverAuth"
+            }
             (NSCertType(usage), Role::Client) if !usage.ssl_client() => "nsCertType client",
             (NSCertType(usage), Role::Server) if !usage.ssl_server() => "nsCertType server",
             _ => continue,
         };
-        return Err(refusal(certificate, format!("lacks {missing}; reissue it with that usage")));
+        return Err(refusal(
+            certificate,
+            format!("lacks {missing}; reissue it with that usage"),
+        ));
     }
     Ok(())
 }
 
 /// Checks that a certificate is a CA that allows this many `intermediates` between itself and the leaf.
-pub(super) fn check_ca(certificate: &X509Certificate<'_>, intermediates: usize) -> Result<(), Error> {
-    let constraints = certificate.basic_constraints().ok().flatten().map(|extension| extension.value);
-    let Some(constraints) = constraints.filter(|found| found.ca && certificate.version() == X509Version::V3) else {
-        return Err(refusal(certificate, "signed another certificate but lacks basicConstraints CA:TRUE"));
+pub(super) fn check_ca(
+    certificate: &X509Certificate<'_>,
+    intermediates: usize,
+) -> Result<(), Error> {
+    let constraints = certificate
+        .basic_constraints()
+        .ok()
+        .flatten()
+        .map(|extension| extension.value);
+    let Some(constraints) =
+        constraints.filter(|found| found.ca && certificate.version() == X509Version::V3)
+    else {
+        return Err(refusal(
+            certificate,
+            "signed another certificate but lacks basicConstraints CA:TRUE",
+        ));
     };
-    if !certificate.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign())) {
-        return Err(refusal(certificate, "signed another certificate but lacks keyUsage keyCertSign"));
+    if !certificate
+        .key_usage()
+        .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
+    {
+        return Err(refusal(
+            certificate,
+            "signed another certificate but lacks keyUsage keyCertSign",
+        ));
     }
     match constraints.path_len_constraint {
-        Some(limit) if intermediates > limit as usize => {
-            Err(refusal(certificate, format!("allows {limit} intermediate CAs, but the chain has {intermediates}")))
-        }
+        Some(limit) if intermediates > limit as usize => Err(refusal(
+            certificate,
+            format!("allows {limit} intermediate CAs, but the chain has {intermediates}"),
+        )),
         _ => Ok(()),
     }
 }
 
 /// A pinned leaf certificate must not vouch for others. Before version 3 a certificate cannot be marked as a CA, and Java lets it issue.
 pub(super) fn check_anchor(certificate: &X509Certificate<'_>) -> Result<(), Error> {
-    if certificate.version() == X509Version::V3 { check_ca(certificate, 0) } else { Ok(()) }
+    if certificate.version() == X509Version::V3 {
+        check_ca(certificate, 0)
+    } else {
+        Ok(())
+    }
 }

@@ -18,7 +18,12 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 
 const RSA_BITS_MIN: usize = 2048;
 /// SHA-1 with RSA (two spellings), with ECDSA and with DSA.
-const SHA1_SIGNATURES: [&str; 4] = ["1.2.840.113549.1.1.5", "1.3.14.3.2.29", "1.2.840.10045.4.1", "1.2.840.10040.4.3"];
+const SHA1_SIGNATURES: [&str; 4] = [
+    "1.2.840.113549.1.1.5",
+    "1.3.14.3.2.29",
+    "1.2.840.10045.4.1",
+    "1.2.840.10040.4.3",
+];
 
 /// Checks that the key of `issuer` signed `certificate`.
 pub(crate) fn check_certificate(
@@ -36,8 +41,14 @@ pub(crate) fn check_certificate(
         algorithm: &certificate.signature_algorithm,
         signature: &certificate.signature_value.data,
     };
-    let is_valid = signed.verify(issuer.public_key(), algorithms).ok_or_else(|| unsupported(certificate))?;
-    if is_valid { Ok(()) } else { Err(CertificateError::BadSignature.into()) }
+    let is_valid = signed
+        .verify(issuer.public_key(), algorithms)
+        .ok_or_else(|| unsupported(certificate))?;
+    if is_valid {
+        Ok(())
+    } else {
+        Err(CertificateError::BadSignature.into())
+    }
 }
 
 /// Checks a sequence that starts with content, algorithm and signature. `None` if the algorithm is unsupported.
@@ -51,7 +62,13 @@ pub(crate) fn is_signed_by(
     let content = &fields[..fields.len() - rest.len()];
     let (rest, algorithm) = AlgorithmIdentifier::from_der(rest).ok()?;
     let signature = BitString::from_der(rest).ok()?.1;
-    Signed { der, content, algorithm: &algorithm, signature: &signature.data }.verify(signer.public_key(), algorithms)
+    Signed {
+        der,
+        content,
+        algorithm: &algorithm,
+        signature: &signature.data,
+    }
+    .verify(signer.public_key(), algorithms)
 }
 
 /// A certificate, a CRL or an OCSP response, and its three fields.
@@ -64,13 +81,30 @@ struct Signed<'a> {
 
 impl Signed<'_> {
     /// `None` if the algorithm is unsupported.
-    fn verify(&self, key: &SubjectPublicKeyInfo<'_>, algorithms: &WebPkiSupportedAlgorithms) -> Option<bool> {
-        let Signed { der, content, algorithm, signature } = *self;
+    fn verify(
+        &self,
+        key: &SubjectPublicKeyInfo<'_>,
+        algorithms: &WebPkiSupportedAlgorithms,
+    ) -> Option<bool> {
+        let Signed {
+            der,
+            content,
+            algorithm,
+            signature,
+        } = *self;
         if let Ok(SignatureAlgorithm::RSASSA_PSS(pss)) = algorithm.try_into() {
-            return Some(pss_algorithm(&pss)?.verify_sig(&key.subject_public_key.data, content, signature).is_ok());
+            return Some(
+                pss_algorithm(&pss)?
+                    .verify_sig(&key.subject_public_key.data, content, signature)
+                    .is_ok(),
+            );
         }
         let id = field(der, 1);
-        let mut named = algorithms.all.iter().filter(|known| id == Some(known.signature_alg_id().as_ref())).peekable();
+        let mut named = algorithms
+            .all
+            .iter()
+            .filter(|known| id == Some(known.signature_alg_id().as_ref()))
+            .peekable();
         named.peek()?;
         Some(named.any(|algorithm| verifies(key, *algorithm, content, signature)))
     }
@@ -83,20 +117,33 @@ pub(super) fn check_tls12(
     signed: &DigitallySignedStruct,
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> Result<(), Error> {
-    let of_scheme = algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
-    let is_valid =
-        of_scheme.flat_map(|(_, all)| *all).any(|algorithm| verifies(key, *algorithm, message, signed.signature()));
-    if is_valid { Ok(()) } else { Err(CertificateError::BadSignature.into()) }
+    let of_scheme = algorithms
+        .mapping
+        .iter()
+        .filter(|(scheme, _)| *scheme == signed.scheme);
+    let is_valid = of_scheme
+        .flat_map(|(_, all)| *all)
+        .any(|algorithm| verifies(key, *algorithm, message, signed.signature()));
+    if is_valid {
+        Ok(())
+    } else {
+        Err(CertificateError::BadSignature.into())
+    }
 }
 
 /// The provider rejects short RSA keys too, but does not report why.
 pub(crate) fn check_key_size(certificate: &X509Certificate<'_>) -> Result<(), Error> {
-    let Ok(PublicKey::RSA(key)) = certificate.public_key().parsed() else { return Ok(()) };
+    let Ok(PublicKey::RSA(key)) = certificate.public_key().parsed() else {
+        return Ok(());
+    };
     let bits = 8 * key.modulus.iter().skip_while(|byte| **byte == 0).count();
     if bits >= RSA_BITS_MIN {
         return Ok(());
     }
-    Err(refusal(certificate, format!("has a {bits}-bit RSA key, which is too weak; use at least {RSA_BITS_MIN} bits")))
+    Err(refusal(
+        certificate,
+        format!("has a {bits}-bit RSA key, which is too weak; use at least {RSA_BITS_MIN} bits"),
+    ))
 }
 
 /// `rustls` only knows salts as long as the digest, while OpenSSL 3.0 defaults to the longest that fits.
@@ -108,7 +155,11 @@ fn pss_algorithm(parameters: &RsaSsaPssParams<'_>) -> Option<signature::RsaParam
     ]
     .into_iter()
     .find(|(digest, _)| digest == parameters.hash_algorithm_oid())?;
-    Some(algorithm.copy_with_pss_salt_length(RsaPssSaltLength::Custom(parameters.salt_length().try_into().ok()?)))
+    Some(
+        algorithm.copy_with_pss_salt_length(RsaPssSaltLength::Custom(
+            parameters.salt_length().try_into().ok()?,
+        )),
+    )
 }
 
 fn unsupported(certificate: &X509Certificate<'_>) -> Error {
@@ -117,9 +168,15 @@ fn unsupported(certificate: &X509Certificate<'_>) -> Error {
     let algorithm = if SHA1_SIGNATURES.contains(&id.as_str()) {
         "SHA-1, which is too weak".to_owned()
     } else {
-        format!("an unsupported algorithm ({})", oid2sn(oid, oid_registry()).unwrap_or(&id))
+        format!(
+            "an unsupported algorithm ({})",
+            oid2sn(oid, oid_registry()).unwrap_or(&id)
+        )
     };
-    refusal(certificate, format!("is signed with {algorithm}; reissue it with SHA-256"))
+    refusal(
+        certificate,
+        format!("is signed with {algorithm}; reissue it with SHA-256"),
+    )
 }
 
 fn verifies(
@@ -129,7 +186,9 @@ fn verifies(
     signature: &[u8],
 ) -> bool {
     field(key.raw, 0) == Some(algorithm.public_key_alg_id().as_ref())
-        && algorithm.verify_signature(&key.subject_public_key.data, message, signature).is_ok()
+        && algorithm
+            .verify_signature(&key.subject_public_key.data, message, signature)
+            .is_ok()
 }
 
 /// The content of one field of a DER sequence.

@@ -5,14 +5,17 @@
 //! snapshots go first, so that no server starts until it exists.
 
 use super::{Outcome, Report, remove, removing, used_bytes};
-use oxkeeper_storage::names::{CURRENT_EPOCH, LAST_SYNCED, SnapshotFile, list_logs, list_snapshots, snapshot_tmp_name};
+use oxkeeper_storage::names::{
+    CURRENT_EPOCH, LAST_SYNCED, SnapshotFile, list_logs, list_snapshots, snapshot_tmp_name,
+};
 use oxkeeper_storage::recovery::anchor::Anchor;
 use oxkeeper_storage::recovery::degraded::is_degraded;
 use oxkeeper_storage::recovery::identity::{HISTORY_FILE, HistoryRecord};
 use oxkeeper_storage::snapshot::{SnapshotOptions, verify, write_frozen};
 use oxkeeper_storage::space::{is_out_of_space, purge_while, snapshot_bytes};
 use oxkeeper_storage::{
-    Compression, Dirs, Disk, OverlayDisk, RealDisk, RecoverOptions, Recovered, StorageError, recover,
+    Compression, Dirs, Disk, OverlayDisk, RealDisk, RecoverOptions, Recovered, StorageError,
+    recover,
 };
 use oxkeeper_tree::Tree;
 use std::error::Error;
@@ -31,25 +34,37 @@ const LOG_KEPT_BYTES: u64 = 3 << 20;
 /// The caller holds the directories' lock.
 pub(super) fn compact(dirs: &Dirs, report: Report<'_>) -> Outcome {
     let logs = list_logs(&RealDisk, &dirs.logs)?;
-    let Some(newest_log) = logs.last() else { return Ok(()) };
+    let Some(newest_log) = logs.last() else {
+        return Ok(());
+    };
     // The lock refuses a ZooKeeper that it can see. Removing the newest log takes proof that there is none.
     let is_closed = is_known_closed(&newest_log.path);
     let (mut tree, base) = load(dirs)?;
-    let record = HistoryRecord::load_matching(&RealDisk, dirs)?.filter(|record| record.anchor.is_some());
+    let record =
+        HistoryRecord::load_matching(&RealDisk, dirs)?.filter(|record| record.anchor.is_some());
     // Recovery could not read these, and has reached their zxids through the logs.
-    for file in list_snapshots(&RealDisk, &dirs.snapshots)?.iter().take_while(|file| file.zxid > base.zxid) {
+    for file in list_snapshots(&RealDisk, &dirs.snapshots)?
+        .iter()
+        .take_while(|file| file.zxid > base.zxid)
+    {
         remove(&dirs.snapshots, &file.path, report)?;
     }
     let mut staged = None;
     if tree.last_processed() > base.zxid {
         let freed = base.length + logs.iter().map(|log| used_bytes(&log.path)).sum::<u64>();
-        let volumes = [&dirs.logs, &dirs.snapshots].map(|dir| RealDisk.space(dir).map(|space| space.volume));
-        if volumes[0] == volumes[1] && base.compression == Compression::None && snapshot_bytes(&tree) >= freed {
+        let volumes =
+            [&dirs.logs, &dirs.snapshots].map(|dir| RealDisk.space(dir).map(|space| space.volume));
+        if volumes[0] == volumes[1]
+            && base.compression == Compression::None
+            && snapshot_bytes(&tree) >= freed
+        {
             return Ok(());
         }
         staged = write(dirs, &mut tree, &base, is_closed, report)?;
     }
-    purge_while(&RealDisk, dirs, &|| true, &mut |path| report(&removing(path)))?;
+    purge_while(&RealDisk, dirs, &|| true, &mut |path| {
+        report(&removing(path))
+    })?;
     // No server appends to a log that it has closed, so the snapshot holds all of these.
     for log in logs.iter().filter(|log| is_closed && log.path.exists()) {
         remove(&dirs.logs, &log.path, report)?;
@@ -81,16 +96,24 @@ fn load(dirs: &Dirs) -> Result<(Tree, SnapshotFile), Box<dyn Error>> {
     };
     // The configuration is unknown, and without this, TTL nodes would count as stale ephemerals.
     options.tree.owner_rules.extended_types = true;
-    let Recovered { tree, report, .. } = recover(Arc::new(OverlayDisk::new(Arc::new(RealDisk))), dirs, &options)?;
+    let Recovered { tree, report, .. } = recover(
+        Arc::new(OverlayDisk::new(Arc::new(RealDisk))),
+        dirs,
+        &options,
+    )?;
     let is_sound = !is_degraded(&RealDisk, dirs)
-        && list_snapshots(&RealDisk, &dirs.snapshots)?.iter().all(|file| file.zxid <= tree.last_processed())
+        && list_snapshots(&RealDisk, &dirs.snapshots)?
+            .iter()
+            .all(|file| file.zxid <= tree.last_processed())
         && report.log.gap.is_none()
         && report.digest_mismatch.is_none()
         && !report.snapshot_digest_missed
         && report.stale_sessions.is_empty();
     match report.snapshot.filter(|_| is_sound) {
         Some(base) => Ok((tree, base)),
-        None => Err("the snapshots and logs are not consistent. Run `oxkeeper verify` for details".into()),
+        None => Err(
+            "the snapshots and logs are not consistent. Run `oxkeeper verify` for details".into(),
+        ),
     }
 }
 
@@ -119,33 +142,57 @@ fn write(
     }
     let scratch = create_scratch(dirs)?;
     let stage = || -> Result<_, Box<dyn Error>> {
-        let scratch_dirs = Dirs { snapshots: scratch.clone(), logs: scratch.clone() };
+        let scratch_dirs = Dirs {
+            snapshots: scratch.clone(),
+            logs: scratch.clone(),
+        };
         let file = write_frozen(Arc::new(RealDisk), &scratch_dirs, tree, &options)?;
         copy_access(&base.path, &file.path)?;
         let path = dirs.snapshot_path(file.zxid, file.compression);
         let is_linked = match symlink(&file.path, &path) {
             Ok(()) => true,
-            Err(error) if is_out_of_space(&error) && are_logs_closed && can_make_room(dirs) => false,
+            Err(error) if is_out_of_space(&error) && are_logs_closed && can_make_room(dirs) => {
+                false
+            }
             Err(error) => return Err(StorageError::io("create", &path, error).into()),
         };
         Ok((file, path, is_linked))
     };
-    let (file, path, is_linked) = { stage }().inspect_err(|_| drop(fs::remove_dir_all(&scratch)))?;
-    report(&format!("Wrote {}. Keep it until it has been moved to {}", file.path.display(), path.display()));
+    let (file, path, is_linked) =
+        { stage }().inspect_err(|_| drop(fs::remove_dir_all(&scratch)))?;
+    report(&format!(
+        "Wrote {}. Keep it until it has been moved to {}",
+        file.path.display(),
+        path.display()
+    ));
     if !is_linked && let Err(error) = make_room_and_link(dirs, &file.path, &path, report) {
         let (source, path) = (file.path.display(), path.display());
-        return Err(format!("{error}. The data is now only in {source}. Free space, and copy it to {path}").into());
+        return Err(format!(
+            "{error}. The data is now only in {source}. Free space, and copy it to {path}"
+        )
+        .into());
     }
     let link = SnapshotFile { path, ..file };
-    RealDisk.sync_dir(&dirs.snapshots).map_err(|e| StorageError::io("sync directory", &dirs.snapshots, e))?;
+    RealDisk
+        .sync_dir(&dirs.snapshots)
+        .map_err(|e| StorageError::io("sync directory", &dirs.snapshots, e))?;
     Ok(Some(link))
 }
 
 /// Whether removing the old files frees enough to be worth the risk, and leaves a log that stops a start.
 fn can_make_room(dirs: &Dirs) -> bool {
-    let Ok(logs) = list_logs(&RealDisk, &dirs.logs) else { return false };
-    let kept = if dirs.are_one() { logs.last().map_or(0, |log| used_bytes(&log.path).min(LOG_KEPT_BYTES)) } else { 0 };
-    RealDisk.used_bytes(&dirs.snapshots).is_some_and(|used| used >= kept + LINK_BYTES)
+    let Ok(logs) = list_logs(&RealDisk, &dirs.logs) else {
+        return false;
+    };
+    let kept = if dirs.are_one() {
+        logs.last()
+            .map_or(0, |log| used_bytes(&log.path).min(LOG_KEPT_BYTES))
+    } else {
+        0
+    };
+    RealDisk
+        .used_bytes(&dirs.snapshots)
+        .is_some_and(|used| used >= kept + LINK_BYTES)
 }
 
 /// Removes old files until the link fits. `source` is durable and holds everything that they do.
@@ -162,7 +209,8 @@ fn make_room_and_link(dirs: &Dirs, source: &Path, link: &Path, report: Report<'_
             remove(&dirs.logs, &log.path, report)?;
         } else {
             let file = File::options().write(true).open(&log.path)?;
-            file.set_len(log.length.min(LOG_KEPT_BYTES)).and_then(|()| file.sync_all())?;
+            file.set_len(log.length.min(LOG_KEPT_BYTES))
+                .and_then(|()| file.sync_all())?;
         }
     }
     Ok(symlink(source, link).map_err(|e| StorageError::io("create", link, e))?)
@@ -170,14 +218,19 @@ fn make_room_and_link(dirs: &Dirs, source: &Path, link: &Path, report: Report<'_
 
 /// A directory that only the data's owner can read, and that survives a power failure if the data does.
 fn create_scratch(dirs: &Dirs) -> Result<PathBuf, Box<dyn Error>> {
-    let parent = std::env::var_os("TMPDIR").filter(|dir| !dir.is_empty()).unwrap_or_else(|| "/var/tmp".into());
+    let parent = std::env::var_os("TMPDIR")
+        .filter(|dir| !dir.is_empty())
+        .unwrap_or_else(|| "/var/tmp".into());
     let parent = std::path::absolute(parent)?;
     let advice = "The new snapshot needs scratch space: set TMPDIR to a directory on another disk";
     if is_in_memory(&parent) && !is_in_memory(&dirs.snapshots) {
         return Err(format!("{} is kept in memory. {advice}", parent.display()).into());
     }
     let dir = parent.join(format!("{SCRATCH_PREFIX}{}", std::process::id()));
-    let created = DirBuilder::new().mode(0o700).create(&dir).and_then(|()| RealDisk.sync_dir(&parent));
+    let created = DirBuilder::new()
+        .mode(0o700)
+        .create(&dir)
+        .and_then(|()| RealDisk.sync_dir(&parent));
     created.map_err(|error| format!("cannot create {}: {error}. {advice}", dir.display()))?;
     copy_owner(&dirs.snapshots.metadata()?, &dir);
     Ok(dir)
@@ -186,7 +239,9 @@ fn create_scratch(dirs: &Dirs) -> Result<PathBuf, Box<dyn Error>> {
 /// Replaces the link with a copy of its target.
 fn move_in(dirs: &Dirs, link: &SnapshotFile, report: Report<'_>) -> Outcome {
     let source = fs::read_link(&link.path)?;
-    let tmp = dirs.snapshots.join(snapshot_tmp_name(link.zxid, link.compression, 0));
+    let tmp = dirs
+        .snapshots
+        .join(snapshot_tmp_name(link.zxid, link.compression, 0));
     let copy = || {
         fs::copy(&source, &tmp)?;
         copy_access(&source, &tmp)?;
@@ -208,17 +263,34 @@ fn move_in(dirs: &Dirs, link: &SnapshotFile, report: Report<'_>) -> Outcome {
 
 /// Completes a run that was interrupted while the newest snapshot was in a scratch directory, unless a server runs.
 pub(super) fn finish_interrupted(dirs: &Dirs, report: Report<'_>) -> Outcome {
-    let is_scratch =
-        |dir: &Path| dir.file_name().is_some_and(|name| name.to_string_lossy().starts_with(SCRATCH_PREFIX));
-    let is_staged = |file: &SnapshotFile| fs::read_link(&file.path).is_ok_and(|to| to.parent().is_some_and(is_scratch));
-    let Some(link) = list_snapshots(&RealDisk, &dirs.snapshots)?.into_iter().next().filter(is_staged) else {
+    let is_scratch = |dir: &Path| {
+        dir.file_name()
+            .is_some_and(|name| name.to_string_lossy().starts_with(SCRATCH_PREFIX))
+    };
+    let is_staged = |file: &SnapshotFile| {
+        fs::read_link(&file.path).is_ok_and(|to| to.parent().is_some_and(is_scratch))
+    };
+    let Some(link) = list_snapshots(&RealDisk, &dirs.snapshots)?
+        .into_iter()
+        .next()
+        .filter(is_staged)
+    else {
         return Ok(());
     };
-    let Ok(_lock) = oxkeeper_storage::DirLock::for_dirs(dirs, false) else { return Ok(()) };
-    report(&format!("Found the snapshot of an interrupted run at {}", fs::read_link(&link.path)?.display()));
+    let Ok(_lock) = oxkeeper_storage::DirLock::for_dirs(dirs, false) else {
+        return Ok(());
+    };
+    report(&format!(
+        "Found the snapshot of an interrupted run at {}",
+        fs::read_link(&link.path)?.display()
+    ));
     compact(dirs, report)?;
     // A server may have run since, and then a newer snapshot has replaced this one.
-    if is_staged(&link) { move_in(dirs, &link, report) } else { Ok(()) }
+    if is_staged(&link) {
+        move_in(dirs, &link, report)
+    } else {
+        Ok(())
+    }
 }
 
 /// Keeps a file that root writes readable for the server, and no more readable for others than `model`.

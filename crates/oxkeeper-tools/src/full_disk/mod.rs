@@ -27,18 +27,43 @@ type Report<'a> = &'a mut dyn FnMut(&str);
 
 /// Does nothing unless a volume is full. `report` gets a line for each change. Fails if a volume stays full.
 pub fn free(dirs: &Dirs, report: Report<'_>) -> Result<(), Box<dyn Error>> {
-    let volumes = Volumes { dirs, is_served: dirs.snapshots.parent().is_some_and(DirLock::is_taken) };
+    let volumes = Volumes {
+        dirs,
+        is_served: dirs.snapshots.parent().is_some_and(DirLock::is_taken),
+    };
     compact::finish_interrupted(dirs, report)?;
-    let Some((dir, _, lack)) = volumes.short_of(FULL_MARGINS) else { return Ok(()) };
-    report(&format!("The disk of {} is full{}: keeping fewer snapshots and logs", dir.display(), lack.suffix()));
-    let outcome = if volumes.is_served { volumes.free_served(report) } else { volumes.free_stopped(report) };
-    let Some((dir, space, lack)) = volumes.short_of(FULL_MARGINS) else { return outcome };
+    let Some((dir, _, lack)) = volumes.short_of(FULL_MARGINS) else {
+        return Ok(());
+    };
+    report(&format!(
+        "The disk of {} is full{}: keeping fewer snapshots and logs",
+        dir.display(),
+        lack.suffix()
+    ));
+    let outcome = if volumes.is_served {
+        volumes.free_served(report)
+    } else {
+        volumes.free_stopped(report)
+    };
+    let Some((dir, space, lack)) = volumes.short_of(FULL_MARGINS) else {
+        return outcome;
+    };
     // A server sizes its thresholds by its quota, which may be far below the size that this assumes.
-    if lack == Lack::Quota && probe(&RealDisk, dir, RealDisk.used_bytes(dir).unwrap_or(0) / 4 + (1 << 20)).is_none() {
+    if lack == Lack::Quota
+        && probe(
+            &RealDisk,
+            dir,
+            RealDisk.used_bytes(dir).unwrap_or(0) / 4 + (1 << 20),
+        )
+        .is_none()
+    {
         return outcome;
     }
-    let detail =
-        if lack == Lack::Blocks { format!(": {} KiB are free", space.free >> 10) } else { lack.suffix().into() };
+    let detail = if lack == Lack::Blocks {
+        format!(": {} KiB are free", space.free >> 10)
+    } else {
+        lack.suffix().into()
+    };
     let mut text = format!("The disk of {} is still full{detail}.", dir.display());
     if let Err(error) = outcome {
         text += &format!("\nCannot free more: {error}");
@@ -63,21 +88,34 @@ impl Volumes<'_> {
     fn short_of(&self, margins: u64) -> Option<(&Path, Space, Lack)> {
         let Dirs { snapshots, logs } = self.dirs;
         let newest = newest_snapshot(&RealDisk, self.dirs).map_or(0, |file| file.length);
-        [(logs, 0), (snapshots, newest)].into_iter().find_map(|(dir, snapshot)| {
-            let (space, used) = (RealDisk.space(dir)?, RealDisk.used_bytes(dir).unwrap_or(0) + snapshot);
-            let needed =
-                |space: Space| margins * space.margin() + if self.is_served { 0 } else { space.reserve() + snapshot };
-            let lack = match needed(space.for_data(used)) {
-                bytes if space.free < bytes => Lack::Blocks,
-                bytes => probe(&RealDisk, dir, bytes)?,
-            };
-            Some((dir.as_path(), space, lack))
-        })
+        [(logs, 0), (snapshots, newest)]
+            .into_iter()
+            .find_map(|(dir, snapshot)| {
+                let (space, used) = (
+                    RealDisk.space(dir)?,
+                    RealDisk.used_bytes(dir).unwrap_or(0) + snapshot,
+                );
+                let needed = |space: Space| {
+                    margins * space.margin()
+                        + if self.is_served {
+                            0
+                        } else {
+                            space.reserve() + snapshot
+                        }
+                };
+                let lack = match needed(space.for_data(used)) {
+                    bytes if space.free < bytes => Lack::Blocks,
+                    bytes => probe(&RealDisk, dir, bytes)?,
+                };
+                Some((dir.as_path(), space, lack))
+            })
     }
 
     fn purge(&self, report: Report<'_>) -> Outcome {
         let is_short = || self.short_of(FREED_MARGINS).is_some();
-        Ok(purge_while(&RealDisk, self.dirs, &is_short, &mut |path| report(&removing(path)))?)
+        Ok(purge_while(&RealDisk, self.dirs, &is_short, &mut |path| {
+            report(&removing(path))
+        })?)
     }
 
     /// Only the server can write a snapshot without racing its own truncations. It does when its disk is full.
@@ -94,7 +132,9 @@ impl Volumes<'_> {
             }
             if last_active.elapsed() > SNAPSHOT_START_WAIT || start.elapsed() > SNAPSHOT_WAIT_MAX {
                 let advice = "Stop the server and run this command again";
-                return Err(format!("{} KiB of logs need a new snapshot. {advice}", pinned >> 10).into());
+                return Err(
+                    format!("{} KiB of logs need a new snapshot. {advice}", pinned >> 10).into(),
+                );
             }
             std::thread::sleep(Duration::from_millis(100));
         }
@@ -107,9 +147,17 @@ impl Volumes<'_> {
         }
         let _lock = DirLock::for_dirs(self.dirs, false)?;
         for file in unfinished_snapshots(&RealDisk, self.dirs) {
-            remove(&self.dirs.snapshots, &self.dirs.snapshots.join(file.name), report)?;
+            remove(
+                &self.dirs.snapshots,
+                &self.dirs.snapshots.join(file.name),
+                report,
+            )?;
         }
-        if self.short_of(FREED_MARGINS).is_some() { compact(self.dirs, report) } else { Ok(()) }
+        if self.short_of(FREED_MARGINS).is_some() {
+            compact(self.dirs, report)
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -124,9 +172,20 @@ fn removing(path: &Path) -> String {
 
 /// The directories of replaced history, with their sizes.
 fn kept_copies(dirs: &Dirs) -> Vec<(PathBuf, u64)> {
-    let entries = [&dirs.snapshots, &dirs.logs].into_iter().flat_map(fs::read_dir).flatten().flatten();
-    let kept = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(replaced::PREFIX));
-    let mut kept: Vec<_> = kept.map(|entry| (entry.path(), used_bytes(&entry.path()))).collect();
+    let entries = [&dirs.snapshots, &dirs.logs]
+        .into_iter()
+        .flat_map(fs::read_dir)
+        .flatten()
+        .flatten();
+    let kept = entries.filter(|entry| {
+        entry
+            .file_name()
+            .to_string_lossy()
+            .starts_with(replaced::PREFIX)
+    });
+    let mut kept: Vec<_> = kept
+        .map(|entry| (entry.path(), used_bytes(&entry.path())))
+        .collect();
     kept.sort();
     kept.dedup();
     kept
@@ -135,7 +194,15 @@ fn kept_copies(dirs: &Dirs) -> Vec<(PathBuf, u64)> {
 /// Like `du`: preallocated logs are sparse.
 fn used_bytes(path: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
-    let Ok(metadata) = path.symlink_metadata() else { return 0 };
-    let children = metadata.is_dir().then(|| fs::read_dir(path)).into_iter().flatten().flatten().flatten();
+    let Ok(metadata) = path.symlink_metadata() else {
+        return 0;
+    };
+    let children = metadata
+        .is_dir()
+        .then(|| fs::read_dir(path))
+        .into_iter()
+        .flatten()
+        .flatten()
+        .flatten();
     metadata.blocks() * 512 + children.map(|entry| used_bytes(&entry.path())).sum::<u64>()
 }

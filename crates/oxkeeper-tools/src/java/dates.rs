@@ -31,7 +31,10 @@ impl Dates {
         let (eras, inside) = if (FIRST_MS..LAST_MS).contains(&millis) {
             (0, millis)
         } else {
-            (millis.div_euclid(ERA_MS) - 1, millis.rem_euclid(ERA_MS) + ERA_MS)
+            (
+                millis.div_euclid(ERA_MS) - 1,
+                millis.rem_euclid(ERA_MS) + ERA_MS,
+            )
         };
         let inside = Timestamp::from_millisecond(inside).expect("between the years 1200 and 9900");
         (inside.to_zoned(self.0.clone()), 400 * eras)
@@ -46,7 +49,11 @@ impl Dates {
         }
         let minutes = info.offset().seconds() / 60;
         let sign = if minutes < 0 { '-' } else { '+' };
-        format!("GMT{sign}{:02}:{:02}", minutes.abs() / 60, minutes.abs() % 60)
+        format!(
+            "GMT{sign}{:02}:{:02}",
+            minutes.abs() / 60,
+            minutes.abs() % 60
+        )
     }
 
     /// `DateFormat` SHORT and LONG: `11/24/26, 2:01:00 AM UTC`.
@@ -65,13 +72,23 @@ impl Dates {
     /// `DateFormat`'s default: `Nov 24, 2026, 2:01:00 AM`.
     pub fn medium(&self, millis: i64) -> String {
         let (at, later) = self.at(millis);
-        format!("{}, {}, {}", at.strftime("%b %-d"), i64::from(at.year()) + later, at.strftime(CLOCK))
+        format!(
+            "{}, {}, {}",
+            at.strftime("%b %-d"),
+            i64::from(at.year()) + later,
+            at.strftime(CLOCK)
+        )
     }
 
     /// `Date.toString`: `Tue Nov 24 02:01:00 UTC 2026`.
     pub fn plain(&self, millis: i64) -> String {
         let (at, later) = self.at(millis);
-        format!("{} {} {}", at.strftime("%a %b %d %H:%M:%S"), self.zone(&at), i64::from(at.year()) + later)
+        format!(
+            "{} {} {}",
+            at.strftime("%a %b %d %H:%M:%S"),
+            self.zone(&at),
+            i64::from(at.year()) + later
+        )
     }
 }
 
@@ -82,23 +99,39 @@ mod tests {
     /// The expected strings come from Java 17.
     #[test]
     fn dates_match_java() {
-        let all = |dates: &Dates, at| [dates.short_with_zone(at), dates.medium(at), dates.plain(at)];
+        let all =
+            |dates: &Dates, at| [dates.short_with_zone(at), dates.medium(at), dates.plain(at)];
         let utc = Dates::utc();
         assert_eq!(
             all(&utc, 1_795_483_390_000),
-            ["11/24/26, 1:23:10 AM UTC", "Nov 24, 2026, 1:23:10 AM", "Tue Nov 24 01:23:10 UTC 2026"]
+            [
+                "11/24/26, 1:23:10 AM UTC",
+                "Nov 24, 2026, 1:23:10 AM",
+                "Tue Nov 24 01:23:10 UTC 2026"
+            ]
         );
         assert_eq!(
             all(&utc, 0),
-            ["1/1/70, 12:00:00 AM UTC", "Jan 1, 1970, 12:00:00 AM", "Thu Jan 01 00:00:00 UTC 1970"]
+            [
+                "1/1/70, 12:00:00 AM UTC",
+                "Jan 1, 1970, 12:00:00 AM",
+                "Thu Jan 01 00:00:00 UTC 1970"
+            ]
         );
         assert_eq!(
             all(&utc, -1),
-            ["12/31/69, 11:59:59 PM UTC", "Dec 31, 1969, 11:59:59 PM", "Wed Dec 31 23:59:59 UTC 1969"]
+            [
+                "12/31/69, 11:59:59 PM UTC",
+                "Dec 31, 1969, 11:59:59 PM",
+                "Wed Dec 31 23:59:59 UTC 1969"
+            ]
         );
         let summer = 1_750_000_000_000;
         if let Ok(berlin) = TimeZone::get("Europe/Berlin") {
-            assert_eq!(Dates(berlin).short_with_zone(summer), "6/15/25, 5:06:40 PM CEST");
+            assert_eq!(
+                Dates(berlin).short_with_zone(summer),
+                "6/15/25, 5:06:40 PM CEST"
+            );
         }
         let fixed = Dates(TimeZone::fixed(jiff::tz::offset(2)));
         assert_eq!(fixed.plain(summer), "Sun Jun 15 17:06:40 GMT+02:00 2025");

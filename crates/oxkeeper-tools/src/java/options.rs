@@ -12,10 +12,20 @@ pub struct Known {
 
 impl Known {
     pub const fn flag(short: char, long: &'static str) -> Known {
-        Known { short, long, takes_value: false, required: false }
+        Known {
+            short,
+            long,
+            takes_value: false,
+            required: false,
+        }
     }
     pub const fn value(short: char, long: &'static str, required: bool) -> Known {
-        Known { short, long, takes_value: true, required }
+        Known {
+            short,
+            long,
+            takes_value: true,
+            required,
+        }
     }
 }
 
@@ -33,19 +43,40 @@ impl Given {
     }
     /// The first value of an option.
     pub fn value(&self, short: char) -> Option<&str> {
-        self.options.iter().find(|(given, _)| *given == short)?.1.as_deref()
+        self.options
+            .iter()
+            .find(|(given, _)| *given == short)?
+            .1
+            .as_deref()
     }
 }
 
 /// Parses a tool's arguments. The error is the message to print.
 pub fn parse(known: &[Known], words: &[String]) -> Result<Given, String> {
-    let names: Vec<String> = known.iter().map(|option| option.short.to_string()).collect();
+    let names: Vec<String> = known
+        .iter()
+        .map(|option| option.short.to_string())
+        .collect();
     let specs = known.iter().zip(&names);
-    let specs = specs.map(|(option, name)| Spec { name, long: Some(option.long), has_value: option.takes_value });
-    let parsed = commons_cli::parse(&specs.collect::<Vec<_>>(), false, words).map_err(|error| error.message)?;
-    let options = parsed.options.into_iter().map(|(at, value)| (known[at].short, value)).collect();
-    let given = Given { options, words: parsed.words };
-    let missing = known.iter().filter(|option| option.required && !given.has(option.short));
+    let specs = specs.map(|(option, name)| Spec {
+        name,
+        long: Some(option.long),
+        has_value: option.takes_value,
+    });
+    let parsed = commons_cli::parse(&specs.collect::<Vec<_>>(), false, words)
+        .map_err(|error| error.message)?;
+    let options = parsed
+        .options
+        .into_iter()
+        .map(|(at, value)| (known[at].short, value))
+        .collect();
+    let given = Given {
+        options,
+        words: parsed.words,
+    };
+    let missing = known
+        .iter()
+        .filter(|option| option.required && !given.has(option.short));
     let missing: Vec<String> = missing.map(|option| option.short.to_string()).collect();
     match missing.as_slice() {
         [] => Ok(given),
@@ -76,8 +107,17 @@ mod tests {
     #[test]
     fn options_are_parsed_as_in_zookeeper() {
         assert_eq!(parsed("-rv log.1"), r#"[('r', -), ('v', -)] ["log.1"]"#);
-        assert_eq!(parsed("log.1 --re --verb"), r#"[('r', -), ('v', -)] ["log.1"]"#);
-        for line in ["log.1 -z5", "-z 5 log.1", "--zxid=5 log.1", "-z=5 log.1", "-zxid 5 log.1"] {
+        assert_eq!(
+            parsed("log.1 --re --verb"),
+            r#"[('r', -), ('v', -)] ["log.1"]"#
+        );
+        for line in [
+            "log.1 -z5",
+            "-z 5 log.1",
+            "--zxid=5 log.1",
+            "-z=5 log.1",
+            "-zxid 5 log.1",
+        ] {
             assert_eq!(parsed(line), r#"[('z', Some("5"))] ["log.1"]"#, "{line}");
         }
         assert_eq!(parsed("-z -1"), r#"[('z', Some("-1"))] []"#);

@@ -11,7 +11,9 @@ const CHAIN_MAX: usize = 8;
 
 /// The hash of a `String`.
 pub fn hash_of_text(text: &str) -> u32 {
-    spread(text.encode_utf16().fold(0u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into())))
+    spread(text.encode_utf16().fold(0u32, |hash, unit| {
+        hash.wrapping_mul(31).wrapping_add(unit.into())
+    }))
 }
 
 /// The hash of a `Long`.
@@ -30,7 +32,10 @@ pub fn iteration(hashes: &[u32], slots: usize) -> Vec<usize> {
     let slot = |hash: u32, slots: usize| hash as usize & (slots - 1);
     for (before, hash) in hashes.iter().enumerate() {
         if slots < TREES_FROM {
-            let chain = hashes[..before].iter().filter(|other| slot(**other, slots) == slot(*hash, slots)).count();
+            let chain = hashes[..before]
+                .iter()
+                .filter(|other| slot(**other, slots) == slot(*hash, slots))
+                .count();
             if chain >= CHAIN_MAX {
                 slots *= 2;
             }
@@ -53,8 +58,14 @@ mod tests {
     fn iteration_order_matches_java() {
         let names = ["zookeeper", "t", "later", "m", "a", "kept", "secret"];
         let hashes: Vec<u32> = names.iter().map(|name| hash_of_text(name)).collect();
-        let order: Vec<&str> = iteration(&hashes, 8).into_iter().map(|at| names[at]).collect();
-        assert_eq!(order, ["a", "later", "zookeeper", "t", "secret", "kept", "m"]);
+        let order: Vec<&str> = iteration(&hashes, 8)
+            .into_iter()
+            .map(|at| names[at])
+            .collect();
+        assert_eq!(
+            order,
+            ["a", "later", "zookeeper", "t", "secret", "kept", "m"]
+        );
         assert_eq!(hash_of_text("hello"), 99_162_322 ^ (99_162_322 >> 16));
     }
 }

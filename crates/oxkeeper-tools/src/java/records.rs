@@ -18,7 +18,12 @@ pub fn string(text: &str) -> String {
 
 /// The fields of an ACL entry, without delimiters.
 fn acl(acl: &Acl) -> String {
-    format!("{},s{{{},{}}}", acl.perms.0, string(&acl.id.scheme), string(&acl.id.id))
+    format!(
+        "{},s{{{},{}}}",
+        acl.perms.0,
+        string(&acl.id.scheme),
+        string(&acl.id.id)
+    )
 }
 
 /// A vector within a record.
@@ -32,5 +37,11 @@ pub fn acl_vector(list: &[Acl]) -> String {
 
 /// A Java `List` of records, each of which is formatted as a top-level record.
 pub fn acl_list(list: &[Acl]) -> String {
-    format!("[{}]", list.iter().map(|one| acl(one) + "\n").collect::<Vec<_>>().join(", "))
+    format!(
+        "[{}]",
+        list.iter()
+            .map(|one| acl(one) + "\n")
+            .collect::<Vec<_>>()
+            .join(", ")
+    )
 }

@@ -8,7 +8,10 @@ use std::io::{self, Write};
 const INODE_FIRST: u64 = 1001;
 
 pub fn write(tree: &Tree, now_ms: u128, out: &mut dyn Write) -> io::Result<()> {
-    write!(out, "[1,0,{{\"progname\":\"SnapshotFormatter.java\",\"progver\":\"0.01\",\"timestamp\":{now_ms}}}")?;
+    write!(
+        out,
+        "[1,0,{{\"progname\":\"SnapshotFormatter.java\",\"progver\":\"0.01\",\"timestamp\":{now_ms}}}"
+    )?;
     let mut inode = INODE_FIRST;
     for step in walk(tree.node("/").expect("every tree has a root")) {
         match step {
@@ -53,6 +56,9 @@ mod tests {
 
     #[test]
     fn names_are_escaped_for_json() {
-        assert_eq!(escaped("a\"b\\c\n\u{1f}\u{7f}ü/"), "a\\\"b\\\\c\\n\\u001F\u{7f}ü/");
+        assert_eq!(
+            escaped("a\"b\\c\n\u{1f}\u{7f}ü/"),
+            "a\\\"b\\\\c\\n\\u001F\u{7f}ü/"
+        );
     }
 }

@@ -32,21 +32,35 @@ pub fn run(words: Vec<String>) -> ExitCode {
 }
 
 fn formatter(words: &[String], console: &mut Console<'_>) -> Outcome {
-    let flags = words.iter().take_while(|word| matches!(word.as_str(), "-d" | "-json")).count();
-    let [name] = &words[flags..] else { return Err(Stopped::new(2, USAGE)) };
+    let flags = words
+        .iter()
+        .take_while(|word| matches!(word.as_str(), "-d" | "-json"))
+        .count();
+    let [name] = &words[flags..] else {
+        return Err(Stopped::new(2, USAGE));
+    };
     check_file(name)?;
     let has = |flag: &str| words[..flags].iter().any(|word| word == flag);
     if has("-d") && has("-json") {
-        return Err(Stopped::new(2, "Cannot specify both data dump (-d) and json mode (-json) in same call"));
+        return Err(Stopped::new(
+            2,
+            "Cannot specify both data dump (-d) and json mode (-json) in same call",
+        ));
     }
     let snapshot = Snapshot::load(Path::new(name), console)?;
     if has("-json") {
-        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+        let now = std::time::SystemTime::now()
+            .duration_since(std::time::UNIX_EPOCH)
+            .unwrap_or_default();
         return Ok(json::write(&snapshot.tree, now.as_millis(), console.out)?);
     }
     let of_nodes = write_nodes(&snapshot.tree, has("-d"), console.out)?;
     write_sessions(&snapshot.tree, console.out)?;
-    writeln!(console.out, "----\nLast zxid: 0x{:x}", snapshot.zxid.max(of_nodes).0)?;
+    writeln!(
+        console.out,
+        "----\nLast zxid: 0x{:x}",
+        snapshot.zxid.max(of_nodes).0
+    )?;
     Ok(())
 }
 
@@ -57,9 +71,15 @@ fn check_file(name: &str) -> Outcome {
     let why = match std::fs::metadata(name) {
         Err(_) => format!("File '{}' does not exist.", absolute.display()),
         Ok(_) if std::fs::File::open(name).is_err() => {
-            format!("Read permission is denied on the file '{}'", absolute.display())
+            format!(
+                "Read permission is denied on the file '{}'",
+                absolute.display()
+            )
         }
-        Ok(data) if data.is_dir() => format!("'{}' is a directory. it must be a file.", absolute.display()),
+        Ok(data) if data.is_dir() => format!(
+            "'{}' is a directory. it must be a file.",
+            absolute.display()
+        ),
         Ok(_) => return Ok(()),
     };
     Err(Stopped::new(2, why))
@@ -80,12 +100,36 @@ fn write_nodes(tree: &Tree, with_data: bool, out: &mut dyn Write) -> io::Result<
     Ok(latest)
 }
 
-fn write_node(node: &Node<'_>, dates: &Dates, with_data: bool, out: &mut dyn Write) -> io::Result<()> {
+fn write_node(
+    node: &Node<'_>,
+    dates: &Dates,
+    with_data: bool,
+    out: &mut dyn Write,
+) -> io::Result<()> {
     let stat = node.stat_persisted();
-    writeln!(out, "  cZxid = {}\n  ctime = {}", wide_hex(stat.czxid.0), dates.plain(stat.ctime))?;
-    writeln!(out, "  mZxid = {}\n  mtime = {}", wide_hex(stat.mzxid.0), dates.plain(stat.mtime))?;
-    writeln!(out, "  pZxid = {}\n  cversion = {}", wide_hex(stat.pzxid.0), stat.cversion)?;
-    writeln!(out, "  dataVersion = {}\n  aclVersion = {}", stat.version, stat.aversion)?;
+    writeln!(
+        out,
+        "  cZxid = {}\n  ctime = {}",
+        wide_hex(stat.czxid.0),
+        dates.plain(stat.ctime)
+    )?;
+    writeln!(
+        out,
+        "  mZxid = {}\n  mtime = {}",
+        wide_hex(stat.mzxid.0),
+        dates.plain(stat.mtime)
+    )?;
+    writeln!(
+        out,
+        "  pZxid = {}\n  cversion = {}",
+        wide_hex(stat.pzxid.0),
+        stat.cversion
+    )?;
+    writeln!(
+        out,
+        "  dataVersion = {}\n  aclVersion = {}",
+        stat.version, stat.aversion
+    )?;
     writeln!(out, "  ephemeralOwner = {}", wide_hex(stat.ephemeral_owner))?;
     let data = node.data().unwrap_or_default();
     if with_data {
@@ -101,7 +145,13 @@ fn write_sessions(tree: &Tree, out: &mut dyn Write) -> io::Result<()> {
     let hashes: Vec<u32> = sessions.iter().map(|(id, _)| hash_of_long(id.0)).collect();
     for at in iteration(&hashes, SESSION_SLOTS) {
         let (id, timeout) = sessions[at];
-        writeln!(out, "{}, {}, {}", wide_hex(id.0), timeout.0, tree.ephemerals_of(id).count())?;
+        writeln!(
+            out,
+            "{}, {}, {}",
+            wide_hex(id.0),
+            timeout.0,
+            tree.ephemerals_of(id).count()
+        )?;
     }
     Ok(())
 }

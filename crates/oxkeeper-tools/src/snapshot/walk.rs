@@ -23,13 +23,24 @@ impl Snapshot {
     /// that case.
     pub fn load(path: &Path, console: &mut Console<'_>) -> Result<Snapshot, Stopped> {
         let file = SnapshotFile::named(&RealDisk, path).map_err(Stopped::uncaught)?;
-        let options = TreeOptions { digest_enabled: false, ..TreeOptions::default() };
-        let (tree, trailers) = load_unsealed(&RealDisk, &file, options).map_err(Stopped::uncaught)?;
+        let options = TreeOptions {
+            digest_enabled: false,
+            ..TreeOptions::default()
+        };
+        let (tree, trailers) =
+            load_unsealed(&RealDisk, &file, options).map_err(Stopped::uncaught)?;
         if let Err(damage) = trailers {
             // Warn on standard error, so that standard output still matches ZooKeeper's.
-            let _ = writeln!(console.err, "warning: the output may be wrong: {}", damage.fact());
+            let _ = writeln!(
+                console.err,
+                "warning: the output may be wrong: {}",
+                damage.fact()
+            );
         }
-        Ok(Snapshot { tree, zxid: file.zxid })
+        Ok(Snapshot {
+            tree,
+            zxid: file.zxid,
+        })
     }
 }
 
@@ -37,7 +48,10 @@ impl Snapshot {
 pub fn children<'a>(node: &Node<'a>) -> Vec<Node<'a>> {
     let names: Vec<u32> = node.children().map(hash_of_text).collect();
     let nodes: Vec<Node<'a>> = node.children().nodes().collect();
-    iteration(&names, CHILD_SLOTS).into_iter().map(|at| nodes[at]).collect()
+    iteration(&names, CHILD_SLOTS)
+        .into_iter()
+        .map(|at| nodes[at])
+        .collect()
 }
 
 /// A node is entered before its children and left after them, each time with its depth below the start.

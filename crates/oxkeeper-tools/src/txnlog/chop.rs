@@ -55,23 +55,39 @@ impl From<FrameError> for ChopError {
     }
 }
 
-fn copy(mut frames: Frames, sink: &mut FileSink, zxid: Zxid, console: &mut Console<'_>) -> Result<bool, ChopError> {
+fn copy(
+    mut frames: Frames,
+    sink: &mut FileSink,
+    zxid: Zxid,
+    console: &mut Console<'_>,
+) -> Result<bool, ChopError> {
     let header = frames.header()?;
     if header.magic != MAGIC {
         writeln!(console.err, "Invalid magic number in txn log file")?;
         return Ok(false);
     }
     let (dbid, version) = (header.dbid, header.version);
-    writeln!(console.out, "ZooKeeper Transactional Log File with dbid {dbid} txnlog format version {version}")?;
-    let write = |sink: &mut FileSink, bytes: &[u8]| sink.write_all(bytes).map_err(|e| ChopError::Log(e.to_string()));
+    writeln!(
+        console.out,
+        "ZooKeeper Transactional Log File with dbid {dbid} txnlog format version {version}"
+    )?;
+    let write = |sink: &mut FileSink, bytes: &[u8]| {
+        sink.write_all(bytes)
+            .map_err(|e| ChopError::Log(e.to_string()))
+    };
     write(sink, &header.bytes)?;
     let (mut count, mut previous) = (0, None);
     while let Some(Frame { checksum, body }) = frames.next_frame()? {
         let actual = i64::from(format::adler32(&body));
         if checksum != actual {
-            return Err(ChopError::Log(format!("CRC doesn't match {checksum} vs {actual}")));
+            return Err(ChopError::Log(format!(
+                "CRC doesn't match {checksum} vs {actual}"
+            )));
         }
-        let found = TxnEntry::read(&body).map_err(|error| ChopError::Log(error.to_string()))?.header.zxid;
+        let found = TxnEntry::read(&body)
+            .map_err(|error| ChopError::Log(error.to_string()))?
+            .header
+            .zxid;
         if frames.end_byte()? != RECORD_END {
             writeln!(console.out, "Last transaction was partial.")?;
             return Err(ChopError::Log("Last transaction was partial.".to_owned()));
@@ -84,7 +100,11 @@ fn copy(mut frames: Frames, sink: &mut FileSink, zxid: Zxid, console: &mut Conso
                 writeln!(console.out, "This log does not contain zxid {:x}", zxid.0)?;
                 return Ok(false);
             }
-            writeln!(console.out, "Chopping at {:x} new log has {count} records", zxid.0)?;
+            writeln!(
+                console.out,
+                "Chopping at {:x} new log has {count} records",
+                zxid.0
+            )?;
             return Ok(true);
         }
         write(sink, &checksum.to_be_bytes())?;
@@ -97,7 +117,11 @@ fn copy(mut frames: Frames, sink: &mut FileSink, zxid: Zxid, console: &mut Conso
     if previous != Some(zxid) {
         return Ok(false);
     }
-    writeln!(console.out, "Chopping at {:x} new log has {count} records", zxid.0)?;
+    writeln!(
+        console.out,
+        "Chopping at {:x} new log has {count} records",
+        zxid.0
+    )?;
     Ok(true)
 }
 
@@ -110,5 +134,9 @@ fn report_gap(previous: Zxid, found: Zxid, out: &mut dyn Write) -> io::Result<()
         (false, false) => "inter",
         (false, true) => return Ok(()),
     };
-    writeln!(out, "There is {kind}-epoch gap between {:x} and {:x}", previous.0, found.0)
+    writeln!(
+        out,
+        "There is {kind}-epoch gap between {:x} and {:x}",
+        previous.0, found.0
+    )
 }

@@ -27,16 +27,26 @@ const PREALLOCATED_BYTES: u64 = 64 << 20;
 const MARGIN_BYTES: u64 = 4096;
 
 pub fn dump(path: &Path, mode: &Mode, console: &mut Console<'_>) -> Outcome {
-    let mut repaired = if mode.recover { Some(RepairedLog::create(path)?) } else { None };
+    let mut repaired = if mode.recover {
+        Some(RepairedLog::create(path)?)
+    } else {
+        None
+    };
     let outcome = Frames::open(&RealDisk, path)
         .map_err(Stopped::uncaught)
         .and_then(|frames| dump_records(path, frames, mode, repaired.as_mut(), console));
     // Finish the copy even if reading failed, so that it holds every record up to there.
-    let Some(repaired) = repaired else { return outcome };
+    let Some(repaired) = repaired else {
+        return outcome;
+    };
     let (name, fixed) = (repaired.path.clone(), repaired.fixed);
     let written = repaired.finish().map_err(Stopped::uncaught);
     outcome.and(written)?;
-    writeln!(console.out, "Recovery file {} has been written with {fixed} fixed CRC error(s)", name.display())?;
+    writeln!(
+        console.out,
+        "Recovery file {} has been written with {fixed} fixed CRC error(s)",
+        name.display()
+    )?;
     Ok(())
 }
 
@@ -47,19 +57,27 @@ fn dump_records(
     mut repaired: Option<&mut RepairedLog>,
     console: &mut Console<'_>,
 ) -> Outcome {
-    let header = frames.header().map_err(|error| unreadable(path, 0, &error))?;
+    let header = frames
+        .header()
+        .map_err(|error| unreadable(path, 0, &error))?;
     if header.magic != MAGIC {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         return Err(Stopped::new(2, format!("Invalid magic number for {name}")));
     }
     let (dbid, version) = (header.dbid, header.version);
-    writeln!(console.out, "ZooKeeper Transactional Log File with dbid {dbid} txnlog format version {version}")?;
+    writeln!(
+        console.out,
+        "ZooKeeper Transactional Log File with dbid {dbid} txnlog format version {version}"
+    )?;
     if let Some(repaired) = &mut repaired {
         repaired.write(&header.bytes)?;
     }
     let (dates, mut answers) = (Dates::here(), Answers::default());
     let mut count = 0;
-    while let Some(Frame { checksum, body }) = frames.next_frame().map_err(|error| unreadable(path, count, &error))? {
+    while let Some(Frame { checksum, body }) = frames
+        .next_frame()
+        .map_err(|error| unreadable(path, count, &error))?
+    {
         let actual = i64::from(format::adler32(&body));
         let mut kept = checksum;
         let show = |prefix: &str, body: &Bytes, console: &mut Console<'_>| -> Outcome {
@@ -84,7 +102,11 @@ fn dump_records(
         if !mode.recover || mode.verbose {
             show("", &body, console)?;
         }
-        if frames.end_byte().map_err(|error| unreadable(path, count, &error))? != RECORD_END {
+        if frames
+            .end_byte()
+            .map_err(|error| unreadable(path, count, &error))?
+            != RECORD_END
+        {
             return Err(Stopped::new(1, "Last transaction was partial."));
         }
         if let Some(repaired) = &mut repaired {
@@ -127,7 +149,12 @@ impl Answers {
         loop {
             write!(console.out, "Would you like to fix it (Yes/No/Abort) ? ")?;
             console.out.flush()?;
-            match self.next(console.input)?.chars().next().map(|c| c.to_ascii_uppercase()) {
+            match self
+                .next(console.input)?
+                .chars()
+                .next()
+                .map(|c| c.to_ascii_uppercase())
+            {
                 Some('Y') => return Ok(true),
                 Some('N') => return Ok(false),
                 Some('A') => return Err(Stopped::new(0, "Recovery aborted.")),
@@ -152,14 +179,30 @@ impl RepairedLog {
         name.push(".fixed");
         let path = PathBuf::from(name);
         if path.exists() {
-            return Err(Stopped::new(1, format!("Recovery file {} already exists or not writable", path.display())));
+            return Err(Stopped::new(
+                1,
+                format!(
+                    "Recovery file {} already exists or not writable",
+                    path.display()
+                ),
+            ));
         }
-        let file = RealDisk.create(&path).map_err(|e| Stopped::uncaught(StorageError::io("create", &path, e)))?;
-        Ok(RepairedLog { path, sink: FileSink::new(file), written: 0, length: HEADER_BYTES as u64, fixed: 0 })
+        let file = RealDisk
+            .create(&path)
+            .map_err(|e| Stopped::uncaught(StorageError::io("create", &path, e)))?;
+        Ok(RepairedLog {
+            path,
+            sink: FileSink::new(file),
+            written: 0,
+            length: HEADER_BYTES as u64,
+            fixed: 0,
+        })
     }
 
     fn write(&mut self, bytes: &[u8]) -> Outcome {
-        self.sink.write_all(bytes).map_err(|e| Stopped::uncaught(StorageError::io("write", &self.path, e)))?;
+        self.sink
+            .write_all(bytes)
+            .map_err(|e| Stopped::uncaught(StorageError::io("write", &self.path, e)))?;
         self.written += bytes.len() as u64;
         Ok(())
     }
@@ -179,10 +222,15 @@ impl RepairedLog {
 
     fn finish(self) -> Result<(), StorageError> {
         let (path, length, written) = (self.path, self.length, self.written);
-        self.sink.finish().map_err(|e| StorageError::io("write", &path, e))?;
+        self.sink
+            .finish()
+            .map_err(|e| StorageError::io("write", &path, e))?;
         if written > 0 && length > written {
-            let file = RealDisk.open(&path).map_err(|e| StorageError::io("open", &path, e))?;
-            file.set_length(length).map_err(|e| StorageError::io("extend", &path, e))?;
+            let file = RealDisk
+                .open(&path)
+                .map_err(|e| StorageError::io("open", &path, e))?;
+            file.set_length(length)
+                .map_err(|e| StorageError::io("extend", &path, e))?;
         }
         Ok(())
     }

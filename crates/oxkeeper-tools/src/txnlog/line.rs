@@ -13,10 +13,21 @@ const HEADER_BYTES: usize = 32;
 /// The line for a transaction, including its newline.
 pub fn line(body: &Bytes, dates: &Dates) -> Result<String, DecodeError> {
     let mut r = Reader::unbounded(body);
-    let (session, cxid, zxid, time, number) = (r.long()?, i64::from(r.int()?), r.long()?, r.long()?, r.int()?);
-    let fields = if number == OpCode::Multi.number() { multi(&body[HEADER_BYTES..])? } else { fields(body)? };
+    let (session, cxid, zxid, time, number) = (
+        r.long()?,
+        i64::from(r.int()?),
+        r.long()?,
+        r.long()?,
+        r.int()?,
+    );
+    let fields = if number == OpCode::Multi.number() {
+        multi(&body[HEADER_BYTES..])?
+    } else {
+        fields(body)?
+    };
     let (when, name) = (dates.short_with_zone(time), op_name(number));
-    let mut line = format!("{when} session 0x{session:x} cxid 0x{cxid:x} zxid 0x{zxid:x} {name} {fields}");
+    let mut line =
+        format!("{when} session 0x{session:x} cxid 0x{cxid:x} zxid 0x{zxid:x} {name} {fields}");
     if !line.ends_with('\n') {
         line.push('\n');
     }
@@ -25,7 +36,8 @@ pub fn line(body: &Bytes, dates: &Dates) -> Result<String, DecodeError> {
 
 /// Matches ZooKeeper's `Request.op2String`.
 fn op_name(number: i32) -> String {
-    OpCode::from_number(number).map_or_else(|| format!("unknown {number}"), |op| op.name().to_owned())
+    OpCode::from_number(number)
+        .map_or_else(|| format!("unknown {number}"), |op| op.name().to_owned())
 }
 
 fn data(bytes: &Option<Bytes>) -> String {
@@ -34,21 +46,56 @@ fn data(bytes: &Option<Bytes>) -> String {
 
 fn fields(body: &Bytes) -> Result<String, DecodeError> {
     Ok(match TxnEntry::read(body)?.txn {
-        Txn::Create { path, data: of, acl, ephemeral, parent_cversion, .. } => {
-            format!("{path},{},{},{ephemeral},{parent_cversion}", data(&of), acl_list(&acl))
+        Txn::Create {
+            path,
+            data: of,
+            acl,
+            ephemeral,
+            parent_cversion,
+            ..
+        } => {
+            format!(
+                "{path},{},{},{ephemeral},{parent_cversion}",
+                data(&of),
+                acl_list(&acl)
+            )
         }
-        Txn::CreateContainer { path, data: of, acl, parent_cversion } => {
+        Txn::CreateContainer {
+            path,
+            data: of,
+            acl,
+            parent_cversion,
+        } => {
             format!("{path},{},{},{parent_cversion}", data(&of), acl_list(&acl))
         }
-        Txn::CreateTtl { path, data: of, acl, parent_cversion, ttl_ms } => {
-            format!("{path},{},{},{parent_cversion},{ttl_ms}", data(&of), acl_list(&acl))
+        Txn::CreateTtl {
+            path,
+            data: of,
+            acl,
+            parent_cversion,
+            ttl_ms,
+        } => {
+            format!(
+                "{path},{},{},{parent_cversion},{ttl_ms}",
+                data(&of),
+                acl_list(&acl)
+            )
         }
-        Txn::SetData { path, data: of, version, .. } => format!("{path},{},{version}", data(&of)),
+        Txn::SetData {
+            path,
+            data: of,
+            version,
+            ..
+        } => format!("{path},{},{version}", data(&of)),
         Txn::Delete { path, .. } => string(&path) + "\n",
-        Txn::SetAcl { path, acl, version } => format!("{},{},{version}\n", string(&path), acl_vector(&acl)),
+        Txn::SetAcl { path, acl, version } => {
+            format!("{},{},{version}\n", string(&path), acl_vector(&acl))
+        }
         Txn::Check { path, version } => format!("{},{version}\n", string(&path)),
         Txn::CreateSession { timeout_ms } => format!("{timeout_ms}\n"),
-        Txn::CloseSession { paths: Some(paths) } => vector(paths.iter().map(|path| string(path))) + "\n",
+        Txn::CloseSession { paths: Some(paths) } => {
+            vector(paths.iter().map(|path| string(path))) + "\n"
+        }
         Txn::CloseSession { paths: None } => String::new(),
         Txn::Error { code } => format!("{code}\n"),
         Txn::Multi(_) => unreachable!("a multi is formatted without decoding"),
@@ -61,7 +108,11 @@ fn multi(record: &[u8]) -> Result<String, DecodeError> {
     let count = r.count()?.unwrap_or(0);
     let parts = r.items(count, |r| {
         let number = r.int()?;
-        Ok(format!("{}:{}", op_name(number), r.string()?.unwrap_or_default()))
+        Ok(format!(
+            "{}:{}",
+            op_name(number),
+            r.string()?.unwrap_or_default()
+        ))
     })?;
     Ok(parts.join(";"))
 }
@@ -74,9 +125,25 @@ mod tests {
 
     #[test]
     fn negative_cxid_is_printed_as_a_long() {
-        let (header, mut body) = (TxnHeader { session: SessionId(7), cxid: -1, zxid: Zxid(9), time: 0 }, Vec::new());
-        TxnEntry { header, txn: Txn::Error { code: -118 }, digest: None }.write(&mut body);
+        let (header, mut body) = (
+            TxnHeader {
+                session: SessionId(7),
+                cxid: -1,
+                zxid: Zxid(9),
+                time: 0,
+            },
+            Vec::new(),
+        );
+        TxnEntry {
+            header,
+            txn: Txn::Error { code: -118 },
+            digest: None,
+        }
+        .write(&mut body);
         let line = line(&body.into(), &Dates::utc()).unwrap();
-        assert!(line.ends_with("session 0x7 cxid 0xffffffffffffffff zxid 0x9 error -118\n"), "{line}");
+        assert!(
+            line.ends_with("session 0x7 cxid 0xffffffffffffffff zxid 0x9 error -118\n"),
+            "{line}"
+        );
     }
 }

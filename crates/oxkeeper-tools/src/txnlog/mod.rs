@@ -61,11 +61,20 @@ fn toolkit(words: &[String], console: &mut Console<'_>) -> Outcome {
     if given.has('h') {
         return help(console, 0);
     }
-    let Some(name) = given.words.first() else { return help(console, 1) };
+    let Some(name) = given.words.first() else {
+        return help(console, 1);
+    };
     let path = Path::new(name);
     if let Err(error) = std::fs::File::open(path) {
-        let cause = if error.kind() == std::io::ErrorKind::PermissionDenied { " (permission denied)" } else { "" };
-        return Err(Stopped::new(1, format!("File doesn't exist or not readable: {name}{cause}")));
+        let cause = if error.kind() == std::io::ErrorKind::PermissionDenied {
+            " (permission denied)"
+        } else {
+            ""
+        };
+        return Err(Stopped::new(
+            1,
+            format!("File doesn't exist or not readable: {name}{cause}"),
+        ));
     }
     match given.value('z').filter(|_| given.has('c')) {
         Some(zxid) => chop_copy(path, zxid, console),
@@ -79,18 +88,28 @@ fn help(console: &mut Console<'_>, code: u8) -> Outcome {
 }
 
 fn mode(given: &Given) -> dump::Mode {
-    dump::Mode { recover: given.has('r'), verbose: given.has('v'), yes: given.has('y') }
+    dump::Mode {
+        recover: given.has('r'),
+        verbose: given.has('v'),
+        yes: given.has('y'),
+    }
 }
 
 /// Writes the copy alongside the log. As in ZooKeeper, a failure is printed on standard output and does not change the
 /// exit code.
 fn chop_copy(path: &Path, zxid: &str, console: &mut Console<'_>) -> Outcome {
-    let number =
-        decode_long(zxid).ok_or_else(|| Stopped::uncaught(format!("{zxid:?} is not a zxid: expected a number")))?;
+    let number = decode_long(zxid)
+        .ok_or_else(|| Stopped::uncaught(format!("{zxid:?} is not a zxid: expected a number")))?;
     if number < 0 {
-        return Err(Stopped::uncaught(format!("cannot truncate a log at zxid {zxid}")));
+        return Err(Stopped::uncaught(format!(
+            "cannot truncate a log at zxid {zxid}"
+        )));
     }
-    let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let name = path
+        .file_name()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .into_owned();
     let target = path.with_file_name(format!("{name}.chopped{number}"));
     let why = match chop::chop(&RealDisk, path, &target, number, console)? {
         Ok(true) => return Ok(()),
@@ -107,11 +126,21 @@ fn chopper(words: &[String], console: &mut Console<'_>) -> Outcome {
         return Err(Stopped::new(2, ""));
     };
     let chopped = match decode_long(zxid) {
-        Some(number) => chop::chop(&RealDisk, Path::new(log), Path::new(target), number, console)?,
+        Some(number) => chop::chop(
+            &RealDisk,
+            Path::new(log),
+            Path::new(target),
+            number,
+            console,
+        )?,
         None => Err(format!("For input string: \"{zxid}\"")),
     };
     if let Err(why) = &chopped {
         writeln!(console.out, "Got exception: {why}")?;
     }
-    if chopped == Ok(true) { Ok(()) } else { Err(Stopped::new(2, "")) }
+    if chopped == Ok(true) {
+        Ok(())
+    } else {
+        Err(Stopped::new(2, ""))
+    }
 }

@@ -4,7 +4,9 @@ use super::progress;
 use oxkeeper_storage::epoch_file::read_epoch;
 use oxkeeper_storage::frozen_view::freeze;
 use oxkeeper_storage::log::reader::{LogFileReader, Next, Opened, Stop};
-use oxkeeper_storage::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, LogFile, SnapshotFile, is_tmp_name, list_snapshots};
+use oxkeeper_storage::names::{
+    ACCEPTED_EPOCH, CURRENT_EPOCH, LogFile, SnapshotFile, is_tmp_name, list_snapshots,
+};
 use oxkeeper_storage::snapshot::{looks_valid, verify};
 use oxkeeper_storage::{Dirs, Disk, StorageError, StorageResult};
 use serde::{Serialize, Serializer};
@@ -35,7 +37,11 @@ fn as_text<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error>
 
 impl FileReport {
     fn new(path: &Path, state: State, what: String) -> FileReport {
-        FileReport { path: path.to_path_buf(), state, what }
+        FileReport {
+            path: path.to_path_buf(),
+            state,
+            what,
+        }
     }
     pub fn is_damaged(&self) -> bool {
         self.state == State::Damaged
@@ -46,11 +52,24 @@ impl FileReport {
 pub fn check_all(dirs: &Dirs) -> StorageResult<Vec<FileReport>> {
     let (bar, disk) = progress::track(progress::FILES);
     let disk = &freeze(disk, dirs)?;
-    let (snapshots, logs) = (list_snapshots(disk, &dirs.snapshots)?, super::logs(disk, dirs)?);
-    bar.set_length(snapshots.iter().map(|file| file.length).chain(logs.iter().map(|file| file.length)).sum());
+    let (snapshots, logs) = (
+        list_snapshots(disk, &dirs.snapshots)?,
+        super::logs(disk, dirs)?,
+    );
+    bar.set_length(
+        snapshots
+            .iter()
+            .map(|file| file.length)
+            .chain(logs.iter().map(|file| file.length))
+            .sum(),
+    );
     let (mut found, mut done) = (Vec::new(), 0);
-    let snapshots = snapshots.iter().map(|file| (check_snapshot(disk, file), file.length));
-    for (report, length) in snapshots.chain(logs.iter().map(|file| (check_log(disk, file), file.length))) {
+    let snapshots = snapshots
+        .iter()
+        .map(|file| (check_snapshot(disk, file), file.length));
+    for (report, length) in
+        snapshots.chain(logs.iter().map(|file| (check_log(disk, file), file.length)))
+    {
         found.push(report?);
         // The padding of a log is not read.
         done += length;
@@ -60,24 +79,37 @@ pub fn check_all(dirs: &Dirs) -> StorageResult<Vec<FileReport>> {
         let path = dirs.snapshots.join(name);
         match read_epoch(disk, &dirs.snapshots, name) {
             Ok(None) => {}
-            Ok(Some(epoch)) => found.push(FileReport::new(&path, State::Whole, format!("epoch {}", epoch.0))),
+            Ok(Some(epoch)) => found.push(FileReport::new(
+                &path,
+                State::Whole,
+                format!("epoch {}", epoch.0),
+            )),
             Err(error @ StorageError::BadEpochFile { .. }) => {
                 found.push(FileReport::new(&path, State::Damaged, error.to_string()));
             }
             Err(error) => return Err(error),
         }
     }
-    let entries = disk.list(&dirs.snapshots).map_err(|e| StorageError::io("list", &dirs.snapshots, e))?;
+    let entries = disk
+        .list(&dirs.snapshots)
+        .map_err(|e| StorageError::io("list", &dirs.snapshots, e))?;
     for entry in entries.iter().filter(|entry| is_tmp_name(&entry.name)) {
         let what = "temporary file of an unfinished write".to_owned();
-        found.push(FileReport::new(&dirs.snapshots.join(&entry.name), State::Torn, what));
+        found.push(FileReport::new(
+            &dirs.snapshots.join(&entry.name),
+            State::Torn,
+            what,
+        ));
     }
     Ok(found)
 }
 
 fn check_snapshot(disk: &dyn Disk, file: &SnapshotFile) -> StorageResult<FileReport> {
     if !looks_valid(disk, file)? {
-        let what = format!("incomplete ({} bytes): its writer was interrupted", file.length);
+        let what = format!(
+            "incomplete ({} bytes): its writer was interrupted",
+            file.length
+        );
         return Ok(FileReport::new(&file.path, State::Torn, what));
     }
     match verify(disk, file) {
@@ -86,7 +118,10 @@ fn check_snapshot(disk: &dyn Disk, file: &SnapshotFile) -> StorageResult<FileRep
             Ok(FileReport::new(&file.path, State::Whole, what))
         }
         Err(StorageError::Damaged(damage)) => {
-            let what = format!("at offset {}: expected {}, got {}", damage.offset, damage.expected, damage.got);
+            let what = format!(
+                "at offset {}: expected {}, got {}",
+                damage.offset, damage.expected, damage.got
+            );
             Ok(FileReport::new(&file.path, State::Damaged, what))
         }
         Err(error) => Err(error),
@@ -100,7 +135,10 @@ fn check_log(disk: &dyn Disk, file: &LogFile) -> StorageResult<FileReport> {
             return Ok(FileReport::new(&file.path, State::Torn, "empty".to_owned()));
         }
         Err(StorageError::Damaged(damage)) => {
-            let what = format!("at offset {}: expected {}, got {}", damage.offset, damage.expected, damage.got);
+            let what = format!(
+                "at offset {}: expected {}, got {}",
+                damage.offset, damage.expected, damage.got
+            );
             return Ok(FileReport::new(&file.path, State::Damaged, what));
         }
         Err(error) => return Err(error),
@@ -121,12 +159,22 @@ fn check_log(disk: &dyn Disk, file: &LogFile) -> StorageResult<FileReport> {
     };
     let (state, what) = match stop {
         Stop::Clean { .. } => (State::Whole, held),
-        Stop::Torn { offset, expected, got } => {
-            (State::Torn, format!("{held}; then at offset {offset}: expected {expected}, got {got}"))
-        }
-        Stop::Bad { offset, expected, got } => {
-            (State::Damaged, format!("{held}; then at offset {offset}: expected {expected}, got {got}"))
-        }
+        Stop::Torn {
+            offset,
+            expected,
+            got,
+        } => (
+            State::Torn,
+            format!("{held}; then at offset {offset}: expected {expected}, got {got}"),
+        ),
+        Stop::Bad {
+            offset,
+            expected,
+            got,
+        } => (
+            State::Damaged,
+            format!("{held}; then at offset {offset}: expected {expected}, got {got}"),
+        ),
     };
     Ok(FileReport::new(&file.path, state, what))
 }

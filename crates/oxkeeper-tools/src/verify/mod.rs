@@ -57,7 +57,11 @@ fn parse(words: &[String]) -> Result<Args<'_>, Stopped> {
     let mut args = Args::default();
     let mut words = words.iter().map(String::as_str);
     while let Some(word) = words.next() {
-        let mut value = || words.next().ok_or_else(|| cannot(format!("{word} needs a value\n{USAGE}")));
+        let mut value = || {
+            words
+                .next()
+                .ok_or_else(|| cannot(format!("{word} needs a value\n{USAGE}")))
+        };
         match word {
             "--json" => args.json = true,
             "--log-dir" => args.log_dir = Some(value()?),
@@ -74,7 +78,11 @@ fn parse(words: &[String]) -> Result<Args<'_>, Stopped> {
 /// A zxid on a command line: decimal, or hex with `0x`.
 pub fn zxid(text: &str) -> Result<Zxid, Stopped> {
     let number = decode_long(text).filter(|number| *number >= 0);
-    number.map(Zxid).ok_or_else(|| cannot(format!("{text} is not a zxid: expected a number such as 0x100000003")))
+    number.map(Zxid).ok_or_else(|| {
+        cannot(format!(
+            "{text} is not a zxid: expected a number such as 0x100000003"
+        ))
+    })
 }
 
 fn check(words: &[String], read_config: ReadConfig<'_>, console: &mut Console<'_>) -> Outcome {
@@ -83,13 +91,19 @@ fn check(words: &[String], read_config: ReadConfig<'_>, console: &mut Console<'_
     }
     let args = parse(words)?;
     let place = args.place.ok_or_else(|| cannot(USAGE))?;
-    let config = Some(Path::new(place)).filter(|path| path.is_file()).map_or(ZOO_CFG.to_owned(), quoted_path);
+    let config = Some(Path::new(place))
+        .filter(|path| path.is_file())
+        .map_or(ZOO_CFG.to_owned(), quoted_path);
     let place = Place::find(place, args.log_dir, read_config)?;
     if let Some(last) = args.accepted {
         accept_loss(&place, last, console)?;
-        let has_data = has_data(&RealDisk, &place.dirs).map_err(|error| cannot(error.to_string()))?;
+        let has_data =
+            has_data(&RealDisk, &place.dirs).map_err(|error| cannot(error.to_string()))?;
         if place.recover.epochs && last == Zxid::ZERO && !has_data && !args.json {
-            return Ok(writeln!(console.out, "this member has no data, and will vote when it starts")?);
+            return Ok(writeln!(
+                console.out,
+                "this member has no data, and will vote when it starts"
+            )?);
         }
     }
     if is_empty(&place).map_err(|error| cannot(error.to_string()))? {
@@ -121,7 +135,11 @@ fn is_empty(Place { dirs, .. }: &Place) -> Result<bool, StorageError> {
 
 /// An empty volume has no `version-2`.
 fn logs(disk: &dyn Disk, dirs: &Dirs) -> Result<Vec<LogFile>, StorageError> {
-    if disk.exists(&dirs.logs) { list_logs(disk, &dirs.logs) } else { Ok(Vec::new()) }
+    if disk.exists(&dirs.logs) {
+        list_logs(disk, &dirs.logs)
+    } else {
+        Ok(Vec::new())
+    }
 }
 
 /// Locks the directories, so that no server uses them while files are moved.
@@ -155,11 +173,17 @@ fn inspect_once(place: &Place, served: bool) -> Result<Report, StorageError> {
     options.in_service = served;
     let (_bar, disk) = progress::track(progress::RECOVERY);
     let disk = Arc::new(freeze(disk, &place.dirs)?);
-    let mut start = match recover_member(Arc::new(OverlayDisk::new(disk.clone())), &place.dirs, &options) {
-        Ok(recovered) if recovered.report.wound.is_some() => match last_recoverable(disk, &place.dirs, &options) {
-            Err(error @ StorageError::Io { .. }) => return Err(error),
-            kept => Start::degraded(&recovered, kept.ok()),
-        },
+    let mut start = match recover_member(
+        Arc::new(OverlayDisk::new(disk.clone())),
+        &place.dirs,
+        &options,
+    ) {
+        Ok(recovered) if recovered.report.wound.is_some() => {
+            match last_recoverable(disk, &place.dirs, &options) {
+                Err(error @ StorageError::Io { .. }) => return Err(error),
+                kept => Start::degraded(&recovered, kept.ok()),
+            }
+        }
         Ok(recovered) => Start::done(&recovered),
         Err(refusal) => {
             let kept = last_kept(disk, &place.dirs, &options, &refusal)?;
@@ -172,17 +196,31 @@ fn inspect_once(place: &Place, served: bool) -> Result<Report, StorageError> {
              has a dataLogDir, pass it with --log-dir",
             place.dirs.logs.display()
         );
-        start.findings.push(Finding { weight: Weight::Notable, text });
+        start.findings.push(Finding {
+            weight: Weight::Notable,
+            text,
+        });
     }
     if options.epochs {
         start.pending_decision = pending_warning(&RealDisk, &place.dirs, ZOO_CFG)?;
     }
-    let is_notable =
-        start.pending_decision.is_some() || start.findings.iter().any(|finding| finding.weight > Weight::Usual);
-    let verdict = match (&start.refusal, is_notable || files.iter().any(|file| file.is_damaged())) {
+    let is_notable = start.pending_decision.is_some()
+        || start
+            .findings
+            .iter()
+            .any(|finding| finding.weight > Weight::Usual);
+    let verdict = match (
+        &start.refusal,
+        is_notable || files.iter().any(|file| file.is_damaged()),
+    ) {
         (Some(_), _) => Verdict::Lost,
         (None, true) => Verdict::Repairable,
         (None, false) => Verdict::Fine,
     };
-    Ok(Report { verdict, served, files, start })
+    Ok(Report {
+        verdict,
+        served,
+        files,
+        start,
+    })
 }

@@ -11,7 +11,9 @@ pub const RECOVERY: &str = "Testing recovery: {bytes} read";
 /// A bar that is erased when dropped, and a disk whose reads advance it.
 pub fn track(template: &str) -> (ProgressBar, Arc<dyn Disk>) {
     let style = ProgressStyle::with_template(template).expect("the templates above are valid");
-    let bar = ProgressBar::no_length().with_style(style).with_finish(ProgressFinish::AndClear);
+    let bar = ProgressBar::no_length()
+        .with_style(style)
+        .with_finish(ProgressFinish::AndClear);
     let advanced = bar.clone();
     let on_read = move |bytes: usize| {
         advanced.inc(bytes as u64);

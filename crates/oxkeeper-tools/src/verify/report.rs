@@ -53,24 +53,46 @@ impl Start {
     pub fn done(recovered: &Recovered) -> Start {
         let tree = &recovered.tree;
         let state = Some((recovered.last, tree.node_count(), tree.sessions().len()));
-        Start { state, findings: recovered.report.findings(), ..Start::default() }
+        Start {
+            state,
+            findings: recovered.report.findings(),
+            ..Start::default()
+        }
     }
     /// The member would start degraded. `kept` is the last zxid that it can recover without its peers.
     pub fn degraded(recovered: &Recovered, kept: Option<Zxid>) -> Start {
-        Start { findings: recovered.report.findings(), is_degraded: true, kept, ..Start::default() }
+        Start {
+            findings: recovered.report.findings(),
+            is_degraded: true,
+            kept,
+            ..Start::default()
+        }
     }
     pub fn refused(refusal: &StorageError, kept: Option<Zxid>) -> Start {
         let is_misconfigured = matches!(
             refusal,
-            StorageError::RecordTooLong { .. } | StorageError::MissingDir { .. } | StorageError::MixedDirs { .. }
+            StorageError::RecordTooLong { .. }
+                | StorageError::MissingDir { .. }
+                | StorageError::MixedDirs { .. }
         );
 
-        Start { refusal: Some(refusal.to_string()), kept, is_misconfigured, ..Start::default() }
+        Start {
+            refusal: Some(refusal.to_string()),
+            kept,
+            is_misconfigured,
+            ..Start::default()
+        }
     }
     /// Completes the advised commands. `config` is quoted for a shell.
     pub fn name_config(&mut self, config: &str, options: &RecoverOptions) {
-        self.refusal = self.refusal.take().map(|refusal| refusal.replace(ZOO_CFG, config));
-        self.pending_decision = self.pending_decision.take().map(|pending| pending.replace(ZOO_CFG, config));
+        self.refusal = self
+            .refusal
+            .take()
+            .map(|refusal| refusal.replace(ZOO_CFG, config));
+        self.pending_decision = self
+            .pending_decision
+            .take()
+            .map(|pending| pending.replace(ZOO_CFG, config));
         self.advice = self.kept.map(|kept| keep_advice(kept, config, options));
     }
 }
@@ -84,8 +106,13 @@ impl Serialize for Start {
             map.serialize_entry("sessions", &sessions)?;
         }
         let notable = |notable: bool| {
-            let chosen = self.findings.iter().filter(move |finding| (finding.weight > Weight::Usual) == notable);
-            chosen.map(|finding| finding.text.as_str()).collect::<Vec<_>>()
+            let chosen = self
+                .findings
+                .iter()
+                .filter(move |finding| (finding.weight > Weight::Usual) == notable);
+            chosen
+                .map(|finding| finding.text.as_str())
+                .collect::<Vec<_>>()
         };
         map.serialize_entry("repairs", &notable(true))?;
         map.serialize_entry("notes", &notable(false))?;
@@ -96,7 +123,10 @@ impl Serialize for Start {
             map.serialize_entry("refusal", refusal)?;
         }
         if self.refusal.is_some() || self.is_degraded {
-            map.serialize_entry("accept_data_loss_after", &self.kept.map(|kept| kept.to_string()))?;
+            map.serialize_entry(
+                "accept_data_loss_after",
+                &self.kept.map(|kept| kept.to_string()),
+            )?;
         }
         if self.is_misconfigured {
             map.serialize_entry("misconfigured", &true)?;
@@ -119,15 +149,24 @@ impl Report {
             writeln!(out, "{word:<8}{}: {what}", path.display())?;
         }
         if self.served {
-            writeln!(out, "\nA server is using these files and may be writing to the newest log.")?;
+            writeln!(
+                out,
+                "\nA server is using these files and may be writing to the newest log."
+            )?;
         }
         if let Some((last, nodes, sessions)) = self.start.state {
-            writeln!(out, "\nThe server would serve {nodes} nodes and {sessions} sessions at zxid {last}.")?;
+            writeln!(
+                out,
+                "\nThe server would serve {nodes} nodes and {sessions} sessions at zxid {last}."
+            )?;
         }
         if !self.start.findings.is_empty() {
             writeln!(out, "Findings:")?;
         }
-        self.start.findings.iter().try_for_each(|finding| writeln!(out, "  {}", finding.text))?;
+        self.start
+            .findings
+            .iter()
+            .try_for_each(|finding| writeln!(out, "  {}", finding.text))?;
         if let Some(refusal) = &self.start.refusal {
             writeln!(out, "\nThe server would refuse to start: {refusal}.")?;
         }

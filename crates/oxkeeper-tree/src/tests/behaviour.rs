@@ -16,13 +16,29 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Fixture {
-        Fixture { tree: Tree::new(options()), zxid: 0, changes: vec![] }
+        Fixture {
+            tree: Tree::new(options()),
+            zxid: 0,
+            changes: vec![],
+        }
     }
     fn apply(&mut self, txn: Txn) -> Applied {
         self.zxid += 1;
-        let header = TxnHeader { session: SessionId(7), cxid: 0, zxid: Zxid(self.zxid), time: 1000 * self.zxid };
+        let header = TxnHeader {
+            session: SessionId(7),
+            cxid: 0,
+            zxid: Zxid(self.zxid),
+            time: 1000 * self.zxid,
+        };
         self.changes.clear();
-        self.tree.apply(&TxnEntry { header, txn, digest: None }, &mut self.changes)
+        self.tree.apply(
+            &TxnEntry {
+                header,
+                txn,
+                digest: None,
+            },
+            &mut self.changes,
+        )
     }
     fn create(&mut self, path: &str, data: Option<&[u8]>) -> Applied {
         self.apply(create(path, data, open_acl(), false))
@@ -31,23 +47,41 @@ impl Fixture {
         self.apply(create(path, None, open_acl(), true))
     }
     fn delete(&mut self, path: &str) -> Applied {
-        self.apply(Txn::Delete { op: OpCode::Delete, path: path.into() })
+        self.apply(Txn::Delete {
+            op: OpCode::Delete,
+            path: path.into(),
+        })
     }
     fn set_data(&mut self, path: &str, data: &str, version: i32) -> Applied {
         let data = Some(Bytes::copy_from_slice(data.as_bytes()));
-        self.apply(Txn::SetData { op: OpCode::SetData, path: path.into(), data, version })
+        self.apply(Txn::SetData {
+            op: OpCode::SetData,
+            path: path.into(),
+            data,
+            version,
+        })
     }
     fn text(&self, path: &str) -> String {
         String::from_utf8(self.tree.node(path).unwrap().data().unwrap().to_vec()).unwrap()
     }
     fn kinds(&self) -> Vec<(ChangeKind, &str)> {
-        self.changes.iter().map(|c| (c.kind, c.path.as_str())).collect()
+        self.changes
+            .iter()
+            .map(|c| (c.kind, c.path.as_str()))
+            .collect()
     }
 }
 
 fn create(path: &str, data: Option<&[u8]>, acl: Vec<Acl>, ephemeral: bool) -> Txn {
     let data = data.map(Bytes::copy_from_slice);
-    Txn::Create { op: OpCode::Create2, path: path.into(), data, acl, ephemeral, parent_cversion: -1 }
+    Txn::Create {
+        op: OpCode::Create2,
+        path: path.into(),
+        data,
+        acl,
+        ephemeral,
+        parent_cversion: -1,
+    }
 }
 
 fn read_by(id: &str) -> Vec<Acl> {
@@ -57,14 +91,28 @@ fn read_by(id: &str) -> Vec<Acl> {
 #[test]
 fn a_new_tree_has_zookeepers_counts() {
     let tree = Tree::new(options());
-    assert_eq!((tree.node_count(), tree.approximate_data_size(), tree.descendants("/")), (5, 44, 3));
+    assert_eq!(
+        (
+            tree.node_count(),
+            tree.approximate_data_size(),
+            tree.descendants("/")
+        ),
+        (5, 44, 3)
+    );
     let root = tree.node("/").unwrap();
-    assert_eq!((root.stat().cversion, root.stat().num_children, root.data()), (-1, 1, Some(&b""[..])));
+    assert_eq!(
+        (root.stat().cversion, root.stat().num_children, root.data()),
+        (-1, 1, Some(&b""[..]))
+    );
     let config = tree.node("/zookeeper/config").unwrap();
-    assert_eq!((config.stat().aversion, &config.acl()[..]), (-1, &[Acl::new(Perms::READ, Id::anyone())][..]));
+    assert_eq!(
+        (config.stat().aversion, &config.acl()[..]),
+        (-1, &[Acl::new(Perms::READ, Id::anyone())][..])
+    );
     assert_eq!(
         tree.digest(),
-        node_digest("", None, &StatPersisted::default()) + node_digest("/zookeeper", None, &StatPersisted::default())
+        node_digest("", None, &StatPersisted::default())
+            + node_digest("/zookeeper", None, &StatPersisted::default())
     );
 }
 
@@ -76,7 +124,10 @@ fn malformed_paths_find_nothing_and_the_root_has_two_names() {
         assert!(!story.tree.contains(path), "{path}");
     }
     assert!(story.tree.contains("") && story.tree.contains("/"));
-    assert_eq!((story.delete("/").error, story.create("/", None).error), (ErrorCode::NoNode, ErrorCode::NodeExists));
+    assert_eq!(
+        (story.delete("/").error, story.create("/", None).error),
+        (ErrorCode::NoNode, ErrorCode::NodeExists)
+    );
 }
 
 #[test]
@@ -87,7 +138,10 @@ fn the_parent_counts_creates_and_shows_changes() {
     story.create("/a/y", None);
     story.delete("/a/x");
     let stat = story.tree.node("/a").unwrap().stat();
-    assert_eq!((stat.cversion, stat.num_children, stat.pzxid, stat.mzxid), (3, 1, Zxid(4), Zxid(1)));
+    assert_eq!(
+        (stat.cversion, stat.num_children, stat.pzxid, stat.mzxid),
+        (3, 1, Zxid(4), Zxid(1))
+    );
     assert_eq!(story.tree.node("/a").unwrap().stat_persisted().cversion, 2);
 }
 
@@ -105,13 +159,26 @@ fn changes_carry_the_acl_that_guards_them() {
     let mut story = Fixture::new();
     story.apply(create("/p", None, read_by("parent"), false));
     let applied = story.apply(create("/p/c", Some(b"x"), read_by("child"), false));
-    assert_eq!((applied.path.as_deref(), applied.stat.unwrap().data_length), (Some("/p/c"), 1));
+    assert_eq!(
+        (applied.path.as_deref(), applied.stat.unwrap().data_length),
+        (Some("/p/c"), 1)
+    );
     let guards = |story: &Fixture| {
-        let guard = |c: &Change| (c.kind, c.path.clone(), c.acl.as_ref().unwrap()[0].id.id.clone());
+        let guard = |c: &Change| {
+            (
+                c.kind,
+                c.path.clone(),
+                c.acl.as_ref().unwrap()[0].id.id.clone(),
+            )
+        };
         story.changes.iter().map(guard).collect::<Vec<_>>()
     };
     let child = |kind| (kind, "/p/c".to_owned(), "child".to_owned());
-    let parent = (ChangeKind::ChildrenChanged, "/p".to_owned(), "parent".to_owned());
+    let parent = (
+        ChangeKind::ChildrenChanged,
+        "/p".to_owned(),
+        "parent".to_owned(),
+    );
     assert_eq!(guards(&story), [child(ChangeKind::Created), parent.clone()]);
     story.set_data("/p/c", "y", 1);
     assert_eq!(guards(&story), [child(ChangeKind::DataChanged)]);
@@ -129,49 +196,116 @@ fn closing_a_session_deletes_in_the_order_of_the_transaction_then_the_rest() {
     for path in ["/d/1", "/d/2", "/d/3"] {
         story.create_ephemeral(path);
     }
-    assert_eq!(story.tree.ephemerals_of(SessionId(7)).collect::<Vec<_>>(), ["/d/1", "/d/2", "/d/3"]);
+    assert_eq!(
+        story.tree.ephemerals_of(SessionId(7)).collect::<Vec<_>>(),
+        ["/d/1", "/d/2", "/d/3"]
+    );
     assert_eq!(story.tree.node("/d/1").unwrap().stat().ephemeral_owner, 7);
-    let paths = Some(vec!["/d/3".to_owned(), "/gone".to_owned(), "/d/1".to_owned()]);
+    let paths = Some(vec![
+        "/d/3".to_owned(),
+        "/gone".to_owned(),
+        "/d/1".to_owned(),
+    ]);
     let applied = story.apply(Txn::CloseSession { paths });
     assert_eq!(applied.deleted_ephemerals, ["/d/3", "/d/1", "/d/2"]);
     use ChangeKind::{ChildrenChanged as Children, Deleted};
     assert_eq!(
         story.kinds(),
-        [(Deleted, "/d/3"), (Children, "/d"), (Deleted, "/d/1"), (Children, "/d"), (Deleted, "/d/2"), (Children, "/d")]
+        [
+            (Deleted, "/d/3"),
+            (Children, "/d"),
+            (Deleted, "/d/1"),
+            (Children, "/d"),
+            (Deleted, "/d/2"),
+            (Children, "/d")
+        ]
     );
-    assert_eq!((story.tree.sessions().len(), story.tree.ephemerals_count()), (0, 0));
+    assert_eq!(
+        (story.tree.sessions().len(), story.tree.ephemerals_count()),
+        (0, 0)
+    );
 }
 
 #[test]
 fn a_multi_has_one_zxid_and_a_failed_one_does_nothing() {
     let mut story = Fixture::new();
     let applied = story.apply(Txn::Multi(vec![
-        Txn::Check { path: "/".into(), version: -1 },
+        Txn::Check {
+            path: "/".into(),
+            version: -1,
+        },
         create("/m", None, open_acl(), false),
         create("/m/n", None, open_acl(), false),
-        Txn::Delete { op: OpCode::Delete, path: "/m/n".into() },
+        Txn::Delete {
+            op: OpCode::Delete,
+            path: "/m/n".into(),
+        },
     ]));
     assert_eq!(
         applied.multi.iter().map(|a| a.op).collect::<Vec<_>>(),
-        [OpCode::Check, OpCode::Create2, OpCode::Create2, OpCode::Delete]
+        [
+            OpCode::Check,
+            OpCode::Create2,
+            OpCode::Create2,
+            OpCode::Delete
+        ]
     );
     let stat = story.tree.node("/m").unwrap().stat();
-    assert_eq!((stat.czxid, stat.pzxid, stat.cversion), (Zxid(1), Zxid(1), 2));
+    assert_eq!(
+        (stat.czxid, stat.pzxid, stat.cversion),
+        (Zxid(1), Zxid(1), 2)
+    );
     let digest = story.tree.digest();
-    let codes = [0, ErrorCode::BadVersion.number(), ErrorCode::RuntimeInconsistency.number()];
+    let codes = [
+        0,
+        ErrorCode::BadVersion.number(),
+        ErrorCode::RuntimeInconsistency.number(),
+    ];
     let applied = story.apply(Txn::Multi(codes.map(|code| Txn::Error { code }).into()));
-    assert_eq!((applied.error, applied.is_refused()), (ErrorCode::BadVersion, false));
-    assert_eq!(applied.multi.iter().map(|a| a.error.number()).collect::<Vec<_>>(), codes);
-    assert_eq!((story.tree.digest(), story.changes.len(), story.tree.last_processed()), (digest, 0, Zxid(2)));
+    assert_eq!(
+        (applied.error, applied.is_refused()),
+        (ErrorCode::BadVersion, false)
+    );
+    assert_eq!(
+        applied
+            .multi
+            .iter()
+            .map(|a| a.error.number())
+            .collect::<Vec<_>>(),
+        codes
+    );
+    assert_eq!(
+        (
+            story.tree.digest(),
+            story.changes.len(),
+            story.tree.last_processed()
+        ),
+        (digest, 0, Zxid(2))
+    );
 }
 
 #[test]
 fn an_error_fails_every_part_of_a_multi() {
     let mut story = Fixture::new();
     let part = |path| create(path, None, open_acl(), false);
-    let applied = story.apply(Txn::Multi(vec![part("/a"), Txn::Error { code: -101 }, part("/b")]));
-    let parts: Vec<_> = applied.multi.iter().map(|a| (a.op, a.error.number())).collect();
-    assert_eq!(parts, [(OpCode::Error, 0), (OpCode::Error, -101), (OpCode::Error, -2)]);
+    let applied = story.apply(Txn::Multi(vec![
+        part("/a"),
+        Txn::Error { code: -101 },
+        part("/b"),
+    ]));
+    let parts: Vec<_> = applied
+        .multi
+        .iter()
+        .map(|a| (a.op, a.error.number()))
+        .collect();
+    assert_eq!(
+        parts,
+        [
+            (OpCode::Error, 0),
+            (OpCode::Error, -101),
+            (OpCode::Error, -2)
+        ]
+    );
     assert!(!story.tree.contains("/a") && !story.tree.contains("/b"));
 }
 
@@ -184,9 +318,20 @@ fn quota_usage_follows_without_touching_the_stat() {
     story.create("/zookeeper/quota/a", None);
     let limits = b"count=2,bytes=-1=;byteHardLimit=100;countHardLimit=9";
     story.create("/zookeeper/quota/a/zookeeper_limits", Some(limits));
-    assert_eq!(story.tree.digest(), digest, "the system's nodes are no part of it");
-    assert_eq!(story.set_data("/a", "1", 1).error, ErrorCode::Ok, "the statistics node may be missing");
-    story.create("/zookeeper/quota/a/zookeeper_stats", Some(b"count=0,bytes=0"));
+    assert_eq!(
+        story.tree.digest(),
+        digest,
+        "the system's nodes are no part of it"
+    );
+    assert_eq!(
+        story.set_data("/a", "1", 1).error,
+        ErrorCode::Ok,
+        "the statistics node may be missing"
+    );
+    story.create(
+        "/zookeeper/quota/a/zookeeper_stats",
+        Some(b"count=0,bytes=0"),
+    );
     let stats = "/zookeeper/quota/a/zookeeper_stats";
     let stat = story.tree.node(stats).unwrap().stat_persisted();
     assert_eq!(story.text(stats), "count=2,bytes=4");
@@ -197,8 +342,18 @@ fn quota_usage_follows_without_touching_the_stat() {
     assert_eq!(story.tree.node(stats).unwrap().stat_persisted(), stat);
     let quota = story.tree.quota_for("/a/b/any/where").unwrap();
     let (limits, usage) = (quota.limits.unwrap(), quota.usage.unwrap());
-    assert_eq!((quota.prefix.as_str(), limits.count(), limits.bytes_hard_limit()), ("/a", 2, 100));
-    assert_eq!((usage.count(), limits.count_hard_limit(), limits.bytes()), (2, 9, -1));
+    assert_eq!(
+        (
+            quota.prefix.as_str(),
+            limits.count(),
+            limits.bytes_hard_limit()
+        ),
+        ("/a", 2, 100)
+    );
+    assert_eq!(
+        (usage.count(), limits.count_hard_limit(), limits.bytes()),
+        (2, 9, -1)
+    );
     assert_eq!(story.tree.quota_for("/ab"), None);
     // Malformed statistics read as -1, and counting continues from there.
     story.set_data(stats, "spoiled", 1);
@@ -211,14 +366,25 @@ fn quota_usage_follows_without_touching_the_stat() {
 #[test]
 fn reaper_finds_used_containers_and_overdue_ttl_nodes() {
     let mut story = Fixture::new();
-    let container =
-        |path: &str| Txn::CreateContainer { path: path.into(), data: None, acl: open_acl(), parent_cversion: -1 };
+    let container = |path: &str| Txn::CreateContainer {
+        path: path.into(),
+        data: None,
+        acl: open_acl(),
+        parent_cversion: -1,
+    };
     story.apply(container("/used"));
     story.apply(container("/unused"));
     story.create("/used/x", None);
     let (path, acl) = ("/ttl".to_owned(), open_acl());
-    story.apply(Txn::CreateTtl { path, data: None, acl, parent_cversion: -1, ttl_ms: 500 });
-    let candidates = |story: &Fixture, now, never| story.tree.reaper_candidates(Millis(now), Millis(never));
+    story.apply(Txn::CreateTtl {
+        path,
+        data: None,
+        acl,
+        parent_cversion: -1,
+        ttl_ms: 500,
+    });
+    let candidates =
+        |story: &Fixture, now, never| story.tree.reaper_candidates(Millis(now), Millis(never));
     assert!(candidates(&story, 4500, 0).is_empty());
     story.delete("/used/x");
     assert_eq!(candidates(&story, 4501, 0), ["/used", "/ttl"]);
@@ -226,19 +392,40 @@ fn reaper_finds_used_containers_and_overdue_ttl_nodes() {
     story.set_data("/ttl", "again", 1);
     assert_eq!(candidates(&story, 6500, 0), ["/used"]);
     story.delete("/used");
-    assert_eq!(story.tree.containers().map(|n| n.path()).collect::<Vec<_>>(), ["/unused"]);
+    assert_eq!(
+        story
+            .tree
+            .containers()
+            .map(|n| n.path())
+            .collect::<Vec<_>>(),
+        ["/unused"]
+    );
     let stat = story.tree.node("/ttl").unwrap().stat();
-    assert_eq!((stat.ephemeral_owner, story.tree.node("/ttl").unwrap().owner()), (0, Owner::Ttl { ttl_ms: 500 }));
+    assert_eq!(
+        (
+            stat.ephemeral_owner,
+            story.tree.node("/ttl").unwrap().owner()
+        ),
+        (0, Owner::Ttl { ttl_ms: 500 })
+    );
 }
 
 #[test]
 fn the_config_node_is_filled_without_a_transaction() {
     let mut story = Fixture::new();
     let digest = story.tree.digest();
-    story.tree.write_config("server.1=x", Zxid(0x100), Millis(5));
+    story
+        .tree
+        .write_config("server.1=x", Zxid(0x100), Millis(5));
     let stat = story.tree.node("/zookeeper/config").unwrap().stat();
-    assert_eq!((stat.version, stat.mzxid, stat.mtime, stat.data_length), (-1, Zxid(0x100), 5, 10));
-    assert_eq!((story.tree.digest(), story.tree.last_processed()), (digest, Zxid::ZERO));
+    assert_eq!(
+        (stat.version, stat.mzxid, stat.mtime, stat.data_length),
+        (-1, Zxid(0x100), 5, 10)
+    );
+    assert_eq!(
+        (story.tree.digest(), story.tree.last_processed()),
+        (digest, Zxid::ZERO)
+    );
 }
 
 #[test]
@@ -258,15 +445,40 @@ fn the_digest_is_logged_every_128_zxids_and_mismatches_are_counted() {
     for n in 0..300 {
         story.create(&format!("/n{n}"), None);
     }
-    assert_eq!(story.tree.digest_log().map(|(zxid, _)| zxid.0).collect::<Vec<_>>(), [128, 256]);
-    let header = TxnHeader { session: SessionId(7), cxid: 0, zxid: Zxid(301), time: 0 };
+    assert_eq!(
+        story
+            .tree
+            .digest_log()
+            .map(|(zxid, _)| zxid.0)
+            .collect::<Vec<_>>(),
+        [128, 256]
+    );
+    let header = TxnHeader {
+        session: SessionId(7),
+        cxid: 0,
+        zxid: Zxid(301),
+        time: 0,
+    };
     let (txn, right) = (Txn::Error { code: -101 }, story.tree.digest());
     let mut with = |version, tree_digest| {
-        let entry = TxnEntry { header, txn: txn.clone(), digest: Some(TxnDigest { version, tree_digest }) };
+        let entry = TxnEntry {
+            header,
+            txn: txn.clone(),
+            digest: Some(TxnDigest {
+                version,
+                tree_digest,
+            }),
+        };
         story.tree.apply(&entry, &mut vec![]).digest
     };
     assert_eq!(with(DIGEST_VERSION, right), DigestCheck::Match);
-    assert_eq!(with(DIGEST_VERSION, 1), DigestCheck::Mismatch { expected: 1, actual: right });
+    assert_eq!(
+        with(DIGEST_VERSION, 1),
+        DigestCheck::Mismatch {
+            expected: 1,
+            actual: right
+        }
+    );
     assert_eq!(with(DIGEST_VERSION + 1, 1), DigestCheck::Unchecked);
     assert_eq!(story.tree.digest_mismatches(), 1);
 }
@@ -279,7 +491,10 @@ fn a_logged_digest_is_the_trees_at_its_zxid() {
     }
     let then = story.tree.digest();
     story.create("/later", None);
-    assert_eq!(story.tree.digest_log().collect::<Vec<_>>(), [(Zxid(128), then)]);
+    assert_eq!(
+        story.tree.digest_log().collect::<Vec<_>>(),
+        [(Zxid(128), then)]
+    );
     assert_ne!(story.tree.digest(), then);
 }
 
@@ -302,12 +517,29 @@ fn the_last_1024_digests_are_kept() {
 fn with_awaited(zxid: i64, digest: u64, snapshot: i64) -> (Tree, Vec<DigestCheck>) {
     let mut story = Fixture::new();
     story.create("/a", None);
-    story.tree.await_snapshot_digest(Zxid(zxid), DIGEST_VERSION, digest, Zxid(snapshot));
+    story
+        .tree
+        .await_snapshot_digest(Zxid(zxid), DIGEST_VERSION, digest, Zxid(snapshot));
     let checks = ["/b", "/c"].map(|path| {
         story.zxid += 1;
-        let header = TxnHeader { session: SessionId(7), cxid: 0, zxid: Zxid(story.zxid), time: 1000 * story.zxid };
-        let digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: 1 });
-        story.tree.replay(&TxnEntry { header, txn: create(path, None, open_acl(), false), digest }).digest
+        let header = TxnHeader {
+            session: SessionId(7),
+            cxid: 0,
+            zxid: Zxid(story.zxid),
+            time: 1000 * story.zxid,
+        };
+        let digest = Some(TxnDigest {
+            version: DIGEST_VERSION,
+            tree_digest: 1,
+        });
+        story
+            .tree
+            .replay(&TxnEntry {
+                header,
+                txn: create(path, None, open_acl(), false),
+                digest,
+            })
+            .digest
     });
     (story.tree, checks.to_vec())
 }
@@ -318,9 +550,16 @@ fn the_digest_of_a_fuzzy_snapshot_is_compared_at_its_own_transaction_and_none_be
     let right = right.digest();
     for (digest, differ) in [(right, 1), (right ^ 1, 2)] {
         let (tree, checks) = with_awaited(3, digest, 1);
-        assert_eq!(checks[0], DigestCheck::Unchecked, "the tree may mix two moments");
+        assert_eq!(
+            checks[0],
+            DigestCheck::Unchecked,
+            "the tree may mix two moments"
+        );
         // The transaction that ends the wait is compared as well, and here it is always wrong.
-        assert_eq!((tree.digest_mismatches(), tree.is_awaiting_snapshot_digest()), (differ, false));
+        assert_eq!(
+            (tree.digest_mismatches(), tree.is_awaiting_snapshot_digest()),
+            (differ, false)
+        );
     }
 }
 
@@ -329,18 +568,46 @@ fn the_digest_of_a_snapshot_that_is_older_than_its_name_is_ignored() {
     // Both transactions carry a wrong digest. The snapshot's, also wrong, makes a third mismatch only if it is compared.
     for (snapshot, mismatches) in [(2, 3), (3, 2)] {
         let (tree, _) = with_awaited(2, 0, snapshot);
-        assert_eq!((tree.digest_mismatches(), tree.is_awaiting_snapshot_digest()), (mismatches, false));
+        assert_eq!(
+            (tree.digest_mismatches(), tree.is_awaiting_snapshot_digest()),
+            (mismatches, false)
+        );
     }
 }
 
 #[test]
 fn without_digests_nothing_is_computed_or_compared() {
-    let mut tree = Tree::new(TreeOptions { digest_enabled: false, ..options() });
-    let header = TxnHeader { session: SessionId(7), cxid: 0, zxid: Zxid(128), time: 0 };
-    let digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: 1 });
-    let entry = TxnEntry { header, txn: create("/a", None, open_acl(), false), digest };
-    assert_eq!(tree.apply(&entry, &mut vec![]).digest, DigestCheck::Unchecked);
-    assert_eq!((tree.digest(), tree.digest_log().count(), tree.digest_mismatches()), (0, 0, 0));
+    let mut tree = Tree::new(TreeOptions {
+        digest_enabled: false,
+        ..options()
+    });
+    let header = TxnHeader {
+        session: SessionId(7),
+        cxid: 0,
+        zxid: Zxid(128),
+        time: 0,
+    };
+    let digest = Some(TxnDigest {
+        version: DIGEST_VERSION,
+        tree_digest: 1,
+    });
+    let entry = TxnEntry {
+        header,
+        txn: create("/a", None, open_acl(), false),
+        digest,
+    };
+    assert_eq!(
+        tree.apply(&entry, &mut vec![]).digest,
+        DigestCheck::Unchecked
+    );
+    assert_eq!(
+        (
+            tree.digest(),
+            tree.digest_log().count(),
+            tree.digest_mismatches()
+        ),
+        (0, 0, 0)
+    );
 }
 
 fn record(path: &str, acl: i64, owner: i64) -> Vec<u8> {
@@ -349,7 +616,10 @@ fn record(path: &str, acl: i64, owner: i64) -> Vec<u8> {
     w.string(path);
     w.buffer(Some(b"d"));
     w.long(acl);
-    w.stat_persisted(&StatPersisted { ephemeral_owner: owner, ..StatPersisted::default() });
+    w.stat_persisted(&StatPersisted {
+        ephemeral_owner: owner,
+        ..StatPersisted::default()
+    });
     out
 }
 
@@ -363,25 +633,57 @@ fn load(records: &[Vec<u8>]) -> Result<Loaded, LoadError> {
 fn bad_snapshots_are_refused_with_path_and_offset() {
     let root = || record("", -1, 0);
     let error = load(&[root(), record("/a", -1, 0), record("/b/c", -1, 0)]).unwrap_err();
-    assert_eq!(error.kind, LoadErrorKind::MissingParent { path: "/b/c".into() });
-    assert_eq!((error.at as usize, error.nodes, &error.last_path[..]), (8 + root().len() * 2 + 2, 2, "/a"));
+    assert_eq!(
+        error.kind,
+        LoadErrorKind::MissingParent {
+            path: "/b/c".into()
+        }
+    );
+    assert_eq!(
+        (error.at as usize, error.nodes, &error.last_path[..]),
+        (8 + root().len() * 2 + 2, 2, "/a")
+    );
     let kind = |records: &[Vec<u8>]| load(records).unwrap_err().kind;
     assert_eq!(kind(&[]), LoadErrorKind::MissingRoot);
     assert_eq!(kind(&[record("/a", -1, 0)]), LoadErrorKind::MissingRoot);
-    assert_eq!(kind(&[root(), root()]), LoadErrorKind::Duplicate { path: "/".into() });
+    assert_eq!(
+        kind(&[root(), root()]),
+        LoadErrorKind::Duplicate { path: "/".into() }
+    );
     assert_eq!(
         kind(&[root(), record("/a", -1, 0), record("/a", -1, 0)]),
         LoadErrorKind::Duplicate { path: "/a".into() }
     );
-    assert_eq!(kind(&[root(), record("a", -1, 0)]), LoadErrorKind::BadPath { path: "a".into() });
-    assert_eq!(kind(&[root(), record("/a/", -1, 0)]), LoadErrorKind::BadPath { path: "/a/".into() });
+    assert_eq!(
+        kind(&[root(), record("a", -1, 0)]),
+        LoadErrorKind::BadPath { path: "a".into() }
+    );
+    assert_eq!(
+        kind(&[root(), record("/a/", -1, 0)]),
+        LoadErrorKind::BadPath { path: "/a/".into() }
+    );
     let raw = 0xff00_0100_0000_0001_u64 as i64;
-    assert_eq!(kind(&[root(), record("/a", -1, raw)]), LoadErrorKind::UnknownOwner { path: "/a".into(), raw });
+    assert_eq!(
+        kind(&[root(), record("/a", -1, raw)]),
+        LoadErrorKind::UnknownOwner {
+            path: "/a".into(),
+            raw
+        }
+    );
     let mut loader = ImageLoader::new(options());
     loader.feed(&[0, 0, 0, 0, 0, 0]).unwrap();
-    assert_eq!(loader.finish().unwrap_err().kind, LoadErrorKind::Truncated { left: 2 });
+    assert_eq!(
+        loader.finish().unwrap_err().kind,
+        LoadErrorKind::Truncated { left: 2 }
+    );
     let negative = ImageLoader::load(options(), &[0xff; 8]).unwrap_err();
-    assert_eq!(negative.kind, LoadErrorKind::NegativeCount { what: "sessions", count: -1 });
+    assert_eq!(
+        negative.kind,
+        LoadErrorKind::NegativeCount {
+            what: "sessions",
+            count: -1
+        }
+    );
 }
 
 #[test]
@@ -390,11 +692,26 @@ fn a_node_with_an_unlisted_acl_denies_access_until_replay() {
     assert_eq!(loaded.acls_missing, 1);
     let mut tree = loaded.tree;
     assert_eq!(tree.node("/a").unwrap().acl()[0].perms, Perms(0));
-    let header = TxnHeader { session: SessionId(7), cxid: 0, zxid: Zxid(3), time: 0 };
-    let entry = TxnEntry { header, txn: create("/a", None, read_by("x"), false), digest: None };
+    let header = TxnHeader {
+        session: SessionId(7),
+        cxid: 0,
+        zxid: Zxid(3),
+        time: 0,
+    };
+    let entry = TxnEntry {
+        header,
+        txn: create("/a", None, read_by("x"), false),
+        digest: None,
+    };
     let outcome = tree.replay(&entry);
-    assert_eq!((outcome.error, outcome.refused), (ErrorCode::NodeExists, true));
-    assert_eq!((&tree.node("/a").unwrap().acl()[..], tree.acl_count()), (&read_by("x")[..], 1));
+    assert_eq!(
+        (outcome.error, outcome.refused),
+        (ErrorCode::NodeExists, true)
+    );
+    assert_eq!(
+        (&tree.node("/a").unwrap().acl()[..], tree.acl_count()),
+        (&read_by("x")[..], 1)
+    );
 }
 
 #[test]
@@ -415,7 +732,13 @@ fn a_deep_tree_is_walked_without_deep_recursion() {
         path.push_str("/d");
         story.create(&path, None);
     }
-    assert_eq!((story.tree.descendants("/d"), story.tree.node(&path).unwrap().path()), (4999, path));
+    assert_eq!(
+        (
+            story.tree.descendants("/d"),
+            story.tree.node(&path).unwrap().path()
+        ),
+        (4999, path)
+    );
 }
 
 #[test]
@@ -425,12 +748,19 @@ fn an_image_costs_memory_only_for_what_changes() {
         story.create(&format!("/n{n}"), None);
     }
     let id = story.tree.freeze();
-    assert_eq!((story.tree.image_changed(id), story.tree.image_zxid(id)), (0, Zxid(1000)));
+    assert_eq!(
+        (story.tree.image_changed(id), story.tree.image_zxid(id)),
+        (0, Zxid(1000))
+    );
     for version in 1..=5 {
         story.set_data("/n1", "x", version);
     }
     story.create("/new", None);
-    assert_eq!(story.tree.image_changed(id), 2, "the node that was written, and the root as a parent");
+    assert_eq!(
+        story.tree.image_changed(id),
+        2,
+        "the node that was written, and the root as a parent"
+    );
     story.tree.thaw(id);
 }
 
@@ -467,9 +797,14 @@ fn the_time_of_the_last_write_survives_a_snapshot() {
 fn digest_with_paths(tree: &Tree, encoded: &[(&str, &[u8])]) -> u64 {
     let mut digest = tree.digest();
     for (path, bytes) in encoded {
-        let Some(node) = tree.node(path) else { continue };
+        let Some(node) = tree.node(path) else {
+            continue;
+        };
         let content = [bytes, node.data().unwrap_or_default()].concat();
-        digest += node_digest_of(ContentCrc(crc32fast::hash(&content)), &node.stat_persisted());
+        digest += node_digest_of(
+            ContentCrc(crc32fast::hash(&content)),
+            &node.stat_persisted(),
+        );
         digest -= u64::from(node.digest());
     }
     digest
@@ -478,17 +813,36 @@ fn digest_with_paths(tree: &Tree, encoded: &[(&str, &[u8])]) -> u64 {
 #[test]
 fn digests_match_in_the_charsets_of_other_locales() {
     let ascii: [(&str, &[u8]); 3] = [("/é", b"/?"), ("/é/a", b"/?/a"), ("/é/a/ü日", b"/?/a/??")];
-    let latin1: [(&str, &[u8]); 3] = [("/é", b"/\xe9"), ("/é/a", b"/\xe9/a"), ("/é/a/ü日", b"/\xe9/a/\xfc?")];
+    let latin1: [(&str, &[u8]); 3] = [
+        ("/é", b"/\xe9"),
+        ("/é/a", b"/\xe9/a"),
+        ("/é/a/ü日", b"/\xe9/a/\xfc?"),
+    ];
     let txns = [
         create("/é", Some(b"one"), open_acl(), false),
         create("/é/a", None, open_acl(), false),
         create("/é/a/ü日", Some(b"two"), open_acl(), true),
         create("/zookeeper/é", None, open_acl(), false),
-        Txn::SetData { op: OpCode::SetData, path: "/é/a".into(), data: Some("three".into()), version: 1 },
-        Txn::SetAcl { path: "/é".into(), acl: read_by("ann:x"), version: 1 },
+        Txn::SetData {
+            op: OpCode::SetData,
+            path: "/é/a".into(),
+            data: Some("three".into()),
+            version: 1,
+        },
+        Txn::SetAcl {
+            path: "/é".into(),
+            acl: read_by("ann:x"),
+            version: 1,
+        },
         Txn::CloseSession { paths: None },
-        Txn::Delete { op: OpCode::Delete, path: "/é/a".into() },
-        Txn::Delete { op: OpCode::Delete, path: "/é".into() },
+        Txn::Delete {
+            op: OpCode::Delete,
+            path: "/é/a".into(),
+        },
+        Txn::Delete {
+            op: OpCode::Delete,
+            path: "/é".into(),
+        },
     ];
 
     for first_compared in 0..txns.len() {
@@ -504,7 +858,10 @@ fn digests_match_in_the_charsets_of_other_locales() {
                 assert!(story.tree.matches_digest(digest), "{txn:?}");
                 assert!(!story.tree.matches_digest(digest + 1), "{txn:?}");
             }
-            assert_eq!(story.tree.digest_depends_on_charset(), story.tree.contains("/é"));
+            assert_eq!(
+                story.tree.digest_depends_on_charset(),
+                story.tree.contains("/é")
+            );
         }
     }
 }

@@ -33,8 +33,17 @@ struct Draining {
 impl Draining {
     fn start(tree: &mut Tree, model: &Model) -> Draining {
         let id = tree.freeze();
-        let at_freeze = Model { changes: vec![], ..model.clone() };
-        Draining { id, cursor: tree.image_cursor(id), bytes: vec![], at_freeze, zxid: tree.last_processed() }
+        let at_freeze = Model {
+            changes: vec![],
+            ..model.clone()
+        };
+        Draining {
+            id,
+            cursor: tree.image_cursor(id),
+            bytes: vec![],
+            at_freeze,
+            zxid: tree.last_processed(),
+        }
     }
 
     fn finish(mut self, tree: &mut Tree, piece: usize) {
@@ -63,13 +72,20 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
         2 => (0usize..4, 0usize..400).prop_map(|(which, bytes)| Event::Drain { which, bytes }),
         1 => (0usize..4, 1usize..300).prop_map(|(which, piece)| Event::Finish { which, piece }),
     ];
-    (history(true, 60), prop::collection::vec((0usize..60, others), 1..30)).prop_map(|(ops, others)| {
-        let mut events: Vec<Event> = ops.into_iter().map(|(session, op)| Event::Op(session, op)).collect();
-        for (at, event) in others {
-            events.insert(at.min(events.len()), event);
-        }
-        events
-    })
+    (
+        history(true, 60),
+        prop::collection::vec((0usize..60, others), 1..30),
+    )
+        .prop_map(|(ops, others)| {
+            let mut events: Vec<Event> = ops
+                .into_iter()
+                .map(|(session, op)| Event::Op(session, op))
+                .collect();
+            for (at, event) in others {
+                events.insert(at.min(events.len()), event);
+            }
+            events
+        })
 }
 
 /// Serializes as ZooKeeper does: depth first, each node with the children that it has when its turn comes, while the
@@ -84,11 +100,19 @@ fn fuzzy_snapshot(states: &[Model], moments: &[usize]) -> Vec<u8> {
     }
     // ACL ids as of the beginning; lists that come later have ids that the table lacks.
     let mut ids: BTreeMap<Vec<Acl>, i64> = BTreeMap::new();
-    for acl in states.iter().flat_map(|s| s.nodes.values()).map(|n| &n.acl).filter(|a| !acl::is_open_acl(a)) {
+    for acl in states
+        .iter()
+        .flat_map(|s| s.nodes.values())
+        .map(|n| &n.acl)
+        .filter(|a| !acl::is_open_acl(a))
+    {
         let next = ids.len() as i64 + 1;
         ids.entry(acl.clone()).or_insert(next);
     }
-    let listed: Vec<_> = ids.iter().filter(|(acl, _)| states[0].nodes.values().any(|n| n.acl == **acl)).collect();
+    let listed: Vec<_> = ids
+        .iter()
+        .filter(|(acl, _)| states[0].nodes.values().any(|n| n.acl == **acl))
+        .collect();
     w.count(listed.len());
     for (acl, id) in listed {
         w.long(*id);
@@ -100,7 +124,12 @@ fn fuzzy_snapshot(states: &[Model], moments: &[usize]) -> Vec<u8> {
         let state = &states[now];
         if state.nodes.contains_key(&path) {
             state.write_node(&path, &ids, &mut w);
-            stack.extend(state.children(&path).into_iter().map(|name| format!("{path}/{name}")));
+            stack.extend(
+                state
+                    .children(&path)
+                    .into_iter()
+                    .map(|name| format!("{path}/{name}")),
+            );
         }
     }
     w.string("/");
@@ -117,7 +146,12 @@ fn a_node_whose_parent_is_missing_cannot_be_loaded() {
     model.write_node("/zookeeper/quota", &BTreeMap::new(), &mut w);
     w.string("/");
     let error = ImageLoader::load(options(), &bytes).unwrap_err();
-    assert_eq!(error.kind, LoadErrorKind::MissingParent { path: "/zookeeper/quota".into() });
+    assert_eq!(
+        error.kind,
+        LoadErrorKind::MissingParent {
+            path: "/zookeeper/quota".into()
+        }
+    );
     assert_eq!(error.nodes, 1);
 }
 

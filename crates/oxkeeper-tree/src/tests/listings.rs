@@ -8,16 +8,42 @@ use oxkeeper_types::{OpCode, SessionId, Zxid};
 use proptest::prelude::*;
 
 fn apply(tree: &mut Tree, txn: Txn) {
-    let header = TxnHeader { session: SessionId(7), cxid: 0, zxid: Zxid(tree.last_processed().0 + 1), time: 0 };
-    assert!(!tree.apply(&TxnEntry { header, txn, digest: None }, &mut Vec::new()).is_refused());
+    let header = TxnHeader {
+        session: SessionId(7),
+        cxid: 0,
+        zxid: Zxid(tree.last_processed().0 + 1),
+        time: 0,
+    };
+    assert!(
+        !tree
+            .apply(
+                &TxnEntry {
+                    header,
+                    txn,
+                    digest: None
+                },
+                &mut Vec::new()
+            )
+            .is_refused()
+    );
 }
 
 /// Creates the node, or deletes it if it exists.
 fn toggle(tree: &mut Tree, path: String) {
     let txn = if tree.contains(&path) {
-        Txn::Delete { op: OpCode::Delete, path }
+        Txn::Delete {
+            op: OpCode::Delete,
+            path,
+        }
     } else {
-        Txn::Create { op: OpCode::Create, path, data: None, acl: open_acl(), ephemeral: false, parent_cversion: -1 }
+        Txn::Create {
+            op: OpCode::Create,
+            path,
+            data: None,
+            acl: open_acl(),
+            ephemeral: false,
+            parent_cversion: -1,
+        }
     };
     apply(tree, txn);
 }
@@ -31,7 +57,10 @@ fn directory(children: usize) -> Tree {
 
 fn from_ring(tree: &Tree) -> Vec<u8> {
     let mut out = Vec::new();
-    tree.node("/d").unwrap().children().for_each(|name| Writer::new(&mut out).string(name));
+    tree.node("/d")
+        .unwrap()
+        .children()
+        .for_each(|name| Writer::new(&mut out).string(name));
     out
 }
 
@@ -69,7 +98,9 @@ fn a_change_costs_the_next_listing_one_segment() {
 fn sparse_segments_merge() {
     let mut tree = directory(301);
     let before = tree.segments.slab.len();
-    (0..301).filter(|n| n % 3 != 0).for_each(|n| toggle(&mut tree, format!("/d/é{n}")));
+    (0..301)
+        .filter(|n| n % 3 != 0)
+        .for_each(|n| toggle(&mut tree, format!("/d/é{n}")));
     assert!(tree.segments.slab.len() < before / 2);
 }
 

@@ -24,8 +24,14 @@ pub struct Model {
 }
 
 pub fn options() -> TreeOptions {
-    let owner_rules = OwnerRules { extended_types: true, emulate_353_ttl: false };
-    TreeOptions { owner_rules, ..TreeOptions::default() }
+    let owner_rules = OwnerRules {
+        extended_types: true,
+        emulate_353_ttl: false,
+    };
+    TreeOptions {
+        owner_rules,
+        ..TreeOptions::default()
+    }
 }
 
 pub fn parent_of(path: &str) -> &str {
@@ -33,34 +39,66 @@ pub fn parent_of(path: &str) -> &str {
 }
 
 fn shown(path: &str) -> String {
-    if path.is_empty() { "/".into() } else { path.into() }
+    if path.is_empty() {
+        "/".into()
+    } else {
+        path.into()
+    }
 }
 
 impl Model {
     pub fn new() -> Model {
         let mut nodes = BTreeMap::new();
-        let fresh = NodeModel { data: Some(vec![]), acl: acl::open_acl(), stat: StatPersisted::default() };
+        let fresh = NodeModel {
+            data: Some(vec![]),
+            acl: acl::open_acl(),
+            stat: StatPersisted::default(),
+        };
         for path in ["", "/zookeeper", "/zookeeper/quota"] {
             nodes.insert(path.to_owned(), fresh.clone());
         }
         let read = vec![Acl::new(Perms::READ, Id::anyone())];
-        let stat = StatPersisted { aversion: -1, ..fresh.stat };
-        nodes.insert("/zookeeper/config".into(), NodeModel { acl: read, stat, ..fresh });
-        Model { nodes, sessions: BTreeMap::new(), changes: vec![] }
+        let stat = StatPersisted {
+            aversion: -1,
+            ..fresh.stat
+        };
+        nodes.insert(
+            "/zookeeper/config".into(),
+            NodeModel {
+                acl: read,
+                stat,
+                ..fresh
+            },
+        );
+        Model {
+            nodes,
+            sessions: BTreeMap::new(),
+            changes: vec![],
+        }
     }
 
     pub fn children(&self, path: &str) -> Vec<String> {
         let prefix = format!("{path}/");
         let below = self.nodes.keys().filter_map(|p| p.strip_prefix(&prefix));
-        below.filter(|name| !name.is_empty() && !name.contains('/')).map(String::from).collect()
+        below
+            .filter(|name| !name.is_empty() && !name.contains('/'))
+            .map(String::from)
+            .collect()
     }
 
     pub fn owned_by(&self, owner: i64) -> Vec<String> {
-        self.nodes.iter().filter(|(_, n)| n.stat.ephemeral_owner == owner).map(|(p, _)| p.clone()).collect()
+        self.nodes
+            .iter()
+            .filter(|(_, n)| n.stat.ephemeral_owner == owner)
+            .map(|(p, _)| p.clone())
+            .collect()
     }
 
     pub fn digest(&self) -> u64 {
-        let digests = self.nodes.iter().map(|(path, n)| node_digest(path, n.data.as_deref(), &n.stat));
+        let digests = self
+            .nodes
+            .iter()
+            .map(|(path, n)| node_digest(path, n.data.as_deref(), &n.stat));
         digests.fold(0, u64::wrapping_add)
     }
 
@@ -73,8 +111,14 @@ impl Model {
         owner: i64,
         cv: i32,
     ) -> ErrorCode {
-        let Some(parent) = self.nodes.get_mut(parent_of(path)) else { return ErrorCode::NoNode };
-        let cversion = if cv == -1 { parent.stat.cversion + 1 } else { cv };
+        let Some(parent) = self.nodes.get_mut(parent_of(path)) else {
+            return ErrorCode::NoNode;
+        };
+        let cversion = if cv == -1 {
+            parent.stat.cversion + 1
+        } else {
+            cv
+        };
         if cversion > parent.stat.cversion {
             parent.stat.cversion = cversion;
             parent.stat.pzxid = h.zxid;
@@ -92,14 +136,24 @@ impl Model {
             ephemeral_owner: owner,
             ..StatPersisted::default()
         };
-        self.nodes.insert(path.to_owned(), NodeModel { data: data.map(<[u8]>::to_vec), acl: acl.to_vec(), stat });
+        self.nodes.insert(
+            path.to_owned(),
+            NodeModel {
+                data: data.map(<[u8]>::to_vec),
+                acl: acl.to_vec(),
+                stat,
+            },
+        );
         self.changes.push((ChangeKind::Created, path.to_owned()));
-        self.changes.push((ChangeKind::ChildrenChanged, shown(parent_of(path))));
+        self.changes
+            .push((ChangeKind::ChildrenChanged, shown(parent_of(path))));
         ErrorCode::Ok
     }
 
     fn delete(&mut self, h: &TxnHeader, path: &str) -> ErrorCode {
-        let Some(parent) = self.nodes.get_mut(parent_of(path)) else { return ErrorCode::NoNode };
+        let Some(parent) = self.nodes.get_mut(parent_of(path)) else {
+            return ErrorCode::NoNode;
+        };
         parent.stat.pzxid = parent.stat.pzxid.max(h.zxid);
         if self.nodes.remove(path).is_none() {
             return ErrorCode::NoNode;
@@ -107,7 +161,8 @@ impl Model {
         let prefix = format!("{path}/");
         self.nodes.retain(|p, _| !p.starts_with(&prefix));
         self.changes.push((ChangeKind::Deleted, path.to_owned()));
-        self.changes.push((ChangeKind::ChildrenChanged, shown(parent_of(path))));
+        self.changes
+            .push((ChangeKind::ChildrenChanged, shown(parent_of(path))));
         ErrorCode::Ok
     }
 
@@ -121,38 +176,81 @@ impl Model {
 
     fn apply_txn(&mut self, h: &TxnHeader, txn: &Txn, order: &[String]) -> ErrorCode {
         match txn {
-            Txn::Create { path, data, acl, ephemeral, parent_cversion, .. } => {
+            Txn::Create {
+                path,
+                data,
+                acl,
+                ephemeral,
+                parent_cversion,
+                ..
+            } => {
                 let owner = if *ephemeral { h.session.0 } else { 0 };
                 self.create(h, path, data.as_deref(), acl, owner, *parent_cversion)
             }
-            Txn::CreateContainer { path, data, acl, parent_cversion } => {
-                self.create(h, path, data.as_deref(), acl, CONTAINER_OWNER, *parent_cversion)
-            }
-            Txn::CreateTtl { path, data, acl, parent_cversion, ttl_ms } => {
-                self.create(h, path, data.as_deref(), acl, (0xff << 56) | *ttl_ms, *parent_cversion)
-            }
+            Txn::CreateContainer {
+                path,
+                data,
+                acl,
+                parent_cversion,
+            } => self.create(
+                h,
+                path,
+                data.as_deref(),
+                acl,
+                CONTAINER_OWNER,
+                *parent_cversion,
+            ),
+            Txn::CreateTtl {
+                path,
+                data,
+                acl,
+                parent_cversion,
+                ttl_ms,
+            } => self.create(
+                h,
+                path,
+                data.as_deref(),
+                acl,
+                (0xff << 56) | *ttl_ms,
+                *parent_cversion,
+            ),
             Txn::Delete { path, .. } => self.delete(h, path),
-            Txn::SetData { path, data, version, .. } => {
-                let Some(node) = self.nodes.get_mut(path) else { return ErrorCode::NoNode };
+            Txn::SetData {
+                path,
+                data,
+                version,
+                ..
+            } => {
+                let Some(node) = self.nodes.get_mut(path) else {
+                    return ErrorCode::NoNode;
+                };
                 node.data = data.as_deref().map(<[u8]>::to_vec);
                 (node.stat.mzxid, node.stat.mtime, node.stat.version) = (h.zxid, h.time, *version);
                 self.changes.push((ChangeKind::DataChanged, path.clone()));
                 ErrorCode::Ok
             }
             Txn::SetAcl { path, acl, version } => {
-                let Some(node) = self.nodes.get_mut(path) else { return ErrorCode::NoNode };
+                let Some(node) = self.nodes.get_mut(path) else {
+                    return ErrorCode::NoNode;
+                };
                 node.acl = acl.clone();
                 node.stat.aversion = *version;
                 ErrorCode::Ok
             }
             Txn::Check { .. } => ErrorCode::Ok,
             Txn::Multi(txns) => {
-                if let Some(Txn::Error { code }) = txns.iter().find(|t| matches!(t, Txn::Error { code } if *code != 0))
+                if let Some(Txn::Error { code }) = txns
+                    .iter()
+                    .find(|t| matches!(t, Txn::Error { code } if *code != 0))
                 {
                     return ErrorCode::from_number(*code).unwrap();
                 }
-                let errors: Vec<ErrorCode> = txns.iter().map(|t| self.apply_txn(h, t, order)).collect();
-                errors.into_iter().find(|e| *e != ErrorCode::Ok).unwrap_or(ErrorCode::Ok)
+                let errors: Vec<ErrorCode> =
+                    txns.iter().map(|t| self.apply_txn(h, t, order)).collect();
+                errors
+                    .into_iter()
+                    .find(|e| *e != ErrorCode::Ok)
+                    .unwrap_or(ErrorCode::Ok)
             }
             Txn::CreateSession { timeout_ms } => {
                 self.sessions.insert(h.session, Millis(*timeout_ms as i64));
@@ -178,7 +276,11 @@ impl Model {
     /// Holds for quotas that do not nest and whose limits are made before their statistics.
     fn recount_quotas(&mut self) {
         let top = "/zookeeper/quota";
-        for target in self.children(top).into_iter().map(|name| format!("/{name}")) {
+        for target in self
+            .children(top)
+            .into_iter()
+            .map(|name| format!("/{name}"))
+        {
             let limits = format!("{top}{target}/zookeeper_limits");
             let stats = format!("{top}{target}/zookeeper_stats");
             if !self.nodes.contains_key(&limits) {
@@ -192,7 +294,11 @@ impl Model {
                 .map(|(_, n)| n.data.as_ref().map_or(0, Vec::len))
                 .collect();
             if let Some(node) = self.nodes.get_mut(&stats) {
-                let text = format!("count={},bytes={}", counted.len(), counted.iter().sum::<usize>());
+                let text = format!(
+                    "count={},bytes={}",
+                    counted.len(),
+                    counted.iter().sum::<usize>()
+                );
                 node.data = Some(text.into_bytes());
             }
         }
@@ -202,7 +308,11 @@ impl Model {
     pub fn check(&self, tree: &Tree) {
         let mut seen = BTreeMap::new();
         tree.visit_all(|node| {
-            let path = if node.name().is_empty() { String::new() } else { node.path() };
+            let path = if node.name().is_empty() {
+                String::new()
+            } else {
+                node.path()
+            };
             let found = tree.node(&path).expect("a visited node can be looked up");
             assert_eq!(found.stat(), node.stat());
             let mut names: Vec<&str> = node.children().collect();
@@ -210,30 +320,72 @@ impl Model {
             assert_eq!(names, self.children(&path), "children of {path:?}");
             assert_eq!(node.num_children(), names.len());
             let stat = node.stat();
-            assert_eq!(stat.cversion, node.stat_persisted().cversion * 2 - names.len() as i32);
-            assert_eq!(stat.data_length as usize, node.data().map_or(0, <[u8]>::len));
+            assert_eq!(
+                stat.cversion,
+                node.stat_persisted().cversion * 2 - names.len() as i32
+            );
+            assert_eq!(
+                stat.data_length as usize,
+                node.data().map_or(0, <[u8]>::len)
+            );
             if is_digested(&path) {
-                assert_eq!(node.content_crc(), content_crc(&path, node.data()), "CRC of {path:?}");
+                assert_eq!(
+                    node.content_crc(),
+                    content_crc(&path, node.data()),
+                    "CRC of {path:?}"
+                );
             }
-            assert_eq!(u64::from(node.digest()), node_digest(&path, node.data(), &node.stat_persisted()), "{path:?}");
+            assert_eq!(
+                u64::from(node.digest()),
+                node_digest(&path, node.data(), &node.stat_persisted()),
+                "{path:?}"
+            );
             let below = format!("{path}/");
-            assert_eq!(tree.descendants(&path), self.nodes.keys().filter(|p| p.starts_with(&below)).count());
-            let subtree = self.nodes.iter().filter(|(p, _)| **p == path || p.starts_with(&below));
-            let bytes: usize = subtree.map(|(_, n)| n.data.as_ref().map_or(0, Vec::len)).sum();
+            assert_eq!(
+                tree.descendants(&path),
+                self.nodes.keys().filter(|p| p.starts_with(&below)).count()
+            );
+            let subtree = self
+                .nodes
+                .iter()
+                .filter(|(p, _)| **p == path || p.starts_with(&below));
+            let bytes: usize = subtree
+                .map(|(_, n)| n.data.as_ref().map_or(0, Vec::len))
+                .sum();
             assert_eq!(node.subtree_bytes(), bytes as u64, "bytes under {path:?}");
             let data = node.data().map(<[u8]>::to_vec);
-            let old = seen.insert(path, NodeModel { data, acl: node.acl().to_vec(), stat: node.stat_persisted() });
+            let old = seen.insert(
+                path,
+                NodeModel {
+                    data,
+                    acl: node.acl().to_vec(),
+                    stat: node.stat_persisted(),
+                },
+            );
             assert_eq!(old, None, "a node is visited once");
         });
         assert_eq!(seen, self.nodes);
-        assert_eq!(tree.sessions().iter().collect::<BTreeMap<_, _>>(), self.sessions);
+        assert_eq!(
+            tree.sessions().iter().collect::<BTreeMap<_, _>>(),
+            self.sessions
+        );
         assert_eq!(tree.node_count(), self.nodes.len() + 1);
-        let size = |(path, n): (&String, &NodeModel)| path.encode_utf16().count() + n.data.as_ref().map_or(0, Vec::len);
+        let size = |(path, n): (&String, &NodeModel)| {
+            path.encode_utf16().count() + n.data.as_ref().map_or(0, Vec::len)
+        };
         let root = self.nodes[""].data.as_ref().map_or(0, Vec::len);
-        assert_eq!(tree.approximate_data_size(), (self.nodes.iter().map(size).sum::<usize>() + 1 + root) as i64);
+        assert_eq!(
+            tree.approximate_data_size(),
+            (self.nodes.iter().map(size).sum::<usize>() + 1 + root) as i64
+        );
         assert_eq!(tree.digest(), self.digest());
         self.check_owners(tree);
-        let mut acls: Vec<&Vec<Acl>> = self.nodes.values().map(|n| &n.acl).filter(|a| !acl::is_open_acl(a)).collect();
+        let mut acls: Vec<&Vec<Acl>> = self
+            .nodes
+            .values()
+            .map(|n| &n.acl)
+            .filter(|a| !acl::is_open_acl(a))
+            .collect();
         acls.sort_unstable();
         acls.dedup();
         assert_eq!(tree.acl_count(), acls.len());
@@ -254,7 +406,10 @@ impl Model {
         }
         sessions.sort_unstable();
         sessions.dedup();
-        assert_eq!(tree.sessions_with_ephemerals().collect::<Vec<_>>(), sessions);
+        assert_eq!(
+            tree.sessions_with_ephemerals().collect::<Vec<_>>(),
+            sessions
+        );
         assert_eq!(tree.ephemerals_count(), ephemerals);
         for session in sessions {
             let mut paths: Vec<String> = tree.ephemerals_of(session).collect();
@@ -266,7 +421,10 @@ impl Model {
             nodes.sort_unstable();
             nodes
         };
-        assert_eq!(sorted(tree.containers().map(|n| n.path()).collect()), containers);
+        assert_eq!(
+            sorted(tree.containers().map(|n| n.path()).collect()),
+            containers
+        );
         assert_eq!(sorted(tree.ttl_nodes().map(|n| n.path()).collect()), ttls);
     }
 
@@ -275,7 +433,11 @@ impl Model {
         let node = &self.nodes[path];
         w.string(path);
         w.buffer(node.data.as_deref());
-        w.long(if acl::is_open_acl(&node.acl) { -1 } else { acls[&node.acl] });
+        w.long(if acl::is_open_acl(&node.acl) {
+            -1
+        } else {
+            acls[&node.acl]
+        });
         w.stat_persisted(&node.stat);
     }
 }

@@ -9,7 +9,12 @@ use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
 pub enum Op {
-    Create { path: String, kind: u8, data: Option<Vec<u8>>, acl: u8 },
+    Create {
+        path: String,
+        kind: u8,
+        data: Option<Vec<u8>>,
+        acl: u8,
+    },
     Delete(String),
     SetData(String, Option<Vec<u8>>),
     SetAcl(String, u8),
@@ -18,13 +23,16 @@ pub enum Op {
     DropQuota(String),
     FailedMulti,
     OpenSession,
-    CloseSession { with_paths: bool },
+    CloseSession {
+        with_paths: bool,
+    },
     Error,
 }
 
 pub fn any_path() -> impl Strategy<Value = String> {
     let name = prop::sample::select(vec!["a", "b", "ü", "long-name-of-a-node"]);
-    prop::collection::vec(name, 1..4).prop_map(|names| names.iter().map(|n| format!("/{n}")).collect())
+    prop::collection::vec(name, 1..4)
+        .prop_map(|names| names.iter().map(|n| format!("/{n}")).collect())
 }
 
 /// Quotas only on first-level nodes, so that they do not nest.
@@ -55,10 +63,19 @@ fn single(path: BoxedStrategy<String>) -> impl Strategy<Value = Op> {
 /// Operations with the session that asks for them.
 pub fn history(quotas: bool, length: usize) -> impl Strategy<Value = Vec<(i64, Op)>> {
     let path = any_path().boxed();
-    let with_quotas = if quotas { prop_oneof![4 => path.clone(), 1 => quota_path()].boxed() } else { path.clone() };
+    let with_quotas = if quotas {
+        prop_oneof![4 => path.clone(), 1 => quota_path()].boxed()
+    } else {
+        path.clone()
+    };
     let target = || prop::sample::select(vec!["/a".to_owned(), "/b".to_owned()]);
-    let set_or_drop = prop_oneof![2 => target().prop_map(Op::SetQuota), 1 => target().prop_map(Op::DropQuota)];
-    let quota = if quotas { set_or_drop.boxed() } else { Just(Op::OpenSession).boxed() };
+    let set_or_drop =
+        prop_oneof![2 => target().prop_map(Op::SetQuota), 1 => target().prop_map(Op::DropQuota)];
+    let quota = if quotas {
+        set_or_drop.boxed()
+    } else {
+        Just(Op::OpenSession).boxed()
+    };
     let op = prop_oneof![
         12 => single(with_quotas),
         2 => quota,
@@ -84,23 +101,36 @@ fn acl_list(n: u8) -> Vec<Acl> {
 
 /// The transaction that prep would make of a single operation; an error where it cannot be done, unless `raw`.
 fn prepare(model: &Model, op: &Op, raw: bool) -> Txn {
-    let error = |code: ErrorCode| Txn::Error { code: code.number() };
+    let error = |code: ErrorCode| Txn::Error {
+        code: code.number(),
+    };
     match op {
-        Op::Create { path, kind, data, acl } => {
+        Op::Create {
+            path,
+            kind,
+            data,
+            acl,
+        } => {
             // Clients cannot give a quota node content that is no statistics.
             let is_quota = path.starts_with("/zookeeper");
             let parent = model.nodes.get(parent_of(path));
             if !raw || is_quota {
                 match parent {
                     None => return error(ErrorCode::NoNode),
-                    Some(_) if model.nodes.contains_key(path) => return error(ErrorCode::NodeExists),
+                    Some(_) if model.nodes.contains_key(path) => {
+                        return error(ErrorCode::NodeExists);
+                    }
                     Some(parent) if parent.stat.ephemeral_owner > 0 => {
                         return error(ErrorCode::NoChildrenForEphemerals);
                     }
                     Some(_) => {}
                 }
             }
-            if path.ends_with("_stats") && !model.children(parent_of(path)).contains(&"zookeeper_limits".to_owned()) {
+            if path.ends_with("_stats")
+                && !model
+                    .children(parent_of(path))
+                    .contains(&"zookeeper_limits".to_owned())
+            {
                 return error(ErrorCode::NoNode);
             }
             // The model counts quotas after a whole transaction, so a session's end must not delete parts of one.
@@ -108,16 +138,49 @@ fn prepare(model: &Model, op: &Op, raw: bool) -> Txn {
             let parent_cversion = parent.map_or(1, |p| p.stat.cversion + 1);
             let (path, data, acl) = (path.clone(), data.clone().map(Bytes::from), acl_list(*acl));
             match kind {
-                0 if raw => Txn::Create { op: OpCode::Create, path, data, acl, ephemeral: false, parent_cversion: -1 },
-                3 => Txn::Create { op: OpCode::Create2, path, data, acl, ephemeral: true, parent_cversion },
-                4 => Txn::CreateContainer { path, data, acl, parent_cversion },
-                5 => Txn::CreateTtl { path, data, acl, parent_cversion, ttl_ms: 77 },
-                _ => Txn::Create { op: OpCode::Create, path, data, acl, ephemeral: *kind == 2, parent_cversion },
+                0 if raw => Txn::Create {
+                    op: OpCode::Create,
+                    path,
+                    data,
+                    acl,
+                    ephemeral: false,
+                    parent_cversion: -1,
+                },
+                3 => Txn::Create {
+                    op: OpCode::Create2,
+                    path,
+                    data,
+                    acl,
+                    ephemeral: true,
+                    parent_cversion,
+                },
+                4 => Txn::CreateContainer {
+                    path,
+                    data,
+                    acl,
+                    parent_cversion,
+                },
+                5 => Txn::CreateTtl {
+                    path,
+                    data,
+                    acl,
+                    parent_cversion,
+                    ttl_ms: 77,
+                },
+                _ => Txn::Create {
+                    op: OpCode::Create,
+                    path,
+                    data,
+                    acl,
+                    ephemeral: *kind == 2,
+                    parent_cversion,
+                },
             }
         }
-        Op::Delete(path) if raw && !path.starts_with("/zookeeper") => {
-            Txn::Delete { op: OpCode::Delete, path: path.clone() }
-        }
+        Op::Delete(path) if raw && !path.starts_with("/zookeeper") => Txn::Delete {
+            op: OpCode::Delete,
+            path: path.clone(),
+        },
         Op::Delete(path) => match model.nodes.get(path) {
             None => error(ErrorCode::NoNode),
             Some(_) if !model.children(path).is_empty() => error(ErrorCode::NotEmpty),
@@ -125,21 +188,33 @@ fn prepare(model: &Model, op: &Op, raw: bool) -> Txn {
             Some(_) if path.ends_with("_limits") && model.children(parent_of(path)).len() > 1 => {
                 error(ErrorCode::NoAuth)
             }
-            Some(_) => Txn::Delete { op: OpCode::DeleteContainer, path: path.clone() },
+            Some(_) => Txn::Delete {
+                op: OpCode::DeleteContainer,
+                path: path.clone(),
+            },
         },
         Op::SetData(path, _) if path.ends_with("_stats") => error(ErrorCode::NoAuth),
         Op::SetData(path, data) => match model.nodes.get(path) {
             None if !raw => error(ErrorCode::NoNode),
             node => {
                 let version = node.map_or(0, |n| n.stat.version + 1);
-                Txn::SetData { op: OpCode::SetData, path: path.clone(), data: data.clone().map(Bytes::from), version }
+                Txn::SetData {
+                    op: OpCode::SetData,
+                    path: path.clone(),
+                    data: data.clone().map(Bytes::from),
+                    version,
+                }
             }
         },
         Op::SetAcl(path, acl) => match model.nodes.get(path) {
             None if !raw => error(ErrorCode::NoNode),
             node => {
                 let version = node.map_or(0, |n| n.stat.aversion + 1);
-                Txn::SetAcl { path: path.clone(), acl: acl_list(*acl), version }
+                Txn::SetAcl {
+                    path: path.clone(),
+                    acl: acl_list(*acl),
+                    version,
+                }
             }
         },
         other => panic!("{other:?} is no single operation"),
@@ -148,35 +223,69 @@ fn prepare(model: &Model, op: &Op, raw: bool) -> Txn {
 
 /// The entry for an operation, given what the model knows before it.
 pub fn entry_for(model: &Model, session: i64, op: &Op, n: i64, raw: bool) -> TxnEntry {
-    let header =
-        TxnHeader { session: SessionId(session), cxid: n as i32, zxid: Zxid((1 << 32) | n), time: 1_000_000 + n };
+    let header = TxnHeader {
+        session: SessionId(session),
+        cxid: n as i32,
+        zxid: Zxid((1 << 32) | n),
+        time: 1_000_000 + n,
+    };
     let txn = match op {
-        Op::OpenSession => Txn::CreateSession { timeout_ms: 4000 + n as i32 },
-        Op::CloseSession { with_paths: true } => Txn::CloseSession { paths: Some(model.owned_by(session)) },
+        Op::OpenSession => Txn::CreateSession {
+            timeout_ms: 4000 + n as i32,
+        },
+        Op::CloseSession { with_paths: true } => Txn::CloseSession {
+            paths: Some(model.owned_by(session)),
+        },
         Op::CloseSession { with_paths: false } => Txn::CloseSession { paths: None },
-        Op::Error => Txn::Error { code: ErrorCode::BadVersion.number() },
+        Op::Error => Txn::Error {
+            code: ErrorCode::BadVersion.number(),
+        },
         Op::FailedMulti => Txn::Multi(vec![
             Txn::Error { code: 0 },
-            Txn::Error { code: ErrorCode::NoNode.number() },
-            Txn::Error { code: ErrorCode::RuntimeInconsistency.number() },
+            Txn::Error {
+                code: ErrorCode::NoNode.number(),
+            },
+            Txn::Error {
+                code: ErrorCode::RuntimeInconsistency.number(),
+            },
         ]),
         Op::Multi(ops) => prepare_multi(model, &header, ops, raw),
         Op::SetQuota(target) => {
-            let paths = quota_nodes(target).into_iter().filter(|path| !model.nodes.contains_key(path));
-            let ops = paths.map(|path| Op::Create { path, kind: 1, data: None, acl: 0 });
+            let paths = quota_nodes(target)
+                .into_iter()
+                .filter(|path| !model.nodes.contains_key(path));
+            let ops = paths.map(|path| Op::Create {
+                path,
+                kind: 1,
+                data: None,
+                acl: 0,
+            });
             prepare_multi(model, &header, &ops.collect::<Vec<_>>(), false)
         }
         Op::DropQuota(target) => {
-            let paths = quota_nodes(target).into_iter().rev().filter(|path| model.nodes.contains_key(path));
-            prepare_multi(model, &header, &paths.map(Op::Delete).collect::<Vec<_>>(), false)
+            let paths = quota_nodes(target)
+                .into_iter()
+                .rev()
+                .filter(|path| model.nodes.contains_key(path));
+            prepare_multi(
+                model,
+                &header,
+                &paths.map(Op::Delete).collect::<Vec<_>>(),
+                false,
+            )
         }
         single => prepare(model, single, raw),
     };
-    TxnEntry { header, txn, digest: None }
+    TxnEntry {
+        header,
+        txn,
+        digest: None,
+    }
 }
 
 fn quota_nodes(target: &str) -> [String; 3] {
-    ["", "/zookeeper_limits", "/zookeeper_stats"].map(|name| format!("/zookeeper/quota{target}{name}"))
+    ["", "/zookeeper_limits", "/zookeeper_stats"]
+        .map(|name| format!("/zookeeper/quota{target}{name}"))
 }
 
 /// Each part is prepared on the state that the parts before it leave; one refusal makes all of them errors.
@@ -187,8 +296,18 @@ fn prepare_multi(model: &Model, header: &TxnHeader, ops: &[Op], raw: bool) -> Tx
         if let Txn::Error { .. } = txn {
             return Txn::Multi(vec![Txn::Error { code: 0 }, txn]);
         }
-        model.apply(&TxnEntry { header: *header, txn: txn.clone(), digest: None }, &[]);
-        txns.push(Txn::Check { path: "/".into(), version: -1 });
+        model.apply(
+            &TxnEntry {
+                header: *header,
+                txn: txn.clone(),
+                digest: None,
+            },
+            &[],
+        );
+        txns.push(Txn::Check {
+            path: "/".into(),
+            version: -1,
+        });
         txns.push(txn);
     }
     Txn::Multi(txns)
@@ -207,7 +326,14 @@ fn hints(txn: &Txn, out: &mut Vec<ContentCrc>) {
 }
 
 /// Applies an operation to both; they must agree on result and changes.
-pub fn step(tree: &mut Tree, model: &mut Model, session: i64, op: &Op, n: i64, raw: bool) -> TxnEntry {
+pub fn step(
+    tree: &mut Tree,
+    model: &mut Model,
+    session: i64,
+    op: &Op,
+    n: i64,
+    raw: bool,
+) -> TxnEntry {
     // Compaction must be invisible to the model, to images and to views.
     if n % 3 == 0 {
         let mut pass = Compaction::default();
@@ -217,7 +343,10 @@ pub fn step(tree: &mut Tree, model: &mut Model, session: i64, op: &Op, n: i64, r
     let mut entry = entry_for(model, session, op, n, raw);
     let order: Vec<String> = tree.ephemerals_of(SessionId(session)).collect();
     let expected = model.apply(&entry, &order);
-    entry.digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: model.digest() });
+    entry.digest = Some(TxnDigest {
+        version: DIGEST_VERSION,
+        tree_digest: model.digest(),
+    });
     let (mut changes, mut crcs) = (Vec::new(), Vec::new());
     if n % 2 == 0 {
         hints(&entry.txn, &mut crcs);

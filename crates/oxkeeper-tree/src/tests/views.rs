@@ -15,18 +15,30 @@ fn list(view: View, mut cursor: ListCursor) -> Vec<String> {
         view.write_path(node, &mut path);
         path
     };
-    std::iter::from_fn(|| view.next(&mut cursor)).map(path).collect()
+    std::iter::from_fn(|| view.next(&mut cursor))
+        .map(path)
+        .collect()
 }
 
 fn in_view(view: View, path: &str) -> Option<Seen> {
     let node = view.node(path)?;
-    Some((node.data().map(<[u8]>::to_vec), node.stat(), node.acl().cloned(), list(view, node.children())))
+    Some((
+        node.data().map(<[u8]>::to_vec),
+        node.stat(),
+        node.acl().cloned(),
+        list(view, node.children()),
+    ))
 }
 
 fn in_tree(tree: &Tree, path: &str) -> Option<Seen> {
     let node = tree.node(path)?;
     let children = node.children().nodes().map(|child| child.path()).collect();
-    Some((node.data().map(<[u8]>::to_vec), node.stat(), tree.acl_of(&node).cloned(), children))
+    Some((
+        node.data().map(<[u8]>::to_vec),
+        node.stat(),
+        tree.acl_of(&node).cloned(),
+        children,
+    ))
 }
 
 #[test]
@@ -39,7 +51,11 @@ fn a_view_ends_when_it_is_not_kept_or_the_tree_is_replaced() {
     assert!(tree.view(dropped).is_none() && tree.view(kept).is_some());
     let mut replacement = Tree::new(options());
     replacement.succeed(&tree);
-    assert!([dropped, kept, tree.view_id()].iter().all(|id| replacement.view(*id).is_none()));
+    assert!(
+        [dropped, kept, tree.view_id()]
+            .iter()
+            .all(|id| replacement.view(*id).is_none())
+    );
 }
 
 proptest! {

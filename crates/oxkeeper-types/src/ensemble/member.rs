@@ -39,10 +39,16 @@ impl HostPort {
 
     /// Checks the characters of `host` and brings an address into Java's spelling.
     pub fn new(host: &str, port: u16) -> Result<HostPort, MemberError> {
-        Ok(HostPort { host: normal_host(host)?, port })
+        Ok(HostPort {
+            host: normal_host(host)?,
+            port,
+        })
     }
     pub fn any(port: u16) -> HostPort {
-        HostPort { host: HostPort::ANY.to_string(), port }
+        HostPort {
+            host: HostPort::ANY.to_string(),
+            port,
+        }
     }
     pub fn host(&self) -> &str {
         &self.host
@@ -146,8 +152,16 @@ impl Member {
     pub fn parse(id: ServerId, text: &str, rules: MemberRules) -> Result<Member, MemberError> {
         let mut parts = text.trim().split(';').map(str::trim);
         let servers = parts.next().unwrap_or_default();
-        let client = parts.next().filter(|part| !part.is_empty()).map(client_address).transpose()?;
-        let secure_client = parts.next().filter(|part| !part.is_empty()).map(client_address).transpose()?;
+        let client = parts
+            .next()
+            .filter(|part| !part.is_empty())
+            .map(client_address)
+            .transpose()?;
+        let secure_client = parts
+            .next()
+            .filter(|part| !part.is_empty())
+            .map(client_address)
+            .transpose()?;
         if parts.any(|part| !part.is_empty()) {
             return Err(MemberError::Shape);
         }
@@ -167,12 +181,23 @@ impl Member {
         }
         addresses.sort();
         addresses.dedup();
-        Ok(Member { id, addresses, role: role.unwrap_or_default(), client, secure_client, client_from_static: false })
+        Ok(Member {
+            id,
+            addresses,
+            role: role.unwrap_or_default(),
+            client,
+            secure_client,
+            client_from_static: false,
+        })
     }
 
     /// The first address, by the order of the text form.
     pub fn address(&self) -> &MemberAddress {
-        assert!(!self.addresses.is_empty(), "member {} without an address", self.id.0);
+        assert!(
+            !self.addresses.is_empty(),
+            "member {} without an address",
+            self.id.0
+        );
         &self.addresses[0]
     }
 }
@@ -182,7 +207,11 @@ impl fmt::Display for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, address) in self.addresses.iter().enumerate() {
             let bar = if at == 0 { "" } else { "|" };
-            let MemberAddress { host, quorum_port, election_port } = address;
+            let MemberAddress {
+                host,
+                quorum_port,
+                election_port,
+            } = address;
             write!(f, "{bar}{}:{quorum_port}:{election_port}", Bracketed(host))?;
         }
         write!(f, ":{}", self.role)?;
@@ -239,32 +268,43 @@ fn host_and_rest(text: &str) -> Result<Vec<&str>, MemberError> {
 }
 
 fn parse_port(text: &str) -> Result<u16, MemberError> {
-    text.parse().map_err(|_| MemberError::Port { port: text.to_string() })
+    text.parse().map_err(|_| MemberError::Port {
+        port: text.to_string(),
+    })
 }
 
 fn parse_role(text: &str) -> Result<Role, MemberError> {
     match text.trim().to_ascii_lowercase().as_str() {
         "participant" => Ok(Role::Participant),
         "observer" => Ok(Role::Observer),
-        _ => Err(MemberError::Role { role: text.trim().to_string() }),
+        _ => Err(MemberError::Role {
+            role: text.trim().to_string(),
+        }),
     }
 }
 
 /// A name as given; an address as `InetSocketAddress.getHostString` shows it, that is, IPv6 in eight plain groups.
 fn normal_host(host: &str) -> Result<String, MemberError> {
     let host = host.trim();
-    let bare = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);
+    let bare = host
+        .strip_prefix('[')
+        .and_then(|h| h.strip_suffix(']'))
+        .unwrap_or(host);
     let (address, scope) = match bare.split_once('%') {
         Some((address, scope)) => (address, Some(scope)),
         None => (bare, None),
     };
     if let Ok(v6) = address.parse::<Ipv6Addr>() {
-        let scope = scope.filter(|_| v6.to_ipv4_mapped().is_none()).map(|scope| format!("%{scope}"));
+        let scope = scope
+            .filter(|_| v6.to_ipv4_mapped().is_none())
+            .map(|scope| format!("%{scope}"));
         return Ok(host_text(v6.into()) + &scope.unwrap_or_default());
     }
     let fine = |c: char| c.is_alphanumeric() || matches!(c, '.' | '-' | '_');
     if bare.is_empty() || bare.starts_with('-') || !bare.chars().all(fine) {
-        return Err(MemberError::Host { host: host.to_string() });
+        return Err(MemberError::Host {
+            host: host.to_string(),
+        });
     }
     Ok(bare.to_string())
 }
@@ -274,6 +314,10 @@ struct Bracketed<'a>(&'a str);
 
 impl fmt::Display for Bracketed<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.contains(':') { write!(f, "[{}]", self.0) } else { f.write_str(self.0) }
+        if self.0.contains(':') {
+            write!(f, "[{}]", self.0)
+        } else {
+            f.write_str(self.0)
+        }
     }
 }

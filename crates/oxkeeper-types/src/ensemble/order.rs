@@ -35,5 +35,7 @@ fn bucket(hash: u32, slots: usize) -> usize {
 
 /// `String.hashCode` of ASCII text.
 fn string_hash(text: &str) -> u32 {
-    text.bytes().fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(u32::from(byte)))
+    text.bytes().fold(0u32, |hash, byte| {
+        hash.wrapping_mul(31).wrapping_add(u32::from(byte))
+    })
 }

@@ -3,7 +3,9 @@
 
 use super::*;
 
-const MULTI: MemberRules = MemberRules { multi_address: true };
+const MULTI: MemberRules = MemberRules {
+    multi_address: true,
+};
 
 fn ensemble(text: &str) -> Result<Ensemble, EnsembleError> {
     Ensemble::from_text(text, MULTI)
@@ -43,10 +45,20 @@ fn large_ids_follow_zookeepers_hash_map_order() {
         "server.16=d:1:2:participant\nserver.33=c:1:2:participant;10.0.0.1:2181\nserver.1=b:1:2:participant\n\
          server.17=a:1:2:participant\nserver.2=aa:4:5|zb:2:3:observer\nversion=0",
     );
-    let ids = [100, 101, 102, 200, 201, 116, 132, 148, 216, 255, 3, 19, 35, 51];
-    let lines: String = ids.iter().map(|id| format!("server.{id}=a:1:2\n")).collect();
-    let order = [35, 3, 132, 100, 101, 102, 200, 201, 19, 51, 148, 116, 216, 255];
-    let text: String = order.iter().map(|id| format!("server.{id}=a:1:2:participant\n")).collect();
+    let ids = [
+        100, 101, 102, 200, 201, 116, 132, 148, 216, 255, 3, 19, 35, 51,
+    ];
+    let lines: String = ids
+        .iter()
+        .map(|id| format!("server.{id}=a:1:2\n"))
+        .collect();
+    let order = [
+        35, 3, 132, 100, 101, 102, 200, 201, 19, 51, 148, 116, 216, 255,
+    ];
+    let text: String = order
+        .iter()
+        .map(|id| format!("server.{id}=a:1:2:participant\n"))
+        .collect();
     check(&lines, &(text + "version=0"));
 }
 
@@ -63,7 +75,9 @@ fn groups_and_weights_follow_the_members() {
 
 #[test]
 fn distinguishes_voters_from_observers() {
-    let e = ensemble("server.1=a:1:2\nserver.2=b:1:2:observer\nserver.3=c:1:2:participant\nversion=ff").unwrap();
+    let e =
+        ensemble("server.1=a:1:2\nserver.2=b:1:2:observer\nserver.3=c:1:2:participant\nversion=ff")
+            .unwrap();
     assert_eq!(e.voters().map(|m| m.id.0).collect::<Vec<_>>(), [1, 3]);
     assert_eq!(e.observers().map(|m| m.id.0).collect::<Vec<_>>(), [2]);
     assert_eq!((e.version(), e.hierarchy()), (Zxid(255), None));
@@ -81,8 +95,14 @@ fn a_static_client_address_is_not_in_the_text() {
 
 #[test]
 fn a_secure_client_part_is_kept() {
-    check("server.1=a:1:2;2181;h:2281", "server.1=a:1:2:participant;0.0.0.0:2181;h:2281\nversion=0");
-    check("server.1=a:1:2;;2281", "server.1=a:1:2:participant;;0.0.0.0:2281\nversion=0");
+    check(
+        "server.1=a:1:2;2181;h:2281",
+        "server.1=a:1:2:participant;0.0.0.0:2181;h:2281\nversion=0",
+    );
+    check(
+        "server.1=a:1:2;;2281",
+        "server.1=a:1:2:participant;;0.0.0.0:2281\nversion=0",
+    );
 }
 
 #[test]
@@ -91,29 +111,46 @@ fn invalid_member_lines_name_the_expected_form() {
                  an IPv6 address in brackets";
     assert_eq!(refused("server.1=a:1"), format!("server.1=a:1: {shape}"));
     assert_eq!(refused("server.1="), format!("server.1=: {shape}"));
-    assert_eq!(refused("server.1=a:1:2;1;2;3"), format!("server.1=a:1:2;1;2;3: {shape}"));
+    assert_eq!(
+        refused("server.1=a:1:2;1;2;3"),
+        format!("server.1=a:1:2;1;2;3: {shape}")
+    );
     assert_eq!(
         refused("server.1=a:1:2:boss"),
         "server.1=a:1:2:boss: 'boss' is not a role; expected participant or observer"
     );
-    assert_eq!(refused("server.1=a:x:2"), "server.1=a:x:2: 'x' is not a port; expected a number from 0 to 65535");
+    assert_eq!(
+        refused("server.1=a:x:2"),
+        "server.1=a:x:2: 'x' is not a port; expected a number from 0 to 65535"
+    );
     assert_eq!(
         refused("server.1=a:70000:2"),
         "server.1=a:70000:2: '70000' is not a port; expected a number from 0 to 65535"
     );
-    assert_eq!(refused("server.1=a:5:5"), "server.1=a:5:5: the quorum port and the election port must differ");
+    assert_eq!(
+        refused("server.1=a:5:5"),
+        "server.1=a:5:5: the quorum port and the election port must differ"
+    );
     assert_eq!(
         refused("server.1=[::1:1:2"),
         "server.1=[::1:1:2: '[' opens an IPv6 address; expected ']:port' after it"
     );
-    assert_eq!(refused("server.1=a b:1:2"), "server.1=a b:1:2: 'a b' is neither a host name nor an address");
+    assert_eq!(
+        refused("server.1=a b:1:2"),
+        "server.1=a b:1:2: 'a b' is neither a host name nor an address"
+    );
     assert_eq!(
         refused("server.1=a:1:2:observer|b:1:2:participant"),
         "server.1=a:1:2:observer|b:1:2:participant: the addresses of one server have different roles; give all the same"
     );
-    assert_eq!(refused("server.x=a:1:2"), "server.x: expected a whole number from 0 after the dot, as in server.N");
     assert_eq!(
-        Ensemble::from_text("server.1=a:1:2|b:1:2", MemberRules::default()).unwrap_err().to_string(),
+        refused("server.x=a:1:2"),
+        "server.x: expected a whole number from 0 after the dot, as in server.N"
+    );
+    assert_eq!(
+        Ensemble::from_text("server.1=a:1:2|b:1:2", MemberRules::default())
+            .unwrap_err()
+            .to_string(),
         "server.1=a:1:2|b:1:2: several addresses for one server; set multiAddress.enabled=true to allow that"
     );
 }
@@ -133,9 +170,18 @@ fn groups_that_do_not_fit_the_voters_are_refused() {
         "a group names server 5, which is not a voter and has no weight; take it out of the group, \
          or add server.5 or weight.5"
     );
-    assert_eq!(refused("group.1=1,2"), "group.1=1,2: expected server numbers separated by colons, as in 1:2:3");
-    assert_eq!(refused("weight.1=-1"), "weight.1=-1: expected a whole number from 0");
-    assert_eq!(refused("version=xyz"), "version=xyz: expected a hexadecimal number");
+    assert_eq!(
+        refused("group.1=1,2"),
+        "group.1=1,2: expected server numbers separated by colons, as in 1:2:3"
+    );
+    assert_eq!(
+        refused("weight.1=-1"),
+        "weight.1=-1: expected a whole number from 0"
+    );
+    assert_eq!(
+        refused("version=xyz"),
+        "version=xyz: expected a hexadecimal number"
+    );
     assert_eq!(
         refused("clientPort=1"),
         "clientPort: only server.N, group.N, weight.N and version belong in a list of members"

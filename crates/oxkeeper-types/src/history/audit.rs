@@ -34,24 +34,49 @@ pub struct Digests<'a> {
 
 /// Only a quorum without this server can take its vote away, so a false alarm cannot take down a majority.
 pub fn audit(digests: &Digests, is_quorum: impl Fn(&BTreeSet<ServerId>) -> bool) -> Audit {
-    let Digests { me, own, reports, silent, leader, has_mismatch } = digests;
+    let Digests {
+        me,
+        own,
+        reports,
+        silent,
+        leader,
+        has_mismatch,
+    } = digests;
     let compared_with = |positions: &[Position], wanted: bool| -> BTreeSet<ServerId> {
         let is_wanted = |report: &MemberStatus| agrees(positions, report) == Some(wanted);
-        reports.iter().filter(|(_, report)| report.is_some_and(is_wanted)).map(|(id, _)| *id).collect()
+        reports
+            .iter()
+            .filter(|(_, report)| report.is_some_and(is_wanted))
+            .map(|(id, _)| *id)
+            .collect()
     };
     let (mut allies, dissenters) = (compared_with(own, true), compared_with(own, false));
-    let side_of = |id: &ServerId| reports[id].map(|report| &compared_with(&positions(report), true) & &dissenters);
-    if dissenters.iter().filter_map(side_of).any(|side| is_quorum(&side)) {
+    let side_of = |id: &ServerId| {
+        reports[id].map(|report| &compared_with(&positions(report), true) & &dissenters)
+    };
+    if dissenters
+        .iter()
+        .filter_map(side_of)
+        .any(|side| is_quorum(&side))
+    {
         return Audit::Outvoted;
     }
-    let (is_alone, is_complete) = (allies.is_empty(), allies.len() + dissenters.len() == reports.len());
+    let (is_alone, is_complete) = (
+        allies.is_empty(),
+        allies.len() + dissenters.len() == reports.len(),
+    );
     allies.insert(*me);
     match leader {
         _ if is_quorum(&allies) => Audit::Passed,
         _ if !is_complete => Audit::Pending,
         Some(leader) if dissenters.contains(leader) => Audit::DiffersFromLeader,
         // ZooKeeper sometimes puts a wrong digest into a transaction. Then all its followers agree with each other.
-        Some(leader) if silent.contains(leader) && *has_mismatch && is_alone && is_quorum(&(silent | &dissenters)) => {
+        Some(leader)
+            if silent.contains(leader)
+                && *has_mismatch
+                && is_alone
+                && is_quorum(&(silent | &dissenters)) =>
+        {
             Audit::DiffersFromLeader
         }
         _ => Audit::Passed,
@@ -60,13 +85,24 @@ pub fn audit(digests: &Digests, is_quorum: impl Fn(&BTreeSet<ServerId>) -> bool)
 
 /// A member's checkpoints and current position, oldest first.
 pub fn positions(status: &MemberStatus) -> Vec<Position> {
-    status.checkpoints.iter().copied().chain([status.position]).collect()
+    status
+        .checkpoints
+        .iter()
+        .copied()
+        .chain([status.position])
+        .collect()
 }
 
 /// Compares the digests at the newest zxid that both have. `None` if there is none.
 pub fn agrees(own: &[Position], peer: &MemberStatus) -> Option<bool> {
     let comparable = |position: &Position| position.digest != 0 && position.zxid >= Zxid::ZERO;
-    positions(peer).into_iter().rev().filter(comparable).find_map(|theirs| {
-        own.iter().rfind(|own| own.zxid == theirs.zxid && comparable(own)).map(|own| own.digest == theirs.digest)
-    })
+    positions(peer)
+        .into_iter()
+        .rev()
+        .filter(comparable)
+        .find_map(|theirs| {
+            own.iter()
+                .rfind(|own| own.zxid == theirs.zxid && comparable(own))
+                .map(|own| own.digest == theirs.digest)
+        })
 }

@@ -6,7 +6,10 @@ use crate::Zxid;
 /// The indexes of the newest term that both lists have.
 pub fn last_common(a: &[Term], b: &[Term]) -> Option<(usize, usize)> {
     let in_b = |term: &Term| b.iter().position(|other| other.token == term.token);
-    a.iter().enumerate().rev().find_map(|(in_a, term)| Some((in_a, in_b(term)?)))
+    a.iter()
+        .enumerate()
+        .rev()
+        .find_map(|(in_a, term)| Some((in_a, in_b(term)?)))
 }
 
 /// What a learner holds beyond its leader's history.
@@ -23,21 +26,42 @@ pub enum Tail {
 }
 
 pub fn tail(own: &[Term], last: Zxid, leader: &[Term]) -> Tail {
-    let Some((in_own, in_leader)) = last_common(own, leader) else { return Tail::Unknown };
+    let Some((in_own, in_leader)) = last_common(own, leader) else {
+        return Tail::Unknown;
+    };
     let (own_next, next) = (own.get(in_own + 1), leader.get(in_leader + 1));
     // A standalone server continues with the zxids of the last epoch, on either side.
     let mut later = own[in_own + 1..].iter().chain(&leader[in_leader + 1..]);
     let standalone = later.find(|term| term.kind == TermKind::Standalone && term.after < last);
-    let is_verified = leader[in_leader + 1..].iter().all(|term| term.kind != TermKind::Unverified);
-    let Some(shared) = own_next.into_iter().chain(next).map(|term| term.after).min().filter(|shared| *shared < last)
+    let is_verified = leader[in_leader + 1..]
+        .iter()
+        .all(|term| term.kind != TermKind::Unverified);
+    let Some(shared) = own_next
+        .into_iter()
+        .chain(next)
+        .map(|term| term.after)
+        .min()
+        .filter(|shared| *shared < last)
     else {
-        return if is_verified { Tail::Expendable } else { Tail::Unknown };
+        return if is_verified {
+            Tail::Expendable
+        } else {
+            Tail::Unknown
+        };
     };
     match next {
-        Some(next) if next.kind == TermKind::Unverified && standalone.is_none() && last.epoch() < next.epoch => {
+        Some(next)
+            if next.kind == TermKind::Unverified
+                && standalone.is_none()
+                && last.epoch() < next.epoch =>
+        {
             Tail::Unknown
         }
-        Some(next) if standalone.is_none() && last.epoch() < next.epoch && next.kind != TermKind::Standalone => {
+        Some(next)
+            if standalone.is_none()
+                && last.epoch() < next.epoch
+                && next.kind != TermKind::Standalone =>
+        {
             if is_abandoned(&own[in_own + 1..], &leader[in_leader + 1..]) {
                 Tail::Expendable
             } else {
@@ -53,7 +77,11 @@ pub fn tail(own: &[Term], last: Zxid, leader: &[Term]) -> Tail {
 /// A failover proves it only up to its own epoch: its candidate may have failed, and a later leader committed the tail.
 fn is_abandoned(own: &[Term], leader: &[Term]) -> bool {
     let own_epoch = own.last().map(|term| term.epoch);
-    let Some(first_later) = leader.iter().position(|term| Some(term.epoch) > own_epoch) else { return false };
+    let Some(first_later) = leader.iter().position(|term| Some(term.epoch) > own_epoch) else {
+        return false;
+    };
 
-    leader[..=first_later].iter().all(|next| next.kind == TermKind::Failover)
+    leader[..=first_later]
+        .iter()
+        .all(|next| next.kind == TermKind::Failover)
 }

@@ -6,17 +6,26 @@ use crate::{Millis, Zxid};
 /// The ID of a member's history, and what it holds.
 pub fn describe(status: &MemberStatus) -> String {
     let mut facts = Vec::new();
-    if status.identity.is_some_and(|identity| identity.id.generation > 0) {
+    if status
+        .identity
+        .is_some_and(|identity| identity.id.generation > 0)
+    {
         facts.push("restored".to_owned());
     }
 
     match status.last_logged {
         Zxid::NONE => facts.push("damaged files".to_owned()),
         _ if status.is_empty => facts.push("no nodes".to_owned()),
-        zxid if status.is_degraded => facts.push(format!("older files than it had synced, zxid {zxid}")),
+        zxid if status.is_degraded => {
+            facts.push(format!("older files than it had synced, zxid {zxid}"))
+        }
         zxid => {
             facts.extend(status.node_count.map(|count| format!("{count} nodes")));
-            facts.extend(status.last_write_time.map(|time| format!("last write {}", utc(time))));
+            facts.extend(
+                status
+                    .last_write_time
+                    .map(|time| format!("last write {}", utc(time))),
+            );
             facts.push(format!("zxid {zxid}"));
         }
     }
@@ -25,12 +34,18 @@ pub fn describe(status: &MemberStatus) -> String {
         Some(identity) => format!("history {}", identity.id),
         None => "a history without an ID".to_owned(),
     };
-    format!("{name} ({}, epoch {})", facts.join(", "), status.current_epoch.0)
+    format!(
+        "{name} ({}, epoch {})",
+        facts.join(", "),
+        status.current_epoch.0
+    )
 }
 
 /// Warns of a `resolve --keep` that has not taken effect. `config` is quoted for a shell.
 pub fn pending_decision(chosen_at: Option<Millis>, config: &str) -> String {
-    let since = chosen_at.map(|time| format!(" since {}", utc(time))).unwrap_or_default();
+    let since = chosen_at
+        .map(|time| format!(" since {}", utc(time)))
+        .unwrap_or_default();
 
     format!(
         "a decision to keep this server's history is pending{since}. Once a quorum runs, all members may lose the writes \
@@ -55,7 +70,12 @@ pub fn utc(time: Millis) -> String {
     }
 
     let second = seconds.rem_euclid(SECONDS_PER_DAY);
-    format!("{year}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z", second / 3600, second / 60 % 60, second % 60)
+    format!(
+        "{year}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z",
+        second / 3600,
+        second / 60 % 60,
+        second % 60
+    )
 }
 
 fn days_in_month(year: i64, month: i64) -> i64 {
@@ -82,13 +102,23 @@ mod tests {
 
     #[test]
     fn a_history_is_described_by_its_content() {
-        let origin = Position { zxid: Zxid(9), digest: 1 };
+        let origin = Position {
+            zxid: Zxid(9),
+            digest: 1,
+        };
         let mut status = MemberStatus::new(1, origin);
         status.is_empty = false;
-        assert_eq!(describe(&status), "a history without an ID (zxid 0x9, epoch 0)");
+        assert_eq!(
+            describe(&status),
+            "a history without an ID (zxid 0x9, epoch 0)"
+        );
 
         let id = HistoryId::restored(None, origin);
-        status.identity = Some(Identity { id, origin, confirmed: true });
+        status.identity = Some(Identity {
+            id,
+            origin,
+            confirmed: true,
+        });
         status.node_count = Some(12);
         status.last_write_time = Some(Millis(1_700_000_000_000));
         let facts = "restored, 12 nodes, last write 2023-11-14T22:13:20Z, zxid 0x9, epoch 0";

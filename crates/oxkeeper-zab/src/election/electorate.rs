@@ -13,7 +13,9 @@ use crate::options::ZabOptions;
 use crate::quorum::Quorums;
 
 /// The sender has validated its membership, so the local restrictions do not apply.
-const RULES: MemberRules = MemberRules { multi_address: true };
+const RULES: MemberRules = MemberRules {
+    multi_address: true,
+};
 
 #[derive(Clone, Debug)]
 pub(super) struct Electorate {
@@ -42,18 +44,40 @@ pub(super) enum News {
 
 impl Electorate {
     pub(super) fn new(options: &ZabOptions) -> Electorate {
-        Electorate::of(options.me, options.ensemble.clone(), options.last_seen(), options.outdated_before)
+        Electorate::of(
+            options.me,
+            options.ensemble.clone(),
+            options.last_seen(),
+            options.outdated_before,
+        )
     }
     pub(super) fn reconfigure(&mut self, active: Ensemble, last_seen: Option<Ensemble>) {
         let previous = self.quorums.clone();
         *self = Electorate::of(self.me, active, last_seen, self.outdated_before);
         self.quorums_mut().inherit_oracle(&previous);
     }
-    fn of(me: ServerId, active: Ensemble, last_seen: Option<Ensemble>, outdated_before: Zxid) -> Electorate {
+    fn of(
+        me: ServerId,
+        active: Ensemble,
+        last_seen: Option<Ensemble>,
+        outdated_before: Zxid,
+    ) -> Electorate {
         let text = active.to_string();
         let quorums = Arc::new(Quorums::new(&active, last_seen.as_ref()));
-        let voters = active.voters().chain(last_seen.iter().flat_map(Ensemble::voters)).map(|m| m.id).collect();
-        Electorate { me, active, last_seen, outdated_before, text, quorums, voters }
+        let voters = active
+            .voters()
+            .chain(last_seen.iter().flat_map(Ensemble::voters))
+            .map(|m| m.id)
+            .collect();
+        Electorate {
+            me,
+            active,
+            last_seen,
+            outdated_before,
+            text,
+            quorums,
+            voters,
+        }
     }
 
     pub(super) fn me(&self) -> ServerId {
@@ -87,12 +111,17 @@ impl Electorate {
 
     /// Whether this server is an observer. One outside the membership follows without a vote instead.
     pub(super) fn i_observe(&self) -> bool {
-        self.active.member(self.me).is_some_and(|member| member.role == Role::Observer)
+        self.active
+            .member(self.me)
+            .is_some_and(|member| member.role == Role::Observer)
     }
 
     /// The other voters.
     pub(super) fn others(&self) -> impl Iterator<Item = ServerId> {
-        self.voters.iter().copied().filter(|voter| *voter != self.me)
+        self.voters
+            .iter()
+            .copied()
+            .filter(|voter| *voter != self.me)
     }
 
     /// Whether `vote` should replace `current` (EL037). A candidate without weight never wins, and loses to any other.
@@ -100,15 +129,21 @@ impl Electorate {
         if self.quorums.weight(vote.leader) == Weight(0) {
             return false;
         }
-        let current_cannot_win = self.is_voter(current.leader) && !self.quorums.counts(current.leader);
+        let current_cannot_win =
+            self.is_voter(current.leader) && !self.quorums.counts(current.leader);
         current_cannot_win || vote.is_above(current)
     }
 
     /// Whether a response is useful to the sender of `n`: it carries a vote or a newer membership. A LOOKING server
     /// responds to a non-voter without adopting its round, so responding again would loop.
     pub(super) fn is_heard(&self, n: &Notification) -> bool {
-        let theirs = || n.config.as_deref().and_then(|text| Ensemble::from_text(text, RULES).ok());
-        self.is_voter(self.me) || self.active.version() > theirs().map_or(Zxid::ZERO, |list| list.version())
+        let theirs = || {
+            n.config
+                .as_deref()
+                .and_then(|text| Ensemble::from_text(text, RULES).ok())
+        };
+        self.is_voter(self.me)
+            || self.active.version() > theirs().map_or(Zxid::ZERO, |list| list.version())
     }
 
     /// Adopts a newer membership, as ZooKeeper's `WorkerReceiver` and `QuorumPeer.processReconfig` do.
@@ -116,14 +151,23 @@ impl Electorate {
         if text == self.text {
             return News::Nothing;
         }
-        let Ok(newer) = Ensemble::from_text(text, RULES) else { return News::Nothing };
+        let Ok(newer) = Ensemble::from_text(text, RULES) else {
+            return News::Nothing;
+        };
         if newer.version() <= self.active.version() || newer.version() < self.outdated_before {
             return News::Nothing;
         }
         let mut same_version = newer.clone();
         same_version.set_version(self.active.version());
-        let news = if same_version.to_string() == self.text { News::Version } else { News::Members };
-        let last_seen = self.last_seen.take().filter(|seen| seen.version() >= newer.version());
+        let news = if same_version.to_string() == self.text {
+            News::Version
+        } else {
+            News::Members
+        };
+        let last_seen = self
+            .last_seen
+            .take()
+            .filter(|seen| seen.version() >= newer.version());
         self.reconfigure(newer.clone(), Some(last_seen.unwrap_or(newer)));
         news
     }

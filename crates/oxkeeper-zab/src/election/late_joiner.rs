@@ -27,10 +27,20 @@ pub(super) fn on_settled(
     n: &Notification,
 ) -> Option<Found> {
     let ballot = Ballot::of(n);
-    let found = |supporters| Found { vote: ballot.vote, round: n.round, supporters };
+    let found = |supporters| Found {
+        vote: ballot.vote,
+        round: n.round,
+        supporters,
+    };
     if n.round == round {
         // ZooKeeper drops the version here, so the epochs of one round's settled ballots are not compared.
-        in_round.cast(from, Ballot { version: 0, ..ballot });
+        in_round.cast(
+            from,
+            Ballot {
+                version: 0,
+                ..ballot
+            },
+        );
         if let Some(supporters) = established(electorate, round, in_round, &ballot) {
             return Some(found(supporters));
         }
@@ -41,14 +51,20 @@ pub(super) fn on_settled(
 
 /// The supporting quorum, if the leader has confirmed its role or is this server in the same round. For another leader, a
 /// quorum of either membership suffices: the proposed one may never have committed, and its members may be absent.
-fn established(electorate: &Electorate, round: i64, tally: &Tally, ballot: &Ballot) -> Option<AckSet> {
+fn established(
+    electorate: &Electorate,
+    round: i64,
+    tally: &Tally,
+    ballot: &Ballot,
+) -> Option<AckSet> {
     let leader = ballot.vote.leader;
     let supporters = tally.supporters(ballot, electorate.quorums());
     let is_established = if leader == electorate.me() {
         ballot.round == round && supporters.elects()
     } else {
         // With an oracle, one of two voters may be leading without a follower.
-        let may_be_alone = electorate.quorums().oracle_pair().is_some() && supporters.contains(leader);
+        let may_be_alone =
+            electorate.quorums().oracle_pair().is_some() && supporters.contains(leader);
         tally.reports_leading(leader) && (supporters.has_quorum_in_any() || may_be_alone)
     };
     is_established.then_some(supporters)

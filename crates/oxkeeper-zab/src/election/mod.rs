@@ -131,8 +131,18 @@ impl Election {
 
     /// Starts a round (EL034) and notifies every voter. A voter proposes itself, and others [`Vote::NOBODY`] (EL035). A
     /// sole voter's decision is due at once; see [`Election::next_deadline`].
-    pub fn look(&mut self, now: Millis, last_logged: Zxid, current_epoch: Epoch, out: &mut Vec<Output>) {
-        let own = Vote { leader: self.electorate.me(), zxid: last_logged, peer_epoch: current_epoch };
+    pub fn look(
+        &mut self,
+        now: Millis,
+        last_logged: Zxid,
+        current_epoch: Epoch,
+        out: &mut Vec<Output>,
+    ) {
+        let own = Vote {
+            leader: self.electorate.me(),
+            zxid: last_logged,
+            peer_epoch: current_epoch,
+        };
         self.start_round(now, own, out);
     }
 
@@ -170,7 +180,11 @@ impl Election {
     pub(crate) fn reset_outages(&mut self, now: Millis) {
         self.outages = Outages::default();
 
-        for voter in self.electorate.others().filter(|voter| self.links.is_down(*voter)) {
+        for voter in self
+            .electorate
+            .others()
+            .filter(|voter| self.links.is_down(*voter))
+        {
             self.outages.on_down(voter, now + self.finalize_wait);
         }
     }
@@ -240,7 +254,10 @@ impl Election {
                 if votes_never {
                     looking.patience.heard(from);
                 }
-                if n.state == PeerState::Looking && n.round < self.round && self.electorate.is_heard(&n) {
+                if n.state == PeerState::Looking
+                    && n.round < self.round
+                    && self.electorate.is_heard(&n)
+                {
                     // EL039: notify a lagging server of the current round.
                     let proposal = looking.proposal;
                     self.send(from, PeerState::Looking, proposal, out);
@@ -266,7 +283,13 @@ impl Election {
 
     /// The connection to `peer` came up or went down. This can only end a wait early; the I/O layer resends our last
     /// notification on a new connection.
-    pub fn on_link(&mut self, now: Millis, peer: ServerId, up: bool, _out: &mut Vec<Output>) -> Option<Elected> {
+    pub fn on_link(
+        &mut self,
+        now: Millis,
+        peer: ServerId,
+        up: bool,
+        _out: &mut Vec<Output>,
+    ) -> Option<Elected> {
         if self.electorate.is_voter(peer) {
             self.links.set(peer, up);
             if up {
@@ -279,7 +302,9 @@ impl Election {
     }
 
     pub fn on_tick(&mut self, now: Millis, out: &mut Vec<Output>) -> Option<Elected> {
-        let Phase::Looking(looking) = &mut self.phase else { return None };
+        let Phase::Looking(looking) = &mut self.phase else {
+            return None;
+        };
         if looking.patience.until().is_some() {
             return self.count(now);
         }
@@ -293,7 +318,9 @@ impl Election {
     /// When [`Election::on_tick`] is next due. `None` unless looking.
     pub fn next_deadline(&self) -> Option<Millis> {
         match &self.phase {
-            Phase::Looking(looking) => Some(looking.patience.until().unwrap_or(looking.repeat.due())),
+            Phase::Looking(looking) => {
+                Some(looking.patience.until().unwrap_or(looking.repeat.due()))
+            }
             Phase::Idle | Phase::Settled(_) => None,
         }
     }
@@ -302,45 +329,70 @@ impl Election {
     /// vote.
     pub fn ask(&self, whom: impl Fn(ServerId) -> bool, out: &mut Vec<Output>) {
         for to in self.electorate.others().filter(|voter| whom(*voter)) {
-            out.push(Output::Ask { to, notification: self.notification(PeerState::Looking, Vote::ABSTAIN) });
+            out.push(Output::Ask {
+                to,
+                notification: self.notification(PeerState::Looking, Vote::ABSTAIN),
+            });
         }
     }
 
     /// Changes the state reported in responses, which is initially [`Elected::state`].
     pub fn settle(&mut self, state: PeerState) {
         assert_ne!(state, PeerState::Looking, "looking is started by `look`");
-        let Phase::Settled(settled) = &mut self.phase else { panic!("no leader is elected, so nothing is {state:?}") };
+        let Phase::Settled(settled) = &mut self.phase else {
+            panic!("no leader is elected, so nothing is {state:?}")
+        };
         settled.state = state;
     }
 
     /// Puts the established epoch into the vote, so that late joiners get matching responses (EL055, ZooKeeper's
     /// `updateElectionVote`, ZOOKEEPER-1732).
     pub fn set_peer_epoch(&mut self, epoch: Epoch) {
-        let Phase::Settled(settled) = &mut self.phase else { panic!("no leader is elected for epoch {epoch:?}") };
+        let Phase::Settled(settled) = &mut self.phase else {
+            panic!("no leader is elected for epoch {epoch:?}")
+        };
         settled.vote.peer_epoch = epoch;
     }
 
     /// Settles on a designated leader without a round (ZooKeeper's `QuorumPeer.updateVote`). All voters count as supporters
     /// until they notify otherwise.
-    pub fn appoint(&mut self, leader: ServerId, last_logged: Zxid, current_epoch: Epoch) -> Elected {
+    pub fn appoint(
+        &mut self,
+        leader: ServerId,
+        last_logged: Zxid,
+        current_epoch: Epoch,
+    ) -> Elected {
         let mut supporters = self.quorums().count();
         for voter in self.quorums().voters() {
             supporters.add(voter);
         }
-        self.decide(Vote { leader, zxid: last_logged, peer_epoch: current_epoch }, supporters)
+        self.decide(
+            Vote {
+                leader,
+                zxid: last_logged,
+                peer_epoch: current_epoch,
+            },
+            supporters,
+        )
     }
 
     /// Adopts memberships from the leader. Not allowed while looking.
     pub fn reconfigure(&mut self, active: Ensemble, last_seen: Option<Ensemble>) {
-        assert!(!self.is_looking(), "configurations come from a leader or, while looking, from notifications");
+        assert!(
+            !self.is_looking(),
+            "configurations come from a leader or, while looking, from notifications"
+        );
         self.electorate.reconfigure(active, last_seen);
     }
 
     /// Whether the remaining supporters and the servers that satisfy `joined` are still a quorum.
     pub fn is_still_elected(&self, joined: impl Fn(ServerId) -> bool) -> bool {
-        let Phase::Settled(settled) = &self.phase else { panic!("no leader is elected") };
+        let Phase::Settled(settled) = &self.phase else {
+            panic!("no leader is elected")
+        };
         let remains = |voter| settled.supporters.contains(&voter) && !self.is_lost(voter);
-        self.quorums().elects_where(|voter| remains(voter) || joined(voter))
+        self.quorums()
+            .elects_where(|voter| remains(voter) || joined(voter))
     }
 
     /// Whether `voter` was heard to support the elected leader.
@@ -377,7 +429,8 @@ impl Election {
 
     /// The proposed membership, which a quorum must satisfy along with the active one.
     pub fn proposed(&self) -> Option<&Ensemble> {
-        self.last_seen().filter(|seen| seen.version() > self.ensemble().version())
+        self.last_seen()
+            .filter(|seen| seen.version() > self.ensemble().version())
     }
 
     /// Whether only the proposed membership makes `server` a voter. It may not know that yet.
@@ -404,9 +457,16 @@ impl Election {
 /// While looking.
 impl Election {
     fn start_round(&mut self, now: Millis, own: Vote, out: &mut Vec<Output>) {
-        let initial = if self.electorate.i_vote() { own } else { Vote::NOBODY };
+        let initial = if self.electorate.i_vote() {
+            own
+        } else {
+            Vote::NOBODY
+        };
         // No server joins the round of a supporter's empty vote, but all respond to one from an earlier round.
-        let next = self.round.checked_add(1).expect("a later round than ROUND_MAX is ignored");
+        let next = self
+            .round
+            .checked_add(1)
+            .expect("a later round than ROUND_MAX is ignored");
         self.round = if own == Vote::NOBODY { 0 } else { next };
         self.phase = Phase::Looking(Looking {
             own,
@@ -424,19 +484,34 @@ impl Election {
 
     /// Adopts `vote`, counts it and notifies every voter.
     fn propose(&mut self, vote: Vote, out: &mut Vec<Output>) {
-        let Phase::Looking(looking) = &mut self.phase else { unreachable!("only called while looking") };
+        let Phase::Looking(looking) = &mut self.phase else {
+            unreachable!("only called while looking")
+        };
         looking.proposal = vote;
         looking.patience.stop();
         // A server with an untrusted database (EL036) and an observer (EL035) do not count their own vote.
-        if vote.zxid != Zxid::NONE && vote != Vote::NOBODY && self.electorate.is_voter(self.electorate.me()) {
-            looking.in_round.cast(self.electorate.me(), Ballot::looking(vote, self.round));
+        if vote.zxid != Zxid::NONE
+            && vote != Vote::NOBODY
+            && self.electorate.is_voter(self.electorate.me())
+        {
+            looking
+                .in_round
+                .cast(self.electorate.me(), Ballot::looking(vote, self.round));
         }
         self.notify_all(out);
     }
 
     /// Handles the vote of another LOOKING server (EL036 to EL040).
-    fn on_vote(&mut self, now: Millis, from: ServerId, n: &Notification, out: &mut Vec<Output>) -> Option<Elected> {
-        let Phase::Looking(looking) = &mut self.phase else { unreachable!("only called while looking") };
+    fn on_vote(
+        &mut self,
+        now: Millis,
+        from: ServerId,
+        n: &Notification,
+        out: &mut Vec<Output>,
+    ) -> Option<Elected> {
+        let Phase::Looking(looking) = &mut self.phase else {
+            unreachable!("only called while looking")
+        };
         // It has left the leader that it reported before, and must not complete that leader's quorum.
         looking.settled.withdraw(from);
         if looking.initial.zxid == Zxid::NONE {
@@ -444,7 +519,9 @@ impl Election {
         }
         let vote = Vote::of(n);
         let better = self.electorate.prefers(&vote, &looking.proposal);
-        if n.round < self.round || (n.round > self.round && looking.patience.until().is_some() && !better) {
+        if n.round < self.round
+            || (n.round > self.round && looking.patience.until().is_some() && !better)
+        {
             // Ignore an older round, and during the finalize wait also a newer one without a better vote. Its sender will
             // find the leader as a late joiner; joining its round would abandon the quorum that is about to decide.
             return None;
@@ -454,7 +531,11 @@ impl Election {
             looking.in_round.clear();
             looking.patience = FinalizeWait::default();
             self.round = n.round;
-            let best = if self.electorate.prefers(&vote, &initial) { vote } else { initial };
+            let best = if self.electorate.prefers(&vote, &initial) {
+                vote
+            } else {
+                initial
+            };
             self.propose(best, out);
         } else if better {
             self.propose(vote, out);
@@ -465,7 +546,9 @@ impl Election {
             let proposal = looking.proposal;
             self.send(from, PeerState::Looking, proposal, out);
         }
-        let Phase::Looking(looking) = &mut self.phase else { unreachable!("still looking") };
+        let Phase::Looking(looking) = &mut self.phase else {
+            unreachable!("still looking")
+        };
         looking.in_round.cast(from, Ballot::looking(vote, n.round));
         looking.patience.heard(from);
         self.count(now)
@@ -473,7 +556,9 @@ impl Election {
 
     /// `voter` now supports an excluded candidate, so its earlier vote no longer counts.
     fn withdraw_vote(&mut self, now: Millis, voter: ServerId) -> Option<Elected> {
-        let Phase::Looking(looking) = &mut self.phase else { unreachable!("only called while looking") };
+        let Phase::Looking(looking) = &mut self.phase else {
+            unreachable!("only called while looking")
+        };
         looking.in_round.withdraw(voter);
         looking.settled.withdraw(voter);
         self.count(now)
@@ -481,12 +566,17 @@ impl Election {
 
     /// Handles a notification from a FOLLOWING or LEADING server.
     fn on_settled(&mut self, from: ServerId, n: &Notification) -> Option<Elected> {
-        let Phase::Looking(looking) = &mut self.phase else { unreachable!("only called while looking") };
+        let Phase::Looking(looking) = &mut self.phase else {
+            unreachable!("only called while looking")
+        };
         if n.round == self.round {
             looking.patience.heard(from);
         }
-        let Looking { in_round, settled, .. } = looking;
-        let found = late_joiner::on_settled(&self.electorate, self.round, in_round, settled, from, n)?;
+        let Looking {
+            in_round, settled, ..
+        } = looking;
+        let found =
+            late_joiner::on_settled(&self.electorate, self.round, in_round, settled, from, n)?;
         self.round = found.round;
         Some(self.decide(found.vote, found.supporters))
     }
@@ -494,27 +584,44 @@ impl Election {
     /// Decides if a quorum shares our vote and the finalize wait is over (EL041).
     fn count(&mut self, now: Millis) -> Option<Elected> {
         self.update_wait(now);
-        let Phase::Looking(looking) = &self.phase else { return None };
+        let Phase::Looking(looking) = &self.phase else {
+            return None;
+        };
         if looking.patience.until().is_none_or(|until| until > now) {
             return None;
         }
         let proposal = looking.proposal;
-        let supporters = looking.in_round.supporters(&Ballot::looking(proposal, self.round), self.electorate.quorums());
+        let supporters = looking.in_round.supporters(
+            &Ballot::looking(proposal, self.round),
+            self.electorate.quorums(),
+        );
         Some(self.decide(proposal, supporters))
     }
 
     /// Starts, cancels or shortens the finalize wait.
     pub(crate) fn update_wait(&mut self, now: Millis) {
-        let Phase::Looking(looking) = &mut self.phase else { return };
+        let Phase::Looking(looking) = &mut self.phase else {
+            return;
+        };
         let ballot = Ballot::looking(looking.proposal, self.round);
-        if !looking.in_round.supporters(&ballot, self.electorate.quorums()).elects() {
+        if !looking
+            .in_round
+            .supporters(&ballot, self.electorate.quorums())
+            .elects()
+        {
             looking.patience.stop();
             return;
         }
         looking.patience.wait(now + self.finalize_wait);
         // A non-voter is not notified of changed votes, so it always waits in full.
         let told = self.electorate.i_vote();
-        if told && looking.patience.can_end_early(ballot.vote.leader, self.electorate.others(), &self.links) {
+        if told
+            && looking.patience.can_end_early(
+                ballot.vote.leader,
+                self.electorate.others(),
+                &self.links,
+            )
+        {
             looking.patience.end_now(now);
         }
     }
@@ -528,14 +635,27 @@ impl Election {
         } else {
             PeerState::Following
         };
-        self.phase = Phase::Settled(Settled { state, vote, supporters: supporters.into_servers() });
-        Elected { leader: vote.leader, round: self.round, vote, state }
+        self.phase = Phase::Settled(Settled {
+            state,
+            vote,
+            supporters: supporters.into_servers(),
+        });
+        Elected {
+            leader: vote.leader,
+            round: self.round,
+            vote,
+            state,
+        }
     }
 
     /// Adopts a newer membership if `reconfigEnabled`. Different members restart the election.
     fn learn_ensemble(&mut self, now: Millis, n: &Notification, out: &mut Vec<Output>) -> News {
-        let Phase::Looking(Looking { own, .. }) = self.phase else { unreachable!("only called while looking") };
-        let Some(text) = n.config.as_deref().filter(|_| self.reconfig_enabled) else { return News::Nothing };
+        let Phase::Looking(Looking { own, .. }) = self.phase else {
+            unreachable!("only called while looking")
+        };
+        let Some(text) = n.config.as_deref().filter(|_| self.reconfig_enabled) else {
+            return News::Nothing;
+        };
         let news = self.electorate.learn(text);
         if news == News::Members {
             // ZooKeeper resets its round here; ours only increases.
@@ -563,7 +683,10 @@ impl Election {
     }
 
     fn send(&self, to: ServerId, state: PeerState, vote: Vote, out: &mut Vec<Output>) {
-        out.push(Output::Notify { to, notification: self.notification(state, vote) });
+        out.push(Output::Notify {
+            to,
+            notification: self.notification(state, vote),
+        });
     }
 
     fn notification(&self, state: PeerState, mut vote: Vote) -> Notification {

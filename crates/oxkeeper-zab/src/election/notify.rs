@@ -12,7 +12,11 @@ pub(super) struct BackOff {
 
 impl BackOff {
     pub(super) fn new(now: Millis, min: Millis, max: Millis) -> BackOff {
-        BackOff { max, pause: min, due: now + min }
+        BackOff {
+            max,
+            pause: min,
+            due: now + min,
+        }
     }
 
     pub(super) fn due(&self) -> Millis {

@@ -35,7 +35,10 @@ impl Outages {
     /// The connection was closed, or a dial failed.
     pub(super) fn on_down(&mut self, voter: ServerId, redial_at: Millis) {
         let closed = State::Closed { redial_at };
-        let outage = self.voters.entry(voter).or_insert(Outage { state: closed, redials: 0 });
+        let outage = self.voters.entry(voter).or_insert(Outage {
+            state: closed,
+            redials: 0,
+        });
 
         outage.state = match outage.state {
             State::Closed { .. } => outage.state,
@@ -55,7 +58,9 @@ impl Outages {
     }
 
     pub(super) fn is_lost(&self, voter: ServerId) -> bool {
-        self.voters.get(&voter).is_some_and(|outage| outage.state == State::Lost)
+        self.voters
+            .get(&voter)
+            .is_some_and(|outage| outage.state == State::Lost)
     }
 
     pub(super) fn next_redial(&self) -> Option<Millis> {

@@ -63,6 +63,9 @@ impl FinalizeWait {
         others: impl Iterator<Item = ServerId>,
         links: &Links,
     ) -> bool {
-        !links.is_down(candidate) && others.into_iter().all(|voter| self.heard.contains(&voter) || links.is_down(voter))
+        !links.is_down(candidate)
+            && others
+                .into_iter()
+                .all(|voter| self.heard.contains(&voter) || links.is_down(voter))
     }
 }

@@ -41,6 +41,8 @@ impl Tally {
     /// Whether `leader` itself has reported LEADING. Otherwise its followers' memory could keep electing a crashed leader
     /// (ZooKeeper's `checkLeader`, EL050).
     pub(super) fn reports_leading(&self, leader: ServerId) -> bool {
-        self.ballots.get(&leader).is_some_and(|ballot| ballot.state == PeerState::Leading)
+        self.ballots
+            .get(&leader)
+            .is_some_and(|ballot| ballot.state == PeerState::Leading)
     }
 }

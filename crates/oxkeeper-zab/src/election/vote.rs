@@ -15,14 +15,25 @@ pub struct Vote {
 
 impl Vote {
     /// The vote of a server that cannot be elected (EL035). It is below every other and names no member.
-    pub const NOBODY: Vote = Vote { leader: ServerId(i64::MIN), zxid: Zxid(i64::MIN), peer_epoch: Epoch(i64::MIN) };
+    pub const NOBODY: Vote = Vote {
+        leader: ServerId(i64::MIN),
+        zxid: Zxid(i64::MIN),
+        peer_epoch: Epoch(i64::MIN),
+    };
 
     /// [`Vote::NOBODY`] with the zxid of a server that abstains (EL036). ZooKeeper does not count it, and responds if it
     /// has a leader.
-    pub(super) const ABSTAIN: Vote = Vote { zxid: Zxid::NONE, ..Vote::NOBODY };
+    pub(super) const ABSTAIN: Vote = Vote {
+        zxid: Zxid::NONE,
+        ..Vote::NOBODY
+    };
 
     pub(super) fn of(n: &Notification) -> Vote {
-        Vote { leader: n.leader, zxid: n.zxid, peer_epoch: n.peer_epoch }
+        Vote {
+            leader: n.leader,
+            zxid: n.zxid,
+            peer_epoch: n.peer_epoch,
+        }
     }
 
     /// EL037. The caller handles weights.
@@ -44,11 +55,21 @@ pub(super) struct Ballot {
 impl Ballot {
     /// The ballot of a LOOKING server, whose version is irrelevant.
     pub(super) fn looking(vote: Vote, round: i64) -> Ballot {
-        Ballot { vote, round, state: PeerState::Looking, version: 0 }
+        Ballot {
+            vote,
+            round,
+            state: PeerState::Looking,
+            version: 0,
+        }
     }
 
     pub(super) fn of(n: &Notification) -> Ballot {
-        Ballot { vote: Vote::of(n), round: n.round, state: n.state, version: n.version }
+        Ballot {
+            vote: Vote::of(n),
+            round: n.round,
+            state: n.state,
+            version: n.version,
+        }
     }
 
     /// Whether both are counted together (ZooKeeper's `Vote.equals`).
@@ -61,6 +82,7 @@ impl Ballot {
             return self.vote == other.vote && self.round == other.round;
         }
         let one_is_old = (self.version > 0) != (other.version > 0);
-        self.vote.leader == other.vote.leader && (one_is_old || self.vote.peer_epoch == other.vote.peer_epoch)
+        self.vote.leader == other.vote.leader
+            && (one_is_old || self.vote.peer_epoch == other.vote.peer_epoch)
     }
 }

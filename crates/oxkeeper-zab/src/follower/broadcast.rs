@@ -25,7 +25,12 @@ pub(super) struct Broadcast {
 impl Broadcast {
     /// Logs the proposals that were held back until UPTODATE. Each gets its own ACK.
     pub fn begin(core: &mut Core, synced: Synced, out: &mut Vec<Output>) -> Broadcast {
-        let Synced { link, epoch, ready, mut backlog } = synced;
+        let Synced {
+            link,
+            epoch,
+            ready,
+            mut backlog,
+        } = synced;
         let (proposals, committed) = backlog.take_all();
         let mut pending = VecDeque::with_capacity(proposals.len());
         for (zxid, txn) in proposals {
@@ -36,7 +41,12 @@ impl Broadcast {
         if let Some(through) = pending.drain(..committed).next_back() {
             core.deliver(through, out);
         }
-        Broadcast { link, epoch, acked_by_newleader: ready, pending }
+        Broadcast {
+            link,
+            epoch,
+            acked_by_newleader: ready,
+            pending,
+        }
     }
 
     pub fn link(&self) -> LinkId {
@@ -46,9 +56,16 @@ impl Broadcast {
         self.epoch
     }
 
-    pub fn on_packet(&mut self, core: &mut Core, packet: Packet, out: &mut Vec<Output>) -> Result<(), Misbehaved> {
+    pub fn on_packet(
+        &mut self,
+        core: &mut Core,
+        packet: Packet,
+        out: &mut Vec<Output>,
+    ) -> Result<(), Misbehaved> {
         match packet {
-            Packet::Proposal { zxid, txn } if repeats_zxid(zxid, &txn, core.history.last_logged()) => {
+            Packet::Proposal { zxid, txn }
+                if repeats_zxid(zxid, &txn, core.history.last_logged()) =>
+            {
                 out.push(Output::Tell(Notice::PassedOver { zxid }));
             }
             Packet::Proposal { zxid, txn } => {

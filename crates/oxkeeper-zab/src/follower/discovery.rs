@@ -39,12 +39,21 @@ impl Discovery {
             config_version: core.election.ensemble().version(),
         };
         let hello = if observer {
-            Packet::ObserverInfo { accepted_epoch, info }
+            Packet::ObserverInfo {
+                accepted_epoch,
+                info,
+            }
         } else {
-            Packet::FollowerInfo { accepted_epoch, info }
+            Packet::FollowerInfo {
+                accepted_epoch,
+                info,
+            }
         };
         send(link, hello, out);
-        Discovery { link, response: None }
+        Discovery {
+            link,
+            response: None,
+        }
     }
 
     pub fn link(&self) -> LinkId {
@@ -56,25 +65,45 @@ impl Discovery {
 
     /// Handles LEADERINFO (QP035). A repeated promise carries epoch -1, so that two leaders cannot both count it. So does
     /// that of a degraded server.
-    pub fn on_packet(&mut self, core: &mut Core, packet: &Packet, out: &mut Vec<Output>) -> Result<(), Misbehaved> {
-        let &Packet::LeaderInfo { epoch, protocol_version } = packet else {
+    pub fn on_packet(
+        &mut self,
+        core: &mut Core,
+        packet: &Packet,
+        out: &mut Vec<Output>,
+    ) -> Result<(), Misbehaved> {
+        let &Packet::LeaderInfo {
+            epoch,
+            protocol_version,
+        } = packet
+        else {
             return Err(unexpected("LEADERINFO", packet));
         };
         if self.response.is_some() {
             return Err(unexpected("DIFF, TRUNC or SNAP", packet));
         }
         if protocol_version < LEARNER_PROTOCOL {
-            return Err(Misbehaved::OldProtocol { got: protocol_version });
+            return Err(Misbehaved::OldProtocol {
+                got: protocol_version,
+            });
         }
         let accepted = core.epochs.accepted();
         if epoch < accepted {
-            return Err(Misbehaved::EpochBehind { accepted, got: epoch });
+            return Err(Misbehaved::EpochBehind {
+                accepted,
+                got: epoch,
+            });
         }
         if !core.epochs.may_be_offered(epoch) {
-            return Err(Misbehaved::EpochNearEnd { accepted, got: epoch });
+            return Err(Misbehaved::EpochNearEnd {
+                accepted,
+                got: epoch,
+            });
         }
         let is_new = epoch > accepted;
-        self.response = Some(Response { epoch, current_epoch: core.claimed_epoch().filter(|_| is_new) });
+        self.response = Some(Response {
+            epoch,
+            current_epoch: core.claimed_epoch().filter(|_| is_new),
+        });
         if is_new {
             core.store_accepted_epoch(epoch, out);
         }
@@ -88,7 +117,15 @@ impl Discovery {
             return None;
         }
         let (last_zxid, kept) = (core.usable_last(), core.unusable_last());
-        send(self.link, Packet::AckEpoch(AckEpoch { current_epoch: response.current_epoch, last_zxid, kept }), out);
+        send(
+            self.link,
+            Packet::AckEpoch(AckEpoch {
+                current_epoch: response.current_epoch,
+                last_zxid,
+                kept,
+            }),
+            out,
+        );
         Some(Sync::begin(self.link, response.epoch, observer))
     }
 }

@@ -70,7 +70,13 @@ enum Phase {
 }
 
 impl Follower {
-    pub fn begin(now: Millis, leader: ServerId, source: ServerId, observer: bool, out: &mut Vec<Output>) -> Follower {
+    pub fn begin(
+        now: Millis,
+        leader: ServerId,
+        source: ServerId,
+        observer: bool,
+        out: &mut Vec<Output>,
+    ) -> Follower {
         let follower = Follower {
             leader,
             source,
@@ -140,13 +146,20 @@ impl Follower {
             Phase::Sync(_) => report::Phase::Synchronisation,
             Phase::Broadcast(_) | Phase::Inform(_) => report::Phase::Broadcast,
         };
-        if self.observer { report::Standing::Observing(phase) } else { report::Standing::Following(phase) }
+        if self.observer {
+            report::Standing::Observing(phase)
+        } else {
+            report::Standing::Following(phase)
+        }
     }
 
     /// Sends FOLLOWERINFO or OBSERVERINFO (QP032).
     pub fn on_connected(&mut self, core: &Core, now: Millis, link: LinkId, out: &mut Vec<Output>) {
         if !matches!(self.phase, Phase::Dialling) {
-            out.push(Output::CloseLink { link, why: LinkEnd::RoleOver });
+            out.push(Output::CloseLink {
+                link,
+                why: LinkEnd::RoleOver,
+            });
             return;
         }
         self.heard = now;
@@ -163,7 +176,9 @@ impl Follower {
         self.heard = now;
         self.suspicion.reset();
         let activates = match &packet {
-            Packet::CommitAndActivate { leader, .. } | Packet::InformAndActivate { leader, .. } => Some(*leader),
+            Packet::CommitAndActivate { leader, .. } | Packet::InformAndActivate { leader, .. } => {
+                Some(*leader)
+            }
             _ => None,
         };
         match &mut self.phase {
@@ -198,7 +213,9 @@ impl Follower {
         out: &mut Vec<Output>,
     ) {
         self.finish_discovery(core, out);
-        let Phase::Sync(sync) = &mut self.phase else { return };
+        let Phase::Sync(sync) = &mut self.phase else {
+            return;
+        };
         let is_ours = requested_by == core.generation;
         if is_ours && sync.on_epoch_durable(core, out) {
             self.heard = now;
@@ -213,7 +230,11 @@ impl Follower {
     }
 
     /// The snapshot has been received but is not installed yet.
-    pub fn on_snapshot_received(&mut self, core: &mut Core, out: &mut Vec<Output>) -> Result<(), LinkEnd> {
+    pub fn on_snapshot_received(
+        &mut self,
+        core: &mut Core,
+        out: &mut Vec<Output>,
+    ) -> Result<(), LinkEnd> {
         match &mut self.phase {
             Phase::Sync(sync) => sync.on_snapshot_received(core, out),
             phase => unreachable!("snapshots are received in synchronisation only: {phase:?}"),
@@ -230,7 +251,10 @@ impl Follower {
         out: &mut Vec<Output>,
     ) -> Result<(), LinkEnd> {
         let Phase::Sync(sync) = &mut self.phase else {
-            unreachable!("the state is replaced in synchronisation only: {:?}", self.phase)
+            unreachable!(
+                "the state is replaced in synchronisation only: {:?}",
+                self.phase
+            )
         };
         self.heard = now;
         for packet in sync.on_state_replaced(last) {
@@ -264,16 +288,26 @@ impl Follower {
     /// When [`Follower::on_tick`] is next due.
     pub fn next_deadline(&self, core: &Core) -> Millis {
         let parts = self.switch.map(|switch| switch.at);
-        let next = [parts, self.silent_at(core), self.next_probe_at(core)].into_iter().flatten().min();
+        let next = [parts, self.silent_at(core), self.next_probe_at(core)]
+            .into_iter()
+            .flatten()
+            .min();
         next.unwrap_or(Millis(i64::MAX))
     }
 
     /// Learners synchronise independently, so probing makes sense only in broadcast.
     fn next_probe_at(&self, core: &Core) -> Option<Millis> {
         let usual = (core.leaves_early || self.observer).then(|| core.suspicion_time());
-        let silence = usual.into_iter().chain(core.suspicion_limit).min().filter(|_| self.serves())?;
+        let silence = usual
+            .into_iter()
+            .chain(core.suspicion_limit)
+            .min()
+            .filter(|_| self.serves())?;
 
-        Some(self.suspicion.next_probe_at(core, self.heard.max(self.responded_at) + silence))
+        Some(
+            self.suspicion
+                .next_probe_at(core, self.heard.max(self.responded_at) + silence),
+        )
     }
 
     pub fn on_leader_responded(&mut self, now: Millis) {
@@ -301,8 +335,14 @@ impl Follower {
         leader: ServerId,
     ) -> Verdict {
         let is_with_leader = !is_looking && leader == self.leader;
-        let is_unheard = self.suspicion.on_peer_state(core, now, from, is_looking, is_with_leader);
-        if is_unheard && self.serves() { Verdict::Over(LinkEnd::Unheard) } else { Verdict::Stay }
+        let is_unheard = self
+            .suspicion
+            .on_peer_state(core, now, from, is_looking, is_with_leader);
+        if is_unheard && self.serves() {
+            Verdict::Over(LinkEnd::Unheard)
+        } else {
+            Verdict::Stay
+        }
     }
 
     /// When the leader times out (QP006, QP098). `None` while a snapshot is received, which the I/O layer monitors, or
@@ -328,9 +368,18 @@ impl Follower {
     /// `QuorumPeer.processReconfig`).
     fn on_new_members(&mut self, core: &mut Core, now: Millis, leader: ServerId) {
         core.activate_configuration(core.committed);
-        if core.options.reconfig_enabled && (leader != self.leader || core.election.observes() != self.observer) {
-            let pause = if leader == core.me() { RESPONSE_TIME } else { SUCCESSION_TIME };
-            self.switch = Some(RoleSwitch { at: now + pause, leader: Some(leader) });
+        if core.options.reconfig_enabled
+            && (leader != self.leader || core.election.observes() != self.observer)
+        {
+            let pause = if leader == core.me() {
+                RESPONSE_TIME
+            } else {
+                SUCCESSION_TIME
+            };
+            self.switch = Some(RoleSwitch {
+                at: now + pause,
+                leader: Some(leader),
+            });
         }
     }
 
@@ -343,7 +392,10 @@ impl Follower {
         let leads = core.quorums().is_voter(self.leader);
         let keeps_role = leads && core.election.observes() == self.observer;
         if !keeps_role {
-            self.switch = Some(RoleSwitch { at: now, leader: Some(self.leader).filter(|_| leads) });
+            self.switch = Some(RoleSwitch {
+                at: now,
+                leader: Some(self.leader).filter(|_| leads),
+            });
         }
         !keeps_role
     }
@@ -356,7 +408,10 @@ impl Follower {
             return;
         }
         let activated = synced.backlog.activated();
-        self.epoch_began = synced.backlog.follows_snapshot().then_some(Zxid::new(synced.epoch, 0));
+        self.epoch_began = synced
+            .backlog
+            .follows_snapshot()
+            .then_some(Zxid::new(synced.epoch, 0));
         out.push(Output::Role(self.role_change(true)));
         self.phase = if self.observer {
             Phase::Inform(Inform::begin(core, synced, out))
@@ -392,5 +447,12 @@ pub(crate) fn check_follows(zxid: Zxid, last: Zxid, epoch: Epoch) -> Result<(), 
     if !zxid.follows(last) || zxid.counter() == 0 {
         return Err(Misbehaved::Gap { last, got: zxid });
     }
-    if zxid.epoch() > epoch { Err(Misbehaved::LaterEpoch { agreed: epoch, got: zxid }) } else { Ok(()) }
+    if zxid.epoch() > epoch {
+        Err(Misbehaved::LaterEpoch {
+            agreed: epoch,
+            got: zxid,
+        })
+    } else {
+        Ok(())
+    }
 }

@@ -31,7 +31,8 @@ pub(super) struct Suspicion {
 impl Suspicion {
     /// When the next probe is due. The first is due at `suspect_at`.
     pub(super) fn next_probe_at(&self, core: &Core, suspect_at: Millis) -> Millis {
-        self.probed.map_or(suspect_at, |probed| probed + core.probe_interval())
+        self.probed
+            .map_or(suspect_at, |probed| probed + core.probe_interval())
     }
 
     /// Runs for every packet, and even empty B-trees are slow to drop.
@@ -61,7 +62,11 @@ impl Suspicion {
     ) -> bool {
         if is_looking {
             self.looking.insert(from, now);
-        } else if !core.probers.contains(&from) || self.looking.get(&from).is_some_and(|at| now >= *at + PROBE_OUTRANKS)
+        } else if !core.probers.contains(&from)
+            || self
+                .looking
+                .get(&from)
+                .is_some_and(|at| now >= *at + PROBE_OUTRANKS)
         {
             self.looking.remove(&from);
         }
@@ -71,7 +76,11 @@ impl Suspicion {
             self.without.insert(from);
         }
         let is_without = |voter| voter == core.me() || self.without.contains(&voter);
-        let may_leave = core.election.observes() || self.looking.keys().all(|voter| core.probers.contains(voter));
+        let may_leave = core.election.observes()
+            || self
+                .looking
+                .keys()
+                .all(|voter| core.probers.contains(voter));
         self.probed.is_some() && may_leave && core.quorums().contains_where(is_without)
     }
 }

@@ -92,7 +92,12 @@ pub(crate) struct Synced {
 
 impl Sync {
     pub fn begin(link: LinkId, epoch: Epoch, observer: bool) -> Sync {
-        Sync { link, epoch, observer, step: Step::Plan }
+        Sync {
+            link,
+            epoch,
+            observer,
+            step: Step::Plan,
+        }
     }
 
     pub fn link(&self) -> LinkId {
@@ -106,11 +111,15 @@ impl Sync {
     /// this server to store it.
     pub fn patience(&self, core: &Core) -> Option<Millis> {
         match &self.step {
-            Step::Replacing(Replacing { source: Source::Stream | Source::Snapshot, .. }) => None,
+            Step::Replacing(Replacing {
+                source: Source::Stream | Source::Snapshot,
+                ..
+            }) => None,
             // No probe detects a silent leader yet, and `syncLimit` may be an hour.
-            Step::Receiving(Receiving { acceptance: Acceptance::Acked, .. }) => {
-                Some(core.sync_time().min(core.init_time()))
-            }
+            Step::Receiving(Receiving {
+                acceptance: Acceptance::Acked,
+                ..
+            }) => Some(core.sync_time().min(core.init_time())),
             _ => Some(core.init_time()),
         }
     }
@@ -125,9 +134,14 @@ impl Sync {
             Step::Plan => self.on_plan(core, &packet, out)?,
             Step::Replacing(replacing) => replacing.hold(packet)?,
             Step::Receiving(receiving) => match packet {
-                Packet::NewLeader { epoch, config } if receiving.acceptance == Acceptance::Before => {
+                Packet::NewLeader { epoch, config }
+                    if receiving.acceptance == Acceptance::Before =>
+                {
                     if epoch != self.epoch {
-                        return Err(Misbehaved::OtherEpoch { agreed: self.epoch, got: epoch });
+                        return Err(Misbehaved::OtherEpoch {
+                            agreed: self.epoch,
+                            got: epoch,
+                        });
                     }
                     if let Some(text) = config {
                         core.accept_configuration(&text);
@@ -135,13 +149,28 @@ impl Sync {
                     receiving.accept(core, epoch, out);
                 }
                 Packet::UpToDate { .. } if receiving.acceptance == Acceptance::Acked => {
-                    send(self.link, Packet::Ack { zxid: Zxid::new(self.epoch, 0) }, out);
+                    send(
+                        self.link,
+                        Packet::Ack {
+                            zxid: Zxid::new(self.epoch, 0),
+                        },
+                        out,
+                    );
                     let backlog = receiving.backlog.clone();
                     let (link, epoch) = (self.link, self.epoch);
-                    return Ok(Some(Synced { link, epoch, ready: core.history.last_logged(), backlog }));
+                    return Ok(Some(Synced {
+                        link,
+                        epoch,
+                        ready: core.history.last_logged(),
+                        backlog,
+                    }));
                 }
                 packet => {
-                    if let Some(zxid) = receiving.backlog.on_packet(packet, self.epoch, self.observer)? {
+                    if let Some(zxid) =
+                        receiving
+                            .backlog
+                            .on_packet(packet, self.epoch, self.observer)?
+                    {
                         out.push(Output::Tell(Notice::PassedOver { zxid }));
                     }
                 }
@@ -150,25 +179,46 @@ impl Sync {
         Ok(None)
     }
 
-    fn on_plan(&mut self, core: &mut Core, packet: &Packet, out: &mut Vec<Output>) -> Result<(), Misbehaved> {
+    fn on_plan(
+        &mut self,
+        core: &mut Core,
+        packet: &Packet,
+        out: &mut Vec<Output>,
+    ) -> Result<(), Misbehaved> {
         let last = core.usable_last();
         self.step = match packet {
-            Packet::Diff { .. } if last != Zxid::NONE => Step::Receiving(Receiving::after(last, Zxid::NONE)),
+            Packet::Diff { .. } if last != Zxid::NONE => {
+                Step::Receiving(Receiving::after(last, Zxid::NONE))
+            }
             &Packet::Trunc { zxid } => {
                 if zxid >= last || zxid < Zxid::ZERO {
-                    return Err(Misbehaved::TruncAhead { last_logged: last, got: zxid });
+                    return Err(Misbehaved::TruncAhead {
+                        last_logged: last,
+                        got: zxid,
+                    });
                 }
                 // Compared with `committed`: after a snapshot named ⟨e, 0⟩ there is no log to truncate.
                 check_keeps(core.committed, zxid)?;
                 core.truncate(zxid, out);
-                Step::Replacing(Replacing { announced: zxid, source: Source::OwnLog, held: Vec::new() })
+                Step::Replacing(Replacing {
+                    announced: zxid,
+                    source: Source::OwnLog,
+                    held: Vec::new(),
+                })
             }
             &Packet::Snap { zxid } => {
                 check_keeps(core.committed_txn, zxid)?;
                 if zxid.epoch() > self.epoch {
-                    return Err(Misbehaved::LaterEpoch { agreed: self.epoch, got: zxid });
+                    return Err(Misbehaved::LaterEpoch {
+                        agreed: self.epoch,
+                        got: zxid,
+                    });
                 }
-                Step::Replacing(Replacing { announced: zxid, source: Source::Stream, held: Vec::new() })
+                Step::Replacing(Replacing {
+                    announced: zxid,
+                    source: Source::Stream,
+                    held: Vec::new(),
+                })
             }
             other => return Err(unexpected("DIFF, TRUNC or SNAP", other)),
         };
@@ -191,29 +241,51 @@ impl Sync {
         let Step::Replacing(replacing) = &mut self.step else {
             unreachable!("nothing is being replaced: {:?}", self.step)
         };
-        assert_eq!(last, replacing.announced, "the disk replaced the history as requested");
+        assert_eq!(
+            last, replacing.announced,
+            "the disk replaced the history as requested"
+        );
         let held = std::mem::take(&mut replacing.held);
-        let in_snapshot = if replacing.source == Source::Snapshot { last } else { Zxid::NONE };
+        let in_snapshot = if replacing.source == Source::Snapshot {
+            last
+        } else {
+            Zxid::NONE
+        };
         self.step = Step::Receiving(Receiving::after(last, in_snapshot));
         held
     }
 
     /// Acknowledges NEWLEADER if the epoch, and therefore the history, is durable. Returns whether it did.
     pub fn on_epoch_durable(&mut self, core: &Core, out: &mut Vec<Output>) -> bool {
-        let Step::Receiving(receiving) = &mut self.step else { return false };
+        let Step::Receiving(receiving) = &mut self.step else {
+            return false;
+        };
         let is_done = core.epochs.has_current(self.epoch) && !core.health.is_repairing();
         if receiving.acceptance != Acceptance::Writing || !is_done {
             return false;
         }
         receiving.acceptance = Acceptance::Acked;
-        send(self.link, Packet::Ack { zxid: Zxid::new(self.epoch, 0) }, out);
+        send(
+            self.link,
+            Packet::Ack {
+                zxid: Zxid::new(self.epoch, 0),
+            },
+            out,
+        );
         true
     }
 }
 
 /// Agreement: a leader's history must contain every committed transaction.
 fn check_keeps(committed: Zxid, zxid: Zxid) -> Result<(), Misbehaved> {
-    if zxid < committed { Err(Misbehaved::Uncommit { committed, got: zxid }) } else { Ok(()) }
+    if zxid < committed {
+        Err(Misbehaved::Uncommit {
+            committed,
+            got: zxid,
+        })
+    } else {
+        Ok(())
+    }
 }
 
 impl Replacing {
@@ -230,7 +302,10 @@ impl Replacing {
                 self.held.push(packet);
                 Ok(())
             }
-            other => Err(unexpected("a proposal, a COMMIT or NEWLEADER behind the history that was announced", &other)),
+            other => Err(unexpected(
+                "a proposal, a COMMIT or NEWLEADER behind the history that was announced",
+                &other,
+            )),
         }
     }
 }
@@ -245,7 +320,10 @@ impl Receiving {
             committed: 0,
             activated: None,
         };
-        Receiving { backlog, acceptance: Acceptance::Before }
+        Receiving {
+            backlog,
+            acceptance: Acceptance::Before,
+        }
     }
 
     /// NEWLEADER: logs the committed transactions, then stores the epoch.
@@ -263,7 +341,12 @@ impl Receiving {
 
 impl Backlog {
     /// Returns the zxid of a skipped write, if the packet is one.
-    fn on_packet(&mut self, packet: Packet, epoch: Epoch, observer: bool) -> Result<Option<Zxid>, Misbehaved> {
+    fn on_packet(
+        &mut self,
+        packet: Packet,
+        epoch: Epoch,
+        observer: bool,
+    ) -> Result<Option<Zxid>, Misbehaved> {
         match packet {
             Packet::Proposal { zxid, txn } => self.on_proposal(zxid, txn, epoch),
             Packet::Commit { zxid } => self.on_commit(zxid).map(|()| None),
@@ -276,11 +359,19 @@ impl Backlog {
                 self.activated = Some(leader);
                 self.on_inform(zxid, txn, epoch)
             }
-            other => Err(unexpected("a proposal, a COMMIT, NEWLEADER or UPTODATE, in their order", &other)),
+            other => Err(unexpected(
+                "a proposal, a COMMIT, NEWLEADER or UPTODATE, in their order",
+                &other,
+            )),
         }
     }
 
-    fn on_proposal(&mut self, zxid: Zxid, txn: TxnBytes, epoch: Epoch) -> Result<Option<Zxid>, Misbehaved> {
+    fn on_proposal(
+        &mut self,
+        zxid: Zxid,
+        txn: TxnBytes,
+        epoch: Epoch,
+    ) -> Result<Option<Zxid>, Misbehaved> {
         if zxid <= self.in_snapshot {
             return Ok(None);
         }
@@ -294,7 +385,12 @@ impl Backlog {
         Ok(None)
     }
 
-    fn on_inform(&mut self, zxid: Zxid, txn: TxnBytes, epoch: Epoch) -> Result<Option<Zxid>, Misbehaved> {
+    fn on_inform(
+        &mut self,
+        zxid: Zxid,
+        txn: TxnBytes,
+        epoch: Epoch,
+    ) -> Result<Option<Zxid>, Misbehaved> {
         let passed_over = self.on_proposal(zxid, txn, epoch)?;
         self.on_commit(zxid)?;
         Ok(passed_over)
@@ -307,7 +403,12 @@ impl Backlog {
         match self.proposals.get(self.committed) {
             Some((oldest, _)) if *oldest == zxid => self.committed += 1,
             _ if zxid == self.repeated => {}
-            oldest => return Err(Misbehaved::CommitMismatch { oldest: oldest.map(|(z, _)| *z), got: zxid }),
+            oldest => {
+                return Err(Misbehaved::CommitMismatch {
+                    oldest: oldest.map(|(z, _)| *z),
+                    got: zxid,
+                });
+            }
         }
         Ok(())
     }
@@ -330,6 +431,9 @@ impl Backlog {
 
     /// All proposals, and the length of their committed prefix.
     pub fn take_all(&mut self) -> (VecDeque<(Zxid, TxnBytes)>, usize) {
-        (std::mem::take(&mut self.proposals), std::mem::take(&mut self.committed))
+        (
+            std::mem::take(&mut self.proposals),
+            std::mem::take(&mut self.committed),
+        )
     }
 }

@@ -48,15 +48,37 @@ impl Broadcast {
 
 /// The zxid of the next proposal; `None` when the counter of the epoch is used up (QP082).
 pub(super) fn next_zxid(core: &Core, epoch: Epoch) -> Option<Zxid> {
-    let last = core.history.last_logged().max(Zxid::new(epoch, core.options.counter_initial));
-    last.next().filter(|next| next.counter() <= core.options.counter_max)
+    let last = core
+        .history
+        .last_logged()
+        .max(Zxid::new(epoch, core.options.counter_initial));
+    last.next()
+        .filter(|next| next.counter() <= core.options.counter_max)
 }
 
 impl Leader {
     /// A quorum has our history, which establishes the epoch and commits that history.
-    pub(super) fn establish(&mut self, core: &mut Core, now: Millis, epoch: Epoch, out: &mut Vec<Output>) {
-        let (own_acked, confirm, scratch, pacing) = (Zxid::ZERO, Confirm::default(), Vec::new(), PingPacing::default());
-        self.phase = Phase::Broadcast(Broadcast { epoch, own_acked, confirm, successor: None, scratch, pacing });
+    pub(super) fn establish(
+        &mut self,
+        core: &mut Core,
+        now: Millis,
+        epoch: Epoch,
+        out: &mut Vec<Output>,
+    ) {
+        let (own_acked, confirm, scratch, pacing) = (
+            Zxid::ZERO,
+            Confirm::default(),
+            Vec::new(),
+            PingPacing::default(),
+        );
+        self.phase = Phase::Broadcast(Broadcast {
+            epoch,
+            own_acked,
+            confirm,
+            successor: None,
+            scratch,
+            pacing,
+        });
         core.election.set_peer_epoch(epoch);
         // This commits all proposals of earlier epochs.
         let settled = Zxid::new(epoch, 0);
@@ -84,24 +106,50 @@ impl Leader {
         learner.enter(State::Broadcast(Progress::default()), now);
     }
 
-    pub fn propose(&mut self, core: &mut Core, now: Millis, zxid: Zxid, txn: TxnBytes, out: &mut Vec<Output>) {
+    pub fn propose(
+        &mut self,
+        core: &mut Core,
+        now: Millis,
+        zxid: Zxid,
+        txn: TxnBytes,
+        out: &mut Vec<Output>,
+    ) {
         let Phase::Broadcast(broadcast) = &self.phase else {
             panic!("{zxid} was proposed by a leader that is not established");
         };
         let expected = next_zxid(core, broadcast.epoch);
-        assert_eq!(Some(zxid), expected, "the zxid of a proposal is the next one");
+        assert_eq!(
+            Some(zxid),
+            expected,
+            "the zxid of a proposal is the next one"
+        );
         core.append(zxid, txn.clone(), out);
         core.note_reconfiguration(&txn);
-        for (link, learner) in self.learners.iter_mut().filter(|(_, l)| !l.observer && l.is_forwarded_to()) {
-            send(*link, Packet::Proposal { zxid, txn: txn.clone() }, out);
+        for (link, learner) in self
+            .learners
+            .iter_mut()
+            .filter(|(_, l)| !l.observer && l.is_forwarded_to())
+        {
+            send(
+                *link,
+                Packet::Proposal {
+                    zxid,
+                    txn: txn.clone(),
+                },
+                out,
+            );
             learner.on_proposed(zxid, now);
         }
     }
 
     /// The leader's own log counts like a follower's ACK (QP052).
     pub fn on_logged(&mut self, core: &mut Core, zxids: &[Zxid], out: &mut Vec<Output>) -> Verdict {
-        let Phase::Broadcast(broadcast) = &mut self.phase else { return Verdict::Stay };
-        let Some(last) = zxids.last() else { return Verdict::Stay };
+        let Phase::Broadcast(broadcast) = &mut self.phase else {
+            return Verdict::Stay;
+        };
+        let Some(last) = zxids.last() else {
+            return Verdict::Stay;
+        };
         broadcast.own_acked = *last;
         self.commit_acked(core, out)
     }
@@ -114,7 +162,10 @@ impl Leader {
         zxid: Zxid,
         out: &mut Vec<Output>,
     ) -> Result<Verdict, Misbehaved> {
-        let learner = self.learners.get_mut(&link).expect("an ACK comes from a learner");
+        let learner = self
+            .learners
+            .get_mut(&link)
+            .expect("an ACK comes from a learner");
         if zxid.counter() == 0 {
             core.snapshot_limits.reset(learner.id);
         }
@@ -124,7 +175,10 @@ impl Leader {
         }
         let proposed = core.history.last_logged();
         if zxid > proposed {
-            return Err(Misbehaved::AckAhead { proposed, got: zxid });
+            return Err(Misbehaved::AckAhead {
+                proposed,
+                got: zxid,
+            });
         }
         learner.on_ack(zxid, now);
         if zxid <= core.committed {
@@ -142,7 +196,11 @@ impl Leader {
                 return Verdict::Stay;
             };
             // Stop at a reconfiguration: only the new membership counts for later proposals.
-            let list = core.election.proposed().map(Ensemble::version).filter(|list| *list <= through);
+            let list = core
+                .election
+                .proposed()
+                .map(Ensemble::version)
+                .filter(|list| *list <= through);
             match self.commit(core, list.unwrap_or(through), out) {
                 Verdict::Stay if list.is_some() => {}
                 verdict => return verdict,
@@ -152,7 +210,9 @@ impl Leader {
 
     /// The highest uncommitted zxid that is durable on a quorum.
     fn acked_by_quorum(&mut self, core: &Core) -> Option<Zxid> {
-        let Phase::Broadcast(broadcast) = &mut self.phase else { return None };
+        let Phase::Broadcast(broadcast) = &mut self.phase else {
+            return None;
+        };
         if broadcast.successor.is_some() {
             return None;
         }
@@ -160,34 +220,67 @@ impl Leader {
         let acks = &mut broadcast.scratch;
         acks.clear();
         acks.push((broadcast.own_acked, core.me()));
-        acks.extend(self.learners.values().filter_map(|l| l.acked_as_voter().map(|acked| (acked, l.id))));
+        acks.extend(
+            self.learners
+                .values()
+                .filter_map(|l| l.acked_as_voter().map(|acked| (acked, l.id))),
+        );
         acks.retain(|(acked, _)| *acked > committed);
         acks.sort_unstable_by(|a, b| b.cmp(a));
         let quorums = core.quorums();
         let has_quorum = |through: Zxid| {
-            quorums.contains_where(|server| acks.iter().any(|(acked, id)| *id == server && *acked >= through))
+            quorums.contains_where(|server| {
+                acks.iter()
+                    .any(|(acked, id)| *id == server && *acked >= through)
+            })
         };
-        acks.iter().map(|(acked, _)| *acked).find(|acked| has_quorum(*acked))
+        acks.iter()
+            .map(|(acked, _)| *acked)
+            .find(|acked| has_quorum(*acked))
     }
 
     /// Sends COMMIT and INFORM in zxid order on each link (QP083, QP085). Only `through` itself may be a reconfiguration.
     fn commit(&mut self, core: &mut Core, through: Zxid, out: &mut Vec<Output>) -> Verdict {
         let next_leader = self.next_leader(core, through);
-        let Phase::Broadcast(broadcast) = &mut self.phase else { unreachable!("only in broadcast") };
+        let Phase::Broadcast(broadcast) = &mut self.phase else {
+            unreachable!("only in broadcast")
+        };
         let (confirmed, next) = broadcast.confirm.committed(through);
         let epoch = broadcast.epoch;
         if let Some(number) = confirmed {
             out.push(Output::LeadershipConfirmed { number });
         }
         let committed = core.committed;
-        for (zxid, txn) in core.history.entries_after(committed).take_while(|(zxid, _)| *zxid <= through) {
+        for (zxid, txn) in core
+            .history
+            .entries_after(committed)
+            .take_while(|(zxid, _)| *zxid <= through)
+        {
             let activates = next_leader.filter(|_| *zxid == through);
             let is_ping_due = broadcast.pacing.is_due_after(txn.len());
-            for (link, learner) in self.learners.iter_mut().filter(|(_, learner)| learner.is_forwarded_to()) {
-                send(*link, commit_packet(learner.observer, *zxid, txn, activates), out);
-                if is_ping_due && let (true, State::Broadcast(progress)) = (learner.observer, &mut learner.state) {
+            for (link, learner) in self
+                .learners
+                .iter_mut()
+                .filter(|(_, learner)| learner.is_forwarded_to())
+            {
+                send(
+                    *link,
+                    commit_packet(learner.observer, *zxid, txn, activates),
+                    out,
+                );
+                if is_ping_due
+                    && let (true, State::Broadcast(progress)) =
+                        (learner.observer, &mut learner.state)
+                {
                     progress.ping_sent(None);
-                    send(*link, Packet::Ping { zxid: *zxid, touched: None }, out);
+                    send(
+                        *link,
+                        Packet::Ping {
+                            zxid: *zxid,
+                            touched: None,
+                        },
+                        out,
+                    );
                 }
             }
         }
@@ -209,12 +302,24 @@ impl Leader {
 }
 
 /// COMMIT, or INFORM for an observer. For a reconfiguration, `activates` names the next leader.
-fn commit_packet(observer: bool, zxid: Zxid, txn: &TxnBytes, activates: Option<ServerId>) -> Packet {
+fn commit_packet(
+    observer: bool,
+    zxid: Zxid,
+    txn: &TxnBytes,
+    activates: Option<ServerId>,
+) -> Packet {
     match (observer, activates) {
         (false, None) => Packet::Commit { zxid },
-        (true, None) => Packet::Inform { zxid, txn: txn.clone() },
+        (true, None) => Packet::Inform {
+            zxid,
+            txn: txn.clone(),
+        },
         (false, Some(leader)) => Packet::CommitAndActivate { zxid, leader },
-        (true, Some(leader)) => Packet::InformAndActivate { zxid, leader, txn: txn.clone() },
+        (true, Some(leader)) => Packet::InformAndActivate {
+            zxid,
+            leader,
+            txn: txn.clone(),
+        },
     }
 }
 
@@ -226,30 +331,61 @@ impl Leader {
         if let Phase::Broadcast(broadcast) = &mut self.phase
             && leader != core.me()
         {
-            broadcast.successor = Some(Successor { leader, is_told: false });
+            broadcast.successor = Some(Successor {
+                leader,
+                is_told: false,
+            });
         }
     }
 
     /// The next leader, if `settled` commits the proposed membership: this server if it still votes at the same address,
     /// otherwise the voter that has acknowledged most (ZooKeeper's `Leader.getDesignatedLeader`).
     fn next_leader(&self, core: &Core, settled: Zxid) -> Option<ServerId> {
-        let (me, list) = (core.me(), core.election.proposed().filter(|list| list.version() <= settled)?);
-        let is_voter = |server: ServerId| list.member(server).is_some_and(|member| member.role == Role::Participant);
+        let (me, list) = (
+            core.me(),
+            core.election
+                .proposed()
+                .filter(|list| list.version() <= settled)?,
+        );
+        let is_voter = |server: ServerId| {
+            list.member(server)
+                .is_some_and(|member| member.role == Role::Participant)
+        };
         let places = |ensemble: &Ensemble| {
-            let addresses = ensemble.member(me).map_or(&[][..], |member| &member.addresses);
-            addresses.iter().map(|address| (address.host.clone(), address.quorum_port)).collect::<Vec<_>>()
+            let addresses = ensemble
+                .member(me)
+                .map_or(&[][..], |member| &member.addresses);
+            addresses
+                .iter()
+                .map(|address| (address.host.clone(), address.quorum_port))
+                .collect::<Vec<_>>()
         };
         if is_voter(me) && places(list) == places(core.election.ensemble()) {
             return Some(me);
         }
-        let has_history = |learner: &&Learner| matches!(learner.state, State::Synced | State::Broadcast(_));
-        let voters = self.learners.values().filter(has_history).filter(|learner| is_voter(learner.id));
-        Some(voters.max_by_key(|learner| (learner.acked, learner.id)).map_or(me, |learner| learner.id))
+        let has_history =
+            |learner: &&Learner| matches!(learner.state, State::Synced | State::Broadcast(_));
+        let voters = self
+            .learners
+            .values()
+            .filter(has_history)
+            .filter(|learner| is_voter(learner.id));
+        Some(
+            voters
+                .max_by_key(|learner| (learner.acked, learner.id))
+                .map_or(me, |learner| learner.id),
+        )
     }
 
     /// The successor, from the second call on. The delay lets COMMITANDACTIVATE reach the learners.
     pub(super) fn leaves_for(&mut self) -> Option<ServerId> {
-        let Phase::Broadcast(Broadcast { successor: Some(successor), .. }) = &mut self.phase else { return None };
+        let Phase::Broadcast(Broadcast {
+            successor: Some(successor),
+            ..
+        }) = &mut self.phase
+        else {
+            return None;
+        };
         std::mem::replace(&mut successor.is_told, true).then_some(successor.leader)
     }
 }
@@ -263,7 +399,11 @@ impl Leader {
         if broadcast.confirm.takes_new_number() {
             core.confirm_number += 1;
         }
-        if broadcast.confirm.request(core.confirm_number, core.history.last_logged()) == Next::Ping {
+        if broadcast
+            .confirm
+            .request(core.confirm_number, core.history.last_logged())
+            == Next::Ping
+        {
             self.begin_confirmation(core, out);
             self.check_confirmation(core, out);
         }
@@ -280,8 +420,12 @@ impl Leader {
 
     pub(super) fn check_confirmation(&mut self, core: &Core, out: &mut Vec<Output>) {
         loop {
-            let Phase::Broadcast(broadcast) = &mut self.phase else { return };
-            let Some(round) = broadcast.confirm.open() else { return };
+            let Phase::Broadcast(broadcast) = &mut self.phase else {
+                return;
+            };
+            let Some(round) = broadcast.confirm.open() else {
+                return;
+            };
             let has_confirmed = |server: ServerId| {
                 server == core.me()
                     || self.learners.values().any(|learner| match &learner.state {
@@ -294,7 +438,9 @@ impl Leader {
             if !core.quorums().contains_where(has_confirmed) {
                 return;
             }
-            out.push(Output::LeadershipConfirmed { number: round.number });
+            out.push(Output::LeadershipConfirmed {
+                number: round.number,
+            });
             if broadcast.confirm.confirmed() == Next::Wait {
                 return;
             }
@@ -304,12 +450,21 @@ impl Leader {
 
     /// `now` is set for the periodic PINGs, whose responses renew the lease.
     pub(super) fn send_pings(&mut self, core: &Core, now: Option<Millis>, out: &mut Vec<Output>) {
-        let Phase::Broadcast(Broadcast { epoch, .. }) = self.phase else { return };
+        let Phase::Broadcast(Broadcast { epoch, .. }) = self.phase else {
+            return;
+        };
         let zxid = core.history.last_logged().max(Zxid::new(epoch, 0));
         for (link, learner) in &mut self.learners {
             if let State::Broadcast(progress) = &mut learner.state {
                 progress.ping_sent(now);
-                send(*link, Packet::Ping { zxid, touched: None }, out);
+                send(
+                    *link,
+                    Packet::Ping {
+                        zxid,
+                        touched: None,
+                    },
+                    out,
+                );
             }
         }
     }

@@ -53,15 +53,24 @@ impl Confirm {
 
     /// A quorum has responded in the open round.
     pub fn confirmed(&mut self) -> Next {
-        assert!(self.open.is_some(), "a round was confirmed that was not open");
+        assert!(
+            self.open.is_some(),
+            "a round was confirmed that was not open"
+        );
         self.open = self.waiting.take();
-        if self.open.is_some() { Next::Ping } else { Next::Wait }
+        if self.open.is_some() {
+            Next::Ping
+        } else {
+            Next::Wait
+        }
     }
 
     /// Returns the highest round that a commit up to `through` confirms.
     pub fn committed(&mut self, through: Zxid) -> (Option<u64>, Next) {
         let is_implied = |round: &Round| through > round.proposed;
-        let Some(open) = self.open.filter(is_implied) else { return (None, Next::Wait) };
+        let Some(open) = self.open.filter(is_implied) else {
+            return (None, Next::Wait);
+        };
         match self.waiting {
             Some(waiting) if is_implied(&waiting) => {
                 (self.open, self.waiting) = (None, None);

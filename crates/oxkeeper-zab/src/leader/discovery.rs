@@ -30,11 +30,31 @@ impl Discovery {
         let mut heard = core.quorums().count();
         heard.add(core.me());
         // The membership may be newer than the data if that was erased. Versions are zxids and must keep growing.
-        let of_list = core.election.proposed().unwrap_or(core.election.ensemble()).version().epoch();
-        let of_list = Some(of_list).filter(|epoch| core.epochs.may_be_offered(Epoch(epoch.0 + 1))).unwrap_or_default();
-        let next = Epoch(core.epochs.accepted().max(core.promised_elsewhere).max(of_list).0 + 1);
-        let next = core.quorums().waiver().map_or(next, |waiver| waiver.epoch(next));
-        Discovery { since: now, step: Step::Gather { next, heard } }
+        let of_list = core
+            .election
+            .proposed()
+            .unwrap_or(core.election.ensemble())
+            .version()
+            .epoch();
+        let of_list = Some(of_list)
+            .filter(|epoch| core.epochs.may_be_offered(Epoch(epoch.0 + 1)))
+            .unwrap_or_default();
+        let next = Epoch(
+            core.epochs
+                .accepted()
+                .max(core.promised_elsewhere)
+                .max(of_list)
+                .0
+                + 1,
+        );
+        let next = core
+            .quorums()
+            .waiver()
+            .map_or(next, |waiver| waiver.epoch(next));
+        Discovery {
+            since: now,
+            step: Step::Gather { next, heard },
+        }
     }
 
     pub fn epoch(&self) -> Option<Epoch> {
@@ -67,14 +87,18 @@ impl Discovery {
         {
             let epoch = *next;
             self.since = now;
-            self.step = Step::Promise { epoch, acked: core.quorums().count() };
+            self.step = Step::Promise {
+                epoch,
+                acked: core.quorums().count(),
+            };
             core.store_accepted_epoch(epoch, out);
         }
     }
 
     /// The epoch for LEADERINFO, once our own promise is durable (QP048).
     pub fn promised(&self, core: &Core) -> Option<Epoch> {
-        self.epoch().filter(|epoch| core.epochs.has_accepted(*epoch))
+        self.epoch()
+            .filter(|epoch| core.epochs.has_accepted(*epoch))
     }
 
     /// Counts the promise of a voter, which may be this server.
@@ -87,7 +111,9 @@ impl Discovery {
     /// The epoch, once a quorum has promised it, this server included.
     pub fn agreed(&self, core: &Core) -> Option<Epoch> {
         match &self.step {
-            Step::Promise { epoch, acked } if acked.contains(core.me()) && acked.has_quorum() => Some(*epoch),
+            Step::Promise { epoch, acked } if acked.contains(core.me()) && acked.has_quorum() => {
+                Some(*epoch)
+            }
             _ => None,
         }
     }

@@ -90,7 +90,10 @@ impl Learner {
 
     /// Whether it receives live proposals and commits.
     pub fn is_forwarded_to(&self) -> bool {
-        matches!(self.state, State::Syncing(_) | State::Synced | State::Broadcast(_))
+        matches!(
+            self.state,
+            State::Syncing(_) | State::Synced | State::Broadcast(_)
+        )
     }
     pub fn is_synced(&self) -> bool {
         matches!(self.state, State::Broadcast(_))
@@ -100,7 +103,10 @@ impl Learner {
         matches!(&self.state, State::Broadcast(progress) if self.acked >= zxid || progress.awaited_since.is_none())
     }
     pub fn awaits_snapshot(&self) -> bool {
-        matches!(self.state, State::Syncing(Sending::Snapshot | Sending::SnapshotSent))
+        matches!(
+            self.state,
+            State::Syncing(Sending::Snapshot | Sending::SnapshotSent)
+        )
     }
     /// Its highest ACK, if that counts towards commits.
     pub fn acked_as_voter(&self) -> Option<Zxid> {
@@ -132,7 +138,10 @@ impl Learner {
             | State::Synced => false,
             State::EpochSent | State::Syncing(_) => now >= self.heard + init,
             State::Broadcast(progress) => {
-                now >= self.heard + sync || progress.awaited_since.is_some_and(|since| now >= since + sync)
+                now >= self.heard + sync
+                    || progress
+                        .awaited_since
+                        .is_some_and(|since| now >= since + sync)
             }
         }
     }
@@ -168,8 +177,14 @@ impl Progress {
             return Err(Misbehaved::PingUnasked);
         }
         self.pings_answered += 1;
-        let is_timed = self.timed_pings.front().is_some_and(|(number, _)| *number == self.pings_answered);
-        Ok(is_timed.then(|| self.timed_pings.pop_front()).flatten().map(|(_, sent)| sent))
+        let is_timed = self
+            .timed_pings
+            .front()
+            .is_some_and(|(number, _)| *number == self.pings_answered);
+        Ok(is_timed
+            .then(|| self.timed_pings.pop_front())
+            .flatten()
+            .map(|(_, sent)| sent))
     }
     /// Marks the last PING as the one for a new confirmation round.
     pub fn round_begins(&mut self) {

@@ -15,13 +15,20 @@ use crate::input::LinkId;
 use crate::output::{LinkEnd, Output};
 
 fn init_time(core: &Core, learner: &Learner) -> Millis {
-    if learner.awaits_snapshot() { core.snapshot_time(learner.id) } else { core.init_time() }
+    if learner.awaits_snapshot() {
+        core.snapshot_time(learner.id)
+    } else {
+        core.init_time()
+    }
 }
 
 impl Leader {
     pub fn on_tick(&mut self, core: &mut Core, now: Millis, out: &mut Vec<Output>) -> Verdict {
         if self.phase_ends(core).is_some_and(|end| now >= end) {
-            self.learners.values().filter(|l| l.awaits_snapshot()).for_each(|l| core.snapshot_limits.double(l.id));
+            self.learners
+                .values()
+                .filter(|l| l.awaits_snapshot())
+                .for_each(|l| core.snapshot_limits.double(l.id));
             return Verdict::Over(LinkEnd::Silent);
         }
         if now < self.next_check {
@@ -33,12 +40,23 @@ impl Leader {
         }
         self.is_half_tick = !self.is_half_tick;
         let (init, sync) = (core.init_time(), core.sync_time());
-        let unidentified = self.unidentified.iter().filter(|(_, since)| now >= **since + init).map(|(link, _)| *link);
-        let learners =
-            self.learners.iter().filter(|(_, l)| l.is_late(now, init_time(core, l), sync)).map(|(link, _)| *link);
+        let unidentified = self
+            .unidentified
+            .iter()
+            .filter(|(_, since)| now >= **since + init)
+            .map(|(link, _)| *link);
+        let learners = self
+            .learners
+            .iter()
+            .filter(|(_, l)| l.is_late(now, init_time(core, l), sync))
+            .map(|(link, _)| *link);
         let late: Vec<LinkId> = unidentified.chain(learners).collect();
         for link in &late {
-            if let Some(learner) = self.learners.get(link).filter(|learner| learner.awaits_snapshot()) {
+            if let Some(learner) = self
+                .learners
+                .get(link)
+                .filter(|learner| learner.awaits_snapshot())
+            {
                 core.snapshot_limits.double(learner.id);
             }
             self.close(*link, LinkEnd::Silent, out);
@@ -52,7 +70,8 @@ impl Leader {
         if !self.is_established() && now >= self.next_probe {
             self.next_probe = now + core.probe_interval();
             // A voter that elected us may have switched to another candidate without notifying us.
-            core.election.ask(|voter| !self.has_joined(core, voter), out);
+            core.election
+                .ask(|voter| !self.has_joined(core, voter), out);
         }
         self.update_led_at(core, now);
         self.send_pings(core, Some(now), out);
@@ -64,7 +83,11 @@ impl Leader {
     }
 
     pub fn on_still_follows(&mut self, core: &Core, now: Millis, link: LinkId, after: Millis) {
-        let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.followed_at.is_some()) else {
+        let Some(learner) = self
+            .learners
+            .get_mut(&link)
+            .filter(|learner| learner.followed_at.is_some())
+        else {
             return;
         };
         let at = learner.offered_at + after.clamp(Millis(0), now - learner.offered_at);
@@ -73,7 +96,11 @@ impl Leader {
     }
 
     pub fn on_followed(&mut self, core: &Core, now: Millis, server: ServerId, at: Millis) {
-        for learner in self.learners.values_mut().filter(|learner| learner.id == server) {
+        for learner in self
+            .learners
+            .values_mut()
+            .filter(|learner| learner.id == server)
+        {
             learner.followed_at = learner.followed_at.map(|known| known.max(at));
         }
         self.update_led_at(core, now);
@@ -84,21 +111,35 @@ impl Leader {
     }
 
     /// The latest time at which a quorum still followed this server.
-    pub fn find_led_at(&self, core: &Core, now: Millis, presumed: impl Fn(ServerId, LinkId) -> bool) -> Millis {
+    pub fn find_led_at(
+        &self,
+        core: &Core,
+        now: Millis,
+        presumed: impl Fn(ServerId, LinkId) -> bool,
+    ) -> Millis {
         let followers = self.learners.iter().filter_map(|(link, learner)| {
             let at = learner.evidence(now)?;
-            Some((learner.id, if presumed(learner.id, *link) { now } else { at }))
+            Some((
+                learner.id,
+                if presumed(learner.id, *link) { now } else { at },
+            ))
         });
         let times: Vec<_> = followers.chain([(core.me(), now)]).collect();
 
         let has_quorum = |since: &Millis| {
-            core.quorums().contains_where(|voter| times.iter().any(|(id, at)| *id == voter && at >= since))
+            core.quorums()
+                .contains_where(|voter| times.iter().any(|(id, at)| *id == voter && at >= since))
         };
-        times.iter().map(|(_, at)| *at).filter(has_quorum).fold(self.led_at, Millis::max)
+        times
+            .iter()
+            .map(|(_, at)| *at)
+            .filter(has_quorum)
+            .fold(self.led_at, Millis::max)
     }
 
     pub fn next_deadline(&self, core: &Core) -> Millis {
-        self.phase_ends(core).map_or(self.next_check, |end| end.min(self.next_check))
+        self.phase_ends(core)
+            .map_or(self.next_check, |end| end.min(self.next_check))
     }
 
     /// `initLimit` bounds each wait for a quorum: of FOLLOWERINFO (QP033), ACKEPOCH (QP037) and NEWLEADER ACKs (QP041).
@@ -106,8 +147,17 @@ impl Leader {
         match &self.phase {
             Phase::Discovery(discovery) => Some(discovery.since + core.init_time()),
             Phase::Sync(establishing) => {
-                let voters = self.learners.values().filter(|l| counts(core, l.id, l.observer));
-                Some(establishing.since + voters.map(|l| core.snapshot_time(l.id)).max().unwrap_or(core.init_time()))
+                let voters = self
+                    .learners
+                    .values()
+                    .filter(|l| counts(core, l.id, l.observer));
+                Some(
+                    establishing.since
+                        + voters
+                            .map(|l| core.snapshot_time(l.id))
+                            .max()
+                            .unwrap_or(core.init_time()),
+                )
             }
             Phase::Broadcast(_) => None,
         }
@@ -123,51 +173,91 @@ impl Leader {
             return true;
         }
         if self.is_established() {
-            core.quorums().contains_where(|server| self.has_joined(core, server))
+            core.quorums()
+                .contains_where(|server| self.has_joined(core, server))
         } else {
             // A dead host leaves its link open. A synchronisation is too costly to give up for the election port alone.
-            let is_dead = |server| matches!(self.phase, Phase::Discovery(_)) && core.election.is_lost(server);
-            core.election.is_still_elected(|server| self.has_joined(core, server) && !is_dead(server))
+            let is_dead =
+                |server| matches!(self.phase, Phase::Discovery(_)) && core.election.is_lost(server);
+            core.election
+                .is_still_elected(|server| self.has_joined(core, server) && !is_dead(server))
         }
     }
 
     /// Whether the other voters could serve without this one, or this one does not serve yet.
     pub fn is_replaceable(&self, core: &Core) -> bool {
-        let others = core.quorums().contains_where(|server| server != core.me() && self.has_joined(core, server));
-        others || !self.is_established() || core.oracle_partner().is_some_and(|partner| self.has_joined(core, partner))
+        let others = core
+            .quorums()
+            .contains_where(|server| server != core.me() && self.has_joined(core, server));
+        others
+            || !self.is_established()
+            || core
+                .oracle_partner()
+                .is_some_and(|partner| self.has_joined(core, partner))
     }
 
     /// The other of two voters has just been lost, and the oracle decides next.
     fn awaits_oracle(&self, core: &Core) -> bool {
-        let is_alone = core.oracle_partner().is_some_and(|partner| !self.has_follower(partner));
+        let is_alone = core
+            .oracle_partner()
+            .is_some_and(|partner| !self.has_follower(partner));
         is_alone && self.is_established() && core.oracle_responded.is_none()
     }
 
     /// Whether the acknowledgements of `server` count.
     pub fn has_follower(&self, server: ServerId) -> bool {
-        self.learners.values().any(|learner| learner.id == server && learner.acked_as_voter().is_some())
+        self.learners
+            .values()
+            .any(|learner| learner.id == server && learner.acked_as_voter().is_some())
     }
 
     fn has_joined(&self, core: &Core, server: ServerId) -> bool {
         // In broadcast observers acknowledge nothing, whatever they are to be.
-        let counts = |observer: bool| if self.is_established() { !observer } else { counts(core, server, observer) };
-        server == core.me() || self.learners.values().any(|l| l.id == server && counts(l.observer))
+        let counts = |observer: bool| {
+            if self.is_established() {
+                !observer
+            } else {
+                counts(core, server, observer)
+            }
+        };
+        server == core.me()
+            || self
+                .learners
+                .values()
+                .any(|l| l.id == server && counts(l.observer))
     }
 
     /// Handles a voter's election notification.
-    pub fn on_peer_state(&self, core: &Core, now: Millis, voter: ServerId, is_looking: bool) -> Verdict {
+    pub fn on_peer_state(
+        &self,
+        core: &Core,
+        now: Millis,
+        voter: ServerId,
+        is_looking: bool,
+    ) -> Verdict {
         if !self.is_established() && !self.has_quorum(core) {
             return Verdict::Over(LinkEnd::RoleOver);
         }
-        if is_looking { self.on_voter_looking(core, now, voter) } else { Verdict::Stay }
+        if is_looking {
+            self.on_voter_looking(core, now, voter)
+        } else {
+            Verdict::Stay
+        }
     }
 
     /// `zookeeper.leader.maxTimeToWaitForEpoch` (EL059): a voter is in an election again while we wait for a quorum of
     /// FOLLOWERINFO.
     fn on_voter_looking(&self, core: &Core, now: Millis, voter: ServerId) -> Verdict {
-        let Phase::Discovery(discovery) = &self.phase else { return Verdict::Stay };
-        let Some(max) = core.options.epoch_wait_max else { return Verdict::Stay };
-        if discovery.epoch().is_none() && core.quorums().is_voter_of_all(voter) && now > discovery.since + max {
+        let Phase::Discovery(discovery) = &self.phase else {
+            return Verdict::Stay;
+        };
+        let Some(max) = core.options.epoch_wait_max else {
+            return Verdict::Stay;
+        };
+        if discovery.epoch().is_none()
+            && core.quorums().is_voter_of_all(voter)
+            && now > discovery.since + max
+        {
             return Verdict::Over(LinkEnd::RoleOver);
         }
         Verdict::Stay

@@ -109,17 +109,27 @@ impl Leader {
     /// Observers do not count, even if `members` promotes them.
     pub fn has_synced(&self, core: &Core, members: &Ensemble) -> bool {
         let is_synced = |learner: &Learner| learner.is_synced() && !learner.observer;
-        let learners: Vec<ServerId> = self.learners.values().filter(|l| is_synced(l)).map(|l| l.id).collect();
+        let learners: Vec<ServerId> = self
+            .learners
+            .values()
+            .filter(|l| is_synced(l))
+            .map(|l| l.id)
+            .collect();
         Quorums::of(members).contains_where(|voter| voter == core.me() || learners.contains(&voter))
     }
     pub fn has_successor(&self) -> bool {
         matches!(&self.phase, Phase::Broadcast(broadcast) if broadcast.successor().is_some())
     }
     pub fn has_acknowledged(&self, link: LinkId, zxid: Zxid) -> bool {
-        self.learners.get(&link).is_some_and(|learner| learner.has_acknowledged(zxid))
+        self.learners
+            .get(&link)
+            .is_some_and(|learner| learner.has_acknowledged(zxid))
     }
     pub fn learner_of(&self, link: LinkId) -> Option<ServerId> {
-        self.learners.get(&link).filter(|learner| learner.is_synced()).map(|learner| learner.id)
+        self.learners
+            .get(&link)
+            .filter(|learner| learner.is_synced())
+            .map(|learner| learner.id)
     }
     pub fn learners(&self) -> Vec<LearnerReport> {
         let report = |(link, learner): (&LinkId, &Learner)| LearnerReport {
@@ -133,7 +143,10 @@ impl Leader {
     }
     /// Every link that is open.
     pub fn links(&self) -> impl Iterator<Item = LinkId> {
-        self.unidentified.keys().chain(self.learners.keys()).copied()
+        self.unidentified
+            .keys()
+            .chain(self.learners.keys())
+            .copied()
     }
     pub fn has_link(&self, link: LinkId) -> bool {
         self.unidentified.contains_key(&link) || self.learners.contains_key(&link)
@@ -143,7 +156,13 @@ impl Leader {
         self.unidentified.insert(link, now);
     }
 
-    pub fn on_closed(&mut self, core: &Core, now: Millis, link: LinkId, out: &mut Vec<Output>) -> Verdict {
+    pub fn on_closed(
+        &mut self,
+        core: &Core,
+        now: Millis,
+        link: LinkId,
+        out: &mut Vec<Output>,
+    ) -> Verdict {
         self.unidentified.remove(&link);
         if self.learners.remove(&link).is_none() {
             return Verdict::Stay;
@@ -202,25 +221,38 @@ impl Leader {
         out: &mut Vec<Output>,
     ) -> Result<Verdict, Misbehaved> {
         let (observer, accepted, info) = match packet {
-            Packet::FollowerInfo { accepted_epoch, info } => (false, *accepted_epoch, *info),
-            Packet::ObserverInfo { accepted_epoch, info } => (true, *accepted_epoch, *info),
+            Packet::FollowerInfo {
+                accepted_epoch,
+                info,
+            } => (false, *accepted_epoch, *info),
+            Packet::ObserverInfo {
+                accepted_epoch,
+                info,
+            } => (true, *accepted_epoch, *info),
             other => return Err(unexpected("FOLLOWERINFO or OBSERVERINFO", other)),
         };
         let id = self.check_introduction(core, accepted, info)?;
         let is_listed = |list: &Ensemble| list.member(id).is_some();
-        let is_member = is_listed(core.election.ensemble()) || core.election.proposed().is_some_and(is_listed);
+        let is_member =
+            is_listed(core.election.ensemble()) || core.election.proposed().is_some_and(is_listed);
         // A removed server must be able to synchronise before a reconfiguration can add it again.
-        let may_join = core.options.reconfig_enabled && id.0 >= 0 && accepted <= core.epochs.plausible_max();
+        let may_join =
+            core.options.reconfig_enabled && id.0 >= 0 && accepted <= core.epochs.plausible_max();
         let epoch_counts = is_member || may_join;
         if epoch_counts {
             let at_most = core.epochs.plausible_max();
             if accepted > at_most {
-                return Err(Misbehaved::EpochFar { at_most, got: accepted });
+                return Err(Misbehaved::EpochFar {
+                    at_most,
+                    got: accepted,
+                });
             }
             core.promised_elsewhere = core.promised_elsewhere.max(accepted);
         }
         if matches!(&self.phase, Phase::Discovery(discovery) if discovery.has_no_epoch()) {
-            return Err(Misbehaved::EpochsUsedUp { accepted: core.epochs.accepted() });
+            return Err(Misbehaved::EpochsUsedUp {
+                accepted: core.epochs.accepted(),
+            });
         }
         if self.epoch().is_some_and(|epoch| accepted > epoch) && epoch_counts {
             // It accepted the higher epoch of a failed candidate and can never follow this one. Step down rather than lock
@@ -229,15 +261,31 @@ impl Leader {
         }
         let counts = counts(core, id, observer);
         self.unidentified.remove(&link);
-        let earlier: Vec<LinkId> = self.learners.iter().filter(|(_, l)| l.id == id).map(|(link, _)| *link).collect();
+        let earlier: Vec<LinkId> = self
+            .learners
+            .iter()
+            .filter(|(_, l)| l.id == id)
+            .map(|(link, _)| *link)
+            .collect();
         for earlier in earlier {
             self.close(earlier, LinkEnd::Replaced, out);
         }
         let truncates_across_epochs = info.protocol_version & crate::TRUNCATES_ACROSS_EPOCHS != 0;
         let has_leases = info.protocol_version & LEASES != 0;
-        self.learners.insert(link, Learner { truncates_across_epochs, has_leases, ..Learner::new(id, observer, now) });
+        self.learners.insert(
+            link,
+            Learner {
+                truncates_across_epochs,
+                has_leases,
+                ..Learner::new(id, observer, now)
+            },
+        );
         if let Phase::Discovery(discovery) = &mut self.phase {
-            discovery.on_introduced(id, !counts || !is_member, if epoch_counts { accepted } else { Epoch(0) });
+            discovery.on_introduced(
+                id,
+                !counts || !is_member,
+                if epoch_counts { accepted } else { Epoch(0) },
+            );
             discovery.agree(core, now, out);
         }
         self.send_leader_info(core, now, out);
@@ -245,14 +293,28 @@ impl Leader {
         Ok(Verdict::Stay)
     }
 
-    fn check_introduction(&mut self, core: &Core, accepted: Epoch, info: LearnerInfo) -> Result<ServerId, Misbehaved> {
+    fn check_introduction(
+        &mut self,
+        core: &Core,
+        accepted: Epoch,
+        info: LearnerInfo,
+    ) -> Result<ServerId, Misbehaved> {
         if info.protocol_version < LEARNER_PROTOCOL {
-            return Err(Misbehaved::OldProtocol { got: info.protocol_version });
+            return Err(Misbehaved::OldProtocol {
+                got: info.protocol_version,
+            });
         }
         // A learner may already have activated the membership that is still proposed here.
-        let ours = core.election.proposed().unwrap_or(core.election.ensemble()).version();
+        let ours = core
+            .election
+            .proposed()
+            .unwrap_or(core.election.ensemble())
+            .version();
         if info.config_version > ours {
-            return Err(Misbehaved::ConfigAhead { ours, got: info.config_version });
+            return Err(Misbehaved::ConfigAhead {
+                ours,
+                got: info.config_version,
+            });
         }
         if accepted < Epoch(0) {
             return Err(Misbehaved::BadEpoch { got: accepted });
@@ -262,7 +324,11 @@ impl Leader {
             self.anonymous -= 1;
             id
         });
-        if id == core.me() { Err(Misbehaved::OurId { id }) } else { Ok(id) }
+        if id == core.me() {
+            Err(Misbehaved::OurId { id })
+        } else {
+            Ok(id)
+        }
     }
 
     /// Sends LEADERINFO to all waiting learners, once our own accepted epoch is durable.
@@ -272,8 +338,19 @@ impl Leader {
             Phase::Sync(_) | Phase::Broadcast(_) => self.epoch(),
         };
         let Some(epoch) = promised else { return };
-        for (link, learner) in self.learners.iter_mut().filter(|(_, l)| matches!(l.state, State::Introduced)) {
-            send(*link, Packet::LeaderInfo { epoch, protocol_version: LEARNER_PROTOCOL }, out);
+        for (link, learner) in self
+            .learners
+            .iter_mut()
+            .filter(|(_, l)| matches!(l.state, State::Introduced))
+        {
+            send(
+                *link,
+                Packet::LeaderInfo {
+                    epoch,
+                    protocol_version: LEARNER_PROTOCOL,
+                },
+                out,
+            );
             learner.enter(State::EpochSent, now);
             learner.offered_at = now;
         }
@@ -287,15 +364,24 @@ impl Leader {
         packet: &Packet,
         out: &mut Vec<Output>,
     ) -> Result<Verdict, Misbehaved> {
-        let learner = self.learners.get_mut(&link).expect("a packet comes from a known link");
+        let learner = self
+            .learners
+            .get_mut(&link)
+            .expect("a packet comes from a known link");
         learner.heard = now;
         match (&mut learner.state, packet) {
-            (State::EpochSent, Packet::AckEpoch(ack)) => self.on_ack_epoch(core, now, link, *ack, out),
+            (State::EpochSent, Packet::AckEpoch(ack)) => {
+                self.on_ack_epoch(core, now, link, *ack, out)
+            }
             (State::EpochSent, other) => Err(unexpected("ACKEPOCH", other)),
-            (State::Syncing(_), Packet::Ack { zxid }) => self.on_sync_ack(core, now, link, *zxid, out),
+            (State::Syncing(_), Packet::Ack { zxid }) => {
+                self.on_sync_ack(core, now, link, *zxid, out)
+            }
             (State::Syncing(_), other) => Err(unexpected("ACK of NEWLEADER", other)),
             (State::Broadcast(_), Packet::Ack { zxid }) => self.on_ack(core, now, link, *zxid, out),
-            (State::Synced, Packet::Ack { zxid }) if zxid.counter() != 0 => self.on_ack(core, now, link, *zxid, out),
+            (State::Synced, Packet::Ack { zxid }) if zxid.counter() != 0 => {
+                self.on_ack(core, now, link, *zxid, out)
+            }
             (State::Broadcast(progress), Packet::Ping { .. }) => {
                 if let Some(sent) = progress.on_ping()? {
                     learner.followed_at = learner.followed_at.max(Some(sent));
@@ -320,15 +406,24 @@ impl Leader {
         out: &mut Vec<Output>,
     ) -> Result<Verdict, Misbehaved> {
         if let Phase::Discovery(discovery) = &self.phase {
-            check_history(discovery.epoch().expect("LEADERINFO was sent in an epoch"), ack)?;
+            check_history(
+                discovery.epoch().expect("LEADERINFO was sent in an epoch"),
+                ack,
+            )?;
         }
         let learner = self.learners.get_mut(&link).expect("a learner");
-        learner.enter(State::EpochAcked { last: ack.last_zxid }, now);
+        learner.enter(
+            State::EpochAcked {
+                last: ack.last_zxid,
+            },
+            now,
+        );
         learner.followed_at = learner.followed_at.or(Some(learner.offered_at));
         let (id, observer) = (learner.id, learner.observer);
         if let Phase::Discovery(discovery) = &mut self.phase
-            && let Some(current) =
-                ack.current_epoch.filter(|_| counts(core, id, observer) && core.quorums().is_voter(id))
+            && let Some(current) = ack
+                .current_epoch
+                .filter(|_| counts(core, id, observer) && core.quorums().is_voter(id))
         {
             let end = ack.end_of_history();
             if discovery::is_ahead((current, end.unwrap_or(Zxid::NONE)), self.summary) {
@@ -357,7 +452,10 @@ impl Leader {
             return self.on_ack(core, now, link, zxid, out);
         }
         if zxid.epoch() != epoch {
-            return Err(Misbehaved::OtherEpoch { agreed: epoch, got: zxid.epoch() });
+            return Err(Misbehaved::OtherEpoch {
+                agreed: epoch,
+                got: zxid.epoch(),
+            });
         }
         let learner = self.learners.get_mut(&link).expect("a learner");
         learner.enter(State::Synced, now);
@@ -407,7 +505,9 @@ impl Leader {
     fn advance(&mut self, core: &mut Core, now: Millis, out: &mut Vec<Output>) {
         match &self.phase {
             Phase::Discovery(discovery) => {
-                let Some(epoch) = discovery.agreed(core) else { return };
+                let Some(epoch) = discovery.agreed(core) else {
+                    return;
+                };
                 self.begin_sync(core, now, epoch, out);
             }
             Phase::Sync(establishing) => {
@@ -424,7 +524,11 @@ impl Leader {
         name_first_configuration(core, epoch);
         core.store_current_epoch(epoch, out);
         let acked = core.quorums().count();
-        self.phase = Phase::Sync(Establishing { epoch, since: now, acked });
+        self.phase = Phase::Sync(Establishing {
+            epoch,
+            since: now,
+            acked,
+        });
         out.push(Output::Role(RoleChange::Preparing { epoch: Some(epoch) }));
         self.synchronise_waiting(core, now, out);
     }
@@ -434,7 +538,12 @@ impl Leader {
         let last = core.history.last_logged();
         let Phase::Broadcast(broadcast) = &self.phase else {
             // Primary integrity: nothing is proposed before a quorum has the initial history.
-            assert_eq!(last, self.summary.1, "the log grew in phase {:?}", self.standing());
+            assert_eq!(
+                last,
+                self.summary.1,
+                "the log grew in phase {:?}",
+                self.standing()
+            );
             return;
         };
         let epoch = broadcast.epoch;
@@ -443,8 +552,15 @@ impl Leader {
             "leading in epoch {epoch:?} with {:?}",
             core.epochs
         );
-        assert!(last.epoch() <= epoch, "{last} was logged by a leader of epoch {epoch:?}");
-        assert_eq!(core.history.offered(), core.committed, "offered and committed");
+        assert!(
+            last.epoch() <= epoch,
+            "{last} was logged by a leader of epoch {epoch:?}"
+        );
+        assert_eq!(
+            core.history.offered(),
+            core.committed,
+            "offered and committed"
+        );
     }
 }
 
@@ -457,9 +573,20 @@ fn counts(core: &Core, learner: ServerId, observer: bool) -> bool {
 /// A server that promises an epoch for the first time cannot have a history from it or a later one. Rejecting that claim
 /// keeps it from ending the role.
 fn check_history(promised: Epoch, ack: AckEpoch) -> Result<(), Misbehaved> {
-    let Some(current) = ack.current_epoch else { return Ok(()) };
-    let newest = ack.end_of_history().map_or(current, |end| end.epoch().max(current));
-    if newest >= promised { Err(Misbehaved::HistoryAhead { promised, got: newest }) } else { Ok(()) }
+    let Some(current) = ack.current_epoch else {
+        return Ok(());
+    };
+    let newest = ack
+        .end_of_history()
+        .map_or(current, |end| end.epoch().max(current));
+    if newest >= promised {
+        Err(Misbehaved::HistoryAhead {
+            promised,
+            got: newest,
+        })
+    } else {
+        Ok(())
+    }
 }
 
 /// The first membership gets the zxid of the first NEWLEADER as its version, so that it takes precedence over any that were
@@ -467,7 +594,10 @@ fn check_history(promised: Epoch, ack: AckEpoch) -> Result<(), Misbehaved> {
 fn name_first_configuration(core: &mut Core, epoch: Epoch) {
     let active = core.election.ensemble();
     let is_first = active.version() == Zxid::ZERO
-        && core.election.last_seen().is_none_or(|seen: &Ensemble| seen.version() == Zxid::ZERO);
+        && core
+            .election
+            .last_seen()
+            .is_none_or(|seen: &Ensemble| seen.version() == Zxid::ZERO);
     if is_first {
         let mut named = active.clone();
         named.set_version(Zxid::new(epoch, 0));

@@ -59,10 +59,27 @@ impl Leader {
             })
             .collect();
         for (link, last) in waiting {
-            let (force_snapshot, log) = (core.options.force_snapshot_sync, core.options.sync_from_disk);
-            let means = Means { force_snapshot, log, across_epochs: self.learners[&link].truncates_across_epochs };
+            let (force_snapshot, log) = (
+                core.options.force_snapshot_sync,
+                core.options.sync_from_disk,
+            );
+            let means = Means {
+                force_snapshot,
+                log,
+                across_epochs: self.learners[&link].truncates_across_epochs,
+            };
             let plan = sync_plan::choose(&core.history, last, means);
-            self.carry_out(core, now, Planned { link, last, plan, older: &[] }, out);
+            self.carry_out(
+                core,
+                now,
+                Planned {
+                    link,
+                    last,
+                    plan,
+                    older: &[],
+                },
+                out,
+            );
         }
     }
 
@@ -75,22 +92,54 @@ impl Leader {
         txns: Option<&[(Zxid, TxnBytes)]>,
         out: &mut Vec<Output>,
     ) {
-        let Some(learner) = self.learners.get(&link) else { return };
-        let State::Reading { last } = learner.state else { return };
-        let plan = sync_plan::choose_with_log(&core.history, last, txns, core.options.force_snapshot_sync);
+        let Some(learner) = self.learners.get(&link) else {
+            return;
+        };
+        let State::Reading { last } = learner.state else {
+            return;
+        };
+        let plan =
+            sync_plan::choose_with_log(&core.history, last, txns, core.options.force_snapshot_sync);
         // If the snapshot has to wait for a slot, the log is not read again.
-        let last = if plan == SyncPlan::Snap { Zxid::NONE } else { last };
-        self.carry_out(core, now, Planned { link, last, plan, older: txns.unwrap_or_default() }, out);
+        let last = if plan == SyncPlan::Snap {
+            Zxid::NONE
+        } else {
+            last
+        };
+        self.carry_out(
+            core,
+            now,
+            Planned {
+                link,
+                last,
+                plan,
+                older: txns.unwrap_or_default(),
+            },
+            out,
+        );
         self.synchronise_waiting(core, now, out);
     }
 
     /// The tree is frozen at `zxid`, and the snapshot is being sent.
-    pub fn on_image_frozen(&mut self, core: &Core, now: Millis, link: LinkId, zxid: Zxid, out: &mut Vec<Output>) {
-        if !matches!(self.learners.get(&link).map(|l| &l.state), Some(State::Freezing)) {
+    pub fn on_image_frozen(
+        &mut self,
+        core: &Core,
+        now: Millis,
+        link: LinkId,
+        zxid: Zxid,
+        out: &mut Vec<Output>,
+    ) {
+        if !matches!(
+            self.learners.get(&link).map(|l| &l.state),
+            Some(State::Freezing)
+        ) {
             return;
         }
         let (after, offered) = (core.history.after(), core.history.offered());
-        assert!(after <= zxid && zxid <= offered, "the tree is frozen at {zxid}; {after} to {offered} is in memory");
+        assert!(
+            after <= zxid && zxid <= offered,
+            "the tree is frozen at {zxid}; {after} to {offered} is in memory"
+        );
         self.forward_from(core, now, link, zxid, Sending::Snapshot, out);
     }
 
@@ -104,9 +153,17 @@ impl Leader {
     }
 
     fn carry_out(&mut self, core: &Core, now: Millis, planned: Planned, out: &mut Vec<Output>) {
-        let Planned { link, last, plan, older } = planned;
+        let Planned {
+            link,
+            last,
+            plan,
+            older,
+        } = planned;
         let has_slot = self.has_slot(core, link, plan);
-        let learner = self.learners.get_mut(&link).expect("a learner that waits for its history");
+        let learner = self
+            .learners
+            .get_mut(&link)
+            .expect("a learner that waits for its history");
         if !has_slot {
             learner.enter(State::EpochAcked { last }, now);
             return;
@@ -125,9 +182,18 @@ impl Leader {
                 self.forward_from(core, now, link, to, Sending::Transactions, out);
             }
             SyncPlan::Diff { after } => {
-                send(link, Packet::Diff { zxid: core.history.offered() }, out);
+                send(
+                    link,
+                    Packet::Diff {
+                        zxid: core.history.offered(),
+                    },
+                    out,
+                );
                 // Take from disk only what precedes the window, which is certainly committed (ZOOKEEPER-2846, BG019).
-                for (zxid, txn) in older.iter().filter(|(z, _)| *z > after && *z <= core.history.after()) {
+                for (zxid, txn) in older
+                    .iter()
+                    .filter(|(z, _)| *z > after && *z <= core.history.after())
+                {
                     send_committed(link, *zxid, txn, out);
                 }
                 self.forward_from(core, now, link, after, Sending::Transactions, out);
@@ -147,16 +213,29 @@ impl Leader {
         out: &mut Vec<Output>,
     ) {
         let epoch = self.epoch().expect("histories are sent in an agreed epoch");
-        let learner = self.learners.get_mut(&link).expect("a learner that gets its history");
+        let learner = self
+            .learners
+            .get_mut(&link)
+            .expect("a learner that gets its history");
         let offered = core.history.offered();
         for (zxid, txn) in core.history.entries_after(after) {
             if *zxid <= offered {
                 send_committed(link, *zxid, txn, out);
             } else if !learner.observer {
-                send(link, Packet::Proposal { zxid: *zxid, txn: txn.clone() }, out);
+                send(
+                    link,
+                    Packet::Proposal {
+                        zxid: *zxid,
+                        txn: txn.clone(),
+                    },
+                    out,
+                );
             }
         }
-        let ensemble = core.election.last_seen().filter(|seen| seen.version() > core.election.ensemble().version());
+        let ensemble = core
+            .election
+            .last_seen()
+            .filter(|seen| seen.version() > core.election.ensemble().version());
         let config = Some(ensemble.unwrap_or(core.election.ensemble()).to_string());
         send(link, Packet::NewLeader { epoch, config }, out);
         learner.enter(State::Syncing(sending), now);
@@ -176,13 +255,24 @@ impl Leader {
             State::Syncing(sending) => (sending != Sending::Transactions) == wants_snapshot,
             _ => false,
         });
-        let max = if wants_snapshot { core.options.snapshot_syncs_max } else { core.options.diff_syncs_max };
+        let max = if wants_snapshot {
+            core.options.snapshot_syncs_max
+        } else {
+            core.options.diff_syncs_max
+        };
         (in_flight.count() as u64) < u64::from(max)
     }
 }
 
 /// During synchronisation, observers also get PROPOSAL and COMMIT pairs (QP073).
 fn send_committed(link: LinkId, zxid: Zxid, txn: &TxnBytes, out: &mut Vec<Output>) {
-    send(link, Packet::Proposal { zxid, txn: txn.clone() }, out);
+    send(
+        link,
+        Packet::Proposal {
+            zxid,
+            txn: txn.clone(),
+        },
+        out,
+    );
     send(link, Packet::Commit { zxid }, out);
 }

@@ -35,7 +35,10 @@ fn a_learner_that_was_faster_than_our_election_is_served() {
     // A learner that chose the wrong leader is disconnected.
     let mut f = Bench::new(1, durable(3));
     f.join(2, 2, 1);
-    assert_eq!(f.elect(3), ["close 2: RoleOver", "following 3 false", "dial 3"]);
+    assert_eq!(
+        f.elect(3),
+        ["close 2: RoleOver", "following 3 false", "dial 3"]
+    );
 }
 
 #[test]
@@ -47,7 +50,11 @@ fn a_voter_that_is_ahead_ends_the_role() {
         l.join(2, 2, 2);
         l.disk();
         let lines = l.ack_epoch(2, Some(current), last);
-        assert_eq!(lines.contains(&"looking".to_string()), is_over, "{current} {last}: {lines:?}");
+        assert_eq!(
+            lines.contains(&"looking".to_string()),
+            is_over,
+            "{current} {last}: {lines:?}"
+        );
     }
 }
 
@@ -59,8 +66,14 @@ fn repeated_promise_and_observer_do_not_count() {
     l.join(2, 2, 1);
     l.disk();
     assert!(l.ack_epoch(2, None, z(1, 3)).is_empty());
-    assert!(l.ack_epoch(4, Some(1), z(1, 9)).is_empty(), "an observer may be ahead");
-    assert_eq!(l.zab.report().standing, Standing::Leading(crate::Phase::Discovery));
+    assert!(
+        l.ack_epoch(4, Some(1), z(1, 9)).is_empty(),
+        "an observer may be ahead"
+    );
+    assert_eq!(
+        l.zab.report().standing,
+        Standing::Leading(crate::Phase::Discovery)
+    );
     l.join(3, 3, 1);
     let lines = l.ack_epoch(3, Some(1), z(1, 3));
     assert_eq!(lines[..2], ["current 2", "preparing 2"]);
@@ -93,7 +106,10 @@ fn snapshot_request_counts_if_leader_is_ahead() {
         if outcome == "agreed" {
             // The promise is no acknowledgement of a history: that takes the snapshot and NEWLEADER.
             assert!(l.disk().is_empty());
-            l.step(Input::ImageFrozen { link: LinkId(2), zxid: z(1, 3) });
+            l.step(Input::ImageFrozen {
+                link: LinkId(2),
+                zxid: z(1, 3),
+            });
             assert!(!l.zab.report().is_established_leader());
             l.ack(2, z(3, 0));
             assert!(l.zab.report().is_established_leader());
@@ -116,7 +132,11 @@ fn implausible_epoch_only_closes_link() {
     for epoch in [0x7fff_ffff, 0x7fff_fffe, 0x7fff_0000, 2000] {
         let mut l = Bench::established(3);
         let lines = l.join(3, 3, epoch);
-        assert!(lines[0].starts_with("close 3: Misbehaved") && lines[0].contains("epoch of at most 1002"), "{lines:?}");
+        assert!(
+            lines[0].starts_with("close 3: Misbehaved")
+                && lines[0].contains("epoch of at most 1002"),
+            "{lines:?}"
+        );
         assert_eq!(lines.len(), 1, "the leader leads on");
         // Nor does it count in the next discovery, or come into it.
         l.closed(2);
@@ -136,7 +156,12 @@ fn implausible_epoch_only_closes_link() {
 
 #[test]
 fn history_from_new_epoch_closes_link() {
-    for (current, last) in [(2, z(1, 3)), (0x7fff_ffff, z(1, 3)), (1, z(2, 1)), (1, Zxid(i64::MAX))] {
+    for (current, last) in [
+        (2, z(1, 3)),
+        (0x7fff_ffff, z(1, 3)),
+        (1, z(2, 1)),
+        (1, Zxid(i64::MAX)),
+    ] {
         let mut l = Bench::new(1, durable(3));
         l.elect(1);
         l.join(2, 2, 1);
@@ -144,11 +169,15 @@ fn history_from_new_epoch_closes_link() {
         l.disk();
         let lines = l.ack_epoch(3, Some(current), last);
         assert!(
-            lines[0].starts_with("close 3: Misbehaved") && lines[0].contains("from before the new epoch 2"),
+            lines[0].starts_with("close 3: Misbehaved")
+                && lines[0].contains("from before the new epoch 2"),
             "{lines:?}"
         );
         assert_eq!(lines.len(), 1);
-        assert_eq!(l.ack_epoch(2, Some(1), z(1, 3))[..2], ["current 2", "preparing 2"]);
+        assert_eq!(
+            l.ack_epoch(2, Some(1), z(1, 3))[..2],
+            ["current 2", "preparing 2"]
+        );
     }
 }
 
@@ -178,7 +207,10 @@ fn leader_probes_absent_voters_and_steps_down() {
     l.join(3, 3, 1);
     assert_eq!(l.probes(1_000), [2]);
     l.closed(3);
-    assert!(notify(&mut l, 3, PeerState::Following, 2, 1).is_empty(), "2 may still come");
+    assert!(
+        notify(&mut l, 3, PeerState::Following, 2, 1).is_empty(),
+        "2 may still come"
+    );
     assert_eq!(notify(&mut l, 2, PeerState::Leading, 2, 1), ["looking"]);
 }
 
@@ -186,7 +218,13 @@ fn leader_probes_absent_voters_and_steps_down() {
 fn looking_voter_ends_epoch_wait_if_configured() {
     // EL059: voter 3 would be enough.
     for (max, is_over) in [(None, false), (Some(Millis(500)), true)] {
-        let mut l = Bench::with(ZabOptions { epoch_wait_max: max, ..options() }, durable(3));
+        let mut l = Bench::with(
+            ZabOptions {
+                epoch_wait_max: max,
+                ..options()
+            },
+            durable(3),
+        );
         l.elect(1);
         l.now += 600;
         let lines = notify(&mut l, 2, PeerState::Looking, 2, 9);
@@ -205,7 +243,10 @@ fn notify(bench: &mut Bench, voter: i64, state: PeerState, leader: i64, round: i
         version: 2,
         config: None,
     };
-    bench.step(Input::Notification { from: ServerId(voter), notification })
+    bench.step(Input::Notification {
+        from: ServerId(voter),
+        notification,
+    })
 }
 
 #[test]
@@ -213,9 +254,18 @@ fn a_leader_that_its_voters_have_left_looks_again_at_once() {
     // All three have elected server 1 in round 1.
     let mut l = Bench::new(1, durable(3));
     l.elect(1);
-    assert!(notify(&mut l, 2, PeerState::Looking, 3, 1).is_empty(), "3 is a quorum with us");
-    assert!(notify(&mut l, 2, PeerState::Looking, 1, 1).is_empty(), "it is for us again");
-    assert!(notify(&mut l, 3, PeerState::Looking, 3, 1).is_empty(), "2 is a quorum with us");
+    assert!(
+        notify(&mut l, 2, PeerState::Looking, 3, 1).is_empty(),
+        "3 is a quorum with us"
+    );
+    assert!(
+        notify(&mut l, 2, PeerState::Looking, 1, 1).is_empty(),
+        "it is for us again"
+    );
+    assert!(
+        notify(&mut l, 3, PeerState::Looking, 3, 1).is_empty(),
+        "2 is a quorum with us"
+    );
     // A vote for us counts in our round only; following counts whatever the round.
     assert!(notify(&mut l, 2, PeerState::Following, 1, 7).is_empty());
     assert_eq!(notify(&mut l, 2, PeerState::Looking, 1, 2), ["looking"]);
@@ -233,7 +283,10 @@ fn connected_voter_counts_despite_its_votes() {
             l.ack_epoch(2, Some(1), z(1, 3));
         }
         assert!(notify(&mut l, 3, PeerState::Looking, 3, 5).is_empty());
-        assert!(notify(&mut l, 2, PeerState::Looking, 3, 5).is_empty(), "its connection may be on its way down");
+        assert!(
+            notify(&mut l, 2, PeerState::Looking, 3, 5).is_empty(),
+            "its connection may be on its way down"
+        );
         assert_eq!(l.closed(2), ["looking"]);
     }
     // A voter that has not changed its vote may reconnect.
@@ -267,7 +320,10 @@ fn a_voter_that_follows_us_in_another_round_is_sent_to_look_again() {
                 assert_eq!(l.join(5, 2, 1), ["close 5: RoleOver"]);
             } else {
                 assert!(l.join(5, 2, 1).is_empty(), "it may be early");
-                assert_eq!(notify(&mut l, 2, PeerState::Following, 1, round), ["close 5: RoleOver"]);
+                assert_eq!(
+                    notify(&mut l, 2, PeerState::Following, 1, round),
+                    ["close 5: RoleOver"]
+                );
             }
             // In our round it is early, and waited for.
             notify(&mut l, 2, PeerState::Looking, 2, 2);
@@ -281,19 +337,32 @@ fn a_voter_that_follows_us_in_another_round_is_sent_to_look_again() {
 fn invalid_learner_info_is_refused() {
     let info = |server, protocol_version, config_version| Packet::FollowerInfo {
         accepted_epoch: Epoch(1),
-        info: LearnerInfo { server: Some(ServerId(server)), protocol_version, config_version },
+        info: LearnerInfo {
+            server: Some(ServerId(server)),
+            protocol_version,
+            config_version,
+        },
     };
     let rows = [
         (info(1, 0x1_0000, Zxid::ZERO), "also has myid 1"),
         (info(2, 1, Zxid::ZERO), "protocol 0x10000 or later, got 0x1"),
-        (info(2, 0x1_0000, z(1, 0)), "the learner is ahead of the leader"),
-        (Packet::Ack { zxid: Zxid::ZERO }, "expected FOLLOWERINFO or OBSERVERINFO, got ACK"),
+        (
+            info(2, 0x1_0000, z(1, 0)),
+            "the learner is ahead of the leader",
+        ),
+        (
+            Packet::Ack { zxid: Zxid::ZERO },
+            "expected FOLLOWERINFO or OBSERVERINFO, got ACK",
+        ),
     ];
     for (packet, why) in rows {
         let mut l = Bench::established(3);
         l.step(Input::LearnerConnected { link: LinkId(3) });
         let lines = l.packet(3, packet);
-        assert!(lines[0].starts_with("close 3: Misbehaved") && lines[0].contains(why), "{why}: {lines:?}");
+        assert!(
+            lines[0].starts_with("close 3: Misbehaved") && lines[0].contains(why),
+            "{why}: {lines:?}"
+        );
         assert_eq!(lines.len(), 1, "the leader leads on");
     }
 }

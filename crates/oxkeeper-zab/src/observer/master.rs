@@ -63,7 +63,10 @@ enum State {
 
 impl State {
     fn awaits_ack(self) -> bool {
-        matches!(self, State::SendingSnapshot | State::SnapshotSent | State::DiffSent)
+        matches!(
+            self,
+            State::SendingSnapshot | State::SnapshotSent | State::DiffSent
+        )
     }
 }
 
@@ -87,10 +90,23 @@ impl Master {
 
     pub fn report(&self) -> Vec<LearnerReport> {
         let report = |(&link, observer): (&LinkId, &Observer)| {
-            let (server, synced) = (observer.id.unwrap_or(ServerId(-1)), observer.state == State::Synced);
-            LearnerReport { server, link, observer: true, synced, acked: Zxid::ZERO }
+            let (server, synced) = (
+                observer.id.unwrap_or(ServerId(-1)),
+                observer.state == State::Synced,
+            );
+            LearnerReport {
+                server,
+                link,
+                observer: true,
+                synced,
+                acked: Zxid::ZERO,
+            }
         };
-        self.observers.iter().filter(|(_, observer)| observer.state != State::Connected).map(report).collect()
+        self.observers
+            .iter()
+            .filter(|(_, observer)| observer.state != State::Connected)
+            .map(report)
+            .collect()
     }
 
     pub fn next_deadline(&self) -> Option<Millis> {
@@ -98,7 +114,10 @@ impl Master {
     }
 
     pub fn stop(self, out: &mut Vec<Output>) {
-        out.extend(self.observers.into_keys().map(|link| Output::CloseLink { link, why: LinkEnd::RoleOver }));
+        out.extend(self.observers.into_keys().map(|link| Output::CloseLink {
+            link,
+            why: LinkEnd::RoleOver,
+        }));
     }
 
     pub fn has_link(&self, link: LinkId) -> bool {
@@ -106,7 +125,14 @@ impl Master {
     }
 
     pub fn on_connected(&mut self, now: Millis, link: LinkId) {
-        self.observers.insert(link, Observer { id: None, since: now, state: State::Connected });
+        self.observers.insert(
+            link,
+            Observer {
+                id: None,
+                since: now,
+                state: State::Connected,
+            },
+        );
     }
 
     pub fn on_closed(&mut self, link: LinkId) {
@@ -114,7 +140,13 @@ impl Master {
     }
 
     /// A packet from the leader, before the follower handles it.
-    pub fn on_leader_packet(&mut self, core: &Core, now: Millis, packet: &Packet, out: &mut Vec<Output>) {
+    pub fn on_leader_packet(
+        &mut self,
+        core: &Core,
+        now: Millis,
+        packet: &Packet,
+        out: &mut Vec<Output>,
+    ) {
         match *packet {
             Packet::CommitAndActivate { zxid, leader } => self.activation = Some((zxid, leader)),
             Packet::Ping { .. } => self.ping(core, now, out),
@@ -123,7 +155,14 @@ impl Master {
     }
 
     /// A packet from an observer.
-    pub fn on_packet(&mut self, core: &mut Core, now: Millis, link: LinkId, packet: &Packet, out: &mut Vec<Output>) {
+    pub fn on_packet(
+        &mut self,
+        core: &mut Core,
+        now: Millis,
+        link: LinkId,
+        packet: &Packet,
+        out: &mut Vec<Output>,
+    ) {
         if let Err(how) = self.try_packet(core, now, link, packet, out) {
             self.close(link, how.into(), out);
         }
@@ -137,15 +176,28 @@ impl Master {
         txns: Option<&[(Zxid, TxnBytes)]>,
         out: &mut Vec<Output>,
     ) {
-        let Some(State::ReadingLog { last }) = self.state(link) else { return };
+        let Some(State::ReadingLog { last }) = self.state(link) else {
+            return;
+        };
         let plan = sync_plan::choose_with_log(&core.history, last, txns, false);
         // If the snapshot has to wait for a slot, the log is not read again.
-        let last = if plan == SyncPlan::Snap { Zxid::NONE } else { last };
+        let last = if plan == SyncPlan::Snap {
+            Zxid::NONE
+        } else {
+            last
+        };
         let state = self.synchronise(core, link, last, plan, txns.unwrap_or_default(), out);
         self.enter(link, state, now);
     }
 
-    pub fn on_image_frozen(&mut self, core: &Core, now: Millis, link: LinkId, zxid: Zxid, out: &mut Vec<Output>) {
+    pub fn on_image_frozen(
+        &mut self,
+        core: &Core,
+        now: Millis,
+        link: LinkId,
+        zxid: Zxid,
+        out: &mut Vec<Output>,
+    ) {
         if self.state(link) == Some(State::Freezing) {
             self.send_history(core, link, zxid, &[], out);
             self.enter(link, State::SendingSnapshot, now);
@@ -174,7 +226,14 @@ impl Master {
                 log: core.options.sync_from_disk,
                 across_epochs: false,
             };
-            let state = self.synchronise(core, link, last, sync_plan::choose(&core.history, last, means), &[], out);
+            let state = self.synchronise(
+                core,
+                link,
+                last,
+                sync_plan::choose(&core.history, last, means),
+                &[],
+                out,
+            );
             self.enter(link, state, now);
         }
     }
@@ -186,12 +245,21 @@ impl Master {
                 Some((at, leader)) if at == zxid => Packet::InformAndActivate { zxid, leader, txn },
                 _ => Packet::Inform { zxid, txn },
             };
-            for (link, observer) in
-                self.observers.iter().filter(|(_, o)| o.state == State::Synced || o.state.awaits_ack())
+            for (link, observer) in self
+                .observers
+                .iter()
+                .filter(|(_, o)| o.state == State::Synced || o.state.awaits_ack())
             {
                 send(*link, packet.clone(), out);
                 if is_ping_due && observer.state == State::Synced {
-                    send(*link, Packet::Ping { zxid, touched: None }, out);
+                    send(
+                        *link,
+                        Packet::Ping {
+                            zxid,
+                            touched: None,
+                        },
+                        out,
+                    );
                 }
             }
         }
@@ -205,8 +273,19 @@ impl Master {
             return;
         }
         self.next_ping = now + Millis(core.half_tick().0 / 4);
-        for (link, _) in self.observers.iter().filter(|(_, observer)| observer.state == State::Synced) {
-            send(*link, Packet::Ping { zxid: self.relayed, touched: None }, out);
+        for (link, _) in self
+            .observers
+            .iter()
+            .filter(|(_, observer)| observer.state == State::Synced)
+        {
+            send(
+                *link,
+                Packet::Ping {
+                    zxid: self.relayed,
+                    touched: None,
+                },
+                out,
+            );
         }
     }
 
@@ -218,21 +297,39 @@ impl Master {
         packet: &Packet,
         out: &mut Vec<Output>,
     ) -> Result<(), Misbehaved> {
-        let Some(&Observer { id, state, .. }) = self.observers.get(&link) else { return Ok(()) };
+        let Some(&Observer { id, state, .. }) = self.observers.get(&link) else {
+            return Ok(());
+        };
         let next = match (state, packet) {
             (State::Connected, Packet::ObserverInfo { info, .. }) => {
                 self.register(core, link, info, out)?;
-                send(link, Packet::LeaderInfo { epoch: self.epoch, protocol_version: LEARNER_PROTOCOL }, out);
+                send(
+                    link,
+                    Packet::LeaderInfo {
+                        epoch: self.epoch,
+                        protocol_version: LEARNER_PROTOCOL,
+                    },
+                    out,
+                );
                 State::EpochSent
             }
-            (State::Connected, _) => return Err(unexpected("OBSERVERINFO on observerMasterPort", packet)),
+            (State::Connected, _) => {
+                return Err(unexpected("OBSERVERINFO on observerMasterPort", packet));
+            }
             (State::EpochSent, Packet::AckEpoch(ack)) => match ack.end_of_history() {
                 // Transactions of this epoch come from the current leader, so they must not be truncated.
-                Some(seen) if seen > Zxid::new(self.epoch, 0) => State::Ahead { last: ack.last_zxid, seen },
-                _ => State::Queued { last: ack.last_zxid },
+                Some(seen) if seen > Zxid::new(self.epoch, 0) => State::Ahead {
+                    last: ack.last_zxid,
+                    seen,
+                },
+                _ => State::Queued {
+                    last: ack.last_zxid,
+                },
             },
             (State::EpochSent, _) => return Err(unexpected("ACKEPOCH", packet)),
-            (_, Packet::Ack { zxid }) if state.awaits_ack() && *zxid == Zxid::new(self.epoch, 0) => {
+            (_, Packet::Ack { zxid })
+                if state.awaits_ack() && *zxid == Zxid::new(self.epoch, 0) =>
+            {
                 if let Some(id) = id {
                     core.snapshot_limits.reset(id);
                 }
@@ -241,7 +338,12 @@ impl Master {
             }
             (State::Synced, Packet::Ack { .. } | Packet::Ping { .. }) => State::Synced,
             (State::Synced, _) => return Err(unexpected("ACK or PING", packet)),
-            _ => return Err(unexpected("only the ACK of NEWLEADER during synchronisation", packet)),
+            _ => {
+                return Err(unexpected(
+                    "only the ACK of NEWLEADER during synchronisation",
+                    packet,
+                ));
+            }
         };
         self.enter(link, next, now);
         Ok(())
@@ -255,21 +357,34 @@ impl Master {
         out: &mut Vec<Output>,
     ) -> Result<(), Misbehaved> {
         if info.protocol_version < LEARNER_PROTOCOL {
-            return Err(Misbehaved::OldProtocol { got: info.protocol_version });
+            return Err(Misbehaved::OldProtocol {
+                got: info.protocol_version,
+            });
         }
         let ours = core.election.ensemble().version();
         if info.config_version > ours {
-            return Err(Misbehaved::ConfigAhead { ours, got: info.config_version });
+            return Err(Misbehaved::ConfigAhead {
+                ours,
+                got: info.config_version,
+            });
         }
         if info.server == Some(core.me()) {
             return Err(Misbehaved::OurId { id: core.me() });
         }
         // Observers outside the membership may share a negative ID.
-        let is_same = |observer: &Observer| observer.id == info.server && observer.id.is_some_and(|id| id.0 >= 0);
-        if let Some((&earlier, _)) = self.observers.iter().find(|(_, observer)| is_same(observer)) {
+        let is_same = |observer: &Observer| {
+            observer.id == info.server && observer.id.is_some_and(|id| id.0 >= 0)
+        };
+        if let Some((&earlier, _)) = self
+            .observers
+            .iter()
+            .find(|(_, observer)| is_same(observer))
+        {
             self.close(earlier, LinkEnd::Replaced, out);
         }
-        self.observers.entry(link).and_modify(|observer| observer.id = info.server);
+        self.observers
+            .entry(link)
+            .and_modify(|observer| observer.id = info.server);
         Ok(())
     }
 
@@ -284,7 +399,9 @@ impl Master {
         out: &mut Vec<Output>,
     ) -> State {
         let (first, after) = match plan {
-            _ if !self.has_slot(core, link, plan == SyncPlan::Snap) => return State::Queued { last },
+            _ if !self.has_slot(core, link, plan == SyncPlan::Snap) => {
+                return State::Queued { last };
+            }
             SyncPlan::ReadLog => {
                 out.push(Output::ReadHistory { link, after: last });
                 return State::ReadingLog { last };
@@ -294,20 +411,41 @@ impl Master {
                 return State::Freezing;
             }
             SyncPlan::Trunc { to } => (Packet::Trunc { zxid: to }, to),
-            SyncPlan::Diff { after } => (Packet::Diff { zxid: core.committed }, after),
+            SyncPlan::Diff { after } => (
+                Packet::Diff {
+                    zxid: core.committed,
+                },
+                after,
+            ),
         };
         send(link, first, out);
         self.send_history(core, link, after, older, out);
         State::DiffSent
     }
 
-    fn send_history(&self, core: &Core, link: LinkId, after: Zxid, older: &[(Zxid, TxnBytes)], out: &mut Vec<Output>) {
-        let older = older.iter().filter(|(zxid, _)| *zxid > after && *zxid <= core.history.after());
+    fn send_history(
+        &self,
+        core: &Core,
+        link: LinkId,
+        after: Zxid,
+        older: &[(Zxid, TxnBytes)],
+        out: &mut Vec<Output>,
+    ) {
+        let older = older
+            .iter()
+            .filter(|(zxid, _)| *zxid > after && *zxid <= core.history.after());
         for (zxid, txn) in older.chain(committed_after(core, after)).cloned() {
             send(link, Packet::Proposal { zxid, txn }, out);
             send(link, Packet::Commit { zxid }, out);
         }
-        send(link, Packet::NewLeader { epoch: self.epoch, config: Some(core.election.ensemble().to_string()) }, out);
+        send(
+            link,
+            Packet::NewLeader {
+                epoch: self.epoch,
+                config: Some(core.election.ensemble().to_string()),
+            },
+            out,
+        );
     }
 
     fn has_slot(&self, core: &Core, link: LinkId, is_snapshot: bool) -> bool {
@@ -316,7 +454,11 @@ impl Master {
             State::ReadingLog { .. } | State::DiffSent => !is_snapshot && **other != link,
             _ => false,
         };
-        let max = if is_snapshot { core.options.snapshot_syncs_max } else { core.options.diff_syncs_max };
+        let max = if is_snapshot {
+            core.options.snapshot_syncs_max
+        } else {
+            core.options.diff_syncs_max
+        };
         self.observers.iter().filter(competes).count() < max as usize
     }
 
@@ -327,9 +469,14 @@ impl Master {
         }
         self.next_check = now + core.half_tick();
         self.observers.retain(|&link, observer| {
-            let installing = observer.id.filter(|_| observer.state == State::SnapshotSent);
+            let installing = observer
+                .id
+                .filter(|_| observer.state == State::SnapshotSent);
             let limit = match observer.state {
-                State::Queued { .. } | State::ReadingLog { .. } | State::Freezing | State::SendingSnapshot => {
+                State::Queued { .. }
+                | State::ReadingLog { .. }
+                | State::Freezing
+                | State::SendingSnapshot => {
                     return true;
                 }
                 State::Ahead { .. } | State::Synced => core.sync_time(),
@@ -341,7 +488,10 @@ impl Master {
             if let Some(id) = installing {
                 core.snapshot_limits.double(id);
             }
-            out.push(Output::CloseLink { link, why: LinkEnd::Silent });
+            out.push(Output::CloseLink {
+                link,
+                why: LinkEnd::Silent,
+            });
             false
         });
     }
@@ -351,7 +501,9 @@ impl Master {
     }
 
     fn enter(&mut self, link: LinkId, state: State, now: Millis) {
-        self.observers.entry(link).and_modify(|observer| (observer.state, observer.since) = (state, now));
+        self.observers
+            .entry(link)
+            .and_modify(|observer| (observer.state, observer.since) = (state, now));
     }
 
     fn close(&mut self, link: LinkId, why: LinkEnd, out: &mut Vec<Output>) {
@@ -361,5 +513,7 @@ impl Master {
 }
 
 fn committed_after(core: &Core, after: Zxid) -> impl Iterator<Item = &(Zxid, TxnBytes)> {
-    core.history.entries_after(after).take_while(|(zxid, _)| *zxid <= core.committed)
+    core.history
+        .entries_after(after)
+        .take_while(|(zxid, _)| *zxid <= core.committed)
 }

@@ -29,7 +29,12 @@ pub(crate) struct Inform {
 
 impl Inform {
     pub fn begin(core: &mut Core, synced: SyncedHistory, out: &mut Vec<Output>) -> Inform {
-        let SyncedHistory { link, epoch, mut backlog, .. } = synced;
+        let SyncedHistory {
+            link,
+            epoch,
+            mut backlog,
+            ..
+        } = synced;
         let mut last = None;
         // Uncommitted proposals are dropped; they arrive again as INFORM.
         for (zxid, txn) in backlog.take_committed() {
@@ -50,7 +55,12 @@ impl Inform {
         self.epoch
     }
 
-    pub fn on_packet(&mut self, core: &mut Core, packet: Packet, out: &mut Vec<Output>) -> Result<(), Misbehaved> {
+    pub fn on_packet(
+        &mut self,
+        core: &mut Core,
+        packet: Packet,
+        out: &mut Vec<Output>,
+    ) -> Result<(), Misbehaved> {
         match packet {
             Packet::Inform { zxid, txn } | Packet::InformAndActivate { zxid, txn, .. } => {
                 let last = core.history.last_logged();

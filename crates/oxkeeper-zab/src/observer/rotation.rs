@@ -31,19 +31,29 @@ impl Rotation {
         self.attempt_began = now;
         let voters = core.election.ensemble().voters().map(|voter| voter.id);
         let rank = |id: ServerId| (mixed(mixed(core.options.seed) ^ id.0 as u64), id);
-        let mut followers: Vec<(u64, ServerId)> = voters.filter(|id| *id != leader).map(rank).collect();
-        if followers.iter().any(|(_, id)| core.election.is_connected(*id)) {
+        let mut followers: Vec<(u64, ServerId)> =
+            voters.filter(|id| *id != leader).map(rank).collect();
+        if followers
+            .iter()
+            .any(|(_, id)| core.election.is_connected(*id))
+        {
             followers.retain(|(_, id)| core.election.is_connected(*id));
         }
         let is_exhausted = self.attempts >= followers.len() && self.wasted >= core.init_time();
         if self.served_under.is_some_and(|former| former != leader)
             && self.attempts < SUPPORTER_ATTEMPTS * followers.len()
-            && followers.iter().any(|(_, id)| core.election.is_supporter(*id))
+            && followers
+                .iter()
+                .any(|(_, id)| core.election.is_supporter(*id))
         {
             followers.retain(|(_, id)| core.election.is_supporter(*id));
         }
         followers.sort_unstable();
-        match followers.iter().find(|(rank, _)| *rank > self.position).or(followers.first()) {
+        match followers
+            .iter()
+            .find(|(rank, _)| *rank > self.position)
+            .or(followers.first())
+        {
             Some(&(rank, follower)) if !is_exhausted && !core.election.is_to_vote(core.me()) => {
                 self.position = rank;
                 self.attempts += 1;

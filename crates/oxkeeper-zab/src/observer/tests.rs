@@ -22,7 +22,13 @@ fn master() -> Bench {
 }
 
 fn ping(bench: &mut Bench) -> Vec<String> {
-    bench.packet(9, Packet::Ping { zxid: z(2, 0), touched: None })
+    bench.packet(
+        9,
+        Packet::Ping {
+            zxid: z(2, 0),
+            touched: None,
+        },
+    )
 }
 
 #[test]
@@ -30,7 +36,15 @@ fn a_proposal_from_before_the_observer_joined_is_relayed_once_committed() {
     let mut m = master();
     m.packet(9, proposal(2, 1));
     assert_eq!(m.join(4, 4, 1), ["4 LEADERINFO 2"]);
-    assert_eq!(m.ack_epoch(4, Some(1), z(1, 2)), ["4 DIFF 1.3", "4 PROPOSAL 1.3", "4 COMMIT 1.3", "4 NEWLEADER 2"]);
+    assert_eq!(
+        m.ack_epoch(4, Some(1), z(1, 2)),
+        [
+            "4 DIFF 1.3",
+            "4 PROPOSAL 1.3",
+            "4 COMMIT 1.3",
+            "4 NEWLEADER 2"
+        ]
+    );
     assert_eq!(m.packet(9, commit(2, 1)), ["commit 2.1", "4 INFORM 2.1"]);
     assert_eq!(m.ack(4, z(2, 0)), ["4 UPTODATE"]);
     assert_eq!(m.zab.report().synced_observers(), 1);
@@ -44,7 +58,10 @@ fn an_observer_ahead_of_its_master_waits_and_only_older_epochs_are_truncated() {
     assert!(m.ack_epoch(4, None, z(2, 1)).is_empty());
     assert_eq!(m.sync(5, 5, z(1, 4))[1], "5 TRUNC 1.3");
     m.packet(9, proposal(2, 1));
-    assert_eq!(m.packet(9, commit(2, 1)), ["commit 2.1", "5 INFORM 2.1", "4 DIFF 2.1", "4 NEWLEADER 2"]);
+    assert_eq!(
+        m.packet(9, commit(2, 1)),
+        ["commit 2.1", "5 INFORM 2.1", "4 DIFF 2.1", "4 NEWLEADER 2"]
+    );
 }
 
 #[test]
@@ -72,8 +89,19 @@ fn the_size_limit_decides_between_memory_and_the_log() {
     assert_eq!(m.ack_epoch(4, Some(1), z(1, 1)), ["read behind 1.1 for 4"]);
     let txns = Some(vec![(z(1, 2), txn()), (z(1, 3), txn())]);
     assert_eq!(
-        m.step(Input::HistoryRead { link: LinkId(4), after: z(1, 1), txns }),
-        ["4 DIFF 1.3", "4 PROPOSAL 1.2", "4 COMMIT 1.2", "4 PROPOSAL 1.3", "4 COMMIT 1.3", "4 NEWLEADER 2"]
+        m.step(Input::HistoryRead {
+            link: LinkId(4),
+            after: z(1, 1),
+            txns
+        }),
+        [
+            "4 DIFF 1.3",
+            "4 PROPOSAL 1.2",
+            "4 COMMIT 1.2",
+            "4 PROPOSAL 1.3",
+            "4 COMMIT 1.3",
+            "4 NEWLEADER 2"
+        ]
     );
 }
 
@@ -84,7 +112,13 @@ fn snapshots_wait_for_a_slot() {
     m.join(5, 5, 0);
     assert_eq!(m.ack_epoch(4, Some(0), Zxid::ZERO), ["freeze for 4"]);
     assert!(m.ack_epoch(5, Some(0), Zxid::ZERO).is_empty());
-    assert_eq!(m.step(Input::ImageFrozen { link: LinkId(4), zxid: z(1, 3) }), ["4 NEWLEADER 2"]);
+    assert_eq!(
+        m.step(Input::ImageFrozen {
+            link: LinkId(4),
+            zxid: z(1, 3)
+        }),
+        ["4 NEWLEADER 2"]
+    );
     assert_eq!(m.ack(4, z(2, 0)), ["4 UPTODATE", "freeze for 5"]);
 }
 
@@ -103,14 +137,35 @@ fn a_reconfiguration_is_relayed_with_its_leader() {
     let mut m = master_with(0, |options| options.reconfig_enabled = true);
     m.sync(4, 4, z(1, 3));
     let zxid = z(2, 1);
-    m.packet(9, Packet::Proposal { zxid, txn: members_txn(&members(&[1, 2], &[4], zxid)) });
-    let lines = m.packet(9, Packet::CommitAndActivate { zxid, leader: ServerId(2) });
-    assert!(lines.contains(&"4 INFORMANDACTIVATE 2.1 2".into()), "{lines:?}");
+    m.packet(
+        9,
+        Packet::Proposal {
+            zxid,
+            txn: members_txn(&members(&[1, 2], &[4], zxid)),
+        },
+    );
+    let lines = m.packet(
+        9,
+        Packet::CommitAndActivate {
+            zxid,
+            leader: ServerId(2),
+        },
+    );
+    assert!(
+        lines.contains(&"4 INFORMANDACTIVATE 2.1 2".into()),
+        "{lines:?}"
+    );
 }
 
 /// The servers that observer 4 dials if all refuse. Server 3 leads.
 fn dials(seed: u64, count: usize) -> Vec<i64> {
-    let mut o = Bench::with(ZabOptions { seed, ..ZabOptions::new(ServerId(4), ensemble()) }, durable(1));
+    let mut o = Bench::with(
+        ZabOptions {
+            seed,
+            ..ZabOptions::new(ServerId(4), ensemble())
+        },
+        durable(1),
+    );
     o.zab.observer_master_bytes = Some(0);
     (0..count).map(|_| refused_dial(&mut o, 3, 2)).collect()
 }
@@ -118,13 +173,37 @@ fn dials(seed: u64, count: usize) -> Vec<i64> {
 /// The server that the observer dials once it has heard `leader` and `follower`. The dial is refused.
 fn refused_dial(o: &mut Bench, leader: i64, follower: i64) -> i64 {
     let mut lines = o.pass(200);
-    for (from, state) in [(leader, PeerState::Leading), (follower, PeerState::Following)] {
+    for (from, state) in [
+        (leader, PeerState::Leading),
+        (follower, PeerState::Following),
+    ] {
         let (leader, zxid, peer_epoch) = (ServerId(leader), z(1, 1), Epoch(2));
-        let notification = Notification { state, leader, zxid, round: 7, peer_epoch, version: 2, config: None };
-        lines.extend(o.step(Input::Notification { from: ServerId(from), notification }));
+        let notification = Notification {
+            state,
+            leader,
+            zxid,
+            round: 7,
+            peer_epoch,
+            version: 2,
+            config: None,
+        };
+        lines.extend(o.step(Input::Notification {
+            from: ServerId(from),
+            notification,
+        }));
     }
-    let dialled = lines.iter().find_map(|line| line.strip_prefix("dial ")).unwrap().parse().unwrap();
-    assert_eq!(o.step(Input::LeaderUnreachable { leader: ServerId(dialled) }), ["looking"]);
+    let dialled = lines
+        .iter()
+        .find_map(|line| line.strip_prefix("dial "))
+        .unwrap()
+        .parse()
+        .unwrap();
+    assert_eq!(
+        o.step(Input::LeaderUnreachable {
+            leader: ServerId(dialled)
+        }),
+        ["looking"]
+    );
     dialled
 }
 
@@ -141,11 +220,20 @@ fn an_observer_rotates_through_the_followers_before_it_tries_the_leader() {
 #[test]
 fn after_a_change_of_leader_an_observer_first_dials_the_followers_that_it_heard() {
     for seed in 0..20 {
-        let mut o = Bench::following_with(ZabOptions { seed, ..ZabOptions::new(ServerId(4), ensemble()) }, 1);
+        let mut o = Bench::following_with(
+            ZabOptions {
+                seed,
+                ..ZabOptions::new(ServerId(4), ensemble())
+            },
+            1,
+        );
         o.zab.observer_master_bytes = Some(0);
         // The former leader, server 3, has vanished without closing its connection.
         for peer in 1..=3 {
-            o.step(Input::ElectionLink { peer: ServerId(peer), up: true });
+            o.step(Input::ElectionLink {
+                peer: ServerId(peer),
+                up: true,
+            });
         }
         o.closed(9);
         let dialled: Vec<i64> = (0..5).map(|_| refused_dial(&mut o, 2, 1)).collect();
@@ -157,8 +245,15 @@ fn after_a_change_of_leader_an_observer_first_dials_the_followers_that_it_heard(
 fn a_burst_of_commits_contains_pings() {
     let large = || oxkeeper_types::persist::TxnBytes::from([&txn()[..], &[0; 100_000]].concat());
     let pings = |outputs: Vec<crate::Output>| {
-        let is_ping =
-            |output: &&crate::Output| matches!(output, crate::Output::Send { packet: Packet::Ping { .. }, .. });
+        let is_ping = |output: &&crate::Output| {
+            matches!(
+                output,
+                crate::Output::Send {
+                    packet: Packet::Ping { .. },
+                    ..
+                }
+            )
+        };
         outputs.iter().filter(is_ping).count()
     };
     let (mut leader, mut master) = (Bench::established(3), master());
@@ -171,8 +266,19 @@ fn a_burst_of_commits_contains_pings() {
         master.packet(9, Packet::Proposal { zxid, txn: large() });
     }
     leader.disk();
-    let acked = Input::Packet { link: LinkId(2), packet: Packet::Ack { zxid: z(2, 10) } };
+    let acked = Input::Packet {
+        link: LinkId(2),
+        packet: Packet::Ack { zxid: z(2, 10) },
+    };
     assert_eq!(pings(leader.outputs(acked)), 5);
-    let committed = |counter| Input::Packet { link: LinkId(9), packet: commit(2, counter) };
-    assert_eq!((1..=10).map(|counter| pings(master.outputs(committed(counter)))).sum::<usize>(), 5);
+    let committed = |counter| Input::Packet {
+        link: LinkId(9),
+        packet: commit(2, counter),
+    };
+    assert_eq!(
+        (1..=10)
+            .map(|counter| pings(master.outputs(committed(counter))))
+            .sum::<usize>(),
+        5
+    );
 }

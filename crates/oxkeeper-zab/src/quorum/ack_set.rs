@@ -16,7 +16,10 @@ pub struct AckSet {
 
 impl AckSet {
     pub fn new(quorums: Arc<Quorums>) -> AckSet {
-        AckSet { quorums, servers: BTreeSet::new() }
+        AckSet {
+            quorums,
+            servers: BTreeSet::new(),
+        }
     }
 
     /// Adds `server`. Returns false, and changes nothing, if it is not a voter.
@@ -34,7 +37,8 @@ impl AckSet {
 
     /// See [`Quorums::elects_where`].
     pub fn elects(&self) -> bool {
-        self.quorums.elects_where(|voter| self.servers.contains(&voter))
+        self.quorums
+            .elects_where(|voter| self.servers.contains(&voter))
     }
     /// Whether this is a quorum of at least one membership.
     pub fn has_quorum_in_any(&self) -> bool {

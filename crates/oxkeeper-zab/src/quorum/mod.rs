@@ -40,8 +40,14 @@ impl Quorums {
     /// `last_seen` counts only where its version is larger (ZooKeeper's `FastLeaderElection.getVoteTracker`,
     /// `Leader.lead`).
     pub fn new(active: &Ensemble, last_seen: Option<&Ensemble>) -> Quorums {
-        let proposed = last_seen.filter(|seen| seen.version() > active.version()).map(Rule::of);
-        Quorums { active: Rule::of(active), proposed, oracle: Oracle::default() }
+        let proposed = last_seen
+            .filter(|seen| seen.version() > active.version())
+            .map(Rule::of);
+        Quorums {
+            active: Rule::of(active),
+            proposed,
+            oracle: Oracle::default(),
+        }
     }
 
     /// Under one configuration alone.
@@ -51,7 +57,8 @@ impl Quorums {
 
     /// Whether `servers` contain a quorum of every membership. Non-voters are ignored.
     pub fn contains(&self, servers: &BTreeSet<ServerId>) -> bool {
-        self.rules().all(|rule| rule.contains(servers) || self.is_waived(rule, |id| servers.contains(&id)))
+        self.rules()
+            .all(|rule| rule.contains(servers) || self.is_waived(rule, |id| servers.contains(&id)))
     }
 
     /// Whether `servers` hold a quorum of one configuration at least.
@@ -67,7 +74,8 @@ impl Quorums {
 
     /// As [`Quorums::contains`], with a predicate. A leader calls it for every ACK.
     pub fn contains_where(&self, agrees: impl Fn(ServerId) -> bool) -> bool {
-        self.rules().all(|rule| rule.contains_where(&agrees) || self.is_waived(rule, &agrees))
+        self.rules()
+            .all(|rule| rule.contains_where(&agrees) || self.is_waived(rule, &agrees))
     }
 
     /// Whether `server` votes in at least one configuration.
@@ -82,7 +90,9 @@ impl Quorums {
 
     /// All that vote in at least one configuration.
     pub fn voters(&self) -> BTreeSet<ServerId> {
-        self.rules().flat_map(|rule| rule.voters().iter().copied()).collect()
+        self.rules()
+            .flat_map(|rule| rule.voters().iter().copied())
+            .collect()
     }
 
     /// The weight of `server` in the active membership.
@@ -92,7 +102,8 @@ impl Quorums {
 
     /// Whether there is a configuration in which the vote of `server` counts at all.
     pub fn counts(&self, server: ServerId) -> bool {
-        self.rules().any(|rule| rule.voters().contains(&server) && rule.weight(server) > Weight(0))
+        self.rules()
+            .any(|rule| rule.voters().contains(&server) && rule.weight(server) > Weight(0))
     }
 
     /// An empty [`AckSet`] under these rules.
@@ -131,11 +142,17 @@ impl Rule {
     fn contains_where(&self, agrees: impl Fn(ServerId) -> bool) -> bool {
         match self {
             Rule::Majority(rule) => {
-                rule.voters().iter().filter(|voter| agrees(**voter)).count() > rule.voters().len() / 2
+                rule.voters().iter().filter(|voter| agrees(**voter)).count()
+                    > rule.voters().len() / 2
             }
-            Rule::Hierarchical(rule) => {
-                rule.contains(&rule.voters().iter().copied().filter(|voter| agrees(*voter)).collect())
-            }
+            Rule::Hierarchical(rule) => rule.contains(
+                &rule
+                    .voters()
+                    .iter()
+                    .copied()
+                    .filter(|voter| agrees(*voter))
+                    .collect(),
+            ),
         }
     }
 

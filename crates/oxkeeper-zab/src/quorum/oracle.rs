@@ -39,7 +39,11 @@ impl Quorums {
 
     /// The active voters, if an oracle decides between them.
     pub(crate) fn oracle_pair(&self) -> Option<&BTreeSet<ServerId>> {
-        if self.oracle.is_enabled { pair(&self.active) } else { None }
+        if self.oracle.is_enabled {
+            pair(&self.active)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn waiver(&self) -> Option<Waiver> {
@@ -51,9 +55,12 @@ impl Quorums {
     }
 
     pub(super) fn is_waived(&self, rule: &Rule, agrees: impl Fn(ServerId) -> bool) -> bool {
-        self.oracle.waiver.is_some_and(|Waiver { survivor, absent }| {
-            pair(rule).is_some_and(|pair| pair.contains(&survivor) && pair.contains(&absent)) && agrees(survivor)
-        })
+        self.oracle
+            .waiver
+            .is_some_and(|Waiver { survivor, absent }| {
+                pair(rule).is_some_and(|pair| pair.contains(&survivor) && pair.contains(&absent))
+                    && agrees(survivor)
+            })
     }
 }
 

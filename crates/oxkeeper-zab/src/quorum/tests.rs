@@ -25,13 +25,18 @@ struct Plan {
 
 impl Plan {
     fn voters(&self) -> Vec<usize> {
-        (0..self.roles.len()).filter(|id| self.roles[*id] > 1).collect()
+        (0..self.roles.len())
+            .filter(|id| self.roles[*id] > 1)
+            .collect()
     }
 
     fn ensemble(&self) -> Ensemble {
         let mut text = format!("version={:x}\n", self.version);
         for (id, role) in self.roles.iter().enumerate().filter(|(_, role)| **role > 0) {
-            text += &format!("server.{id}=h:1:2:{}\n", if *role > 1 { "participant" } else { "observer" });
+            text += &format!(
+                "server.{id}=h:1:2:{}\n",
+                if *role > 1 { "participant" } else { "observer" }
+            );
         }
         if let Some(groups) = &self.groups {
             let mut lists: BTreeMap<u8, Vec<String>> = BTreeMap::new();
@@ -56,7 +61,11 @@ impl Plan {
         let (mut agreeing, mut others) = (0, 0);
         for group in 0..=u8::MAX {
             let (mut yes, mut no) = (0, 0);
-            for id in self.voters().into_iter().filter(|id| groups[*id].0 == group) {
+            for id in self
+                .voters()
+                .into_iter()
+                .filter(|id| groups[*id].0 == group)
+            {
                 *(if agrees(&id) { &mut yes } else { &mut no }) += groups[id].1;
             }
             match yes + no {
@@ -73,8 +82,14 @@ fn plan() -> impl Strategy<Value = Plan> {
     let roles = prop::collection::vec(0u8..6, 9);
     let groups = prop::option::of(prop::collection::vec((1u8..5, 0u64..4), 9));
     (roles, groups, 0u64..3)
-        .prop_map(|(roles, groups, version)| Plan { roles, groups, version })
-        .prop_filter("groups need a voter", |plan| plan.groups.is_none() || !plan.voters().is_empty())
+        .prop_map(|(roles, groups, version)| Plan {
+            roles,
+            groups,
+            version,
+        })
+        .prop_filter("groups need a voter", |plan| {
+            plan.groups.is_none() || !plan.voters().is_empty()
+        })
 }
 
 fn servers() -> impl Strategy<Value = BTreeSet<ServerId>> {
@@ -125,15 +140,26 @@ fn weights_are_those_of_the_active_configuration() {
     let weighed = ensemble("server.1=h:1:2\nserver.2=h:1:2\ngroup.1=1:2\nweight.2=0");
     let newer = ensemble("server.1=h:1:2\nserver.2=h:1:2\nserver.3=h:1:2\nversion=1");
     let quorums = Quorums::new(&weighed, Some(&newer));
-    assert_eq!([1, 2, 3].map(|id| quorums.weight(ServerId(id)).0), [1, 0, 0]);
-    assert_eq!([1, 2, 3, 4].map(|id| quorums.counts(ServerId(id))), [true, true, true, false]);
+    assert_eq!(
+        [1, 2, 3].map(|id| quorums.weight(ServerId(id)).0),
+        [1, 0, 0]
+    );
+    assert_eq!(
+        [1, 2, 3, 4].map(|id| quorums.counts(ServerId(id))),
+        [true, true, true, false]
+    );
     assert!(!Quorums::of(&weighed).counts(ServerId(2)));
 }
 
 #[test]
 fn maximum_weights_do_not_overflow() {
     let max = u64::MAX;
-    let heavy = ensemble(&format!("server.1=h:1:2\nserver.2=h:1:2\ngroup.1=1:2\nweight.1={max}\nweight.2={max}"));
+    let heavy = ensemble(&format!(
+        "server.1=h:1:2\nserver.2=h:1:2\ngroup.1=1:2\nweight.1={max}\nweight.2={max}"
+    ));
     let quorums = Quorums::of(&heavy);
-    assert!(!quorums.contains(&[ServerId(1)].into()) && quorums.contains(&[ServerId(1), ServerId(2)].into()));
+    assert!(
+        !quorums.contains(&[ServerId(1)].into())
+            && quorums.contains(&[ServerId(1), ServerId(2)].into())
+    );
 }

@@ -8,15 +8,25 @@ use crate::input::LinkId;
 impl Zab {
     /// On an established leader: no later epoch was established before this time, because a quorum still followed it.
     pub fn led_at(&self) -> Option<Millis> {
-        let Role::Leading(leader) = &self.role else { return None };
+        let Role::Leading(leader) = &self.role else {
+            return None;
+        };
         leader.led_at()
     }
 
     /// Like [`Zab::led_at`], if this server and the followers that are `presumed` count as of `now`.
     #[doc(hidden)]
-    pub fn led_at_presuming(&self, now: Millis, presumed: impl Fn(ServerId, LinkId) -> bool) -> Option<Millis> {
-        let Role::Leading(leader) = &self.role else { return None };
-        leader.is_established().then(|| leader.find_led_at(&self.core, now, presumed))
+    pub fn led_at_presuming(
+        &self,
+        now: Millis,
+        presumed: impl Fn(ServerId, LinkId) -> bool,
+    ) -> Option<Millis> {
+        let Role::Leading(leader) = &self.role else {
+            return None;
+        };
+        leader
+            .is_established()
+            .then(|| leader.find_led_at(&self.core, now, presumed))
     }
 
     /// A learner suspects a silent leader after this time at the latest, even if it does not otherwise leave early.

@@ -10,10 +10,13 @@ use crate::output::{LinkEnd, Output};
 impl Zab {
     /// Whether this server's election cannot replace `leader`, because too many voters still follow it or refuse connections.
     pub fn cannot_replace(&self, leader: ServerId) -> bool {
-        let Role::Looking(looking) = &self.role else { return false };
+        let Role::Looking(looking) = &self.role else {
+            return false;
+        };
         let is_followed = looking.leaders.values().any(|theirs| *theirs == leader);
         let may_vote = |voter| {
-            let is_taken = looking.leaders.get(&voter) == Some(&leader) || (voter == leader && is_followed);
+            let is_taken =
+                looking.leaders.get(&voter) == Some(&leader) || (voter == leader && is_followed);
             voter == self.core.me() || !(is_taken || self.core.election.is_refused(voter))
         };
         let may_lead_alone = self.core.quorums().oracle_pair().is_some() && !is_followed;
@@ -26,7 +29,13 @@ impl Zab {
         self.core.leaves_early = leaves_early;
     }
 
-    pub(super) fn on_election_link(&mut self, now: Millis, peer: ServerId, is_up: bool, out: &mut Vec<Output>) {
+    pub(super) fn on_election_link(
+        &mut self,
+        now: Millis,
+        peer: ServerId,
+        is_up: bool,
+        out: &mut Vec<Output>,
+    ) {
         if !is_up {
             self.core.probers.remove(&peer);
         } else if matches!(&self.role, Role::Following(follower) if follower.is_probing(peer)) {
@@ -54,7 +63,9 @@ impl Zab {
     pub(super) fn redial_deadline(&self) -> Option<Millis> {
         match &self.role {
             Role::Leading(leader) if !leader.is_established() => self.core.election.next_redial(),
-            Role::Following(follower) if follower.is_joining(follower.source()) => self.core.election.next_redial(),
+            Role::Following(follower) if follower.is_joining(follower.source()) => {
+                self.core.election.next_redial()
+            }
             _ => None,
         }
     }
@@ -66,13 +77,25 @@ impl Zab {
         notification: Notification,
         out: &mut Vec<Output>,
     ) {
-        let Notification { state, leader, round, zxid, .. } = notification;
-        let (is_looking, is_voter) = (state == PeerState::Looking, self.core.quorums().is_voter(from));
+        let Notification {
+            state,
+            leader,
+            round,
+            zxid,
+            ..
+        } = notification;
+        let (is_looking, is_voter) = (
+            state == PeerState::Looking,
+            self.core.quorums().is_voter(from),
+        );
         let is_probe = is_voter && is_looking && zxid == Zxid::NONE;
         if is_probe {
             self.core.probers.insert(from);
         }
-        let elected = self.core.election.on_notification(now, from, notification, out);
+        let elected = self
+            .core
+            .election
+            .on_notification(now, from, notification, out);
         self.on_elected(now, elected, out);
         match &mut self.role {
             Role::Leading(leader) => {
@@ -80,8 +103,10 @@ impl Zab {
                 self.settle(now, verdict, out);
             }
             Role::Looking(looking) => {
-                let follows_us = state == PeerState::Following && leader == self.core.me() && is_voter;
-                let is_astray = round != self.core.election.round() || self.core.health.is_degraded();
+                let follows_us =
+                    state == PeerState::Following && leader == self.core.me() && is_voter;
+                let is_astray =
+                    round != self.core.election.round() || self.core.health.is_degraded();
                 looking.on_peer_state(from, follows_us && is_astray, out);
                 let previous = match is_voter && !is_looking {
                     true => looking.leaders.insert(from, leader),
@@ -89,16 +114,22 @@ impl Zab {
                 };
                 // A follower suspects its leader. It leaves early only if it knows that this server is not ZooKeeper.
                 // Its probe and its state arrive in either order.
-                let is_new_follower = is_voter && !is_looking && previous.is_none() && leader != from;
+                let is_new_follower =
+                    is_voter && !is_looking && previous.is_none() && leader != from;
                 if is_probe && previous.is_some_and(|theirs| theirs != from)
-                    || is_new_follower && leader != self.core.me() && self.core.probers.contains(&from)
+                    || is_new_follower
+                        && leader != self.core.me()
+                        && self.core.probers.contains(&from)
                 {
                     self.core.election.ask(|voter| voter == from, out);
                 }
             }
             // The candidate has moved on to a later round, in which it needs this server's vote.
             Role::Following(follower)
-                if is_looking && !is_probe && round > self.core.election.round() && follower.is_joining(from) =>
+                if is_looking
+                    && !is_probe
+                    && round > self.core.election.round()
+                    && follower.is_joining(from) =>
             {
                 self.end_role(now, LinkEnd::RoleOver, out);
             }
@@ -106,7 +137,9 @@ impl Zab {
                 let verdict = follower.on_peer_state(&self.core, now, from, is_looking, leader);
                 if matches!(verdict, Verdict::Over(_)) && !self.core.election.observes() {
                     // Its earlier probes may have been lost, and the others follow it only if they have seen one.
-                    self.core.election.ask(|voter| self.core.probers.contains(&voter), out);
+                    self.core
+                        .election
+                        .ask(|voter| self.core.probers.contains(&voter), out);
                 }
                 self.settle(now, verdict, out);
             }

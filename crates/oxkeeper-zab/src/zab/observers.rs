@@ -19,23 +19,38 @@ impl Zab {
 
     /// Whether `link` belongs to an observer that this follower has synchronised.
     pub fn serves_observer(&self, link: LinkId) -> bool {
-        self.master.as_ref().is_some_and(|master| master.is_synced(link))
+        self.master
+            .as_ref()
+            .is_some_and(|master| master.is_synced(link))
     }
 
     /// Whether `link` is an open connection from an observer to this follower.
     pub fn has_observer_link(&self, link: LinkId) -> bool {
-        self.master.as_ref().is_some_and(|master| master.has_link(link))
+        self.master
+            .as_ref()
+            .is_some_and(|master| master.has_link(link))
     }
 
     /// The server that a new learner connects to.
-    pub(super) fn choose_source(&mut self, now: Millis, leader: ServerId, is_observer: bool) -> ServerId {
+    pub(super) fn choose_source(
+        &mut self,
+        now: Millis,
+        leader: ServerId,
+        is_observer: bool,
+    ) -> ServerId {
         let uses_masters = is_observer && self.observer_master_bytes.is_some();
-        if uses_masters { self.rotation.next(&self.core, now, leader) } else { leader }
+        if uses_masters {
+            self.rotation.next(&self.core, now, leader)
+        } else {
+            leader
+        }
     }
 
     /// Starts the master once the follower reaches the broadcast phase, and from then on relays its commits.
     pub(super) fn advance_master(&mut self, now: Millis, out: &mut Vec<Output>) {
-        let (Some(retained_bytes), Role::Following(follower)) = (self.observer_master_bytes, &self.role) else {
+        let (Some(retained_bytes), Role::Following(follower)) =
+            (self.observer_master_bytes, &self.role)
+        else {
             return;
         };
         if let Some(master) = &mut self.master {
@@ -43,7 +58,9 @@ impl Zab {
         } else if follower.standing() == Standing::Following(Phase::Broadcast)
             && let Some(epoch) = follower.epoch()
         {
-            self.core.history.retain(retained_bytes.min(RETAINED_BYTES_MAX));
+            self.core
+                .history
+                .retain(retained_bytes.min(RETAINED_BYTES_MAX));
             self.master = Some(Master::new(&self.core, now, epoch));
         }
     }
@@ -52,10 +69,14 @@ impl Zab {
     pub fn limit_history(&mut self, bytes: usize, observer_master_bytes: Option<usize>) {
         self.core.history.limit(bytes);
 
-        let Some(retained_bytes) = self.observer_master_bytes.and(observer_master_bytes) else { return };
+        let Some(retained_bytes) = self.observer_master_bytes.and(observer_master_bytes) else {
+            return;
+        };
         self.observer_master_bytes = Some(retained_bytes);
         if self.master.is_some() {
-            self.core.history.retain(retained_bytes.min(RETAINED_BYTES_MAX));
+            self.core
+                .history
+                .retain(retained_bytes.min(RETAINED_BYTES_MAX));
         }
     }
 
@@ -64,7 +85,8 @@ impl Zab {
             master.stop(out);
         }
         if let (Some(_), Role::Following(follower)) = (self.observer_master_bytes, &self.role) {
-            self.rotation.on_end(&self.core, now, follower.leader(), follower.serves());
+            self.rotation
+                .on_end(&self.core, now, follower.leader(), follower.serves());
         }
     }
 }

@@ -21,7 +21,9 @@ const ELECTION_GRACE: Millis = Millis(1000);
 impl Zab {
     /// Whether this server is without the other voter, so that the oracle decides whether it has a quorum.
     pub(crate) fn depends_on_oracle(&self) -> bool {
-        let Some(partner) = self.core.oracle_partner() else { return false };
+        let Some(partner) = self.core.oracle_partner() else {
+            return false;
+        };
         match &self.role {
             Role::Looking(_) => true,
             Role::Leading(leader) if leader.is_established() => !leader.has_follower(partner),
@@ -30,11 +32,26 @@ impl Zab {
         }
     }
 
-    pub(super) fn on_oracle_response(&mut self, now: Millis, is_granted: bool, out: &mut Vec<Output>) {
-        let Some(absent) = self.core.oracle_partner().filter(|_| self.depends_on_oracle()) else { return };
+    pub(super) fn on_oracle_response(
+        &mut self,
+        now: Millis,
+        is_granted: bool,
+        out: &mut Vec<Output>,
+    ) {
+        let Some(absent) = self
+            .core
+            .oracle_partner()
+            .filter(|_| self.depends_on_oracle())
+        else {
+            return;
+        };
         self.core.oracle_responded = Some(now);
-        let is_early = matches!(&self.role, Role::Looking(looking) if now < looking.since + ELECTION_GRACE);
-        let waiver = (is_granted && !is_early).then_some(Waiver { survivor: self.core.me(), absent });
+        let is_early =
+            matches!(&self.role, Role::Looking(looking) if now < looking.since + ELECTION_GRACE);
+        let waiver = (is_granted && !is_early).then_some(Waiver {
+            survivor: self.core.me(),
+            absent,
+        });
         if waiver == self.core.quorums().waiver() {
             return;
         }
@@ -45,7 +62,9 @@ impl Zab {
                 self.settle(now, verdict, out);
             }
             // The acknowledgements of these phases are counted under the waiver.
-            Role::Leading(leader) if !leader.is_established() => self.end_role(now, LinkEnd::RoleOver, out),
+            Role::Leading(leader) if !leader.is_established() => {
+                self.end_role(now, LinkEnd::RoleOver, out)
+            }
             Role::Looking(_) => self.core.election.update_wait(now),
             _ => {}
         }
@@ -53,7 +72,11 @@ impl Zab {
     }
 
     pub(super) fn oracle_deadline(&self) -> Option<Millis> {
-        self.depends_on_oracle().then(|| self.core.oracle_responded.map_or(Millis(0), |at| at + POLL_INTERVAL))
+        self.depends_on_oracle().then(|| {
+            self.core
+                .oracle_responded
+                .map_or(Millis(0), |at| at + POLL_INTERVAL)
+        })
     }
 
     pub(super) fn forget_oracle(&mut self) {

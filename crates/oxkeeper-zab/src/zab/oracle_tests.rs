@@ -7,14 +7,24 @@ use crate::testing::{Bench, durable, ensemble, members, z};
 use crate::{Features, Input, ZabOptions};
 
 fn options(me: i64) -> ZabOptions {
-    ZabOptions { reconfig_enabled: true, ..ZabOptions::new(ServerId(me), members(&[1, 2], &[4], Zxid::ZERO)) }
+    ZabOptions {
+        reconfig_enabled: true,
+        ..ZabOptions::new(ServerId(me), members(&[1, 2], &[4], Zxid::ZERO))
+    }
 }
 
-const ORACLE: Features = Features { oracle: true, observer_master_bytes: None, history_bytes_max: None };
+const ORACLE: Features = Features {
+    oracle: true,
+    observer_master_bytes: None,
+    history_bytes_max: None,
+};
 
 fn elected_alone(me: i64) -> Bench {
     let mut b = Bench::with_features(options(me), ORACLE, durable(3));
-    assert!(b.oracle(true).is_empty() && b.pass(999).is_empty(), "the other voter gets time to respond");
+    assert!(
+        b.oracle(true).is_empty() && b.pass(999).is_empty(),
+        "the other voter gets time to respond"
+    );
     b.pass(1);
     assert!(b.oracle(false).is_empty() && b.pass(5000).is_empty());
     b.oracle(true);
@@ -64,15 +74,31 @@ fn a_returning_voter_and_an_observer_join_a_lone_leader() {
     for me in [1, 4] {
         let mut b = Bench::with_features(options(me), ORACLE, durable(3));
         b.oracle(true);
-        let (state, leader, zxid, peer_epoch) = (PeerState::Leading, ServerId(2), z(1, 3), Epoch(2));
-        let notification = Notification { state, leader, zxid, round: 7, peer_epoch, version: 2, config: None };
-        assert_eq!(b.step(Input::Notification { from: leader, notification })[1], "dial 2");
+        let (state, leader, zxid, peer_epoch) =
+            (PeerState::Leading, ServerId(2), z(1, 3), Epoch(2));
+        let notification = Notification {
+            state,
+            leader,
+            zxid,
+            round: 7,
+            peer_epoch,
+            version: 2,
+            config: None,
+        };
+        assert_eq!(
+            b.step(Input::Notification {
+                from: leader,
+                notification
+            })[1],
+            "dial 2"
+        );
     }
 }
 
 #[test]
 fn three_voters_ignore_the_oracle() {
-    let mut l = Bench::established_with_features(ZabOptions::new(ServerId(1), ensemble()), ORACLE, 3);
+    let mut l =
+        Bench::established_with_features(ZabOptions::new(ServerId(1), ensemble()), ORACLE, 3);
     assert_eq!(l.closed(2), ["looking"]);
     l.pass(5000);
     assert!(!l.queries_oracle && l.oracle(true).is_empty() && l.pass(5000).is_empty());

@@ -10,7 +10,10 @@ use crate::{Event, Input, LinkId, Output, Standing};
 const GRACE: i64 = 200;
 
 fn set_link(bench: &mut Bench, peer: i64, up: bool) {
-    bench.step(Input::ElectionLink { peer: ServerId(peer), up });
+    bench.step(Input::ElectionLink {
+        peer: ServerId(peer),
+        up,
+    });
 }
 
 fn vote_for_3(bench: &mut Bench, voter: i64) {
@@ -24,7 +27,10 @@ fn vote_for_3(bench: &mut Bench, voter: i64) {
         config: None,
     };
 
-    bench.step(Input::Notification { from: ServerId(voter), notification });
+    bench.step(Input::Notification {
+        from: ServerId(voter),
+        notification,
+    });
 }
 
 /// Server `me`, in the finalize wait after `voter` has voted for server 3.
@@ -60,7 +66,10 @@ fn refuse_redial(bench: &mut Bench, peer: i64) {
     }
 
     let outputs = bench.outputs(Input::Tick);
-    if outputs.iter().any(|output| matches!(output, Output::Ask { to, .. } if to.0 == peer)) {
+    if outputs
+        .iter()
+        .any(|output| matches!(output, Output::Ask { to, .. } if to.0 == peer))
+    {
         set_link(bench, peer, false);
     }
 }
@@ -200,7 +209,9 @@ fn an_earlier_outage_does_not_count_against_a_designated_leader() {
     disconnect(&mut bench, 2);
     disconnect(&mut bench, 1);
 
-    bench.step(Event::SwitchLeader { leader: ServerId(3) });
+    bench.step(Event::SwitchLeader {
+        leader: ServerId(3),
+    });
     set_link(&mut bench, 2, false);
     assert!(!is_looking(&bench));
 }

@@ -9,20 +9,31 @@ use crate::output::{LinkEnd, Notice, Output};
 
 impl Zab {
     /// Any completion ends a disk hang.
-    pub(super) fn on_disk_completion(&mut self, now: Millis, was_silent: bool, out: &mut Vec<Output>) {
+    pub(super) fn on_disk_completion(
+        &mut self,
+        now: Millis,
+        was_silent: bool,
+        out: &mut Vec<Output>,
+    ) {
         if was_silent {
             out.push(Output::Tell(Notice::DiskAnswers));
             self.begin_election(now, out);
         }
     }
 
-    pub(super) fn on_persisted(&mut self, now: Millis, persisted: Persisted, out: &mut Vec<Output>) {
+    pub(super) fn on_persisted(
+        &mut self,
+        now: Millis,
+        persisted: Persisted,
+        out: &mut Vec<Output>,
+    ) {
         let core = &mut self.core;
         match persisted {
             Persisted::Log { through } => {
                 let logged = &mut self.logged;
                 logged.clear();
-                core.disk.logged(through, core.generation, |zxid| logged.push(zxid));
+                core.disk
+                    .logged(through, core.generation, |zxid| logged.push(zxid));
                 match &mut self.role {
                     Role::Looking(_) => {}
                     Role::Leading(leader) => {
@@ -36,7 +47,9 @@ impl Zab {
             Persisted::AcceptedEpoch(epoch) => core.epochs.accepted_done(epoch),
             Persisted::CurrentEpoch(epoch) => core.epochs.current_done(epoch),
             Persisted::Healed => core.health.finish_repair(),
-            Persisted::Truncated { .. } | Persisted::CannotTruncate { .. } => unreachable!("handled in step"),
+            Persisted::Truncated { .. } | Persisted::CannotTruncate { .. } => {
+                unreachable!("handled in step")
+            }
         }
         let requested_by = core.disk.mark_done(persisted);
         match &mut self.role {
@@ -65,7 +78,11 @@ impl Zab {
             follower.on_state_replaced(&mut self.core, now, last, out)
         } else {
             // The log ends earlier than the leader assumes, so it must plan the synchronisation again.
-            Err(Misbehaved::TruncAway { wanted: asked, got: last }.into())
+            Err(Misbehaved::TruncAway {
+                wanted: asked,
+                got: last,
+            }
+            .into())
         };
         self.settle(now, result.into(), out);
     }

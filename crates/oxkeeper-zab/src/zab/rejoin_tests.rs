@@ -14,7 +14,10 @@ fn slow_snapshot(b: &mut Bench, server: i64, heartbeat: impl Fn(&mut Bench)) -> 
     b.ack_epoch(link.0, Some(0), Zxid::ZERO);
     b.disk();
     let epoch = b.zab.report().epoch.unwrap().0;
-    b.step(Input::ImageFrozen { link, zxid: z(1, 3) });
+    b.step(Input::ImageFrozen {
+        link,
+        zxid: z(1, 3),
+    });
     b.step(Input::ImageSent { link });
     for _ in 0..60 {
         b.pass(1000);
@@ -28,7 +31,10 @@ fn slow_snapshot(b: &mut Bench, server: i64, heartbeat: impl Fn(&mut Bench)) -> 
 #[test]
 fn a_slow_disk_gets_more_time_with_each_snapshot_until_it_succeeds() {
     let mut l = Bench::established(3);
-    assert_eq!([(); 4].map(|()| slow_snapshot(&mut l, 3, |l| drop(l.pong(2)))), [false, false, true, false]);
+    assert_eq!(
+        [(); 4].map(|()| slow_snapshot(&mut l, 3, |l| drop(l.pong(2)))),
+        [false, false, true, false]
+    );
 }
 
 #[test]
@@ -46,8 +52,19 @@ fn a_slow_disk_gets_more_time_from_an_observer_master() {
     let mut m = Bench::following(1, 3);
     m.zab.observer_master_bytes = Some(0);
     m.pass(0);
-    let ping = |m: &mut Bench| drop(m.packet(9, Packet::Ping { zxid: z(2, 0), touched: None }));
-    assert_eq!([(); 4].map(|()| slow_snapshot(&mut m, 4, ping)), [false, false, true, false]);
+    let ping = |m: &mut Bench| {
+        drop(m.packet(
+            9,
+            Packet::Ping {
+                zxid: z(2, 0),
+                touched: None,
+            },
+        ))
+    };
+    assert_eq!(
+        [(); 4].map(|()| slow_snapshot(&mut m, 4, ping)),
+        [false, false, true, false]
+    );
 }
 
 #[test]
@@ -62,9 +79,16 @@ fn a_learner_does_not_time_out_while_it_stores_a_snapshot() {
 
 #[test]
 fn a_removed_server_with_a_higher_epoch_gets_one_that_it_can_follow() {
-    let options = ZabOptions { reconfig_enabled: true, ..ZabOptions::new(ServerId(1), ensemble()) };
+    let options = ZabOptions {
+        reconfig_enabled: true,
+        ..ZabOptions::new(ServerId(1), ensemble())
+    };
     let mut l = Bench::established_with(options, 3);
-    assert_eq!(l.join(6, 6, 5000), ["6 LEADERINFO 2"], "an implausible epoch causes no election");
+    assert_eq!(
+        l.join(6, 6, 5000),
+        ["6 LEADERINFO 2"],
+        "an implausible epoch causes no election"
+    );
     assert_eq!(l.join(5, 5, 7).last().unwrap(), "looking");
     l.elect(1);
     assert_eq!(l.join(2, 2, 2), ["accepted 8"]);

@@ -8,14 +8,21 @@ use crate::input::Participation;
 use crate::output::{LinkEnd, Output};
 
 impl Zab {
-    pub(super) fn participate(&mut self, now: Millis, participation: Participation, out: &mut Vec<Output>) {
+    pub(super) fn participate(
+        &mut self,
+        now: Millis,
+        participation: Participation,
+        out: &mut Vec<Output>,
+    ) {
         self.core.participation = participation;
         match &mut self.role {
             Role::Looking(looking) if self.core.election.is_looking() => {
                 (looking.begins, looking.exclusion_ends) = (Some(now), None);
                 self.begin_election(now, out);
             }
-            Role::Leading(leader) if !leader.is_established() && participation != Participation::Candidate => {
+            Role::Leading(leader)
+                if !leader.is_established() && participation != Participation::Candidate =>
+            {
                 self.end_role(now, LinkEnd::RoleOver, out);
             }
             _ => {}
@@ -23,7 +30,9 @@ impl Zab {
     }
 
     pub(super) fn expect_snapshot(&mut self, disown: bool) {
-        let Role::Following(follower) = &self.role else { return };
+        let Role::Following(follower) = &self.role else {
+            return;
+        };
         if follower.epoch().is_none() {
             // The leader's history need not contain what was committed in this one.
             (self.core.committed, self.core.committed_txn) = (Zxid::ZERO, Zxid::ZERO);
@@ -32,12 +41,21 @@ impl Zab {
     }
 
     /// Returns false, and does nothing, while the disk is finishing an earlier repair.
-    pub(super) fn start_repair(&mut self, now: Millis, abstain: bool, out: &mut Vec<Output>) -> bool {
+    pub(super) fn start_repair(
+        &mut self,
+        now: Millis,
+        abstain: bool,
+        out: &mut Vec<Output>,
+    ) -> bool {
         if self.core.health.is_repairing() || self.core.disk.is_replacing() {
             return false;
         }
         // The leader's history need not contain what was committed in this one.
-        (self.core.committed, self.core.committed_txn, self.core.needs_snapshot) = (Zxid::ZERO, Zxid::ZERO, true);
+        (
+            self.core.committed,
+            self.core.committed_txn,
+            self.core.needs_snapshot,
+        ) = (Zxid::ZERO, Zxid::ZERO, true);
         if abstain {
             self.core.health = Health::Degraded;
         }

@@ -18,7 +18,8 @@ impl Zab {
 
     /// Whether a new membership is proposed, or has designated a leader that has yet to take over.
     pub fn is_reconfiguring(&self) -> bool {
-        self.proposed_ensemble().is_some() || matches!(&self.role, Role::Leading(leader) if leader.has_successor())
+        self.proposed_ensemble().is_some()
+            || matches!(&self.role, Role::Leading(leader) if leader.has_successor())
     }
 
     /// Whether a committed reconfiguration has changed this server's role or leader, and the old role has yet to end.
@@ -44,7 +45,12 @@ impl Zab {
         matches!(&self.role, Role::Leading(leader) if leader.has_acknowledged(link, zxid))
     }
 
-    pub(super) fn on_switch_leader(&mut self, now: Millis, leader: ServerId, out: &mut Vec<Output>) {
+    pub(super) fn on_switch_leader(
+        &mut self,
+        now: Millis,
+        leader: ServerId,
+        out: &mut Vec<Output>,
+    ) {
         self.settle(now, Verdict::Succeeded(leader), out);
         self.core.disk.keep_time(now);
     }

@@ -17,13 +17,23 @@ fn at(id: i64) -> usize {
 impl Changing {
     fn begin(seed: u64, voters: &[i64]) -> Changing {
         let commit_log_count = [3, 500][(seed % 2) as usize];
-        let options = Options { voters: 5, observers: 0, commit_log_count, groups: false, reconfigures: false };
+        let options = Options {
+            voters: 5,
+            observers: 0,
+            commit_log_count,
+            groups: false,
+            reconfigures: false,
+        };
         let mut world = World::prepare(seed, options);
         for id in voters {
             world.write_list(at(*id), voters);
             world.start(at(*id));
         }
-        let mut changing = Changing { world, voters: voters.to_vec(), name: format!("seed {seed}") };
+        let mut changing = Changing {
+            world,
+            voters: voters.to_vec(),
+            name: format!("seed {seed}"),
+        };
         changing.serves(voters);
         changing
     }
@@ -42,7 +52,9 @@ impl Changing {
             }
             let all = world.check.committed.clone();
             let follows = |id: &i64| {
-                let may = leaders.iter().all(|leader| world.may_follow(at(*id), *leader));
+                let may = leaders
+                    .iter()
+                    .all(|leader| world.may_follow(at(*id), *leader));
                 !may || world.nodes[at(*id)].applied == all
             };
             if asked >= 5 && leaders.len() == 1 && up.iter().all(follows) {
@@ -60,10 +72,17 @@ impl Changing {
             self.world.crash(at(*gone));
         }
         let (old, new): (Vec<i64>, Vec<i64>) = next.iter().partition(|id| self.voters.contains(id));
-        let order = if self.voters.len() == 1 { [old, new] } else { [new, old] }.concat();
+        let order = if self.voters.len() == 1 {
+            [old, new]
+        } else {
+            [new, old]
+        }
+        .concat();
         for id in order {
             self.restart(id, next);
-            let up: Vec<i64> = (1..=5).filter(|id| self.world.nodes[at(*id)].zab.is_some()).collect();
+            let up: Vec<i64> = (1..=5)
+                .filter(|id| self.world.nodes[at(*id)].zab.is_some())
+                .collect();
             if up.len() > next.len() / 2 {
                 self.serves(&up);
             }
@@ -84,9 +103,19 @@ impl Changing {
         let voters = self.voters.clone();
         let spare = (voters.len() - 1) / 2;
         for begin in 0..voters.len() {
-            let dead: Vec<i64> = voters.iter().cycle().skip(begin).take(spare).copied().collect();
+            let dead: Vec<i64> = voters
+                .iter()
+                .cycle()
+                .skip(begin)
+                .take(spare)
+                .copied()
+                .collect();
             dead.iter().for_each(|id| self.world.crash(at(*id)));
-            let left: Vec<i64> = voters.iter().filter(|id| !dead.contains(id)).copied().collect();
+            let left: Vec<i64> = voters
+                .iter()
+                .filter(|id| !dead.contains(id))
+                .copied()
+                .collect();
             self.serves(&left);
             dead.iter().for_each(|id| self.world.start(at(*id)));
             self.serves(&voters);
@@ -164,7 +193,10 @@ impl Changing {
                 let now = self.world.now;
                 let pause = 1 + self.world.rng.below(60) as i64;
                 self.world.run_until(now + pause);
-                self.world.leaders().into_iter().for_each(|leader| self.world.propose(leader));
+                self.world
+                    .leaders()
+                    .into_iter()
+                    .for_each(|leader| self.world.propose(leader));
                 let (a, b) = (self.pick(next), self.pick(next));
                 match self.world.rng.below(4) {
                     0 => self.world.crash(a),

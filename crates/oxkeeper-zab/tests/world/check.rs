@@ -15,13 +15,25 @@ pub struct Check {
 
 impl Check {
     /// Agreement and total order: every server delivers a prefix of one sequence.
-    pub fn on_commit(&mut self, server: ServerId, through: Zxid, applied: &[Txn], checked: &mut usize) {
+    pub fn on_commit(
+        &mut self,
+        server: ServerId,
+        through: Zxid,
+        applied: &[Txn],
+        checked: &mut usize,
+    ) {
         for (at, delivered) in applied.iter().enumerate().skip(*checked) {
             match self.committed.get(at) {
-                Some(txn) => assert_eq!(delivered, txn, "{server:?} delivers something else at place {at}"),
+                Some(txn) => assert_eq!(
+                    delivered, txn,
+                    "{server:?} delivers something else at place {at}"
+                ),
                 None => {
                     let last = self.committed.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-                    assert!(delivered.0.follows(last), "{server:?} delivers {delivered:?} behind {last}");
+                    assert!(
+                        delivered.0.follows(last),
+                        "{server:?} delivers {delivered:?} behind {last}"
+                    );
                     self.committed.push(*delivered);
                 }
             }
@@ -35,8 +47,16 @@ impl Check {
         if let Some(other) = self.leaders.insert(epoch, server) {
             panic!("{other:?} and {server:?} both lead epoch {epoch:?}");
         }
-        assert!(applied.len() >= self.committed.len(), "{server:?} leads without {:?}", self.committed.last());
-        assert_eq!(applied[..self.committed.len()], self.committed, "{server:?} leads with another history");
+        assert!(
+            applied.len() >= self.committed.len(),
+            "{server:?} leads without {:?}",
+            self.committed.last()
+        );
+        assert_eq!(
+            applied[..self.committed.len()],
+            self.committed,
+            "{server:?} leads with another history"
+        );
     }
 
     pub fn highest_established(&self) -> Epoch {

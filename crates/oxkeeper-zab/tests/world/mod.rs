@@ -45,11 +45,30 @@ pub enum Message {
 #[derive(Clone, Debug)]
 enum Event {
     Tick(usize),
-    Notify { to: usize, from: ServerId, notification: Notification },
-    ElectionLink { to: usize, peer: ServerId, up: bool },
-    Dialled { from: usize, leader: ServerId, incarnation: u64 },
-    Message { to: usize, link: LinkId, message: Message },
-    Closed { to: usize, link: LinkId },
+    Notify {
+        to: usize,
+        from: ServerId,
+        notification: Notification,
+    },
+    ElectionLink {
+        to: usize,
+        peer: ServerId,
+        up: bool,
+    },
+    Dialled {
+        from: usize,
+        leader: ServerId,
+        incarnation: u64,
+    },
+    Message {
+        to: usize,
+        link: LinkId,
+        message: Message,
+    },
+    Closed {
+        to: usize,
+        link: LinkId,
+    },
     Disk(usize),
 }
 
@@ -106,19 +125,26 @@ impl World {
     pub fn prepare(seed: u64, options: Options) -> World {
         let mut lines = Vec::new();
         for id in 1..=options.voters + options.observers {
-            let role = if id > options.voters { "observer" } else { "participant" };
+            let role = if id > options.voters {
+                "observer"
+            } else {
+                "participant"
+            };
             lines.push((format!("server.{id}"), format!("h{id}:1:2:{role}")));
         }
         if options.groups {
             // Three groups of a third of the voters each.
             for group in 0..3 {
-                let ids: Vec<String> =
-                    (1..=options.voters).filter(|id| id % 3 == group).map(|id| id.to_string()).collect();
+                let ids: Vec<String> = (1..=options.voters)
+                    .filter(|id| id % 3 == group)
+                    .map(|id| id.to_string())
+                    .collect();
                 lines.push((format!("group.{}", group + 1), ids.join(":")));
             }
         }
         let entries = lines.iter().map(|(k, v)| (k.as_str(), v.as_str()));
-        let ensemble = Ensemble::from_entries(entries, MemberRules::default()).expect("an ensemble");
+        let ensemble =
+            Ensemble::from_entries(entries, MemberRules::default()).expect("an ensemble");
         let ids: Vec<ServerId> = ensemble.members().values().map(|m: &Member| m.id).collect();
         World {
             rng: Rng(seed),
@@ -143,8 +169,11 @@ impl World {
 
     /// The files of this server list only these voters from its next start on.
     pub fn write_list(&mut self, at: usize, voters: &[i64]) {
-        let members = voters.iter().map(|id| self.ensemble.members()[&ServerId(*id)].clone());
-        self.lists.insert(at, Ensemble::of_majority(members, Zxid::ZERO));
+        let members = voters
+            .iter()
+            .map(|id| self.ensemble.members()[&ServerId(*id)].clone());
+        self.lists
+            .insert(at, Ensemble::of_majority(members, Zxid::ZERO));
     }
     /// Whether by its list this server may follow that one.
     pub fn may_follow(&self, at: usize, leader: usize) -> bool {
@@ -167,7 +196,11 @@ impl World {
 
     /// What the files of this server list.
     fn list_of(&self, at: usize) -> &Ensemble {
-        self.nodes[at].list.as_ref().or(self.lists.get(&at)).unwrap_or(&self.ensemble)
+        self.nodes[at]
+            .list
+            .as_ref()
+            .or(self.lists.get(&at))
+            .unwrap_or(&self.ensemble)
     }
 
     fn at(&mut self, time: i64, event: Event) {
@@ -228,37 +261,64 @@ impl World {
         }
         for to in 0..self.nodes.len() {
             if to != at {
-                self.later(3, Event::ElectionLink { to, peer: self.nodes[at].id, up: false });
+                self.later(
+                    3,
+                    Event::ElectionLink {
+                        to,
+                        peer: self.nodes[at].id,
+                        up: false,
+                    },
+                );
             }
         }
     }
 
     /// Crashes a server and loses some of its synced data, if the intact voters remain a quorum.
     pub fn corrupt(&mut self, at: usize) {
-        let is_whole = |id| self.index(id).is_some_and(|other| other != at && !self.nodes[other].is_degraded());
+        let is_whole = |id| {
+            self.index(id)
+                .is_some_and(|other| other != at && !self.nodes[other].is_degraded())
+        };
         let is_voter = at < self.options.voters;
         // Where members change, it is not looked at which lists have a whole quorum.
-        if self.options.reconfigures || is_voter && !Quorums::of(&self.ensemble).contains_where(is_whole) {
+        if self.options.reconfigures
+            || is_voter && !Quorums::of(&self.ensemble).contains_where(is_whole)
+        {
             return;
         }
         self.crash(at);
-        let (log_left, accepted) = (self.rng.below(40) as usize, Epoch(self.rng.below(100) as i64));
+        let (log_left, accepted) = (
+            self.rng.below(40) as usize,
+            Epoch(self.rng.below(100) as i64),
+        );
         self.nodes[at].corrupt(log_left, accepted);
         *self.ways.entry("degraded").or_default() += 1;
     }
 
     fn links_of(&self, which: impl Fn(&Link) -> bool) -> Vec<LinkId> {
-        self.links.iter().filter(|(_, link)| which(link)).map(|(id, _)| *id).collect()
+        self.links
+            .iter()
+            .filter(|(_, link)| which(link))
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// Both ends notice at different times, except `silent`, which has crashed.
     fn break_link(&mut self, id: LinkId, silent: Option<usize>) {
-        let Some(link) = self.links.get_mut(&id) else { return };
+        let Some(link) = self.links.get_mut(&id) else {
+            return;
+        };
         let ends = [link.learner, link.leader];
         let open = std::mem::take(&mut link.open);
         for side in 0..2 {
             if open[side] && Some(ends[side]) != silent {
-                self.later(5, Event::Closed { to: ends[side], link: id });
+                self.later(
+                    5,
+                    Event::Closed {
+                        to: ends[side],
+                        link: id,
+                    },
+                );
             }
         }
     }
@@ -277,12 +337,21 @@ impl World {
             return;
         }
         if notice {
-            for id in self.links_of(|l| (l.learner, l.leader) == (a, b) || (l.learner, l.leader) == (b, a)) {
+            for id in self
+                .links_of(|l| (l.learner, l.leader) == (a, b) || (l.learner, l.leader) == (b, a))
+            {
                 self.break_link(id, None);
             }
             for (to, peer) in [(a, b), (b, a)] {
                 let peer = self.nodes[peer].id;
-                self.later(3, Event::ElectionLink { to, peer, up: false });
+                self.later(
+                    3,
+                    Event::ElectionLink {
+                        to,
+                        peer,
+                        up: false,
+                    },
+                );
             }
         }
     }
@@ -290,7 +359,9 @@ impl World {
     pub fn heal(&mut self) {
         for (a, b) in std::mem::take(&mut self.cut) {
             // What was lost is lost: such a connection is never used again.
-            for id in self.links_of(|l| (l.learner, l.leader) == (a, b) || (l.learner, l.leader) == (b, a)) {
+            for id in self
+                .links_of(|l| (l.learner, l.leader) == (a, b) || (l.learner, l.leader) == (b, a))
+            {
                 self.break_link(id, None);
             }
             if self.nodes[a].zab.is_some() && self.nodes[b].zab.is_some() {
@@ -303,26 +374,51 @@ impl World {
 
     /// The leaders that would take a transaction, of whatever epoch.
     pub fn leaders(&self) -> Vec<usize> {
-        let leads = |node: &Node| node.zab.as_ref().is_some_and(|zab| zab.report().is_established_leader());
-        (0..self.nodes.len()).filter(|at| leads(&self.nodes[*at])).collect()
+        let leads = |node: &Node| {
+            node.zab
+                .as_ref()
+                .is_some_and(|zab| zab.report().is_established_leader())
+        };
+        (0..self.nodes.len())
+            .filter(|at| leads(&self.nodes[*at]))
+            .collect()
     }
 
     pub fn propose(&mut self, at: usize) {
-        let Some(zxid) = self.nodes[at].zab.as_ref().and_then(|zab| zab.next_zxid()) else { return };
+        let Some(zxid) = self.nodes[at].zab.as_ref().and_then(|zab| zab.next_zxid()) else {
+            return;
+        };
         let payload = self.next_payload;
         self.next_payload += 1;
         self.nodes[at].line.push_back((zxid, payload));
-        self.step(at, Input::Propose { zxid, txn: node::encode(zxid, payload) });
+        self.step(
+            at,
+            Input::Propose {
+                zxid,
+                txn: node::encode(zxid, payload),
+            },
+        );
     }
 
     /// Proposes a membership in which each server in `changes` is a voter, an observer or removed. Returns false if that is
     /// impossible now.
     pub fn reconfigure(&mut self, at: usize, changes: &[(i64, Option<Role>)]) -> bool {
-        let Some(zab) = self.nodes[at].zab.as_ref().filter(|zab| zab.proposed_ensemble().is_none()) else {
+        let Some(zab) = self.nodes[at]
+            .zab
+            .as_ref()
+            .filter(|zab| zab.proposed_ensemble().is_none())
+        else {
             return false;
         };
-        let Some(zxid) = zab.next_zxid() else { return false };
-        let mut roles: BTreeMap<i64, Role> = zab.ensemble().members().values().map(|m| (m.id.0, m.role)).collect();
+        let Some(zxid) = zab.next_zxid() else {
+            return false;
+        };
+        let mut roles: BTreeMap<i64, Role> = zab
+            .ensemble()
+            .members()
+            .values()
+            .map(|m| (m.id.0, m.role))
+            .collect();
         for (id, role) in changes {
             match role {
                 Some(role) => drop(roles.insert(*id, *role)),
@@ -334,7 +430,13 @@ impl World {
             return false;
         }
         self.nodes[at].line.push_back((zxid, payload));
-        self.step(at, Input::Propose { zxid, txn: node::encode(zxid, payload) });
+        self.step(
+            at,
+            Input::Propose {
+                zxid,
+                txn: node::encode(zxid, payload),
+            },
+        );
         *self.ways.entry("list").or_default() += 1;
         true
     }
@@ -343,13 +445,17 @@ impl World {
         if !self.leaders().contains(&at) {
             return;
         }
-        let epoch = self.report(at).and_then(|report| report.epoch).expect("an established leader has an epoch");
+        let epoch = self
+            .report(at)
+            .and_then(|report| report.epoch)
+            .expect("an established leader has an epoch");
         let highest = self.check.highest_established();
         let mut out = Outputs::default();
         let node = &mut self.nodes[at];
         let zab = node.zab.as_mut().expect("it is up");
         zab.handle(Millis(self.now), Input::ConfirmLeadership, &mut out);
-        node.confirmations.push((zab.confirm_number(), epoch, highest));
+        node.confirmations
+            .push((zab.confirm_number(), epoch, highest));
         self.carry_out(at, out.ordered);
     }
 
@@ -381,9 +487,17 @@ impl World {
                     self.step(at, Input::Tick);
                 }
             }
-            Event::Notify { to, from, notification } => self.step(to, Input::Notification { from, notification }),
+            Event::Notify {
+                to,
+                from,
+                notification,
+            } => self.step(to, Input::Notification { from, notification }),
             Event::ElectionLink { to, peer, up } => self.step(to, Input::ElectionLink { peer, up }),
-            Event::Dialled { from, leader, incarnation } => self.dialled(from, leader, incarnation),
+            Event::Dialled {
+                from,
+                leader,
+                incarnation,
+            } => self.dialled(from, leader, incarnation),
             Event::Message { to, link, message } => self.arrive(to, link, message),
             Event::Closed { to, link } => {
                 self.nodes[to].forget_image(link);
@@ -400,42 +514,68 @@ impl World {
             return;
         }
         self.nodes[from].dials = None;
-        let target = self.index(leader).filter(|to| self.nodes[*to].zab.is_some() && !self.is_cut(from, *to));
+        let target = self
+            .index(leader)
+            .filter(|to| self.nodes[*to].zab.is_some() && !self.is_cut(from, *to));
         let Some(to) = target else {
             self.step(from, Input::LeaderUnreachable { leader });
             return;
         };
         let link = LinkId(self.next_link);
         self.next_link += 1;
-        self.links.insert(link, Link { learner: from, leader: to, open: [true, true], busy: [0, 0] });
+        self.links.insert(
+            link,
+            Link {
+                learner: from,
+                leader: to,
+                open: [true, true],
+                busy: [0, 0],
+            },
+        );
         self.step(to, Input::LearnerConnected { link });
         self.step(from, Input::LeaderConnected { link });
     }
 
     fn arrive(&mut self, to: usize, id: LinkId, message: Message) {
-        let Some(link) = self.links.get(&id) else { return };
+        let Some(link) = self.links.get(&id) else {
+            return;
+        };
         let side = usize::from(link.leader == to);
-        if !link.open[side] || self.is_cut(link.learner, link.leader) || self.nodes[to].zab.is_none() {
+        if !link.open[side]
+            || self.is_cut(link.learner, link.leader)
+            || self.nodes[to].zab.is_none()
+        {
             return;
         }
         match message {
             Message::Packet(packet) => {
                 let answer = match &packet {
                     Packet::Ping { zxid, .. } if side == 0 && self.nodes[to].is_serving => {
-                        Some(Packet::Ping { zxid: *zxid, touched: Some(Vec::new()) })
+                        Some(Packet::Ping {
+                            zxid: *zxid,
+                            touched: Some(Vec::new()),
+                        })
                     }
                     _ => None,
                 };
                 self.step(to, Input::Packet { link: id, packet });
                 // The replica's answer, if the link is still its leader's.
                 let zab = self.nodes[to].zab.as_ref();
-                if let Some(packet) = answer.filter(|_| zab.is_some_and(|zab| zab.leader_link() == Some(id))) {
+                if let Some(packet) =
+                    answer.filter(|_| zab.is_some_and(|zab| zab.leader_link() == Some(id)))
+                {
                     self.send(to, id, Message::Packet(packet));
                 }
             }
             Message::Image(txns) => {
                 let zxid = txns.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-                self.step(to, Input::Packet { link: id, packet: Packet::Snap { zxid } });
+                self.step(
+                    to,
+                    Input::Packet {
+                        link: id,
+                        packet: Packet::Snap { zxid },
+                    },
+                );
                 self.nodes[to].received = Some((id, txns));
                 self.step(to, Input::SnapshotReceived { link: id });
             }
@@ -471,7 +611,9 @@ impl World {
     // ---- servers
 
     fn step(&mut self, at: usize, event: impl Into<oxkeeper_zab::Event>) {
-        let Some(zab) = self.nodes[at].zab.as_mut() else { return };
+        let Some(zab) = self.nodes[at].zab.as_mut() else {
+            return;
+        };
         let mut out = Outputs::default();
         zab.handle(Millis(self.now), event, &mut out);
         self.carry_out(at, out.ordered);
@@ -497,20 +639,33 @@ impl World {
                     node.incarnation += 1;
                     let incarnation = node.incarnation;
                     node.dials = Some((leader, incarnation));
-                    self.later(5, Event::Dialled { from: at, leader, incarnation });
+                    self.later(
+                        5,
+                        Event::Dialled {
+                            from: at,
+                            leader,
+                            incarnation,
+                        },
+                    );
                 }
                 Output::Send { link, packet } => self.send(at, link, Message::Packet(packet)),
                 Output::CloseLink { link, why } => self.close(at, link, why),
                 Output::Persist(oxkeeper_types::persist::Persist::InstallSnapshot { .. }) => {
-                    let (_, txns) = self.nodes[at].received.take().expect("a snapshot was received");
+                    let (_, txns) = self.nodes[at]
+                        .received
+                        .take()
+                        .expect("a snapshot was received");
                     self.ask_disk(at, DiskRequest::Install { txns });
                 }
                 Output::Persist(persist) => self.ask_disk(at, DiskRequest::Persist(persist)),
-                Output::Proposed { zxid, txn } => self.nodes[at].line.push_back((zxid, node::decode(&txn))),
+                Output::Proposed { zxid, txn } => {
+                    self.nodes[at].line.push_back((zxid, node::decode(&txn)))
+                }
                 Output::Commit { through } => {
                     self.nodes[at].commit(through);
                     let node = &mut self.nodes[at];
-                    self.check.on_commit(node.id, through, &node.applied, &mut node.checked);
+                    self.check
+                        .on_commit(node.id, through, &node.applied, &mut node.checked);
                 }
                 Output::FreezeImage { link } => {
                     let txns = self.nodes[at].applied.clone();
@@ -519,7 +674,11 @@ impl World {
                 }
                 Output::ReadHistory { link, after } => {
                     *self.ways.entry("log").or_default() += 1;
-                    let txns = if self.rng.one_in(5) { None } else { self.nodes[at].read_log(after) };
+                    let txns = if self.rng.one_in(5) {
+                        None
+                    } else {
+                        self.nodes[at].read_log(after)
+                    };
                     answers.push((Input::HistoryRead { link, after, txns }, None));
                 }
                 Output::Role(change) => self.on_role(at, change),
@@ -548,11 +707,16 @@ impl World {
 
     fn on_role(&mut self, at: usize, change: RoleChange) {
         let node = &mut self.nodes[at];
-        node.is_serving =
-            matches!(change, RoleChange::Following { serving: true, .. } | RoleChange::Observing { serving: true, .. });
+        node.is_serving = matches!(
+            change,
+            RoleChange::Following { serving: true, .. }
+                | RoleChange::Observing { serving: true, .. }
+        );
         match change {
             RoleChange::Looking => node.apply_all(),
-            RoleChange::Leading { epoch } => self.check.on_established(node.id, epoch, &node.applied),
+            RoleChange::Leading { epoch } => {
+                self.check.on_established(node.id, epoch, &node.applied)
+            }
             _ => {}
         }
     }
@@ -565,7 +729,14 @@ impl World {
         let busy = self.notify_busy.entry((from, to)).or_default();
         *busy = (*busy).max(time);
         let (time, from) = (*busy, self.nodes[from].id);
-        self.at(time, Event::Notify { to, from, notification });
+        self.at(
+            time,
+            Event::Notify {
+                to,
+                from,
+                notification,
+            },
+        );
     }
 
     fn send(&mut self, from: usize, id: LinkId, message: Message) {
@@ -578,9 +749,14 @@ impl World {
         if let Some(way) = way {
             *self.ways.entry(way).or_default() += 1;
         }
-        let Some(link) = self.links.get(&id) else { return };
+        let Some(link) = self.links.get(&id) else {
+            return;
+        };
         let side = usize::from(link.learner == from);
-        let (to, is_open) = (if side == 1 { link.leader } else { link.learner }, link.open[side]);
+        let (to, is_open) = (
+            if side == 1 { link.leader } else { link.learner },
+            link.open[side],
+        );
         if !is_open || self.is_cut(link.learner, link.leader) {
             return;
         }
@@ -588,30 +764,52 @@ impl World {
         let link = self.links.get_mut(&id).expect("looked up above");
         link.busy[side] = link.busy[side].max(time);
         let time = link.busy[side];
-        self.at(time, Event::Message { to, link: id, message });
+        self.at(
+            time,
+            Event::Message {
+                to,
+                link: id,
+                message,
+            },
+        );
     }
 
     /// Our end is gone at once; what was sent before arrives, then the other end hears of it.
     fn close(&mut self, at: usize, id: LinkId, why: LinkEnd) {
         // A correct leader is refused only by a learner that promised a higher epoch to a failed candidate.
-        let is_promise = matches!(&why, LinkEnd::Misbehaved(text) if text.contains("in LEADERINFO"));
+        let is_promise =
+            matches!(&why, LinkEnd::Misbehaved(text) if text.contains("in LEADERINFO"));
         // A learner may have heard that a list is committed before its next leader has.
         let is_list = self.options.reconfigures
             && matches!(&why, LinkEnd::Misbehaved(text) if text.contains("the learner is ahead of the leader"));
         let is_proper = is_promise || is_list || !matches!(why, LinkEnd::Misbehaved(_));
-        assert!(is_proper, "a server misbehaved, says {:?}: {why:?}", self.nodes[at].id);
-        let Some(link) = self.links.get_mut(&id) else { return };
+        assert!(
+            is_proper,
+            "a server misbehaved, says {:?}: {why:?}",
+            self.nodes[at].id
+        );
+        let Some(link) = self.links.get_mut(&id) else {
+            return;
+        };
         let ours = usize::from(link.leader == at);
         link.open[ours] = false;
         let other = if ours == 0 { link.leader } else { link.learner };
         let time = link.busy[1 - ours].max(self.now) + 1;
         if link.open[1 - ours] && !self.is_cut(at, other) {
-            self.at(time, Event::Closed { to: other, link: id });
+            self.at(
+                time,
+                Event::Closed {
+                    to: other,
+                    link: id,
+                },
+            );
         }
     }
 
     /// A summary for messages.
     pub fn epochs(&self) -> Vec<(ServerId, Option<Epoch>)> {
-        (0..self.nodes.len()).map(|at| (self.nodes[at].id, self.report(at).and_then(|r| r.epoch))).collect()
+        (0..self.nodes.len())
+            .map(|at| (self.nodes[at].id, self.report(at).and_then(|r| r.epoch)))
+            .collect()
     }
 }

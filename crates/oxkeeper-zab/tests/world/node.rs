@@ -15,13 +15,28 @@ use super::Txn;
 const LIST: u64 = 1 << 63;
 
 pub fn payload_of(roles: &BTreeMap<i64, Role>) -> u64 {
-    let bits = |wanted| roles.iter().filter(|(_, role)| **role == wanted).map(|(id, _)| 1 << id).sum::<u64>();
+    let bits = |wanted| {
+        roles
+            .iter()
+            .filter(|(_, role)| **role == wanted)
+            .map(|(id, _)| 1 << id)
+            .sum::<u64>()
+    };
     LIST | bits(Role::Participant) << 8 | bits(Role::Observer)
 }
 pub fn members_of(payload: u64, version: Zxid) -> Ensemble {
     let member = |id: i64| {
-        let role = if payload >> 8 >> id & 1 == 1 { "participant" } else { "observer" };
-        Member::parse(ServerId(id), &format!("h{id}:1:2:{role}"), MemberRules::default()).expect("a member")
+        let role = if payload >> 8 >> id & 1 == 1 {
+            "participant"
+        } else {
+            "observer"
+        };
+        Member::parse(
+            ServerId(id),
+            &format!("h{id}:1:2:{role}"),
+            MemberRules::default(),
+        )
+        .expect("a member")
     };
     let is_listed = |id: &i64| (payload >> 8 | payload) >> id & 1 == 1;
     Ensemble::of_majority((0..8).filter(is_listed).map(member), version)
@@ -32,18 +47,43 @@ pub fn encode(zxid: Zxid, payload: u64) -> TxnBytes {
         return Bytes::copy_from_slice(&payload.to_be_bytes());
     }
     let data = Some(members_of(payload, zxid).to_string().into());
-    let txn = Body::SetData { op: OpCode::Reconfig, path: path::CONFIG.into(), data, version: -1 };
-    let header = TxnHeader { session: SessionId(1), cxid: 0, zxid, time: 0 };
+    let txn = Body::SetData {
+        op: OpCode::Reconfig,
+        path: path::CONFIG.into(),
+        data,
+        version: -1,
+    };
+    let header = TxnHeader {
+        session: SessionId(1),
+        cxid: 0,
+        zxid,
+        time: 0,
+    };
     let mut bytes = Vec::new();
-    TxnEntry { header, txn, digest: None }.write(&mut bytes);
+    TxnEntry {
+        header,
+        txn,
+        digest: None,
+    }
+    .write(&mut bytes);
     bytes.into()
 }
 pub fn decode(txn: &TxnBytes) -> u64 {
     if let Ok(payload) = txn[..].try_into() {
         return u64::from_be_bytes(payload);
     }
-    let list = Ensemble::from_text(&proposed_members(txn).expect("a list"), MemberRules::default()).expect("a list");
-    payload_of(&list.members().values().map(|member| (member.id.0, member.role)).collect())
+    let list = Ensemble::from_text(
+        &proposed_members(txn).expect("a list"),
+        MemberRules::default(),
+    )
+    .expect("a list");
+    payload_of(
+        &list
+            .members()
+            .values()
+            .map(|member| (member.id.0, member.role))
+            .collect(),
+    )
 }
 
 pub enum DiskRequest {
@@ -111,7 +151,13 @@ impl Node {
     }
 
     fn recover_tree(&mut self) {
-        self.applied = self.disk.snapshot.iter().chain(&self.disk.log).copied().collect();
+        self.applied = self
+            .disk
+            .snapshot
+            .iter()
+            .chain(&self.disk.log)
+            .copied()
+            .collect();
         self.line.clear();
         self.checked = 0;
     }
@@ -140,8 +186,13 @@ impl Node {
             current_epoch: self.disk.current,
             last_logged: last,
             is_wounded: false,
-            recent: recent.iter().map(|(zxid, payload)| (*zxid, encode(*zxid, *payload))).collect(),
-            recent_after: before.checked_sub(1).map_or(Zxid::ZERO, |at| self.applied[at].0),
+            recent: recent
+                .iter()
+                .map(|(zxid, payload)| (*zxid, encode(*zxid, *payload)))
+                .collect(),
+            recent_after: before
+                .checked_sub(1)
+                .map_or(Zxid::ZERO, |at| self.applied[at].0),
         };
         self.zab = Some(Zab::new(options, durable, now));
     }
@@ -178,27 +229,59 @@ impl Node {
         let mut answers = Vec::new();
         let mut logged = None;
         for _ in 0..batch {
-            let Some(request) = self.requests.pop_front() else { break };
+            let Some(request) = self.requests.pop_front() else {
+                break;
+            };
             if !matches!(request, DiskRequest::Persist(Persist::Append { .. })) {
-                answers.extend(logged.take().map(|through| Input::Persisted(Persisted::Log { through })));
+                answers.extend(
+                    logged
+                        .take()
+                        .map(|through| Input::Persisted(Persisted::Log { through })),
+                );
             }
             match request {
                 DiskRequest::Persist(Persist::Append { zxid, txn }) => {
-                    let last = self.disk.snapshot.iter().chain(&self.disk.log).next_back().map_or(Zxid::ZERO, |t| t.0);
+                    let last = self
+                        .disk
+                        .snapshot
+                        .iter()
+                        .chain(&self.disk.log)
+                        .next_back()
+                        .map_or(Zxid::ZERO, |t| t.0);
                     assert!(zxid > last, "appending {zxid} behind {last}");
                     self.disk.log.push((zxid, decode(&txn)));
                     logged = Some(zxid);
                 }
                 DiskRequest::Persist(Persist::TruncateLog { zxid })
-                    if self.disk.snapshot.last().is_some_and(|(begins, _)| zxid < *begins) =>
+                    if self
+                        .disk
+                        .snapshot
+                        .last()
+                        .is_some_and(|(begins, _)| zxid < *begins) =>
                 {
-                    let last = self.disk.log.last().or(self.disk.snapshot.last()).expect("not empty").0;
+                    let last = self
+                        .disk
+                        .log
+                        .last()
+                        .or(self.disk.snapshot.last())
+                        .expect("not empty")
+                        .0;
                     answers.push(Input::Persisted(Persisted::CannotTruncate { last }));
                 }
                 DiskRequest::Persist(Persist::TruncateLog { zxid }) => {
                     self.disk.log.retain(|(z, _)| *z <= zxid);
-                    let is_there = self.disk.snapshot.iter().chain(&self.disk.log).next_back().map(|(z, _)| *z);
-                    assert_eq!(is_there, Some(zxid), "a log is cut at a transaction that is in it");
+                    let is_there = self
+                        .disk
+                        .snapshot
+                        .iter()
+                        .chain(&self.disk.log)
+                        .next_back()
+                        .map(|(z, _)| *z);
+                    assert_eq!(
+                        is_there,
+                        Some(zxid),
+                        "a log is cut at a transaction that is in it"
+                    );
                     self.recover_tree();
                     answers.push(Input::StateReplaced { last: zxid });
                 }
@@ -215,7 +298,9 @@ impl Node {
                     answers.push(Input::Persisted(Persisted::Healed));
                 }
                 DiskRequest::Persist(Persist::RollLog) => {}
-                DiskRequest::Persist(Persist::InstallSnapshot { .. }) => unreachable!("it comes with its content"),
+                DiskRequest::Persist(Persist::InstallSnapshot { .. }) => {
+                    unreachable!("it comes with its content")
+                }
                 DiskRequest::Install { txns } => {
                     self.disk.log.clear();
                     self.disk.snapshot = txns;
@@ -231,13 +316,22 @@ impl Node {
 
     /// The files get the active list a moment later.
     pub fn on_members(&mut self, members: &Members) {
-        if self.list.as_ref().is_none_or(|list| list.version() < members.active.version()) {
+        if self
+            .list
+            .as_ref()
+            .is_none_or(|list| list.version() < members.active.version())
+        {
             self.list_before = self.list.replace(members.active.clone());
         }
     }
     /// The newest list in the history, if it is newer than that of the files: as the replica finds it.
     pub fn last_seen(&self) -> Option<Ensemble> {
-        let newest = self.disk.snapshot.iter().chain(&self.disk.log).rfind(|(_, payload)| payload & LIST != 0)?;
+        let newest = self
+            .disk
+            .snapshot
+            .iter()
+            .chain(&self.disk.log)
+            .rfind(|(_, payload)| payload & LIST != 0)?;
         let by_files = self.list.as_ref()?.version();
         Some(members_of(newest.1, newest.0)).filter(|list| list.version() > by_files)
     }
@@ -248,20 +342,33 @@ impl Node {
     }
 
     pub fn read_log(&self, after: Zxid) -> Option<Vec<(Zxid, TxnBytes)>> {
-        let begins = self.disk.snapshot.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+        let begins = self
+            .disk
+            .snapshot
+            .last()
+            .map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         if after != begins && !self.disk.log.iter().any(|(zxid, _)| *zxid == after) {
             return None;
         }
         let behind = self.disk.log.iter().filter(|(zxid, _)| *zxid > after);
-        Some(behind.map(|(zxid, payload)| (*zxid, encode(*zxid, *payload))).collect())
+        Some(
+            behind
+                .map(|(zxid, payload)| (*zxid, encode(*zxid, *payload)))
+                .collect(),
+        )
     }
 
     pub fn commit(&mut self, through: Zxid) {
         while self.line.front().is_some_and(|(zxid, _)| *zxid <= through) {
-            self.applied.push(self.line.pop_front().expect("looked at above"));
+            self.applied
+                .push(self.line.pop_front().expect("looked at above"));
         }
         let last = self.applied.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-        assert_eq!(last, through, "server {:?} was told to apply through a zxid that was not proposed to it", self.id);
+        assert_eq!(
+            last, through,
+            "server {:?} was told to apply through a zxid that was not proposed to it",
+            self.id
+        );
     }
 
     /// Looking: everything that was proposed is applied (ZOOKEEPER-2845).

@@ -28,12 +28,22 @@ struct Outcome {
 pub fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Option<u64> {
     let mut outcome = recover(files);
     for _ in 0..RETRIES {
-        if !outcome.as_ref().is_ok_and(|outcome| outcome.repairs.is_empty() && !outcome.needs_peers) {
+        if !outcome
+            .as_ref()
+            .is_ok_and(|outcome| outcome.repairs.is_empty() && !outcome.needs_peers)
+        {
             std::thread::sleep(RETRY_PAUSE);
             outcome = recover(files);
         }
     }
-    let Outcome { last, nodes, memory_needed, needs_peers, digest_mismatch, repairs } = match outcome {
+    let Outcome {
+        last,
+        nodes,
+        memory_needed,
+        needs_peers,
+        digest_mismatch,
+        repairs,
+    } = match outcome {
         Ok(outcome) => outcome,
         Err(error) => {
             let error = error.to_string().replace(ZOO_CFG, &quoted_path(config));
@@ -41,7 +51,9 @@ pub fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Option<u6
             return None;
         }
     };
-    repairs.iter().for_each(|repair| out.warn(format!("a start would log: {}", repair.text)));
+    repairs
+        .iter()
+        .for_each(|repair| out.warn(format!("a start would log: {}", repair.text)));
     let dir = files.dirs.snapshots.display();
     if needs_peers {
         out.fail(format!(
@@ -54,7 +66,9 @@ pub fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Option<u6
              `oxkeeper hash`, and see \"Digest mismatches\" in the restore guide"
         ));
     } else if last.0 <= 0 {
-        out.warn(format!("{dir} holds no transactions; check dataDir unless this server is new"));
+        out.warn(format!(
+            "{dir} holds no transactions; check dataDir unless this server is new"
+        ));
     } else {
         out.ok(format!("{dir} opens with {nodes} nodes at zxid {last}"));
     }
@@ -72,14 +86,26 @@ pub fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Option<u6
 
 fn recover(files: &FileOptions) -> Result<Outcome, StorageError> {
     // ZooKeeper takes no lock, so assume that a server is running and owns any temporary files.
-    let options = RecoverOptions { in_service: true, ..files.recover.clone() };
-    let recovered = recover_member(Arc::new(freeze(Arc::new(RealDisk), &files.dirs)?), &files.dirs, &options)?;
+    let options = RecoverOptions {
+        in_service: true,
+        ..files.recover.clone()
+    };
+    let recovered = recover_member(
+        Arc::new(freeze(Arc::new(RealDisk), &files.dirs)?),
+        &files.dirs,
+        &options,
+    )?;
     Ok(Outcome {
         last: recovered.last,
         nodes: recovered.tree.node_count(),
         memory_needed: recovered.tree.memory().needed(),
         needs_peers: recovered.report.wound.is_some(),
         digest_mismatch: recovered.tree.recovery_mismatch(),
-        repairs: recovered.report.findings().into_iter().filter(|finding| finding.weight > Weight::Usual).collect(),
+        repairs: recovered
+            .report
+            .findings()
+            .into_iter()
+            .filter(|finding| finding.weight > Weight::Usual)
+            .collect(),
     })
 }

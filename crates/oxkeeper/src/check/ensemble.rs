@@ -14,64 +14,119 @@ use std::io::{self, ErrorKind};
 type Modes = BTreeMap<ServerId, io::Result<String>>;
 
 pub fn check(config: &ServerConfig, settings: Option<&ServerSettings>, out: &mut Section) {
-    let Some(ensemble) = config.ensemble.as_ref().filter(|ensemble| ensemble.members.members().len() > 1) else {
+    let Some(ensemble) = config
+        .ensemble
+        .as_ref()
+        .filter(|ensemble| ensemble.members.members().len() > 1)
+    else {
         return out.warn("this is the only server, so clients have no service while it restarts");
     };
     let tls = settings.and_then(client_tls);
     let address = |member| client_address(config, ensemble, member, &tls);
     let modes: Modes = std::thread::scope(|scope| {
         let voters = ensemble.members.voters();
-        let queries: Vec<_> = voters.map(|member| (member.id, scope.spawn(move || mode(&address(member)?)))).collect();
-        queries.into_iter().map(|(id, query)| (id, query.join().expect("a query does not panic"))).collect()
+        let queries: Vec<_> = voters
+            .map(|member| (member.id, scope.spawn(move || mode(&address(member)?))))
+            .collect();
+        queries
+            .into_iter()
+            .map(|(id, query)| (id, query.join().expect("a query does not panic")))
+            .collect()
     });
     for (id, mode) in &modes {
-        let name = format!("server.{}{}", id.0, if *id == ensemble.my_id { " (this server)" } else { "" });
+        let name = format!(
+            "server.{}{}",
+            id.0,
+            if *id == ensemble.my_id {
+                " (this server)"
+            } else {
+                ""
+            }
+        );
         match mode {
             Ok(mode) if is_voting(mode) => out.ok(format!("{name}: {mode}")),
             Ok(mode) => out.warn(format!("{name}: {mode}")),
             Err(error) => out.warn(format!("{name}: {error}")),
         }
     }
-    let serving = ensemble.members.voters().filter(|member| modes[&member.id].as_deref().is_ok_and(is_voting));
-    let serving: Vec<_> = serving.filter_map(|member| Some((member, address(member).ok()?))).collect();
+    let serving = ensemble
+        .members
+        .voters()
+        .filter(|member| modes[&member.id].as_deref().is_ok_and(is_voting));
+    let serving: Vec<_> = serving
+        .filter_map(|member| Some((member, address(member).ok()?)))
+        .collect();
     peer_ports::check(&ensemble.members, &serving, out);
     let (status, message) = verdict(&Quorums::of(&ensemble.members), ensemble.my_id, &modes);
     if let Some(path) = config.oracle_path.clone().filter(|_| modes.len() == 2) {
         let name = format!("oraclePath {}", path.display());
         match oxkeeper_server::peer::oracle::read_oracle(&path) {
             Ok(true) => out.ok(format!("{name} authorises this server to serve alone")),
-            Ok(false) => out.ok(format!("{name} does not authorise this server to serve alone")),
+            Ok(false) => out.ok(format!(
+                "{name} does not authorise this server to serve alone"
+            )),
             Err(error) => out.warn(format!("{name}: {error}; this server cannot serve alone")),
         }
-        let has = |wanted| modes.values().any(|mode| mode.as_deref().is_ok_and(|mode| mode == wanted));
+        let has = |wanted| {
+            modes
+                .values()
+                .any(|mode| mode.as_deref().is_ok_and(|mode| mode == wanted))
+        };
         if has("leader") && has("follower") {
-            return out.warn("the other server continues without this one only if its oracle authorises it");
+            return out.warn(
+                "the other server continues without this one only if its oracle authorises it",
+            );
         }
     }
     out.add(status, message);
 }
 
 fn verdict(quorums: &Quorums, me: ServerId, modes: &Modes) -> (Status, &'static str) {
-    let mode = |id| modes.get(&id).and_then(|mode| mode.as_deref().ok()).unwrap_or_default();
+    let mode = |id| {
+        modes
+            .get(&id)
+            .and_then(|mode| mode.as_deref().ok())
+            .unwrap_or_default()
+    };
     let leaders = modes.keys().filter(|id| mode(**id) == "leader").count();
     let has_quorum = quorums.contains_where(|id| id != me && is_voting(mode(id)));
-    let is_stopped = matches!(modes.get(&me), Some(Err(error)) if error.kind() == ErrorKind::ConnectionRefused);
+    let is_stopped =
+        matches!(modes.get(&me), Some(Err(error)) if error.kind() == ErrorKind::ConnectionRefused);
     if has_quorum && leaders != 1 {
-        (Status::Fail, "the servers do not report exactly one leader; check their client addresses and try again")
+        (
+            Status::Fail,
+            "the servers do not report exactly one leader; check their client addresses and try again",
+        )
     } else if has_quorum && mode(me) == "leader" {
-        (Status::Warn, "the other servers form a quorum, but stopping the leader forces an election; restart it last")
+        (
+            Status::Warn,
+            "the other servers form a quorum, but stopping the leader forces an election; restart it last",
+        )
     } else if has_quorum {
-        (Status::Ok, "the other servers form a quorum without this one")
+        (
+            Status::Ok,
+            "the other servers form a quorum without this one",
+        )
     } else if is_stopped || !quorums.is_voter(me) {
-        (Status::Warn, "the other servers show no quorum, but this one is not voting, so restarting it costs no vote")
+        (
+            Status::Warn,
+            "the other servers show no quorum, but this one is not voting, so restarting it costs no vote",
+        )
     } else {
-        (Status::Fail, "the other servers show no quorum without this one; stopping it now risks an outage")
+        (
+            Status::Fail,
+            "the other servers show no quorum without this one; stopping it now risks an outage",
+        )
     }
 }
 
 fn mode(address: &ClientAddress) -> io::Result<String> {
     let response = address.srvr()?;
-    Ok(response.lines().find_map(|line| line.strip_prefix("Mode: ")).unwrap_or("not serving").to_owned())
+    Ok(response
+        .lines()
+        .find_map(|line| line.strip_prefix("Mode: "))
+        .unwrap_or("not serving")
+        .to_owned())
 }
 
 #[cfg(test)]
@@ -94,14 +149,26 @@ mod tests {
             (weighted, "follower leader follower", Status::Fail),
         ] {
             let text = format!("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n{groups}");
-            let quorums = Quorums::of(&Ensemble::from_text(&text, MemberRules { multi_address: false }).unwrap());
+            let quorums = Quorums::of(
+                &Ensemble::from_text(
+                    &text,
+                    MemberRules {
+                        multi_address: false,
+                    },
+                )
+                .unwrap(),
+            );
             let modes = states.split(' ').map(|state| match state {
                 "stopped" => Err(ErrorKind::ConnectionRefused.into()),
                 "silent" => Err(ErrorKind::TimedOut.into()),
                 mode => Ok(mode.to_owned()),
             });
             let modes = (1..).map(ServerId).zip(modes).collect();
-            assert_eq!(verdict(&quorums, ServerId(1), &modes).0, expected, "{groups} {states}");
+            assert_eq!(
+                verdict(&quorums, ServerId(1), &modes).0,
+                expected,
+                "{groups} {states}"
+            );
         }
     }
 }

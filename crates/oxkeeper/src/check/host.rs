@@ -18,19 +18,43 @@ const CLIENTS_EXPECTED: u64 = 1000;
 const FILE_LIMIT_MIN: u64 = 128;
 
 /// Whether the data files are readable is left to the recovery.
-pub fn check_permissions(config: &Config, dirs: &Dirs, settings: Option<&ServerSettings>, out: &mut Section) {
+pub fn check_permissions(
+    config: &Config,
+    dirs: &Dirs,
+    settings: Option<&ServerSettings>,
+    out: &mut Section,
+) {
     let uid = getuid();
-    let data = [&config.storage.data_dir, &config.storage.data_log_dir, &dirs.snapshots, &dirs.logs];
+    let data = [
+        &config.storage.data_dir,
+        &config.storage.data_log_dir,
+        &dirs.snapshots,
+        &dirs.logs,
+    ];
     for dir in BTreeSet::from(data.map(|dir| nearest_existing(dir))) {
         // The dot makes this fail for anything but a searchable directory.
         if let Err(error) = access(dir.join("."), Access::READ_OK | Access::WRITE_OK) {
-            out.fail(format!("{} must be a directory that uid {} can write to: {error}", dir.display(), uid.as_raw()));
+            out.fail(format!(
+                "{} must be a directory that uid {} can write to: {error}",
+                dir.display(),
+                uid.as_raw()
+            ));
         }
     }
-    let log = config.log.file.iter().map(|file| (&file.path, Status::Warn));
+    let log = config
+        .log
+        .file
+        .iter()
+        .map(|file| (&file.path, Status::Warn));
     for (file, status) in log.chain(config.audit.file.iter().map(|file| (file, Status::Fail))) {
-        let Err(error) = access(nearest_existing(file), Access::WRITE_OK) else { continue };
-        let message = format!("uid {} cannot write the log {}: {error}", uid.as_raw(), file.display());
+        let Err(error) = access(nearest_existing(file), Access::WRITE_OK) else {
+            continue;
+        };
+        let message = format!(
+            "uid {} cannot write the log {}: {error}",
+            uid.as_raw(),
+            file.display()
+        );
         if file.is_absolute() {
             out.add(status, message);
         } else {
@@ -39,48 +63,86 @@ pub fn check_permissions(config: &Config, dirs: &Dirs, settings: Option<&ServerS
             ));
         }
     }
-    if let Some(file) = settings.and_then(|settings| settings.ensemble.as_ref()?.peers.members_file.as_ref())
+    if let Some(file) =
+        settings.and_then(|settings| settings.ensemble.as_ref()?.peers.members_file.as_ref())
         && let Err(error) = file.check_writable()
     {
         out.fail(error);
     }
     if uid.is_root() {
-        out.warn("checked as root; if the server runs as another user, repeat the check as that user");
+        out.warn(
+            "checked as root; if the server runs as another user, repeat the check as that user",
+        );
     }
-    out.otherwise_ok(format!("uid {} can write to the server's directories", uid.as_raw()));
+    out.otherwise_ok(format!(
+        "uid {} can write to the server's directories",
+        uid.as_raw()
+    ));
 }
 
 /// The path itself, or the ancestor in which the server would create it.
 fn nearest_existing(path: &Path) -> &Path {
-    let is_missing = |path: &Path| path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
-    path.ancestors().find(|path| !is_missing(path)).unwrap_or(Path::new("."))
+    let is_missing = |path: &Path| {
+        path.symlink_metadata()
+            .is_err_and(|error| error.kind() == ErrorKind::NotFound)
+    };
+    path.ancestors()
+        .find(|path| !is_missing(path))
+        .unwrap_or(Path::new("."))
 }
 
 pub fn check_file_limit(config: &Config, out: &mut Section) {
     // The server raises its soft limit to the hard limit.
-    let Some(limit) = getrlimit(Resource::Nofile).maximum else { return out.ok("there is no open file limit") };
-    let clients = oxkeeper_server::client::connections_under_limit(limit, config.ensemble.is_some());
+    let Some(limit) = getrlimit(Resource::Nofile).maximum else {
+        return out.ok("there is no open file limit");
+    };
+    let clients =
+        oxkeeper_server::client::connections_under_limit(limit, config.ensemble.is_some());
     let message = format!("the open file limit of {limit} allows about {clients} clients");
-    if clients >= config.client.connections_max.map_or(CLIENTS_EXPECTED, u64::from) {
+    if clients
+        >= config
+            .client
+            .connections_max
+            .map_or(CLIENTS_EXPECTED, u64::from)
+    {
         return out.ok(message);
     }
-    let status = if limit < FILE_LIMIT_MIN { Status::Fail } else { Status::Warn };
-    out.add(status, format!("{message}; raise it (ulimit -Hn, LimitNOFILE)"));
+    let status = if limit < FILE_LIMIT_MIN {
+        Status::Fail
+    } else {
+        Status::Warn
+    };
+    out.add(
+        status,
+        format!("{message}; raise it (ulimit -Hn, LimitNOFILE)"),
+    );
 }
 
 const MEMORY_MIN: u64 = 32 * MIB;
 
 pub fn check_memory(config: &ServerConfig, needed: u64, out: &mut Section) {
-    let Some(limit) = MemoryLimit::of(config) else { return out.ok("there is no memory limit") };
+    let Some(limit) = MemoryLimit::of(config) else {
+        return out.ok("there is no memory limit");
+    };
     if let Some(system) = MemoryLimit::of_system().filter(|system| system.bytes < limit.bytes) {
-        out.warn(format!("memoryLimitInMb exceeds the {} MiB of {}; lower it", system.bytes / MIB, system.source));
+        out.warn(format!(
+            "memoryLimitInMb exceeds the {} MiB of {}; lower it",
+            system.bytes / MIB,
+            system.source
+        ));
     }
 
     // Connections and watches count against the budget too, so a full server's tree is a little below it.
     let tree_max = limit.budget() / 32 * 31;
     let (status, advice) = match needed {
-        _ if needed >= tree_max => (Status::Fail, ", so creates will be refused; raise the limit or delete nodes"),
-        _ if limit.bytes < MEMORY_MIN => (Status::Warn, "; the server needs at least 32 MiB to stay within a limit"),
+        _ if needed >= tree_max => (
+            Status::Fail,
+            ", so creates will be refused; raise the limit or delete nodes",
+        ),
+        _ if limit.bytes < MEMORY_MIN => (
+            Status::Warn,
+            "; the server needs at least 32 MiB to stay within a limit",
+        ),
         _ if needed >= limit.warning() => (Status::Warn, "; raise the limit before it is used up"),
         _ => (Status::Ok, ""),
     };
@@ -100,11 +162,18 @@ pub fn check_free_space(files: &FileOptions, margin: Option<u64>, out: &mut Sect
         let free = match statvfs(nearest_existing(dir)) {
             Ok(volume) => volume.f_bavail.saturating_mul(volume.f_frsize),
             Err(error) => {
-                out.warn(format!("cannot read the free space of {}: {error}", dir.display()));
+                out.warn(format!(
+                    "cannot read the free space of {}: {error}",
+                    dir.display()
+                ));
                 continue;
             }
         };
-        let log = if dir == logs { files.log.preallocate_bytes } else { 0 };
+        let log = if dir == logs {
+            files.log.preallocate_bytes
+        } else {
+            0
+        };
         let (status, advice) = match rate_space(free, largest_snapshot(dir), log) {
             (Status::Ok | Status::Warn, _) if margin.is_some_and(|margin| margin >= free) => (
                 Status::Warn,
@@ -112,22 +181,39 @@ pub fn check_free_space(files: &FileOptions, margin: Option<u64>, out: &mut Sect
             ),
             rated => rated,
         };
-        out.add(status, format!("{} MiB free for {}{advice}", free / MIB, dir.display()));
+        out.add(
+            status,
+            format!("{} MiB free for {}{advice}", free / MIB, dir.display()),
+        );
     }
 }
 
 fn largest_snapshot(dir: &Path) -> u64 {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    let snapshots = entries.filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"snapshot."));
-    snapshots.filter_map(|entry| Some(entry.metadata().ok()?.len())).max().unwrap_or(0)
+    let snapshots = entries.filter(|entry| {
+        entry
+            .file_name()
+            .as_encoded_bytes()
+            .starts_with(b"snapshot.")
+    });
+    snapshots
+        .filter_map(|entry| Some(entry.metadata().ok()?.len()))
+        .max()
+        .unwrap_or(0)
 }
 
 /// A server may have to write a snapshot as soon as it starts, but can do without preallocating its log.
 fn rate_space(free: u64, snapshot: u64, log: u64) -> (Status, &'static str) {
     if free < snapshot.saturating_add(MIB) {
-        (Status::Fail, ", too little for the next snapshot or log; run `oxkeeper cleanup` or grow the volume")
+        (
+            Status::Fail,
+            ", too little for the next snapshot or log; run `oxkeeper cleanup` or grow the volume",
+        )
     } else if free / 3 < snapshot.saturating_add(log) {
-        (Status::Warn, ", less than three more snapshots and logs take; check autopurge and preAllocSize")
+        (
+            Status::Warn,
+            ", less than three more snapshots and logs take; check autopurge and preAllocSize",
+        )
     } else {
         (Status::Ok, "")
     }
@@ -139,8 +225,17 @@ mod tests {
 
     #[test]
     fn required_space_depends_on_snapshot_and_log_size() {
-        for (free, expected) in [(100, Status::Fail), (101, Status::Warn), (491, Status::Warn), (492, Status::Ok)] {
-            assert_eq!(rate_space(free * MIB, 100 * MIB, 64 * MIB).0, expected, "{free} MiB");
+        for (free, expected) in [
+            (100, Status::Fail),
+            (101, Status::Warn),
+            (491, Status::Warn),
+            (492, Status::Ok),
+        ] {
+            assert_eq!(
+                rate_space(free * MIB, 100 * MIB, 64 * MIB).0,
+                expected,
+                "{free} MiB"
+            );
         }
     }
 }

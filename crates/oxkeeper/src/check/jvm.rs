@@ -6,17 +6,31 @@ use oxkeeper_config::{Config, options, read_text};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub fn check(config: &Config, properties: &[String], out: &mut Section) {
-    let properties: Vec<_> = properties.iter().map(|word| crate::server::property(word)).collect();
-    let given = match jvm::options(jvm::SERVER, &properties, &jvm::process_variable, &mut read_text) {
+    let properties: Vec<_> = properties
+        .iter()
+        .map(|word| crate::server::property(word))
+        .collect();
+    let given = match jvm::options(
+        jvm::SERVER,
+        &properties,
+        &jvm::process_variable,
+        &mut read_text,
+    ) {
         Ok(given) => given,
         Err(error) => return out.fail(error),
     };
     let mut ignored: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for option in given.iter().filter(|option| is_ignored(option)) {
-        ignored.entry(&option.source).or_default().push(name(&option.text));
+        ignored
+            .entry(&option.source)
+            .or_default()
+            .push(name(&option.text));
     }
     for (source, names) in ignored {
-        out.warn(format!("{source}: ignored because there is no JVM: {}", names.join(" ")));
+        out.warn(format!(
+            "{source}: ignored because there is no JVM: {}",
+            names.join(" ")
+        ));
     }
     check_running_server(config, &given, out);
     // These are shell scripts, so running them would not be read-only.
@@ -43,8 +57,9 @@ fn is_ignored(option: &JvmOption) -> bool {
 
 fn is_setting(key: &str) -> bool {
     key.starts_with("javax.net.ssl.trustStore")
-        || options::find_property(key)
-            .is_some_and(|row| matches!(row.status, options::Status::Used | options::Status::NotYet))
+        || options::find_property(key).is_some_and(|row| {
+            matches!(row.status, options::Status::Used | options::Status::NotYet)
+        })
 }
 
 fn name(option: &str) -> &str {
@@ -54,8 +69,12 @@ fn name(option: &str) -> &str {
 /// Compares the given properties with the command line of a server that `zkServer.sh start` launched. Needs Linux's `/proc`.
 fn check_running_server(config: &Config, given: &[JvmOption], out: &mut Section) {
     let pid = std::fs::read_to_string(config.storage.data_dir.join("zookeeper_server.pid"));
-    let Some(pid) = pid.ok().and_then(|text| text.trim().parse::<u32>().ok()) else { return };
-    let Ok(command) = std::fs::read(format!("/proc/{pid}/cmdline")) else { return };
+    let Some(pid) = pid.ok().and_then(|text| text.trim().parse::<u32>().ok()) else {
+        return;
+    };
+    let Ok(command) = std::fs::read(format!("/proc/{pid}/cmdline")) else {
+        return;
+    };
     let command = String::from_utf8_lossy(&command);
     let lost: BTreeSet<_> = command
         .split('\0')

@@ -46,7 +46,11 @@ pub fn run(arguments: &CheckArguments) -> ExitCode {
 
     let mut report = Report::default();
     check_all(arguments, &mut report);
-    let text = if arguments.json { report.json() } else { report.table() };
+    let text = if arguments.json {
+        report.json()
+    } else {
+        report.table()
+    };
     match writeln!(io::stdout(), "{text}") {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
             eprintln!("cannot write the report: {error}");
@@ -68,13 +72,31 @@ fn check_all(arguments: &CheckArguments, report: &mut Report) {
     if settings.is_some() {
         sasl::check(&config, &mut report.section("sasl"));
     }
-    let files = oxkeeper_server::settings::files(&config, oxkeeper_server::util::random::from_system());
+    let files =
+        oxkeeper_server::settings::files(&config, oxkeeper_server::util::random::from_system());
     jvm::check(&config, &arguments.properties, &mut report.section("jvm"));
-    host::check_permissions(&config, &files.dirs, settings.as_ref(), &mut report.section("permissions"));
-    let memory_needed = data::check(&files, arguments.config.as_ref(), &mut report.section("data"));
+    host::check_permissions(
+        &config,
+        &files.dirs,
+        settings.as_ref(),
+        &mut report.section("permissions"),
+    );
+    let memory_needed = data::check(
+        &files,
+        arguments.config.as_ref(),
+        &mut report.section("data"),
+    );
     host::check_file_limit(&config, &mut report.section("limits"));
-    host::check_memory(&config, memory_needed.unwrap_or(0), &mut report.section("memory"));
-    host::check_free_space(&files, config.budgets.disk_margin_bytes, &mut report.section("disk"));
+    host::check_memory(
+        &config,
+        memory_needed.unwrap_or(0),
+        &mut report.section("memory"),
+    );
+    host::check_free_space(
+        &files,
+        config.budgets.disk_margin_bytes,
+        &mut report.section("disk"),
+    );
     // Last, because its result goes stale soonest.
     ensemble::check(&config, settings.as_ref(), &mut report.section("ensemble"));
 }

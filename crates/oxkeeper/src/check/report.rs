@@ -30,7 +30,10 @@ pub struct Report(Vec<Finding>);
 
 impl Report {
     pub fn section(&mut self, check: &'static str) -> Section<'_> {
-        Section { report: self, check }
+        Section {
+            report: self,
+            check,
+        }
     }
 
     pub fn has_passed(&self) -> bool {
@@ -38,29 +41,50 @@ impl Report {
     }
 
     fn count(&self, status: Status) -> usize {
-        self.0.iter().filter(|finding| finding.status == status).count()
+        self.0
+            .iter()
+            .filter(|finding| finding.status == status)
+            .count()
     }
 
     pub fn json(&self) -> String {
         let findings = self.0.iter().map(|Finding { check, status, message }| {
             json!({ "check": check, "status": status.label().to_lowercase(), "message": message })
         });
-        format!("{:#}", json!({ "go": self.has_passed(), "findings": findings.collect::<Vec<_>>() }))
+        format!(
+            "{:#}",
+            json!({ "go": self.has_passed(), "findings": findings.collect::<Vec<_>>() })
+        )
     }
 
     pub fn table(&self) -> String {
-        let rows = self.0.iter().map(|Finding { check, status, message }| {
-            format!("{:<6}{check:<13}{}\n", status.label(), printable(message))
-        });
+        let rows = self.0.iter().map(
+            |Finding {
+                 check,
+                 status,
+                 message,
+             }| { format!("{:<6}{check:<13}{}\n", status.label(), printable(message)) },
+        );
         let verdict = if self.has_passed() { "GO" } else { "NO-GO" };
         let (failures, warnings) = (self.count(Status::Fail), self.count(Status::Warn));
-        format!("{}\n{verdict} (failures: {failures}, warnings: {warnings})", rows.collect::<String>())
+        format!(
+            "{}\n{verdict} (failures: {failures}, warnings: {warnings})",
+            rows.collect::<String>()
+        )
     }
 }
 
 /// Messages quote files and other servers, which must not control the terminal.
 fn printable(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
+    text.chars()
+        .map(|c| {
+            if c.is_control() {
+                c.escape_default().to_string()
+            } else {
+                c.to_string()
+            }
+        })
+        .collect()
 }
 
 /// Adds the findings of one check.
@@ -71,7 +95,11 @@ pub struct Section<'a> {
 
 impl Section<'_> {
     pub fn add(&mut self, status: Status, message: impl ToString) {
-        self.report.0.push(Finding { check: self.check, status, message: message.to_string() });
+        self.report.0.push(Finding {
+            check: self.check,
+            status,
+            message: message.to_string(),
+        });
     }
 
     pub fn ok(&mut self, message: impl ToString) {
@@ -88,7 +116,12 @@ impl Section<'_> {
 
     /// Reports success if this check has no other finding.
     pub fn otherwise_ok(&mut self, message: impl ToString) {
-        if self.report.0.iter().all(|finding| finding.check != self.check) {
+        if self
+            .report
+            .0
+            .iter()
+            .all(|finding| finding.check != self.check)
+        {
             self.ok(message);
         }
     }

@@ -23,17 +23,24 @@ pub fn check(config: &Config, out: &mut Section) {
 
 fn requires_sasl(config: &Config) -> bool {
     let security = &config.security;
-    security.session_requires_sasl || security.enforced_schemes.as_ref().is_some_and(|schemes| schemes == &["sasl"])
+    security.session_requires_sasl
+        || security
+            .enforced_schemes
+            .as_ref()
+            .is_some_and(|schemes| schemes == &["sasl"])
 }
 
 fn check_file(config: &Config, path: &Path, out: &mut Section) -> Result<(), Error> {
     let jaas = Jaas::load(path, &config.properties)?;
     let quorum = config.ensemble.as_ref().map(|ensemble| &ensemble.sasl);
     // The server starts without this section, which is only intended if the file serves peers or the shell.
-    let has_other_use = quorum.is_some_and(|quorum| quorum.enabled) || jaas.section("Client").is_some();
+    let has_other_use =
+        quorum.is_some_and(|quorum| quorum.enabled) || jaas.section("Client").is_some();
     match jaas.require(&config.security.sasl_server_section) {
         Err(error) if requires_sasl(config) || !has_other_use => {
-            out.fail(format!("no client can log in: {error}; add it, or unset java.security.auth.login.config"));
+            out.fail(format!(
+                "no client can log in: {error}; add it, or unset java.security.auth.login.config"
+            ));
         }
         Err(error) if !quorum.is_some_and(|quorum| quorum.enabled) => {
             out.warn(format!("no client can log in: {error}"))
@@ -48,15 +55,25 @@ fn check_file(config: &Config, path: &Path, out: &mut Section) -> Result<(), Err
         }
         None => {}
     }
-    let names = quorum.into_iter().flat_map(|quorum| [&quorum.server_section, &quorum.learner_section]);
-    let sections = names.chain([&config.security.sasl_server_section]).filter_map(|name| jaas.section(name));
+    let names = quorum
+        .into_iter()
+        .flat_map(|quorum| [&quorum.server_section, &quorum.learner_section]);
+    let sections = names
+        .chain([&config.security.sasl_server_section])
+        .filter_map(|name| jaas.section(name));
     let secrets = sections.filter_map(|section| match section.mechanism() {
         Mechanism::DigestMd5 => Some(jaas.source().into()),
         _ => section.keytab(),
     });
     for file in std::collections::BTreeSet::from_iter(secrets) {
-        if file.metadata().is_ok_and(|metadata| metadata.permissions().mode() & WORLD_READABLE != 0) {
-            out.warn(format!("{} holds secrets and is world-readable; run chmod o-r on it", file.display()));
+        if file
+            .metadata()
+            .is_ok_and(|metadata| metadata.permissions().mode() & WORLD_READABLE != 0)
+        {
+            out.warn(format!(
+                "{} holds secrets and is world-readable; run chmod o-r on it",
+                file.display()
+            ));
         }
     }
     Ok(())
@@ -64,15 +81,19 @@ fn check_file(config: &Config, path: &Path, out: &mut Section) -> Result<(), Err
 
 fn check_clients(config: &Config, jaas: &Jaas, out: &mut Section) -> Result<(), Error> {
     let security = &config.security;
-    let Some(section) = jaas.section(&security.sasl_server_section) else { return Ok(()) };
+    let Some(section) = jaas.section(&security.sasl_server_section) else {
+        return Ok(());
+    };
     let acceptor = Acceptor::from_section(section, Service::Client)?;
     out.ok(format!("clients can log in with {}", acceptor.mechanism()));
     if !security.session_requires_sasl && security.enforced_schemes.is_none() {
         out.warn("anonymous clients are admitted too; set sessionRequireClientSASLAuth=true to refuse them");
     }
     // An outdated keytab loads, but then rejects every client. Accepting needs no KDC, so this is only a warning.
-    if let (Some(principal), Some(keytab)) = (section.option("principal").filter(|name| *name != "*"), section.keytab())
-    {
+    if let (Some(principal), Some(keytab)) = (
+        section.option("principal").filter(|name| *name != "*"),
+        section.keytab(),
+    ) {
         report_login(Initiator::keytab(principal, &keytab), Status::Warn, out);
     }
     Ok(())
@@ -84,8 +105,16 @@ fn check_quorum(quorum: &QuorumSasl, jaas: &Jaas, out: &mut Section) -> Result<(
     let learner = jaas.require(&quorum.learner_section)?;
     let option = |key| learner.option(key).unwrap_or_default();
     if learner.mechanism() == Mechanism::Gssapi {
-        let status = if quorum.learner_requires { Status::Fail } else { Status::Warn };
-        report_login(Initiator::from_section(learner, Service::Quorum), status, out);
+        let status = if quorum.learner_requires {
+            Status::Fail
+        } else {
+            Status::Warn
+        };
+        report_login(
+            Initiator::from_section(learner, Service::Quorum),
+            status,
+            out,
+        );
     } else if !acceptor.verify_password(option("username"), option("password")) {
         out.warn(format!(
             "a peer with this JAAS file would reject this server: add the user and password of {} to {}",

@@ -23,13 +23,28 @@ pub fn check(config: &ServerConfig, report: &mut Report) -> Option<ServerSetting
         HttpOptions::new(config, &config.properties)?;
         ServerSettings::new(config, 0)
     });
-    let error = settings.as_ref().err().map(|error| (Status::Fail, error.to_string()));
-    for (status, message) in warnings.try_iter().map(|warning| (Status::Warn, warning)).chain(error) {
+    let error = settings
+        .as_ref()
+        .err()
+        .map(|error| (Status::Fail, error.to_string()));
+    for (status, message) in warnings
+        .try_iter()
+        .map(|warning| (Status::Warn, warning))
+        .chain(error)
+    {
         // Each of these messages names the key concerned.
-        report.section(if message.contains("ssl.") { "tls" } else { "config" }).add(status, message);
+        report
+            .section(if message.contains("ssl.") {
+                "tls"
+            } else {
+                "config"
+            })
+            .add(status, message);
     }
     let settings = settings.ok()?;
-    report.section("config").otherwise_ok("all settings are supported");
+    report
+        .section("config")
+        .otherwise_ok("all settings are supported");
     check_admin_exposure(config, &mut report.section("config"));
 
     let out = &mut report.section("tls");
@@ -37,7 +52,11 @@ pub fn check(config: &ServerConfig, report: &mut Report) -> Option<ServerSetting
         // Clients may well trust other CAs than the server does.
         check_certificate(context, Status::Warn, out);
     }
-    if let Some(tls) = settings.ensemble.as_ref().and_then(|ensemble| ensemble.peers.tls.as_ref()) {
+    if let Some(tls) = settings
+        .ensemble
+        .as_ref()
+        .and_then(|ensemble| ensemble.peers.tls.as_ref())
+    {
         check_certificate(&tls.context, Status::Fail, out);
         check_member_names(config, &tls.context, out);
     }
@@ -47,19 +66,35 @@ pub fn check(config: &ServerConfig, report: &mut Report) -> Option<ServerSetting
 
 fn check_keys(config: &Config, out: &mut Section) {
     config.warnings.iter().for_each(|warning| out.warn(warning));
-    let rows = config.properties.keys().filter_map(|name| options::find_property(name));
-    let ignored: Vec<_> = rows.filter(|row| row.status == options::Status::JvmOnly).map(|row| row.name).collect();
+    let rows = config
+        .properties
+        .keys()
+        .filter_map(|name| options::find_property(name));
+    let ignored: Vec<_> = rows
+        .filter(|row| row.status == options::Status::JvmOnly)
+        .map(|row| row.name)
+        .collect();
     if !ignored.is_empty() {
-        out.warn(format!("ignored because they only tune the Java server: {}", ignored.join(", ")));
+        out.warn(format!(
+            "ignored because they only tune the Java server: {}",
+            ignored.join(", ")
+        ));
     }
 }
 
 /// ZooKeeper 3.8 has no `snapshot` and `restore`, so a migration can expose them unnoticed.
 fn check_admin_exposure(config: &Config, out: &mut Section) {
     let (admin, host) = (&config.admin, config.admin.address.host());
-    let is_local = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+    let is_local = host == "localhost"
+        || host
+            .parse::<IpAddr>()
+            .is_ok_and(|address| address.is_loopback());
     let needs_certificate = admin.force_https && admin.need_client_auth;
-    if admin.enabled && (admin.snapshot_enabled || admin.restore_enabled) && !is_local && !needs_certificate {
+    if admin.enabled
+        && (admin.snapshot_enabled || admin.restore_enabled)
+        && !is_local
+        && !needs_certificate
+    {
         out.warn(format!(
             "only the ACL of / protects the AdminServer's snapshot and restore on port {}; \
              restrict that ACL or set admin.serverAddress=127.0.0.1",
@@ -70,26 +105,53 @@ fn check_admin_exposure(config: &Config, out: &mut Section) {
 
 /// `untrusted`: how serious it is if the server's own trust store rejects its certificate.
 fn check_certificate(context: &Context, untrusted: Status, out: &mut Section) {
-    context.crl_problems().into_iter().for_each(|problem| out.fail(problem));
-    let Some(own) = context.own_certificate() else { return };
+    context
+        .crl_problems()
+        .into_iter()
+        .for_each(|problem| out.fail(problem));
+    let Some(own) = context.own_certificate() else {
+        return;
+    };
     let (prefix, subject) = (context.options.prefix, &own.subject);
     let Some(days) = own.time_left.map(|left| left.as_secs() / SECONDS_PER_DAY) else {
         // A pinned certificate is accepted regardless of its dates.
         let is_pinned = context.options.trust_store.is_some() && own.rejection.is_none();
-        let status = if is_pinned { Status::Warn } else { Status::Fail };
-        return out.add(status, format!("{prefix}keyStore: {subject} is expired or not yet valid"));
+        let status = if is_pinned {
+            Status::Warn
+        } else {
+            Status::Fail
+        };
+        return out.add(
+            status,
+            format!("{prefix}keyStore: {subject} is expired or not yet valid"),
+        );
     };
-    let status = if days < EXPIRY_WARNING_DAYS { Status::Warn } else { Status::Ok };
-    out.add(status, format!("the {prefix}* stores load; {subject} expires in {days} days"));
+    let status = if days < EXPIRY_WARNING_DAYS {
+        Status::Warn
+    } else {
+        Status::Ok
+    };
+    out.add(
+        status,
+        format!("the {prefix}* stores load; {subject} expires in {days} days"),
+    );
     if let Some(reason) = &own.rejection {
-        out.add(untrusted, format!("a peer with this {prefix}trustStore would reject {subject}: {reason}"));
+        out.add(
+            untrusted,
+            format!("a peer with this {prefix}trustStore would reject {subject}: {reason}"),
+        );
     }
 }
 
 /// By default, ZooKeeper before 3.9.6 verifies no names, so a working ensemble may have unsuitable certificates.
 fn check_member_names(config: &Config, context: &Context, out: &mut Section) {
-    let own = config.ensemble.as_ref().and_then(|ensemble| ensemble.members.member(ensemble.my_id));
-    let Some(own) = own.filter(|_| context.options.server_names) else { return };
+    let own = config
+        .ensemble
+        .as_ref()
+        .and_then(|ensemble| ensemble.members.member(ensemble.my_id));
+    let Some(own) = own.filter(|_| context.options.server_names) else {
+        return;
+    };
 
     // With a wildcard address, only the peers know the name that they dial.
     let may_match = |address: SocketAddr| {
@@ -97,7 +159,9 @@ fn check_member_names(config: &Config, context: &Context, out: &mut Section) {
     };
     for address in &own.addresses {
         if let Err(why) = context.check_own_name(&address.host)
-            && !(address.host.as_str(), 0).to_socket_addrs().is_ok_and(|mut resolved| resolved.any(may_match))
+            && !(address.host.as_str(), 0)
+                .to_socket_addrs()
+                .is_ok_and(|mut resolved| resolved.any(may_match))
         {
             out.fail(format!(
                 "ssl.quorum.keyStore: {why}; reissue it, or set ssl.quorum.hostnameVerification=false on all servers"
@@ -113,7 +177,9 @@ impl<S: tracing::Subscriber> Layer<S> for Warnings {
     fn on_event(&self, event: &tracing::Event<'_>, _: layer::Context<'_, S>) {
         if *event.metadata().level() <= tracing::Level::WARN {
             event.record(&mut |_: &Field, value: &dyn Debug| {
-                self.0.send(format!("{value:?}")).expect("the receiver outlives the subscriber");
+                self.0
+                    .send(format!("{value:?}"))
+                    .expect("the receiver outlives the subscriber");
             });
         }
     }

@@ -19,12 +19,28 @@ pub struct LineFormat {
 impl LineFormat {
     pub fn new(my_id: Option<i64>, json: bool, has_color: bool) -> LineFormat {
         let my_id = my_id.map(|id| id.to_string()).unwrap_or_default();
-        LineFormat { my_id, zone: TimeZone::system(), json, has_color }
+        LineFormat {
+            my_id,
+            zone: TimeZone::system(),
+            json,
+            has_color,
+        }
     }
 
     /// `2026-12-18 01:28:57,659 [myid:1] - INFO  [core:startup@172] - binding to port 2181`
-    fn text(&self, now: Timestamp, place: &Place, message: &str, out: &mut Writer<'_>) -> fmt::Result {
-        let Place { level, thread, module, line } = place;
+    fn text(
+        &self,
+        now: Timestamp,
+        place: &Place,
+        message: &str,
+        out: &mut Writer<'_>,
+    ) -> fmt::Result {
+        let Place {
+            level,
+            thread,
+            module,
+            line,
+        } = place;
         let (color, plain) = match *level {
             _ if !self.has_color => ("", ""),
             Level::ERROR => ("\x1b[31m", "\x1b[0m"),
@@ -33,14 +49,30 @@ impl LineFormat {
         };
         let name = module.rsplit("::").next().unwrap_or(module);
         write_time(now, &self.zone, out)?;
-        write!(out, " [myid:{}] - {color}{:<5}{plain} ", self.my_id, level.as_str())?;
+        write!(
+            out,
+            " [myid:{}] - {color}{:<5}{plain} ",
+            self.my_id,
+            level.as_str()
+        )?;
         write!(out, "[{thread}:{name}@{line}] - ")?;
         write_within_line(message, out)?;
         out.write_char('\n')
     }
 
-    fn object(&self, now: Timestamp, place: &Place, message: &str, out: &mut Writer<'_>) -> fmt::Result {
-        let Place { level, thread, module, line } = place;
+    fn object(
+        &self,
+        now: Timestamp,
+        place: &Place,
+        message: &str,
+        out: &mut Writer<'_>,
+    ) -> fmt::Result {
+        let Place {
+            level,
+            thread,
+            module,
+            line,
+        } = place;
         let object = serde_json::json!({
             "timestamp": format!("{now:.3}"),
             "level": level.as_str(),
@@ -67,7 +99,12 @@ where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
 {
-    fn format_event(&self, context: &FmtContext<'_, S, N>, mut out: Writer<'_>, event: &Event<'_>) -> fmt::Result {
+    fn format_event(
+        &self,
+        context: &FmtContext<'_, S, N>,
+        mut out: Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
         let mut message = String::new();
         context.format_fields(Writer::new(&mut message), event)?;
         let (metadata, thread) = (event.metadata(), std::thread::current());
@@ -77,7 +114,11 @@ where
             module: metadata.target(),
             line: metadata.line().unwrap_or_default(),
         };
-        let write = if self.json { LineFormat::object } else { LineFormat::text };
+        let write = if self.json {
+            LineFormat::object
+        } else {
+            LineFormat::text
+        };
         write(self, Timestamp::now(), &place, &message, &mut out)
     }
 }
@@ -88,8 +129,17 @@ mod tests {
 
     fn written(format: &LineFormat, message: &str) -> String {
         let mut out = String::new();
-        let place = Place { level: Level::WARN, thread: "core", module: "oxkeeper_server::startup", line: 17 };
-        let write = if format.json { LineFormat::object } else { LineFormat::text };
+        let place = Place {
+            level: Level::WARN,
+            thread: "core",
+            module: "oxkeeper_server::startup",
+            line: 17,
+        };
+        let write = if format.json {
+            LineFormat::object
+        } else {
+            LineFormat::text
+        };
         let now = Timestamp::from_millisecond(951_782_400_007).unwrap();
         write(format, now, &place, message, &mut Writer::new(&mut out)).unwrap();
         out
@@ -97,7 +147,12 @@ mod tests {
 
     #[test]
     fn lines_match_zookeepers_and_cannot_be_forged() {
-        let mut format = LineFormat { my_id: "3".into(), zone: TimeZone::UTC, json: false, has_color: false };
+        let mut format = LineFormat {
+            my_id: "3".into(),
+            zone: TimeZone::UTC,
+            json: false,
+            has_color: false,
+        };
         assert_eq!(
             written(&format, "a\n2000 b"),
             "2000-02-29 00:00:00,007 [myid:3] - WARN  [core:startup@17] - a\\u000a2000 b\n"
@@ -108,11 +163,19 @@ mod tests {
 
     #[test]
     fn json_lines_have_the_same_fields() {
-        let format = LineFormat { my_id: String::new(), zone: TimeZone::UTC, json: true, has_color: false };
+        let format = LineFormat {
+            my_id: String::new(),
+            zone: TimeZone::UTC,
+            json: true,
+            has_color: false,
+        };
         let text = written(&format, "a \"b\"\n");
         assert_eq!(text.matches('\n').count(), 1);
         let object: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!(object["timestamp"], "2000-02-29T00:00:00.007Z");
-        assert_eq!((&object["level"], &object["message"]), (&"WARN".into(), &"a \"b\"\n".into()));
+        assert_eq!(
+            (&object["level"], &object["message"]),
+            (&"WARN".into(), &"a \"b\"\n".into())
+        );
     }
 }

@@ -38,8 +38,13 @@ pub fn start(log: &ServerLog, my_id: Option<i64>) -> Log {
     let sink = Sink::start(log);
     let has_color = log.file.is_none() && std::io::stderr().is_terminal();
     let format = LineFormat::new(my_id, log.json, has_color && !log.json);
-    let lines = tracing_subscriber::fmt::layer().event_format(format).with_writer(sink.clone());
-    tracing_subscriber::registry().with(lines).with(filter).init();
+    let lines = tracing_subscriber::fmt::layer()
+        .event_format(format)
+        .with_writer(sink.clone());
+    tracing_subscriber::registry()
+        .with(lines)
+        .with(filter)
+        .init();
     if let (Some(text), Some(Err(error))) = (requested, parsed) {
         tracing::warn!(
             "{VARIABLE}={text}: {error}; expected a level, or per-module levels such as info,oxkeeper_server::peer=debug"
@@ -51,11 +56,15 @@ pub fn start(log: &ServerLog, my_id: Option<i64>) -> Log {
 /// `Targets` takes an unknown level such as `warning` for a module name, which would silence the whole log.
 fn parse_filter(text: &str) -> Result<Targets, String> {
     let text: String = text.to_lowercase().split_whitespace().collect();
-    let is_valid =
-        |part: &str| part.contains('=') || part.starts_with("oxkeeper") || part.parse::<LevelFilter>().is_ok();
+    let is_valid = |part: &str| {
+        part.contains('=') || part.starts_with("oxkeeper") || part.parse::<LevelFilter>().is_ok()
+    };
     match text.split(',').find(|part| !is_valid(part)) {
         Some(part) => Err(format!("unknown level {part}")),
-        None => text.parse().map(with_moved_modules).map_err(|error| error.to_string()),
+        None => text
+            .parse()
+            .map(with_moved_modules)
+            .map_err(|error| error.to_string()),
     }
 }
 

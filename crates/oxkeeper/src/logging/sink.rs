@@ -44,14 +44,35 @@ impl Sink {
     pub fn start(log: &ServerLog) -> Sink {
         let (messages, receiver) = sync_channel(LINES_MAX);
         let dropped = Arc::new(AtomicU64::new(0));
-        let file = log.file.as_ref().map(|file| RotatingFile::new(file.path.clone(), file.bytes_max, file.files_kept));
-        let writer = Writer { file, dropped: dropped.clone(), failing: false, to_journal: journal::is_stderr() };
-        let spawned = std::thread::Builder::new().name("log".into()).spawn(move || writer.run(&receiver));
+        let file = log
+            .file
+            .as_ref()
+            .map(|file| RotatingFile::new(file.path.clone(), file.bytes_max, file.files_kept));
+        let writer = Writer {
+            file,
+            dropped: dropped.clone(),
+            failing: false,
+            to_journal: journal::is_stderr(),
+        };
+        let spawned = std::thread::Builder::new()
+            .name("log".into())
+            .spawn(move || writer.run(&receiver));
         if let Err(error) = spawned {
-            let _ = writeln!(io::stderr(), "logging is disabled: cannot start the log thread: {error}");
+            let _ = writeln!(
+                io::stderr(),
+                "logging is disabled: cannot start the log thread: {error}"
+            );
         }
-        let threshold = log.file.as_ref().map_or(LevelFilter::OFF, |file| filter_of(file.threshold));
-        Sink { messages, dropped, console: filter_of(log.console_threshold), file: threshold }
+        let threshold = log
+            .file
+            .as_ref()
+            .map_or(LevelFilter::OFF, |file| filter_of(file.threshold));
+        Sink {
+            messages,
+            dropped,
+            console: filter_of(log.console_threshold),
+            file: threshold,
+        }
     }
 
     /// Waits until all queued lines are written, for at most [`FLUSH_TIMEOUT`].
@@ -74,21 +95,35 @@ impl<'a> MakeWriter<'a> for Sink {
     type Writer = Line<'a>;
 
     fn make_writer(&'a self) -> Line<'a> {
-        Line { sink: self, level: Level::INFO }
+        Line {
+            sink: self,
+            level: Level::INFO,
+        }
     }
     fn make_writer_for(&'a self, metadata: &Metadata<'_>) -> Line<'a> {
-        Line { sink: self, level: *metadata.level() }
+        Line {
+            sink: self,
+            level: *metadata.level(),
+        }
     }
 }
 
 impl Write for Line<'_> {
     /// The formatter passes a whole line at once.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let (to_console, to_file) = (self.level <= self.sink.console, self.level <= self.sink.file);
+        let (to_console, to_file) = (
+            self.level <= self.sink.console,
+            self.level <= self.sink.file,
+        );
         if !to_console && !to_file {
             return Ok(bytes.len());
         }
-        let line = Message::Line { bytes: bytes.to_vec(), level: self.level, to_console, to_file };
+        let line = Message::Line {
+            bytes: bytes.to_vec(),
+            level: self.level,
+            to_console,
+            to_file,
+        };
         if self.sink.messages.try_send(line).is_err() {
             self.sink.dropped.fetch_add(1, Relaxed);
         }
@@ -116,13 +151,20 @@ impl Writer {
     fn run(mut self, messages: &Receiver<Message>) {
         for message in messages {
             match message {
-                Message::Line { bytes, level, to_console, to_file } => self.write(&bytes, level, to_console, to_file),
+                Message::Line {
+                    bytes,
+                    level,
+                    to_console,
+                    to_file,
+                } => self.write(&bytes, level, to_console, to_file),
                 // The caller may have timed out.
                 Message::Flush(done) => drop(done.try_send(())),
             }
             let dropped = self.dropped.swap(0, Relaxed);
             if dropped > 0 {
-                let text = format!("{dropped} log lines were dropped because the output could not keep up\n");
+                let text = format!(
+                    "{dropped} log lines were dropped because the output could not keep up\n"
+                );
                 self.write(text.as_bytes(), Level::WARN, true, true);
             }
         }
@@ -132,12 +174,17 @@ impl Writer {
         if to_console {
             self.print(bytes, level);
         }
-        let Some(file) = self.file.as_mut().filter(|_| to_file) else { return };
+        let Some(file) = self.file.as_mut().filter(|_| to_file) else {
+            return;
+        };
         let (failed, path) = (file.append(bytes), file.path().to_owned());
         if let (Err(error), false) = (&failed, self.failing) {
             let advice = "logging to the console only; make room on the disk, or set zookeeper.log.dir to a directory \
                           that this user may write to";
-            let text = format!("the log file {} cannot be written ({error}): {advice}\n", path.display());
+            let text = format!(
+                "the log file {} cannot be written ({error}): {advice}\n",
+                path.display()
+            );
             self.print(text.as_bytes(), Level::ERROR);
         }
         self.failing = failed.is_err();

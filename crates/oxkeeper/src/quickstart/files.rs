@@ -37,7 +37,8 @@ pub struct Layout {
 
 impl Layout {
     pub fn new(dir: &Path, servers: u16, base_port: u16) -> Result<Layout, String> {
-        let dir = std::path::absolute(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+        let dir =
+            std::path::absolute(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
         let members = (1..=servers).map(|id| {
             let (client_port, server) = (base_port + id - 1, dir.join(format!("server{id}")));
             Member {
@@ -51,17 +52,27 @@ impl Layout {
                 log: server.join("server.log"),
             }
         });
-        Ok(Layout { members: members.collect(), dir })
+        Ok(Layout {
+            members: members.collect(),
+            dir,
+        })
     }
 
     pub fn connect_string(&self) -> String {
-        self.members.iter().map(|member| format!("127.0.0.1:{}", member.client_port)).collect::<Vec<_>>().join(",")
+        self.members
+            .iter()
+            .map(|member| format!("127.0.0.1:{}", member.client_port))
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     /// Reports a port that is in use.
     pub fn check_ports(&self) -> Result<(), String> {
         for member in &self.members {
-            let between = [(member.quorum_port, "quorum"), (member.election_port, "election")];
+            let between = [
+                (member.quorum_port, "quorum"),
+                (member.election_port, "election"),
+            ];
             let between = between.into_iter().filter(|_| self.members.len() > 1);
             for (port, what) in std::iter::once((member.client_port, "client")).chain(between) {
                 if let Err(error) = TcpListener::bind(("127.0.0.1", port)) {
@@ -71,7 +82,9 @@ impl Layout {
                             "port {port} is in use (the {what} port of server {id}). Stop the process that uses it (perhaps \
                              another quickstart), or choose other ports with --base-port"
                         ),
-                        _ => format!("port {port}, the {what} port of server {id}, cannot be used: {error}"),
+                        _ => format!(
+                            "port {port}, the {what} port of server {id}, cannot be used: {error}"
+                        ),
                     });
                 }
             }
@@ -84,13 +97,15 @@ impl Layout {
     pub fn write_missing(&self) -> Result<(), String> {
         for member in &self.members {
             let dir = member.config.parent().expect("a server has a directory");
-            fs::create_dir_all(&member.data).map_err(|error| format!("{}: {error}", member.data.display()))?;
+            fs::create_dir_all(&member.data)
+                .map_err(|error| format!("{}: {error}", member.data.display()))?;
             let text = self.config(member);
             match oxkeeper_config::read_text(&member.config) {
                 Ok(None) => write(&member.config, &text)?,
                 Err(error) => return Err(format!("{}: {error}", member.config.display())),
                 Ok(Some(old))
-                    if members_of(&old) != members_of(&text) || client_port_of(&old) != client_port_of(&text) =>
+                    if members_of(&old) != members_of(&text)
+                        || client_port_of(&old) != client_port_of(&text) =>
                 {
                     return Err(format!(
                         "{} was created with another number of servers or other ports. Use the original options or another --dir, \
@@ -118,7 +133,14 @@ impl Layout {
             member.client_port
         );
         if self.members.len() > 1 {
-            for Member { id, quorum_port, election_port, client_port, .. } in &self.members {
+            for Member {
+                id,
+                quorum_port,
+                election_port,
+                client_port,
+                ..
+            } in &self.members
+            {
                 // With the client port, so that the console can query the other servers.
                 text.push_str(&format!(
                     "server.{id}=127.0.0.1:{quorum_port}:{election_port};127.0.0.1:{client_port}\n"
@@ -143,7 +165,12 @@ impl Member {
     pub fn urls(&self) -> Option<(String, String)> {
         let (root, config) = self.admin_root()?;
         let admin = &config.admin;
-        admin.enabled.then(|| (format!("{root}{}", admin.command_url), format!("{root}/metrics")))
+        admin.enabled.then(|| {
+            (
+                format!("{root}{}", admin.command_url),
+                format!("{root}/metrics"),
+            )
+        })
     }
 
     /// The URL of the web console, unless an edit has turned it off.
@@ -153,8 +180,13 @@ impl Member {
     }
 
     fn admin_root(&self) -> Option<(String, ServerConfig)> {
-        let config = crate::server::configuration_in(self.config.to_str()?, &self.properties()).ok()?;
-        let scheme = if config.admin.force_https { "https" } else { "http" };
+        let config =
+            crate::server::configuration_in(self.config.to_str()?, &self.properties()).ok()?;
+        let scheme = if config.admin.force_https {
+            "https"
+        } else {
+            "http"
+        };
         Some((format!("{scheme}://{}", config.admin.address), config))
     }
 
@@ -168,20 +200,31 @@ impl Member {
 
 /// `preferred`, or any other port if that one is taken.
 fn free_port(preferred: u16) -> u16 {
-    let bind = |port| TcpListener::bind(("127.0.0.1", port)).and_then(|listener| listener.local_addr());
-    bind(preferred).or_else(|_| bind(0)).map_or(preferred, |address| address.port())
+    let bind =
+        |port| TcpListener::bind(("127.0.0.1", port)).and_then(|listener| listener.local_addr());
+    bind(preferred)
+        .or_else(|_| bind(0))
+        .map_or(preferred, |address| address.port())
 }
 
 /// Without the client addresses, which earlier releases did not write.
 fn members_of(config: &str) -> Vec<&str> {
-    config.lines().filter(|line| line.starts_with("server.")).filter_map(|line| line.split(';').next()).collect()
+    config
+        .lines()
+        .filter(|line| line.starts_with("server."))
+        .filter_map(|line| line.split(';').next())
+        .collect()
 }
 fn client_port_of(config: &str) -> Option<&str> {
-    config.lines().find_map(|line| line.strip_prefix("clientPort="))
+    config
+        .lines()
+        .find_map(|line| line.strip_prefix("clientPort="))
 }
 
 fn write(path: &Path, text: &str) -> Result<(), String> {
-    let written =
-        fs::File::create(path).and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
+    let written = fs::File::create(path).and_then(|mut file| {
+        file.write_all(text.as_bytes())
+            .and_then(|()| file.sync_all())
+    });
     written.map_err(|error: io::Error| format!("{}: {error}", path.display()))
 }

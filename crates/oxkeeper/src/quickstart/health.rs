@@ -54,8 +54,16 @@ impl Health {
     }
     /// The full status line.
     pub fn line(&self) -> String {
-        let Health::Serving(metrics) = self else { return self.summary() };
-        let Metrics { connections, nodes, average_latency, outstanding, .. } = metrics;
+        let Health::Serving(metrics) = self else {
+            return self.summary();
+        };
+        let Metrics {
+            connections,
+            nodes,
+            average_latency,
+            outstanding,
+            ..
+        } = metrics;
         format!(
             "{:<27} {connections} clients, {nodes} znodes, {average_latency} ms, {outstanding} waiting",
             self.summary()
@@ -77,14 +85,21 @@ pub fn ask(port: u16, before: &Health) -> Health {
 
 /// `None` if the server is not serving.
 fn metrics(text: &str) -> Option<Metrics> {
-    let all: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once('\t')).collect();
+    let all: BTreeMap<&str, &str> = text
+        .lines()
+        .filter_map(|line| line.split_once('\t'))
+        .collect();
     let number = |name: &str| all.get(name).and_then(|value| value.parse().ok());
     Some(Metrics {
         mode: (*all.get("zk_server_state")?).to_owned(),
         // Do not count this query's connection.
-        connections: number("zk_num_alive_connections").unwrap_or(1u64).saturating_sub(1),
+        connections: number("zk_num_alive_connections")
+            .unwrap_or(1u64)
+            .saturating_sub(1),
         nodes: number("zk_znode_count").unwrap_or(0),
-        average_latency: all.get("zk_avg_latency").map_or("0".to_owned(), |value| (*value).to_owned()),
+        average_latency: all
+            .get("zk_avg_latency")
+            .map_or("0".to_owned(), |value| (*value).to_owned()),
         outstanding: number("zk_outstanding_requests").unwrap_or(0),
         synced_followers: number("zk_synced_followers"),
     })
@@ -101,7 +116,16 @@ mod tests {
         let health = Health::Serving(metrics(text).unwrap());
         assert!(health.is_leading() && health.is_serving());
         assert_eq!(health.summary(), "leader, 2 followers in sync");
-        assert!(health.line().ends_with("2 clients, 7 znodes, 0.5 ms, 0 waiting"), "{}", health.line());
-        assert_eq!(metrics("This ZooKeeper instance is not currently serving requests\n"), None);
+        assert!(
+            health
+                .line()
+                .ends_with("2 clients, 7 znodes, 0.5 ms, 0 waiting"),
+            "{}",
+            health.line()
+        );
+        assert_eq!(
+            metrics("This ZooKeeper instance is not currently serving requests\n"),
+            None
+        );
     }
 }

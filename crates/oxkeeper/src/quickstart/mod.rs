@@ -79,12 +79,21 @@ impl Ensemble {
         let layout = Layout::new(&arguments.dir, arguments.servers, arguments.base_port)?;
         layout.check_ports()?;
         layout.write_missing()?;
-        let mut ensemble = Ensemble { layout, servers: Vec::new(), stopping };
+        let mut ensemble = Ensemble {
+            layout,
+            servers: Vec::new(),
+            stopping,
+        };
         for member in ensemble.layout.members.clone() {
             match spawn(&member) {
                 Ok(child) => {
                     let health = Health::Starting;
-                    ensemble.servers.push(Server { member, child, ended: None, health });
+                    ensemble.servers.push(Server {
+                        member,
+                        child,
+                        ended: None,
+                        health,
+                    });
                 }
                 Err(why) => {
                     ensemble.stop();
@@ -93,7 +102,11 @@ impl Ensemble {
             }
         }
         let plural = if ensemble.servers.len() == 1 { "" } else { "s" };
-        print_line!("starting {} server{plural} in {} ...", ensemble.servers.len(), ensemble.layout.dir.display());
+        print_line!(
+            "starting {} server{plural} in {} ...",
+            ensemble.servers.len(),
+            ensemble.layout.dir.display()
+        );
         match ensemble.wait_until_served() {
             Ok(()) => Ok(ensemble),
             Err(why) => {
@@ -111,13 +124,21 @@ impl Ensemble {
                 return Ok(());
             }
             if let Some(server) = self.servers.iter().find(|server| server.ended.is_some()) {
-                return Err(format!("{}\n{}", server.exit_text(), server.member.log_tail()));
+                return Err(format!(
+                    "{}\n{}",
+                    server.exit_text(),
+                    server.member.log_tail()
+                ));
             }
             if self.servers.iter().all(|server| server.health.is_serving()) {
                 return Ok(());
             }
             if Instant::now() > end {
-                let late = self.servers.iter().find(|server| !server.health.is_serving()).expect("not all serve");
+                let late = self
+                    .servers
+                    .iter()
+                    .find(|server| !server.health.is_serving())
+                    .expect("not all serve");
                 let seconds = START_TIMEOUT.as_secs();
                 return Err(format!(
                     "server {} is not serving after {seconds} s; its log is {}",
@@ -135,7 +156,9 @@ impl Ensemble {
             screen::print_welcome(&self.layout, &self.states());
         }
         let mut screen = Screen::new();
-        while !self.stopping.load(Relaxed) && self.servers.iter().any(|server| server.ended.is_none()) {
+        while !self.stopping.load(Relaxed)
+            && self.servers.iter().any(|server| server.ended.is_none())
+        {
             self.look();
             screen.show(&self.states());
             self.sleep(POLL_INTERVAL);
@@ -145,7 +168,11 @@ impl Ensemble {
         print_line!("stopping ...");
         self.stop();
         print_line!("stopped; the data is in {}", self.layout.dir.display());
-        if none_left { Err("all servers exited unexpectedly; see their logs".into()) } else { Ok(()) }
+        if none_left {
+            Err("all servers exited unexpectedly; see their logs".into())
+        } else {
+            Ok(())
+        }
     }
 
     /// Sleeps in short steps, to notice a signal promptly.
@@ -181,15 +208,23 @@ impl Ensemble {
 
     /// Followers first, so that no new leader is elected on the way down.
     fn stop(&mut self) {
-        self.servers.sort_by_key(|server| server.health.is_leading());
+        self.servers
+            .sort_by_key(|server| server.health.is_leading());
         for server in self.servers.iter().filter(|server| server.ended.is_none()) {
             signal(server.child.id());
         }
         let end = Instant::now() + STOP_TIMEOUT;
-        for server in self.servers.iter_mut().filter(|server| server.ended.is_none()) {
+        for server in self
+            .servers
+            .iter_mut()
+            .filter(|server| server.ended.is_none())
+        {
             while matches!(server.child.try_wait(), Ok(None)) {
                 if Instant::now() > end {
-                    print_line!("server {} did not stop in time; killing it", server.member.id);
+                    print_line!(
+                        "server {} did not stop in time; killing it",
+                        server.member.id
+                    );
                     // It may have just exited.
                     let _ = server.child.kill();
                     let _ = server.child.wait();
@@ -206,10 +241,18 @@ impl Server {
         match self.ended.map(|status| (status.code(), status)) {
             None => "running".into(),
             Some((Some(code), _)) => {
-                format!("server {} exited with status {code}; its log is {}", self.member.id, self.member.log.display())
+                format!(
+                    "server {} exited with status {code}; its log is {}",
+                    self.member.id,
+                    self.member.log.display()
+                )
             }
             Some((None, status)) => {
-                format!("server {} was killed ({status}); its log is {}", self.member.id, self.member.log.display())
+                format!(
+                    "server {} was killed ({status}); its log is {}",
+                    self.member.id,
+                    self.member.log.display()
+                )
             }
         }
     }
@@ -218,18 +261,33 @@ impl Server {
 /// Starts a server in its own process group, so that Ctrl-C reaches only this process, which stops the servers in order.
 fn spawn(member: &Member) -> Result<Child, String> {
     use std::os::unix::process::CommandExt;
-    let program = std::env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
-    let log = std::fs::OpenOptions::new().create(true).append(true).open(&member.log);
+    let program =
+        std::env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
+    let log = std::fs::OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(&member.log);
     let log = log.map_err(|error| format!("{}: {error}", member.log.display()))?;
     let mut command = Command::new(program);
-    command.arg("server").args(member.properties().map(|property| format!("-D{property}"))).arg(&member.config);
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).process_group(0);
-    command.spawn().map_err(|error| format!("cannot start server {}: {error}", member.id))
+    command
+        .arg("server")
+        .args(member.properties().map(|property| format!("-D{property}")))
+        .arg(&member.config);
+    command
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(log)
+        .process_group(0);
+    command
+        .spawn()
+        .map_err(|error| format!("cannot start server {}: {error}", member.id))
 }
 
 /// SIGTERM. A process that is gone is no failure.
 fn signal(process: u32) {
-    let pid = i32::try_from(process).ok().and_then(rustix::process::Pid::from_raw);
+    let pid = i32::try_from(process)
+        .ok()
+        .and_then(rustix::process::Pid::from_raw);
     let sent = pid.map_or(Err(io::ErrorKind::NotFound.into()), |pid| {
         rustix::process::kill_process(pid, rustix::process::Signal::TERM).map_err(io::Error::from)
     });

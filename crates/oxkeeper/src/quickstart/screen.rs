@@ -45,14 +45,22 @@ pub fn print_welcome(layout: &Layout, states: &[State]) {
     print_line!("");
     print_line!("  connect to   {}", layout.connect_string());
     // A follower's, because the text below suggests killing the leader.
-    if let Some(url) =
-        states.iter().min_by_key(|state| state.health.is_leading()).and_then(|state| state.member.console_url())
+    if let Some(url) = states
+        .iter()
+        .min_by_key(|state| state.health.is_leading())
+        .and_then(|state| state.member.console_url())
     {
         print_line!("  web console  {url}");
     }
     match leader {
-        Some(State { member, process, .. }) => {
-            print_line!("  leader       server {} (port {}, process {process})", member.id, member.client_port);
+        Some(State {
+            member, process, ..
+        }) => {
+            print_line!(
+                "  leader       server {} (port {}, process {process})",
+                member.id,
+                member.client_port
+            );
         }
         None => print_line!("  mode         standalone"),
     }
@@ -61,12 +69,18 @@ pub fn print_welcome(layout: &Layout, states: &[State]) {
             print_line!("  server {}     {commands}  {metrics}", member.id);
         }
     }
-    print_line!("  files        {}/server*/ (zoo.cfg, data, server.log)", layout.dir.display());
+    print_line!(
+        "  files        {}/server*/ (zoo.cfg, data, server.log)",
+        layout.dir.display()
+    );
     print_line!("");
     print_line!("  try next");
     print_line!("    {program} cli --server {}", layout.connect_string());
     print_line!("        open a shell; any ZooKeeper client works too");
-    print_line!("    {program} 4lw 127.0.0.1:{} mntr", layout.members[0].client_port);
+    print_line!(
+        "    {program} 4lw 127.0.0.1:{} mntr",
+        layout.members[0].client_port
+    );
     print_line!("        show a server's metrics");
     if let Some(State { process, .. }) = leader.filter(|_| layout.members.len() > 2) {
         print_line!("    kill -9 {process}");
@@ -75,7 +89,11 @@ pub fn print_welcome(layout: &Layout, states: &[State]) {
     print_line!("");
     print_line!(
         "  Ctrl-C stops {}; the data is kept for the next run",
-        if states.len() > 1 { "all servers" } else { "the server" }
+        if states.len() > 1 {
+            "all servers"
+        } else {
+            "the server"
+        }
     );
     print_line!("");
 }
@@ -83,24 +101,44 @@ pub fn print_welcome(layout: &Layout, states: &[State]) {
 /// How wide the terminal is now.
 fn columns() -> usize {
     let size = rustix::termios::tcgetwinsize(std::io::stdout());
-    size.map(|size| usize::from(size.ws_col)).ok().filter(|columns| *columns > 0).unwrap_or(COLUMNS)
+    size.map(|size| usize::from(size.ws_col))
+        .ok()
+        .filter(|columns| *columns > 0)
+        .unwrap_or(COLUMNS)
 }
 
 impl Screen {
     pub fn new() -> Screen {
-        Screen { live: std::io::stdout().is_terminal(), shown: 0, printed: Vec::new() }
+        Screen {
+            live: std::io::stdout().is_terminal(),
+            shown: 0,
+            printed: Vec::new(),
+        }
     }
 
     pub fn show(&mut self, states: &[State]) {
-        if self.live { self.write_over(states) } else { self.print_changes(states) }
+        if self.live {
+            self.write_over(states)
+        } else {
+            self.print_changes(states)
+        }
     }
 
     fn write_over(&mut self, states: &[State]) {
-        let mut text = if self.shown > 0 { up(self.shown) } else { String::new() };
+        let mut text = if self.shown > 0 {
+            up(self.shown)
+        } else {
+            String::new()
+        };
         let columns = columns();
         for State { member, health, .. } in states {
             // A wrapped line would make the next update overwrite the wrong lines.
-            let line = format!("  server {} :{}  {}", member.id, member.client_port, health.line());
+            let line = format!(
+                "  server {} :{}  {}",
+                member.id,
+                member.client_port,
+                health.line()
+            );
             let line: String = line.chars().take(columns.saturating_sub(1)).collect();
             text.push_str(&format!("{CLEAR_LINE}{line}\n"));
         }

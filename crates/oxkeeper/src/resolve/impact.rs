@@ -28,27 +28,47 @@ pub fn assess(decision: Decision, survey: &Survey) -> Impact {
     }
 }
 
-fn of_keeping(last: Zxid, Survey { me, quorums, voters }: &Survey) -> Impact {
+fn of_keeping(
+    last: Zxid,
+    Survey {
+        me,
+        quorums,
+        voters,
+    }: &Survey,
+) -> Impact {
     let is_in = |id, state| voters.get(&id).is_some_and(|voter| voter.state == state);
     let others = || voters.iter().filter(|(id, _)| *id != me);
-    let loss = format!("every write that is not in this server's history, which ends at zxid {last}");
+    let loss =
+        format!("every write that is not in this server's history, which ends at zxid {last}");
 
     if is_in(*me, State::Serving) {
         let cause = "this server is serving with a quorum, so its history has already won".into();
-        return Impact::Refused { cause, advice: "Use --discard on members that differ" };
+        return Impact::Refused {
+            cause,
+            advice: "Use --discard on members that differ",
+        };
     }
 
     if others().any(|(_, voter)| voter.state == State::Serving) {
         let cause = format!("the other servers are serving, and would lose {loss}");
-        return Impact::Refused { cause, advice: SAFER_STEP };
+        return Impact::Refused {
+            cause,
+            advice: SAFER_STEP,
+        };
     }
 
     if quorums.contains_where(|id| id != *me && is_in(id, State::Unknown)) {
         let cause = format!("the other servers may be serving, and would lose {loss}");
-        return Impact::Refused { cause, advice: SAFER_STEP };
+        return Impact::Refused {
+            cause,
+            advice: SAFER_STEP,
+        };
     }
 
-    match others().filter_map(|(id, voter)| Some((voter.last?, id.0))).max() {
+    match others()
+        .filter_map(|(id, voter)| Some((voter.last?, id.0)))
+        .max()
+    {
         Some((theirs, id)) if theirs > last => Impact::Loss(format!(
             "server {id} has transactions up to zxid {theirs}, and would lose {loss}. If its data is right, keep that \
              server instead"

@@ -5,7 +5,9 @@ mod survey;
 
 use clap::{ArgGroup, Args};
 use impact::Impact;
-use oxkeeper_server::storage::recovery::resolve::{Decision, Outcome, Request, ZOO_CFG, quoted_path};
+use oxkeeper_server::storage::recovery::resolve::{
+    Decision, Outcome, Request, ZOO_CFG, quoted_path,
+};
 use oxkeeper_server::storage::{DirLock, RealDisk};
 use oxkeeper_server::util::clock::Clock;
 use oxkeeper_tools::place::Place;
@@ -68,13 +70,17 @@ fn resolve(arguments: &ResolveArguments) -> Outcome {
     let place = crate::server::place_in(&arguments.zoo_cfg)?;
     let config = crate::server::configuration_in(&arguments.zoo_cfg.to_string_lossy(), &[])?;
 
-    decision.check(Arc::new(RealDisk), &place.dirs, &place.recover).map_err(|why| match decision {
-        // Under load the zxid never matches, so the server's own refusal would never be seen.
-        Decision::Keep(_) if place.is_served() => {
-            format!("{why}. A server that is serving with a quorum refuses --keep with any zxid")
-        }
-        _ => why,
-    })?;
+    decision
+        .check(Arc::new(RealDisk), &place.dirs, &place.recover)
+        .map_err(|why| match decision {
+            // Under load the zxid never matches, so the server's own refusal would never be seen.
+            Decision::Keep(_) if place.is_served() => {
+                format!(
+                    "{why}. A server that is serving with a quorum refuses --keep with any zxid"
+                )
+            }
+            _ => why,
+        })?;
 
     // The operator cannot give up a write that the survey has not seen.
     let time = Clock::wall();
@@ -88,7 +94,9 @@ fn resolve(arguments: &ResolveArguments) -> Outcome {
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
 
     if arguments.dry_run {
-        Ok(format!("`resolve {decision}` fits this server's files. Nothing was changed"))
+        Ok(format!(
+            "`resolve {decision}` fits this server's files. Nothing was changed"
+        ))
     } else if place.is_served() {
         request(decision, &place)
     } else {
@@ -103,7 +111,9 @@ fn approve(impact: Impact, arguments: &ResolveArguments) -> Result<(), String> {
         Impact::Refused { cause, advice } if !arguments.force => {
             return Err(format!("{cause}. Nothing was changed. {advice}"));
         }
-        Impact::Refused { cause: warning, .. } | Impact::PossibleLoss(warning) => eprintln!("warning: {warning}"),
+        Impact::Refused { cause: warning, .. } | Impact::PossibleLoss(warning) => {
+            eprintln!("warning: {warning}")
+        }
         Impact::Loss(warning) => {
             eprintln!("warning: {warning}");
             if !arguments.force && !arguments.dry_run && !is_confirmed() {
@@ -122,14 +132,18 @@ fn is_confirmed() -> bool {
 
     eprint!("Continue? [y/N] ");
     let mut response = String::new();
-    io::stdin().read_line(&mut response).is_ok() && matches!(response.trim().to_lowercase().as_str(), "y" | "yes")
+    io::stdin().read_line(&mut response).is_ok()
+        && matches!(response.trim().to_lowercase().as_str(), "y" | "yes")
 }
 
 fn apply(decision: Decision, time: Millis, Place { dirs, recover }: &Place) -> Outcome {
     let _lock = DirLock::for_dirs(dirs, false).map_err(|error| error.to_string())?;
     // An earlier request must not override this decision at the next start.
     Request::take(&RealDisk, dirs).map_err(|error| error.to_string())?;
-    Ok(decision.apply_at(Some(time), Arc::new(RealDisk), dirs, recover)? + "\nstart the server to continue")
+    Ok(
+        decision.apply_at(Some(time), Arc::new(RealDisk), dirs, recover)?
+            + "\nstart the server to continue",
+    )
 }
 
 fn request(decision: Decision, place: &Place) -> Outcome {
@@ -146,15 +160,25 @@ fn request(decision: Decision, place: &Place) -> Outcome {
             TIMEOUT.as_secs()
         ));
     }
-    wait(&request, place, |waited| waited < OUTCOME_TIMEOUT && place.is_served())
-        .unwrap_or_else(|| Err("the server took the request but has not reported the outcome; see its log".into()))
+    wait(&request, place, |waited| {
+        waited < OUTCOME_TIMEOUT && place.is_served()
+    })
+    .unwrap_or_else(|| {
+        Err("the server took the request but has not reported the outcome; see its log".into())
+    })
 }
 
-fn wait(request: &Request, place: &Place, is_worthwhile: impl Fn(Duration) -> bool) -> Option<Outcome> {
+fn wait(
+    request: &Request,
+    place: &Place,
+    is_worthwhile: impl Fn(Duration) -> bool,
+) -> Option<Outcome> {
     let start = Instant::now();
     loop {
         let is_last = !is_worthwhile(start.elapsed());
-        let outcome = request.take_outcome(&RealDisk, &place.dirs).unwrap_or_else(|error| Some(Err(error.to_string())));
+        let outcome = request
+            .take_outcome(&RealDisk, &place.dirs)
+            .unwrap_or_else(|error| Some(Err(error.to_string())));
         if outcome.is_some() || is_last {
             return outcome;
         }

@@ -56,17 +56,32 @@ impl fmt::Display for Survey {
 }
 
 pub fn query(config: &ServerConfig, ensemble: &EnsembleConfig) -> Survey {
-    let tls = ServerSettings::new(config, 0).ok().as_ref().and_then(client_tls);
+    let tls = ServerSettings::new(config, 0)
+        .ok()
+        .as_ref()
+        .and_then(client_tls);
     let address = |member| client_address(config, ensemble, member, &tls);
 
     let mut voters: BTreeMap<_, _> = std::thread::scope(|scope| {
         let spawn = |member| scope.spawn(move || query_srvr(member, address(member)));
-        let queries: Vec<_> = ensemble.members.voters().map(|member| (member.id, spawn(member))).collect();
-        queries.into_iter().map(|(id, query)| (id, query.join().expect("a query does not panic"))).collect()
+        let queries: Vec<_> = ensemble
+            .members
+            .voters()
+            .map(|member| (member.id, spawn(member)))
+            .collect();
+        queries
+            .into_iter()
+            .map(|(id, query)| (id, query.join().expect("a query does not panic")))
+            .collect()
     });
 
-    let waiting = ensemble.members.voters().filter(|member| voters[&member.id].state == State::NotServing);
-    let rows = waiting.filter_map(|member| address(member).ok()).find_map(|address| query_status(&address));
+    let waiting = ensemble
+        .members
+        .voters()
+        .filter(|member| voters[&member.id].state == State::NotServing);
+    let rows = waiting
+        .filter_map(|member| address(member).ok())
+        .find_map(|address| query_status(&address));
     for (id, voter) in rows.iter().flatten().filter_map(from_row) {
         voters.entry(id).and_modify(|known| {
             if known.state != State::Serving {
@@ -75,45 +90,86 @@ pub fn query(config: &ServerConfig, ensemble: &EnsembleConfig) -> Survey {
         });
     }
 
-    Survey { me: ensemble.my_id, quorums: Quorums::of(&ensemble.members), voters }
+    Survey {
+        me: ensemble.my_id,
+        quorums: Quorums::of(&ensemble.members),
+        voters,
+    }
 }
 
 fn query_srvr(member: &Member, address: io::Result<ClientAddress>) -> Voter {
-    address.and_then(|address| from_srvr(&address.srvr()?)).unwrap_or_else(|error| {
-        let is_running = member.addresses.iter().any(|address| probe(address).is_ok());
-        let state = if is_running { State::Unknown } else { State::Unreachable };
+    address
+        .and_then(|address| from_srvr(&address.srvr()?))
+        .unwrap_or_else(|error| {
+            let is_running = member
+                .addresses
+                .iter()
+                .any(|address| probe(address).is_ok());
+            let state = if is_running {
+                State::Unknown
+            } else {
+                State::Unreachable
+            };
 
-        Voter { state, last: None, detail: error.to_string() }
-    })
+            Voter {
+                state,
+                last: None,
+                detail: error.to_string(),
+            }
+        })
 }
 
 fn from_srvr(response: &str) -> io::Result<Voter> {
     let field = |name| response.lines().find_map(|line| line.strip_prefix(name));
 
     match ["Mode: ", "Zxid: ", "Node count: "].map(field) {
-        [Some(mode), Some(zxid), Some(nodes)] => Ok(in_mode(mode, zxid, format!("{nodes} nodes, zxid {zxid}"))),
+        [Some(mode), Some(zxid), Some(nodes)] => {
+            Ok(in_mode(mode, zxid, format!("{nodes} nodes, zxid {zxid}")))
+        }
         _ if response.contains("not currently serving") => {
             let detail = "run `oxkeeper verify` there to see its data".to_owned();
-            Ok(Voter { state: State::NotServing, last: None, detail })
+            Ok(Voter {
+                state: State::NotServing,
+                last: None,
+                detail,
+            })
         }
-        _ => Err(io::Error::other("its client port does not respond to `srvr`")),
+        _ => Err(io::Error::other(
+            "its client port does not respond to `srvr`",
+        )),
     }
 }
 
 fn query_status(address: &ClientAddress) -> Option<Vec<Value>> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-    runtime.block_on(oxkeeper_cli::member_rows(address.builder(), &address.connect_string()))
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .ok()?;
+    runtime.block_on(oxkeeper_cli::member_rows(
+        address.builder(),
+        &address.connect_string(),
+    ))
 }
 
 fn from_row(row: &Value) -> Option<(ServerId, Voter)> {
     let id = ServerId(row["server"].as_i64()?);
     let zxid = row["zxid"].as_str()?;
-    let detail = row["history"].as_str().map_or_else(|| format!("zxid {zxid}"), str::to_owned);
+    let detail = row["history"]
+        .as_str()
+        .map_or_else(|| format!("zxid {zxid}"), str::to_owned);
 
     Some((id, in_mode(row["mode"].as_str()?, zxid, detail)))
 }
 
 fn in_mode(mode: &str, zxid: &str, detail: String) -> Voter {
-    let state = if is_voting(mode) { State::Serving } else { State::NotServing };
-    Voter { state, last: super::zxid(zxid).ok(), detail }
+    let state = if is_voting(mode) {
+        State::Serving
+    } else {
+        State::NotServing
+    };
+    Voter {
+        state,
+        last: super::zxid(zxid).ok(),
+        detail,
+    }
 }

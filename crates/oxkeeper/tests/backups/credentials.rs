@@ -4,7 +4,9 @@ use super::*;
 use oxkeeper_client::{Acl, Id, Perms};
 
 fn ensemble(lines: impl Fn(&Path) -> String) -> Trio {
-    let mut trio = Trio::new("backup-credentials", |_, text, trio| text + &lines(trio.dir()));
+    let mut trio = Trio::new("backup-credentials", |_, text, trio| {
+        text + &lines(trio.dir())
+    });
     (1..=3).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(3);
     trio
@@ -40,7 +42,10 @@ fn quorum_tls_requires_a_members_certificate() {
     });
     back_up(&trio, "").ok();
     edit(&trio.config(1), "sslQuorum=true", "sslQuorum=false");
-    assert_refused(back_up(&trio, "--timeout 1s"), "a member's TLS and SASL credentials");
+    assert_refused(
+        back_up(&trio, "--timeout 1s"),
+        "a member's TLS and SASL credentials",
+    );
 }
 
 #[test]
@@ -48,7 +53,10 @@ fn a_restricted_root_requires_its_administrator() {
     let trio = ensemble(|_| String::new());
     let client = trio.client(1);
     client.auth("digest", b"root:secret").unwrap();
-    let acl = [Acl::new(Perms::ALL, Id::new("auth", "")), Acl::new(Perms::READ, Id::anyone())];
+    let acl = [
+        Acl::new(Perms::ALL, Id::new("auth", "")),
+        Acl::new(Perms::READ, Id::anyone()),
+    ];
     let before = client.set_acl("/", &acl, -1).unwrap();
     assert_refused(back_up(&trio, ""), "the ACL of / is restricted");
     assert_refused(back_up(&trio, "--follow"), "the ACL of / is restricted");
@@ -62,7 +70,9 @@ fn a_restricted_root_requires_its_administrator() {
 
 #[test]
 fn an_ensemble_with_a_super_user_requires_that_user() {
-    let trio = ensemble(|_| "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n".into());
+    let trio = ensemble(|_| {
+        "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n".into()
+    });
     assert_refused(back_up_as(&trio, "joe:test"), "has a super user");
     back_up_as(&trio, "super:test").ok();
 }
@@ -73,17 +83,27 @@ fn jaas(dir: &Path, password: &str) -> String {
     let options = format!("user_root=\"secret\" username=\"root\" password=\"{password}\"");
     let sections = ["Server", "Client", "QuorumServer", "QuorumLearner"];
     let file = dir.join("jaas.conf");
-    fs::write(&file, sections.map(|name| format!("{name} {{ {module} {options}; }};\n")).concat()).unwrap();
+    fs::write(
+        &file,
+        sections
+            .map(|name| format!("{name} {{ {module} {options}; }};\n"))
+            .concat(),
+    )
+    .unwrap();
     format!("java.security.auth.login.config={}\n", file.display())
 }
 
 #[test]
 fn quorum_sasl_requires_a_members_password() {
-    let keys = ["enableSasl", "learnerRequireSasl", "serverRequireSasl"].map(|key| format!("quorum.auth.{key}=true\n"));
+    let keys = ["enableSasl", "learnerRequireSasl", "serverRequireSasl"]
+        .map(|key| format!("quorum.auth.{key}=true\n"));
     let trio = ensemble(|dir| jaas(dir, "secret") + &keys.concat());
     back_up(&trio, "").ok();
     jaas(trio.dir(), "wrong");
-    assert_refused(back_up(&trio, "--timeout 1s"), "a member's TLS and SASL credentials");
+    assert_refused(
+        back_up(&trio, "--timeout 1s"),
+        "a member's TLS and SASL credentials",
+    );
 }
 
 #[test]
@@ -91,7 +111,11 @@ fn an_administrator_can_log_in_with_sasl() {
     let lines = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\nsuperUser=root\n";
     let trio = ensemble(|dir| jaas(dir, "secret") + lines);
     assert_refused(back_up(&trio, ""), "has a super user");
-    back_up(&trio, &format!("--login {}", trio.dir().join("jaas.conf").display())).ok();
+    back_up(
+        &trio,
+        &format!("--login {}", trio.dir().join("jaas.conf").display()),
+    )
+    .ok();
 }
 
 #[test]
@@ -103,8 +127,14 @@ fn mandatory_client_authentication_requires_an_accepted_identity() {
     let lines = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\nsessionRequireClientSASLAuth=true\n";
     let trio = ensemble(|dir| jaas(dir, "secret") + lines);
     let login = format!("--login {}", trio.dir().join("jaas.conf").display());
-    assert_refused(back_up_as(&trio, "joe:test"), "the ensemble requires authentication");
+    assert_refused(
+        back_up_as(&trio, "joe:test"),
+        "the ensemble requires authentication",
+    );
     back_up(&trio, &login).ok();
     jaas(trio.dir(), "wrong");
-    assert_refused(back_up(&trio, &login), "the ensemble requires authentication");
+    assert_refused(
+        back_up(&trio, &login),
+        "the ensemble requires authentication",
+    );
 }

@@ -17,18 +17,30 @@ use std::process::Command;
 /// `oxkeeper` with the words of `options`, then the paths.
 fn command(options: &str, paths: &[&dyn AsRef<OsStr>]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
-    command.env_clear().args(options.split_whitespace()).args(paths);
+    command
+        .env_clear()
+        .args(options.split_whitespace())
+        .args(paths);
     command
 }
 
 fn run(options: &str, paths: &[&dyn AsRef<OsStr>]) -> Ran {
     let output = command(options, paths).output().unwrap();
-    Ran { code: output.status.code().unwrap(), out: output.stdout, err: String::from_utf8(output.stderr).unwrap() }
+    Ran {
+        code: output.status.code().unwrap(),
+        out: output.stdout,
+        err: String::from_utf8(output.stderr).unwrap(),
+    }
 }
 
 #[track_caller]
 fn assert_refused(ran: Ran, reason: &str) {
-    assert!(ran.code != 0 && ran.err.contains(reason), "status {}, expected '{reason}': {}", ran.code, ran.err);
+    assert!(
+        ran.code != 0 && ran.err.contains(reason),
+        "status {}, expected '{reason}': {}",
+        ran.code,
+        ran.err
+    );
 }
 
 fn json(ran: Ran) -> Value {
@@ -37,7 +49,10 @@ fn json(ran: Ran) -> Value {
 
 /// The nodes of a subtree.
 fn export(archive: &Path, options: &str) -> Vec<Value> {
-    json(run(&format!("restore {options}"), &[&archive, &"-"]))["nodes"].as_array().unwrap().clone()
+    json(run(&format!("restore {options}"), &[&archive, &"-"]))["nodes"]
+        .as_array()
+        .unwrap()
+        .clone()
 }
 
 /// A running `backup --follow`.
@@ -52,18 +67,25 @@ impl Follower {
         fs::write(&reports, "").unwrap();
         let options = format!("backup --follow --json --timeout 60s --interval 20ms {options}");
         let child = Process::spawn(&mut command(&options, &[&config, &archive]), &reports);
-        Follower { child: child.unwrap() }
+        Follower {
+            child: child.unwrap(),
+        }
     }
 
     /// The last zxid that it reported as safe.
     fn safe(&self) -> Option<i64> {
         let text = self.child.log();
-        let report: Value = text.lines().rev().find_map(|line| serde_json::from_str(line).ok())?;
+        let report: Value = text
+            .lines()
+            .rev()
+            .find_map(|line| serde_json::from_str(line).ok())?;
         Some(i64::from_str_radix(&report["safe_zxid"].as_str().unwrap()[2..], 16).unwrap())
     }
 
     fn wait_for(&self, zxid: i64) {
-        eventually("the backup reports the write as safe", || self.safe() >= Some(zxid));
+        eventually("the backup reports the write as safe", || {
+            self.safe() >= Some(zxid)
+        });
     }
 
     fn stop(mut self) {

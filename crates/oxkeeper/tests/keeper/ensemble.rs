@@ -17,10 +17,17 @@ struct Relay {
 
 fn relay(listener: &TcpListener, leader_port: u16, state: &Mutex<Relay>) {
     let copy = |mut from: TcpStream, mut to: TcpStream| {
-        std::thread::spawn(move || drop((std::io::copy(&mut from, &mut to), to.shutdown(Shutdown::Both))));
+        std::thread::spawn(move || {
+            drop((
+                std::io::copy(&mut from, &mut to),
+                to.shutdown(Shutdown::Both),
+            ))
+        });
     };
     for mut follower in listener.incoming().flatten() {
-        let Ok(mut leader) = TcpStream::connect(("127.0.0.1", leader_port)) else { continue };
+        let Ok(mut leader) = TcpStream::connect(("127.0.0.1", leader_port)) else {
+            continue;
+        };
         copy(follower.try_clone().unwrap(), leader.try_clone().unwrap());
         // LEADERINFO's type, zxid, data length and protocol version.
         let mut info = [0; 20];
@@ -42,7 +49,10 @@ fn learners_offer_writes_only_while_their_leader_accepts_them() {
     let (relay_port, master_port) = (listener.local_addr().unwrap().port(), free_ports(1)[0]);
     let mut trio = Trio::new("keeper-ensemble", |id, mut text, trio| {
         if id == 1 {
-            text = text.replace(&format!(":{}:", trio.peer_port(2, false)), &format!(":{relay_port}:"));
+            text = text.replace(
+                &format!(":{}:", trio.peer_port(2, false)),
+                &format!(":{relay_port}:"),
+            );
         }
         let text = text.replace(&trio.member(3), &format!("{}:observer", trio.member(3)));
         // The leader needs no key. The long tick keeps connections open through an election on a slow machine.
@@ -52,7 +62,10 @@ fn learners_offer_writes_only_while_their_leader_accepts_them() {
             "{text}observerMasterPort={master_port}\nlocalSessionsEnabled=true\nlocalSessionsUpgradingEnabled=true\n{key}\n"
         )
     });
-    let (state, leader_port) = (Arc::new(Mutex::new(Relay::default())), trio.peer_port(2, false));
+    let (state, leader_port) = (
+        Arc::new(Mutex::new(Relay::default())),
+        trio.peer_port(2, false),
+    );
     let shared = state.clone();
     std::thread::spawn(move || relay(&listener, leader_port, &shared));
     (1..=2).for_each(|id| trio.start_again(id));
@@ -64,10 +77,22 @@ fn learners_offer_writes_only_while_their_leader_accepts_them() {
     for (client, path) in clients.iter_mut().zip(["/follower", "/observer"]) {
         // An ephemeral node upgrades the local session.
         assert_eq!(client.ok(create_if_not_exists(path, b"", 1)), sized(path));
-        assert_eq!(client.status(check_not_exists(path, -1)), ErrorCode::NodeExists);
+        assert_eq!(
+            client.status(check_not_exists(path, -1)),
+            ErrorCode::NodeExists
+        );
         let stat = client.stat(path);
-        let results = client.ok(multi(MULTI, [check_stat(path, 0, stat), create_if_not_exists(path, b"", 0)]));
-        assert_eq!(results, parts([part(504, 0, &[]), part(502, 0, &sized(path))]));
+        let results = client.ok(multi(
+            MULTI,
+            [
+                check_stat(path, 0, stat),
+                create_if_not_exists(path, b"", 0),
+            ],
+        ));
+        assert_eq!(
+            results,
+            parts([part(504, 0, &[]), part(502, 0, &sized(path))])
+        );
     }
     let mut ordinary = Wire::plain(trio.port(1));
     ordinary.ok(create("/ordinary", b"", 1));
@@ -78,20 +103,35 @@ fn learners_offer_writes_only_while_their_leader_accepts_them() {
     let starts_before = master_starts();
     let mut relay = state.lock().unwrap();
     relay.hides_support = true;
-    relay.links.drain(..).for_each(|link| drop(link.shutdown(Shutdown::Both)));
+    relay
+        .links
+        .drain(..)
+        .for_each(|link| drop(link.shutdown(Shutdown::Both)));
     drop(relay);
     eventually("the master is back", || master_starts() > starts_before);
     trio.signal(3, libc::SIGCONT);
 
     for (client, id) in clients.iter_mut().zip([1, 3]) {
         assert!(client.is_closed());
-        eventually("the reason is logged", || trio.log(id).contains("which the new leader or observer master lacks"));
+        eventually("the reason is logged", || {
+            trio.log(id)
+                .contains("which the new leader or observer master lacks")
+        });
         eventually("it serves", || trio.mode(id).is_some());
         let mut client = Wire::keeper(trio.port(id), [0xc0, 0x20]);
         client.ok(op(506, "/", &[0, EPHEMERAL, 1, 1]));
-        assert_eq!(client.ok(multi(MULTI, [op(13, "/", &int(-1))])), parts([part(13, 0, &[])]));
-        assert_eq!(client.status(multi(MULTI, [check_not_exists("/x", -1)])), ErrorCode::MarshallingError);
-        assert_eq!(client.status(check_not_exists("/x", -1)), ErrorCode::Unimplemented);
+        assert_eq!(
+            client.ok(multi(MULTI, [op(13, "/", &int(-1))])),
+            parts([part(13, 0, &[])])
+        );
+        assert_eq!(
+            client.status(multi(MULTI, [check_not_exists("/x", -1)])),
+            ErrorCode::MarshallingError
+        );
+        assert_eq!(
+            client.status(check_not_exists("/x", -1)),
+            ErrorCode::Unimplemented
+        );
     }
     ordinary.ok(create("/still-connected", b"", 0));
 }

@@ -46,7 +46,11 @@ pub fn op(code: i32, path: &str, rest: &[u8]) -> Op {
 
 /// A create of type `code` that grants everyone `perms`.
 pub fn create_as(code: i32, path: &str, data: &[u8], perms: i32, flags: i32) -> Op {
-    op(code, path, &[sized(data), wire::world_acl(perms), int(flags)].concat())
+    op(
+        code,
+        path,
+        &[sized(data), wire::world_acl(perms), int(flags)].concat(),
+    )
 }
 
 pub fn create(path: &str, data: &[u8], flags: i32) -> Op {
@@ -74,16 +78,27 @@ pub fn part(code: i32, error: i32, body: &[u8]) -> Vec<u8> {
 }
 
 pub fn parts(parts: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
-    parts.into_iter().chain([int(-1), vec![1], int(-1)]).collect::<Vec<_>>().concat()
+    parts
+        .into_iter()
+        .chain([int(-1), vec![1], int(-1)])
+        .collect::<Vec<_>>()
+        .concat()
 }
 
 pub fn multi(code: i32, ops: impl IntoIterator<Item = Op>) -> Op {
-    (code, parts(ops.into_iter().map(|(code, body)| part(code, -1, &body))))
+    (
+        code,
+        parts(ops.into_iter().map(|(code, body)| part(code, -1, &body))),
+    )
 }
 
 /// The results of a failed multi.
 pub fn failure(codes: &[ErrorCode]) -> Vec<u8> {
-    parts(codes.iter().map(|code| part(-1, code.number(), &int(code.number()))))
+    parts(
+        codes
+            .iter()
+            .map(|code| part(-1, code.number(), &int(code.number()))),
+    )
 }
 
 #[derive(Debug)]
@@ -100,7 +115,9 @@ pub struct Wire {
 
 impl Wire {
     pub fn plain(port: u16) -> Wire {
-        Wire { raw: Client::resume(wire::dial(port), 600_000, 0, &[0; 16]) }
+        Wire {
+            raw: Client::resume(wire::dial(port), 600_000, 0, &[0; 16]),
+        }
     }
 
     /// A connection that has read the flags, which must be these.
@@ -112,13 +129,26 @@ impl Wire {
 
     /// Sends the requests at once. Their xids count from 1.
     pub fn send(&mut self, ops: impl IntoIterator<Item = Op>) {
-        let frames = ops.into_iter().zip(1..).map(|((code, body), xid)| wire::request(xid, code, &body));
+        let frames = ops
+            .into_iter()
+            .zip(1..)
+            .map(|((code, body), xid)| wire::request(xid, code, &body));
         self.raw.send(&frames.collect::<Vec<_>>().concat());
     }
 
     pub fn receive(&mut self) -> Reply {
-        let wire::Reply { xid, zxid, error, body } = self.raw.receive();
-        Reply { xid, zxid: Zxid(zxid), error: ErrorCode::from_number(error).unwrap(), body }
+        let wire::Reply {
+            xid,
+            zxid,
+            error,
+            body,
+        } = self.raw.receive();
+        Reply {
+            xid,
+            zxid: Zxid(zxid),
+            error: ErrorCode::from_number(error).unwrap(),
+            body,
+        }
     }
 
     pub fn call(&mut self, op: Op) -> Reply {

@@ -60,7 +60,10 @@ pub fn signal_descendant(pid: &str, number: i32) {
 
 fn status(child: &Child, name: &str) -> u64 {
     let text = std::fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap();
-    let line = text.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+    let line = text
+        .lines()
+        .find_map(|line| line.strip_prefix(name))
+        .unwrap();
     line.split_whitespace().next().unwrap().parse().unwrap()
 }
 
@@ -74,7 +77,10 @@ pub fn server(arguments: &[&str]) -> Command {
 /// Pipes the command's log, and isolates it from this process's environment.
 pub fn as_server(mut command: Command) -> Command {
     command.stderr(Stdio::piped()).stdout(Stdio::null());
-    command.env_remove("SERVER_JVMFLAGS").env_remove("JVMFLAGS").env_remove("OXKEEPER_LOG");
+    command
+        .env_remove("SERVER_JVMFLAGS")
+        .env_remove("JVMFLAGS")
+        .env_remove("OXKEEPER_LOG");
     // Keeps port 8080 free. Any other source of settings overrides this one.
     command.env("JAVA_TOOL_OPTIONS", "-Dzookeeper.admin.enableServer=false");
     command
@@ -84,8 +90,17 @@ pub fn as_server(mut command: Command) -> Command {
 pub fn with_small_files(config: &Path, kib: u64) -> Command {
     let mut command = Command::new("sh");
     // With SIGXFSZ ignored, the call returns an error instead.
-    command.args(["-c", "trap '' XFSZ; ulimit -f \"$1\"; shift; exec \"$@\"", "sh", &(2 * kib).to_string()]);
-    command.args([env!("CARGO_BIN_EXE_oxkeeper"), "server", config.to_str().unwrap()]);
+    command.args([
+        "-c",
+        "trap '' XFSZ; ulimit -f \"$1\"; shift; exec \"$@\"",
+        "sh",
+        &(2 * kib).to_string(),
+    ]);
+    command.args([
+        env!("CARGO_BIN_EXE_oxkeeper"),
+        "server",
+        config.to_str().unwrap(),
+    ]);
     as_server(command)
 }
 
@@ -112,17 +127,28 @@ impl Single {
             address.rsplit_once(':')?.1.split(',').next()?.parse().ok()
         });
         let port = port.unwrap_or_else(|error| panic!("{error}:\n{}", child.log()));
-        Single { child, port, _log_dir: log_dir }
+        Single {
+            child,
+            port,
+            _log_dir: log_dir,
+        }
     }
     /// The log so far, without the first line that names a port.
     pub fn said(&self) -> Vec<String> {
         let mut lines: Vec<String> = self.child.log().lines().map(str::to_owned).collect();
-        lines.remove(lines.iter().position(|line| line.contains(BINDING)).unwrap());
+        lines.remove(
+            lines
+                .iter()
+                .position(|line| line.contains(BINDING))
+                .unwrap(),
+        );
         lines
     }
     /// See [`Trio::wait_for_log`].
     pub fn wait_for_log(&self, text: &str) {
-        eventually(&format!("the server logs {text:?}"), || self.child.log().contains(text));
+        eventually(&format!("the server logs {text:?}"), || {
+            self.child.log().contains(text)
+        });
     }
     pub fn client(&self) -> Client {
         Client::connect(&format!("127.0.0.1:{}", self.port), Options::default()).unwrap()
@@ -171,11 +197,16 @@ impl Trio {
     /// Starts nothing yet. `edit` gets a server's ID and configuration, and returns the configuration to write.
     pub fn new(name: &str, edit: impl Fn(usize, String, &Trio) -> String) -> Trio {
         let (scratch, ports) = (Scratch::new(name), free_ports(9));
-        let trio = Trio { scratch, ports, children: BTreeMap::new() };
+        let trio = Trio {
+            scratch,
+            ports,
+            children: BTreeMap::new(),
+        };
         for id in 1..=3 {
             std::fs::create_dir_all(trio.data(id)).unwrap();
             std::fs::write(trio.data(id).join("myid"), format!("{id}\n")).unwrap();
-            let mut text = "tickTime=2000\ninitLimit=10\nsyncLimit=5\n4lw.commands.whitelist=*\n".to_owned();
+            let mut text =
+                "tickTime=2000\ninitLimit=10\nsyncLimit=5\n4lw.commands.whitelist=*\n".to_owned();
             text += &base_config(&trio.data(id), ([127, 0, 0, 1], trio.port(id)).into());
             for other in 1..=3 {
                 text.push_str(&format!("server.{other}={}\n", trio.member(other)));
@@ -201,7 +232,9 @@ impl Trio {
     }
     /// A thread writes the log, so a line can appear after the effect that it reports.
     pub fn wait_for_log(&self, id: usize, text: &str) {
-        eventually(&format!("server {id} logs {text:?}"), || self.log(id).contains(text));
+        eventually(&format!("server {id} logs {text:?}"), || {
+            self.log(id).contains(text)
+        });
     }
     pub fn dir(&self) -> &Path {
         &self.scratch.0
@@ -217,7 +250,10 @@ impl Trio {
     }
     pub fn start_again(&mut self, id: usize) {
         let mut command = server(&[self.config(id).to_str().unwrap()]);
-        self.children.insert(id, Process::spawn(&mut command, &self.scratch.0.join(format!("log{id}"))).unwrap());
+        self.children.insert(
+            id,
+            Process::spawn(&mut command, &self.scratch.0.join(format!("log{id}"))).unwrap(),
+        );
     }
     pub fn kill(&mut self, id: usize) {
         self.children.remove(&id).unwrap().crash();
@@ -241,15 +277,25 @@ impl Trio {
         ask(self.port(id), word)
     }
     pub fn mode(&self, id: usize) -> Option<String> {
-        self.ask(id, "srvr").lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
+        self.ask(id, "srvr")
+            .lines()
+            .find_map(|line| line.strip_prefix("Mode: "))
+            .map(str::to_owned)
     }
     /// Waits until `serving` servers serve, one of them as the leader.
     pub fn wait_for_leader(&self, serving: usize) -> (usize, Vec<usize>) {
         let mut found = None;
         eventually("one leads and the others follow", || {
-            let modes: Vec<(usize, String)> = (1..=3).filter_map(|id| Some((id, self.mode(id)?))).collect();
-            let of =
-                |wanted: &str| modes.iter().filter(|(_, mode)| mode == wanted).map(|(id, _)| *id).collect::<Vec<_>>();
+            let modes: Vec<(usize, String)> = (1..=3)
+                .filter_map(|id| Some((id, self.mode(id)?)))
+                .collect();
+            let of = |wanted: &str| {
+                modes
+                    .iter()
+                    .filter(|(_, mode)| mode == wanted)
+                    .map(|(id, _)| *id)
+                    .collect::<Vec<_>>()
+            };
             let (leaders, followers) = (of("leader"), of("follower"));
             let there = leaders.len() == 1 && followers.len() + 1 == serving;
             found = there.then(|| (leaders[0], followers));

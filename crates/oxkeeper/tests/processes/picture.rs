@@ -24,14 +24,19 @@ fn colour(cell: &Cell) -> &'static str {
 }
 
 fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
 }
 
 /// All rows down to the last one that has text.
 pub fn svg(screen: &Screen, title: &str) -> String {
     let columns = screen.size().1.get();
     let text_rows = screen.rows(0, columns).collect::<Vec<_>>();
-    let rows = text_rows.iter().rposition(|row| !row.trim().is_empty()).map_or(0, |last| last as u16 + 1);
+    let rows = text_rows
+        .iter()
+        .rposition(|row| !row.trim().is_empty())
+        .map_or(0, |last| last as u16 + 1);
     let (width, height) = (columns * WIDTH + 2 * MARGIN, rows * HEIGHT + 2 * MARGIN);
     let mut svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" width=\"{width}\" height=\"{height}\">\n\
@@ -42,7 +47,11 @@ pub fn svg(screen: &Screen, title: &str) -> String {
     if !screen.hide_cursor() {
         let (row, column) = screen.cursor_position();
         let (x, y) = (MARGIN + column * WIDTH, MARGIN + row * HEIGHT);
-        writeln!(svg, "<rect x=\"{x}\" y=\"{y}\" width=\"2\" height=\"{HEIGHT}\" fill=\"{TEXT}\"/>").unwrap();
+        writeln!(
+            svg,
+            "<rect x=\"{x}\" y=\"{y}\" width=\"2\" height=\"{HEIGHT}\" fill=\"{TEXT}\"/>"
+        )
+        .unwrap();
     }
     for row in 0..rows {
         let mut column = 0;
@@ -65,7 +74,11 @@ pub fn svg(screen: &Screen, title: &str) -> String {
 /// any font.
 fn piece(screen: &Screen, row: u16, from: u16) -> String {
     let mut text = String::new();
-    let letter = |column: u16| screen.cell(row, column).filter(|cell| !cell.contents().trim().is_empty());
+    let letter = |column: u16| {
+        screen
+            .cell(row, column)
+            .filter(|cell| !cell.contents().trim().is_empty())
+    };
     let first = letter(from).map(colour);
     let mut column = from;
     while first.is_some() {

@@ -35,8 +35,14 @@ impl Ran {
 /// `oxkeeper cli`, connected to this port, in a directory of its own.
 pub fn shell(port: u16, dir: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
-    command.arg("cli").args(["-server", &format!("127.0.0.1:{port}")]).current_dir(dir);
-    command.env("XDG_STATE_HOME", dir.join("state")).env("TERM", "xterm").env("NO_COLOR", "1");
+    command
+        .arg("cli")
+        .args(["-server", &format!("127.0.0.1:{port}")])
+        .current_dir(dir);
+    command
+        .env("XDG_STATE_HOME", dir.join("state"))
+        .env("TERM", "xterm")
+        .env("NO_COLOR", "1");
     for name in ["EDITOR", "VISUAL", "JVMFLAGS", "CLIENT_JVMFLAGS"] {
         command.env_remove(name);
     }
@@ -46,11 +52,20 @@ pub fn shell(port: u16, dir: &Path) -> Command {
 /// One command with its words, `input` on its standard input.
 pub fn run(port: u16, dir: &Path, words: &[&str], input: &[u8]) -> Ran {
     let mut command = shell(port, dir);
-    command.arg("--quiet").args(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+        .arg("--quiet")
+        .args(words)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
     // A command that reads no input may have exited already.
     let _ = child.stdin.take().unwrap().write_all(input);
     let output = child.wait_with_output().unwrap();
     let code = output.status.code().expect("no signal has ended it");
-    Ran { code, out: output.stdout, err: String::from_utf8(output.stderr).unwrap() }
+    Ran {
+        code,
+        out: output.stdout,
+        err: String::from_utf8(output.stderr).unwrap(),
+    }
 }

@@ -18,17 +18,28 @@ pub struct Window {
 }
 
 fn size(columns: u16, rows: u16) -> Winsize {
-    Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 }
+    Winsize {
+        ws_row: rows,
+        ws_col: columns,
+        ws_xpixel: 0,
+        ws_ypixel: 0,
+    }
 }
 
 impl Window {
     pub fn open(mut command: Command, columns: u16, rows: u16) -> Window {
         // SAFETY: between fork and exec there is one system call, which allocates nothing and takes no lock.
-        unsafe { command.pre_exec(move || Ok(tcsetwinsize(std::io::stdin(), size(columns, rows))?)) };
+        unsafe {
+            command.pre_exec(move || Ok(tcsetwinsize(std::io::stdin(), size(columns, rows))?))
+        };
         let process = PtyProcess::new(command).unwrap();
         let terminal = process.get_file_handle().unwrap();
         let number = |count| NonZeroU16::new(count).unwrap();
-        let shown = Arc::new(Mutex::new(vt100::Parser::new(number(rows), number(columns), 0)));
+        let shown = Arc::new(Mutex::new(vt100::Parser::new(
+            number(rows),
+            number(columns),
+            0,
+        )));
         let (mut output, parser) = (process.get_file_handle().unwrap(), shown.clone());
         // The read fails when the program exits.
         std::thread::spawn(move || {
@@ -37,7 +48,11 @@ impl Window {
                 parser.lock().unwrap().process(&bytes[..count]);
             }
         });
-        Window { process, terminal, shown }
+        Window {
+            process,
+            terminal,
+            shown,
+        }
     }
     /// The current screen.
     pub fn screen(&self) -> vt100::Screen {
@@ -46,13 +61,20 @@ impl Window {
     /// The rows as text, without trailing spaces.
     pub fn rows(&self) -> Vec<String> {
         let screen = self.screen();
-        screen.rows(0, screen.size().1.get()).map(|row| row.trim_end().to_owned()).collect()
+        screen
+            .rows(0, screen.size().1.get())
+            .map(|row| row.trim_end().to_owned())
+            .collect()
     }
     /// Waits until the screen satisfies `is_so`.
     pub fn becomes(&self, what: &str, is_so: impl Fn(&vt100::Screen) -> bool) {
         let end = Instant::now() + TIMEOUT;
         while !is_so(&self.screen()) {
-            assert!(Instant::now() < end, "never: {what}\n{}", self.rows().join("\n"));
+            assert!(
+                Instant::now() < end,
+                "never: {what}\n{}",
+                self.rows().join("\n")
+            );
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -65,7 +87,10 @@ impl Window {
     }
     pub fn resize(&mut self, columns: u16, rows: u16) {
         let number = |count| NonZeroU16::new(count).unwrap();
-        self.shown.lock().unwrap().set_size(number(rows), number(columns));
+        self.shown
+            .lock()
+            .unwrap()
+            .set_size(number(rows), number(columns));
         tcsetwinsize(&self.terminal, size(columns, rows)).unwrap();
     }
     /// Whether the terminal is in canonical mode with signals, as a program must leave it.
@@ -79,10 +104,15 @@ impl Window {
     }
     pub fn ends_with(&self, code: i32) {
         let status = format!("{:?}", self.process.wait().unwrap());
-        assert!(status.contains("Exited") && status.ends_with(&format!(", {code})")), "{status}");
+        assert!(
+            status.contains("Exited") && status.ends_with(&format!(", {code})")),
+            "{status}"
+        );
     }
     /// Sends the program a termination signal.
     pub fn terminate(&mut self) {
-        self.process.signal(rexpect::process::Signal::SIGTERM).unwrap();
+        self.process
+            .signal(rexpect::process::Signal::SIGTERM)
+            .unwrap();
     }
 }

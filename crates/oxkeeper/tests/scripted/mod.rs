@@ -31,7 +31,10 @@ impl Link {
         socket.set_nodelay(true).unwrap();
         socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket.set_write_timeout(Some(TIMEOUT)).unwrap();
-        Link { socket, buffer: BytesMut::new() }
+        Link {
+            socket,
+            buffer: BytesMut::new(),
+        }
     }
     pub fn dial(port: u16) -> Link {
         Link::of(TcpStream::connect(("127.0.0.1", port)).unwrap())
@@ -114,7 +117,10 @@ impl Link {
         loop {
             // `contains` is fast even in an unoptimised build.
             if self.buffer.contains(&mark[0])
-                && let Some(at) = self.buffer.windows(mark.len()).position(|window| window == mark)
+                && let Some(at) = self
+                    .buffer
+                    .windows(mark.len())
+                    .position(|window| window == mark)
             {
                 let _ = self.buffer.split_to(at + mark.len());
                 return Some(skipped + at + mark.len());
@@ -134,11 +140,18 @@ impl Link {
 // ---- as a learner
 
 pub fn info(server: i64) -> LearnerInfo {
-    LearnerInfo { server: Some(ServerId(server)), protocol_version: LEARNER_PROTOCOL, config_version: Zxid::ZERO }
+    LearnerInfo {
+        server: Some(ServerId(server)),
+        protocol_version: LEARNER_PROTOCOL,
+        config_version: Zxid::ZERO,
+    }
 }
 
 pub fn follower_info(server: i64) -> Packet {
-    Packet::FollowerInfo { accepted_epoch: Epoch(0), info: info(server) }
+    Packet::FollowerInfo {
+        accepted_epoch: Epoch(0),
+        info: info(server),
+    }
 }
 
 impl Link {
@@ -146,9 +159,15 @@ impl Link {
     pub fn discover(port: u16, server: i64, last_zxid: Zxid) -> (Link, Epoch) {
         let mut link = Link::dial(port);
         link.send(&follower_info(server));
-        let Packet::LeaderInfo { epoch, .. } = link.expect("LEADERINFO") else { unreachable!() };
+        let Packet::LeaderInfo { epoch, .. } = link.expect("LEADERINFO") else {
+            unreachable!()
+        };
         // As a learner that has already accepted the epoch, which does not count for a quorum.
-        link.send(&Packet::AckEpoch(AckEpoch { current_epoch: None, last_zxid, kept: None }));
+        link.send(&Packet::AckEpoch(AckEpoch {
+            current_epoch: None,
+            last_zxid,
+            kept: None,
+        }));
         (link, epoch)
     }
     /// The leader's packets up to NEWLEADER, without a snapshot's raw bytes.
@@ -161,7 +180,8 @@ impl Link {
                     let is_snapshot = matches!(packet, Packet::Snap { .. });
                     history.push(packet);
                     if is_snapshot {
-                        self.skip_through(b"BenWasHere", || ()).expect("the snapshot is complete");
+                        self.skip_through(b"BenWasHere", || ())
+                            .expect("the snapshot is complete");
                     }
                 }
             }
@@ -171,9 +191,13 @@ impl Link {
     pub fn in_sync(port: u16, server: i64) -> (Link, Epoch) {
         let (mut link, epoch) = Link::discover(port, server, Zxid::NONE);
         link.history();
-        link.send(&Packet::Ack { zxid: Zxid::new(epoch, 0) });
+        link.send(&Packet::Ack {
+            zxid: Zxid::new(epoch, 0),
+        });
         while link.expect_any().name() != "UPTODATE" {}
-        link.send(&Packet::Ack { zxid: Zxid::new(epoch, 0) });
+        link.send(&Packet::Ack {
+            zxid: Zxid::new(epoch, 0),
+        });
         (link, epoch)
     }
     fn expect_any(&mut self) -> Packet {
@@ -194,11 +218,15 @@ pub struct Candidate {
 impl Candidate {
     /// For server 1.
     pub fn of(trio: &Trio) -> Candidate {
-        let quorum_port = TcpListener::bind(("127.0.0.1", trio.peer_port(SCRIPTED, false))).unwrap();
+        let quorum_port =
+            TcpListener::bind(("127.0.0.1", trio.peer_port(SCRIPTED, false))).unwrap();
         Candidate::with(quorum_port, trio.peer_port(1, true))
     }
     pub fn with(quorum_port: TcpListener, election_port: u16) -> Candidate {
-        let (votes, stop) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
+        let (votes, stop) = (
+            Arc::new(Mutex::new(Vec::new())),
+            Arc::new(AtomicBool::new(false)),
+        );
         let thread = {
             let (votes, stop) = (votes.clone(), stop.clone());
             std::thread::spawn(move || {
@@ -212,7 +240,12 @@ impl Candidate {
                 }
             })
         };
-        Candidate { votes, stop, thread: Some(thread), quorum_port }
+        Candidate {
+            votes,
+            stop,
+            thread: Some(thread),
+            quorum_port,
+        }
     }
     pub fn accept(&self) -> Link {
         Link::accept(&self.quorum_port)
@@ -235,7 +268,11 @@ impl Drop for Candidate {
 fn be_elected(mut socket: TcpStream) -> io::Result<()> {
     let leader = ServerId(SCRIPTED as i64);
     let mut bytes = Vec::new();
-    Greeting { server: leader, addresses: vec!["127.0.0.1:1".into()] }.write(&mut bytes);
+    Greeting {
+        server: leader,
+        addresses: vec!["127.0.0.1:1".into()],
+    }
+    .write(&mut bytes);
     socket.write_all(&bytes)?;
     loop {
         let body = wire::read_frame(&mut socket)?;
@@ -244,11 +281,23 @@ fn be_elected(mut socket: TcpStream) -> io::Result<()> {
             continue;
         }
         let is_ours = heard.leader == leader;
-        let peer_epoch = if is_ours { heard.peer_epoch } else { Epoch(heard.peer_epoch.0 + 1) };
+        let peer_epoch = if is_ours {
+            heard.peer_epoch
+        } else {
+            Epoch(heard.peer_epoch.0 + 1)
+        };
         let (zxid, state) = (Zxid::new(peer_epoch, 0), PeerState::Looking);
         bytes.clear();
-        Notification { state, leader, zxid, round: heard.round, peer_epoch, version: 2, config: Some(String::new()) }
-            .write_frame(&mut bytes);
+        Notification {
+            state,
+            leader,
+            zxid,
+            round: heard.round,
+            peer_epoch,
+            version: 2,
+            config: Some(String::new()),
+        }
+        .write_frame(&mut bytes);
         socket.write_all(&bytes)?;
     }
 }
@@ -257,15 +306,25 @@ impl Link {
     /// Completes discovery as the leader, and returns the follower's state.
     pub fn lead(&mut self, epoch: i64) -> AckEpoch {
         self.expect("FOLLOWERINFO");
-        self.send(&Packet::LeaderInfo { epoch: Epoch(epoch), protocol_version: LEARNER_PROTOCOL });
-        let Packet::AckEpoch(ack) = self.expect("ACKEPOCH") else { unreachable!() };
+        self.send(&Packet::LeaderInfo {
+            epoch: Epoch(epoch),
+            protocol_version: LEARNER_PROTOCOL,
+        });
+        let Packet::AckEpoch(ack) = self.expect("ACKEPOCH") else {
+            unreachable!()
+        };
         ack
     }
     /// Treats the follower as caught up, so that it serves.
     pub fn establish(&mut self, epoch: i64) {
         let ack = self.lead(epoch);
-        self.send(&Packet::Diff { zxid: ack.last_zxid });
-        self.send(&Packet::NewLeader { epoch: Epoch(epoch), config: None });
+        self.send(&Packet::Diff {
+            zxid: ack.last_zxid,
+        });
+        self.send(&Packet::NewLeader {
+            epoch: Epoch(epoch),
+            config: None,
+        });
         self.expect("ACK");
         self.send(&Packet::UpToDate { zxid: Zxid::NONE });
         self.expect("ACK");
@@ -283,7 +342,8 @@ pub struct FullPort {
 impl FullPort {
     pub fn on(port: u16) -> FullPort {
         let address: SocketAddr = ([127, 0, 0, 1], port).into();
-        let listener = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+        let listener =
+            socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
         listener.set_reuse_address(true).unwrap();
         listener.bind(&address.into()).unwrap();
         listener.listen(0).unwrap();
@@ -291,11 +351,19 @@ impl FullPort {
         let mut hung = 0;
         // On loopback a connect completes at once, unless the backlog is full.
         while hung < 3 {
-            let filler = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
-            hung += u32::from(filler.connect_timeout(&address.into(), Duration::from_millis(100)).is_err());
+            let filler =
+                socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+            hung += u32::from(
+                filler
+                    .connect_timeout(&address.into(), Duration::from_millis(100))
+                    .is_err(),
+            );
             fillers.push(filler);
         }
-        FullPort { listener: listener.into(), fillers }
+        FullPort {
+            listener: listener.into(),
+            fillers,
+        }
     }
     /// Empties the backlog, and returns the listener.
     pub fn free(self) -> TcpListener {
@@ -311,7 +379,10 @@ impl FullPort {
 /// A timeout may fire late, and only slightly early, because the server caches its clock.
 pub fn assert_passed(since: Instant, limit: Duration, what: &str) {
     let passed = since.elapsed();
-    assert!(passed >= limit / 2, "{what}: after {passed:?}, the limit is {limit:?}");
+    assert!(
+        passed >= limit / 2,
+        "{what}: after {passed:?}, the limit is {limit:?}"
+    );
 }
 
 /// Encodes a packet without checking that its data fits its type.

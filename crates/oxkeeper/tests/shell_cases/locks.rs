@@ -11,14 +11,22 @@ use std::process::Stdio;
 const STUBBORN: &str = "trap '' TERM HUP; sleep 300 & echo $!";
 
 fn has_exited(pid: &str) -> bool {
-    !fs::read_to_string(format!("/proc/{}/stat", pid.trim())).is_ok_and(|stat| !stat.contains(") Z "))
+    !fs::read_to_string(format!("/proc/{}/stat", pid.trim()))
+        .is_ok_and(|stat| !stat.contains(") Z "))
 }
 
 #[test]
 fn the_program_stops_after_a_hangup_or_a_kill() {
     let stage = Stage::new("shell-lock-signals");
     for (number, code) in [(1, Some(129)), (9, None)] {
-        let mut command = stage.command(&["--quiet", "lock", "/lock", "sh", "-c", &format!("{STUBBORN}; wait")]);
+        let mut command = stage.command(&[
+            "--quiet",
+            "lock",
+            "/lock",
+            "sh",
+            "-c",
+            &format!("{STUBBORN}; wait"),
+        ]);
         // SAFETY: one system call between fork and exec. It undoes a `nohup` around the tests.
         unsafe {
             std::os::unix::process::CommandExt::pre_exec(&mut command, || {
@@ -26,8 +34,16 @@ fn the_program_stops_after_a_hangup_or_a_kill() {
                 Ok(())
             })
         };
-        let mut owner = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
-        let pid = BufReader::new(owner.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+        let mut owner = command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let pid = BufReader::new(owner.stdout.take().unwrap())
+            .lines()
+            .next()
+            .unwrap()
+            .unwrap();
         assert!(!has_exited(&pid));
         signal(&owner, number);
         assert_eq!(wait(&mut owner).code(), code);
@@ -39,7 +55,11 @@ fn the_program_stops_after_a_hangup_or_a_kill() {
 fn the_program_stops_after_a_kill_on_a_terminal() {
     let stage = Stage::new("shell-lock-terminal");
     let script = format!("{STUBBORN} >pid; echo started; read line; kill -9 $PPID; wait");
-    let mut window = Window::open(stage.command(&["--quiet", "lock", "/lock", "sh", "-c", &script]), 80, 24);
+    let mut window = Window::open(
+        stage.command(&["--quiet", "lock", "/lock", "sh", "-c", &script]),
+        80,
+        24,
+    );
     window.shows("started");
     let pid = fs::read_to_string(stage.scratch.0.join("pid")).unwrap();
     assert!(!has_exited(&pid));

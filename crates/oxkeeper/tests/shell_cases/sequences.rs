@@ -10,7 +10,9 @@ fn queue(stage: &Stage, path: &str, created: u32, kept: std::ops::Range<u32>) {
     let client = stage.client();
     client.create(path, "", Persistent).unwrap();
     for number in 0..created {
-        let item = client.create(&format!("{path}/n-"), "", PersistentSequential).unwrap();
+        let item = client
+            .create(&format!("{path}/n-"), "", PersistentSequential)
+            .unwrap();
         if !kept.contains(&number) {
             client.delete(&item, -1).unwrap();
         }
@@ -18,7 +20,10 @@ fn queue(stage: &Stage, path: &str, created: u32, kept: std::ops::Range<u32>) {
 }
 
 fn next_number(stage: &Stage, path: &str) -> u32 {
-    let item = stage.client().create(&format!("{path}/n-"), "", PersistentSequential).unwrap();
+    let item = stage
+        .client()
+        .create(&format!("{path}/n-"), "", PersistentSequential)
+        .unwrap();
     item.rsplit_once('-').unwrap().1.parse().unwrap()
 }
 
@@ -27,14 +32,35 @@ fn import_keeps_every_counter_and_the_acls() {
     let stage = Stage::new("sequence-import");
     queue(&stage, "/app/busy", 9, 3..6);
     queue(&stage, "/app/drained", 4, 0..0);
-    let producers = [Acl::new(Perms(Perms::CREATE.0 | Perms::READ.0), Id::anyone())];
-    stage.client().set_acl("/app/drained", &producers, -1).unwrap();
+    let producers = [Acl::new(
+        Perms(Perms::CREATE.0 | Perms::READ.0),
+        Id::anyone(),
+    )];
+    stage
+        .client()
+        .set_acl("/app/drained", &producers, -1)
+        .unwrap();
     stage.ok(&["export", "-R", "/app", "app.json"]);
-    assert!(stage.ok(&["import", "-R", "-n", "/copy", "app.json"]).contains("sequence /copy/busy  (3 -> 9)\n"));
+    assert!(
+        stage
+            .ok(&["import", "-R", "-n", "/copy", "app.json"])
+            .contains("sequence /copy/busy  (3 -> 9)\n")
+    );
     stage.ok(&["import", "-R", "/copy", "app.json"]);
     assert_eq!(stage.ok(&["diff", "/app", "/copy"]), "");
-    assert_eq!((next_number(&stage, "/copy/busy"), next_number(&stage, "/copy/drained")), (9, 4));
-    assert!(stage.run(&["import", "-R", "/copy", "app.json"]).err.ends_with("changes: 0\n"));
+    assert_eq!(
+        (
+            next_number(&stage, "/copy/busy"),
+            next_number(&stage, "/copy/drained")
+        ),
+        (9, 4)
+    );
+    assert!(
+        stage
+            .run(&["import", "-R", "/copy", "app.json"])
+            .err
+            .ends_with("changes: 0\n")
+    );
 }
 
 #[test]
@@ -50,17 +76,33 @@ fn an_export_without_counters_gets_them_from_the_names() {
     export["sequences"] = json!({"": 2_000_000_000});
     std::fs::write(stage.scratch.0.join("huge.json"), export.to_string()).unwrap();
     let error = stage.run(&["import", "-R", "/huge", "huge.json"]).refused();
-    assert!(error.contains("/huge: the sequence counter is 3 instead of 2000000000"), "{error}");
-    assert!(stage.ok(&["import", "-R", "-n", "-f", "/huge", "huge.json"]).contains("(3 -> 2000000000)"));
+    assert!(
+        error.contains("/huge: the sequence counter is 3 instead of 2000000000"),
+        "{error}"
+    );
+    assert!(
+        stage
+            .ok(&["import", "-R", "-n", "-f", "/huge", "huge.json"])
+            .contains("(3 -> 2000000000)")
+    );
 }
 
 #[test]
 fn a_copied_or_moved_queue_continues_its_numbers() {
-    let (stage, other) = (Stage::new("sequence-copy"), Stage::new("sequence-copy-other"));
+    let (stage, other) = (
+        Stage::new("sequence-copy"),
+        Stage::new("sequence-copy-other"),
+    );
     queue(&stage, "/queue", 7, 2..5);
     stage.ok(&["cp", "-r", "/queue", "/copied"]);
     stage.ok(&["mv", "/queue", "/moved"]);
-    assert_eq!((next_number(&stage, "/copied"), next_number(&stage, "/moved")), (7, 7));
+    assert_eq!(
+        (
+            next_number(&stage, "/copied"),
+            next_number(&stage, "/moved")
+        ),
+        (7, 7)
+    );
     stage.ok(&["mv", "/moved", &format!("{}/far", other.address())]);
     assert_eq!(next_number(&other, "/far"), 8);
 }

@@ -21,8 +21,16 @@ pub struct Log {
 
 impl Log {
     pub fn create(path: &Path) -> io::Result<Log> {
-        let file = OpenOptions::new().write(true).create_new(true).custom_flags(FLAGS).open(path)?;
-        let mut log = Log { file, offset: 0, buffer: vec![0; WRITE_BYTES_MAX + BLOCK_BYTES] };
+        let file = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .custom_flags(FLAGS)
+            .open(path)?;
+        let mut log = Log {
+            file,
+            offset: 0,
+            buffer: vec![0; WRITE_BYTES_MAX + BLOCK_BYTES],
+        };
         log.append(&vec![0; RING_BYTES])?;
         Ok(log)
     }

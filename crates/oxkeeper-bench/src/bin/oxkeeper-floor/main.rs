@@ -57,7 +57,8 @@ fn main() -> io::Result<()> {
         None => None,
     };
     let mut listener = TcpListener::bind(([127, 0, 0, 1], args.port).into())?;
-    poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
+    poll.registry()
+        .register(&mut listener, LISTENER, Interest::READABLE)?;
     let mut clients: Vec<Option<(Connection, bool)>> = Vec::new();
     // Log position, client and response bytes.
     let mut uncommitted: VecDeque<(u64, usize, usize)> = VecDeque::new();
@@ -67,14 +68,20 @@ fn main() -> io::Result<()> {
         for token in events.iter().map(|event| event.token()) {
             if token == LISTENER {
                 while let Ok((socket, _)) = listener.accept() {
-                    clients.push(Some((Connection::new(socket, poll.registry(), Token(clients.len()))?, false)));
+                    clients.push(Some((
+                        Connection::new(socket, poll.registry(), Token(clients.len()))?,
+                        false,
+                    )));
                 }
             } else if let (PROGRESS, Some(leader)) = (token, &mut leader) {
                 leader.read_acknowledgements()?;
             } else if let Some((client, greeted)) = &mut clients[token.0] {
                 let (before, mut position) = (client.output.len(), None);
                 let received = client.receive(|input, output| {
-                    let Frame::Whole { body, consumed } = frame::next(input, FRAME_BYTES_MAX) else { return None };
+                    let Frame::Whole { body, consumed } = frame::next(input, FRAME_BYTES_MAX)
+                    else {
+                        return None;
+                    };
                     answer(greeted, body, output);
                     position = leader.as_mut().map(|leader| leader.append(body));
                     Some(consumed)
@@ -105,11 +112,20 @@ impl Connection {
     fn new(mut socket: TcpStream, registry: &Registry, token: Token) -> io::Result<Connection> {
         socket.set_nodelay(true)?;
         registry.register(&mut socket, token, Interest::READABLE | Interest::WRITABLE)?;
-        Ok(Connection { socket, input: vec![0; 64 << 10], filled: 0, output: Vec::new(), held: 0 })
+        Ok(Connection {
+            socket,
+            input: vec![0; 64 << 10],
+            filled: 0,
+            output: Vec::new(),
+            held: 0,
+        })
     }
 
     /// Drains the socket, then calls `parse` with the input and the output for as long as it consumes bytes.
-    fn receive(&mut self, mut parse: impl FnMut(&[u8], &mut Vec<u8>) -> Option<usize>) -> io::Result<()> {
+    fn receive(
+        &mut self,
+        mut parse: impl FnMut(&[u8], &mut Vec<u8>) -> Option<usize>,
+    ) -> io::Result<()> {
         loop {
             match self.socket.read(&mut self.input[self.filled..]) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
@@ -133,7 +149,10 @@ impl Connection {
 
     fn send(&mut self) -> io::Result<()> {
         while self.output.len() > self.held {
-            match self.socket.write(&self.output[..self.output.len() - self.held]) {
+            match self
+                .socket
+                .write(&self.output[..self.output.len() - self.held])
+            {
                 Ok(sent) => drop(self.output.drain(..sent)),
                 Err(e) if e.kind() == ErrorKind::WouldBlock => break,
                 Err(e) => return Err(e),

@@ -23,7 +23,12 @@ pub struct Leader {
 }
 
 impl Leader {
-    pub fn new(mut log: Log, inline: bool, ports: &[u16], registry: &Registry) -> io::Result<Leader> {
+    pub fn new(
+        mut log: Log,
+        inline: bool,
+        ports: &[u16],
+        registry: &Registry,
+    ) -> io::Result<Leader> {
         let synced = Arc::new(AtomicU64::new(0));
         let writer = if inline {
             Writer::Inline(log)
@@ -32,7 +37,9 @@ impl Leader {
             let (waker, synced) = (Waker::new(registry, PROGRESS)?, synced.clone());
             std::thread::spawn(move || {
                 while let Ok(mut batch) = batches.recv() {
-                    batches.try_iter().for_each(|more| batch.extend_from_slice(&more));
+                    batches
+                        .try_iter()
+                        .for_each(|more| batch.extend_from_slice(&more));
                     log.append(&batch).expect("cannot write the log");
                     synced.fetch_add(batch.len() as u64, SeqCst);
                     waker.wake().expect("cannot wake the event loop");
@@ -44,9 +51,18 @@ impl Leader {
         for port in ports {
             let socket = TcpStream::connect(("127.0.0.1", *port))?;
             socket.set_nonblocking(true)?;
-            followers.push((Connection::new(mio::net::TcpStream::from_std(socket), registry, PROGRESS)?, 0));
+            followers.push((
+                Connection::new(mio::net::TcpStream::from_std(socket), registry, PROGRESS)?,
+                0,
+            ));
         }
-        Ok(Leader { writer, synced, followers, batch: Vec::new(), end: 0 })
+        Ok(Leader {
+            writer,
+            synced,
+            followers,
+            batch: Vec::new(),
+            end: 0,
+        })
     }
 
     /// Returns the position at which `request` is committed.
@@ -86,7 +102,12 @@ impl Leader {
 
     /// The position that a majority has synced.
     pub fn committed(&self) -> u64 {
-        let mut positions: Vec<u64> = self.followers.iter().map(|f| f.1).chain([self.synced.load(SeqCst)]).collect();
+        let mut positions: Vec<u64> = self
+            .followers
+            .iter()
+            .map(|f| f.1)
+            .chain([self.synced.load(SeqCst)])
+            .collect();
         positions.sort_unstable();
         positions[(positions.len() - 1) / 2]
     }

@@ -27,7 +27,12 @@ fn command(name: &str) -> std::io::Result<Command> {
     let of_others = |program: &str| -> std::io::Result<Command> {
         let build = workspace_root().join("target/clients").join(name);
         std::fs::create_dir_all(&build)?;
-        let mut command = Command::new(workspace_root().join("tests/clients").join(name).join("run"));
+        let mut command = Command::new(
+            workspace_root()
+                .join("tests/clients")
+                .join(name)
+                .join("run"),
+        );
         command.arg(program).env("ZK_BUILD", build);
         Ok(command)
     };
@@ -39,25 +44,49 @@ fn command(name: &str) -> std::io::Result<Command> {
             command.arg(super::ours::COMMAND);
             Ok(command)
         }
-        _ => Err(std::io::Error::other(format!("nobody is called {name}; there are curator and kazoo"))),
+        _ => Err(std::io::Error::other(format!(
+            "nobody is called {name}; there are curator and kazoo"
+        ))),
     }
 }
 
 impl Companion {
     /// Returns once it has a session. The error starts with `skip` if the client is unavailable on this machine.
     pub async fn start(name: &str, hosts: &str) -> Result<Companion, Failure> {
-        let started = command(name)
-            .and_then(|mut command| command.arg(hosts).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn());
-        let mut child = started.map_err(|error| Failure(format!("{name} does not start: {error}")))?;
+        let started = command(name).and_then(|mut command| {
+            command
+                .arg(hosts)
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .spawn()
+        });
+        let mut child =
+            started.map_err(|error| Failure(format!("{name} does not start: {error}")))?;
         cleanup::add_process(child.id());
         let output = BufReader::new(child.stdout.take().expect("the output was asked for"));
         let (sender, lines) = unbounded_channel();
-        std::thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        let mut companion = Companion { name: name.to_string(), child, lines };
-        match timeout(START_PATIENCE, companion.lines.recv()).await.ok().flatten().as_deref() {
+        std::thread::spawn(move || {
+            output
+                .lines()
+                .map_while(Result::ok)
+                .try_for_each(|line| sender.send(line))
+        });
+        let mut companion = Companion {
+            name: name.to_string(),
+            child,
+            lines,
+        };
+        match timeout(START_PATIENCE, companion.lines.recv())
+            .await
+            .ok()
+            .flatten()
+            .as_deref()
+        {
             Some("ready") => Ok(companion),
             Some(why) => Err(Failure(why.to_string())),
-            None => Err(Failure(format!("{name} has not begun; its errors stand above"))),
+            None => Err(Failure(format!(
+                "{name} has not begun; its errors stand above"
+            ))),
         }
     }
 
@@ -68,7 +97,8 @@ impl Companion {
     /// Sends a request; [`Companion::answer`] receives the response.
     pub fn send(&mut self, request: impl Display) -> Result<(), Failure> {
         let input = self.child.stdin.as_mut().expect("the input was asked for");
-        writeln!(input, "{request}").map_err(|error| Failure(format!("{} takes no request: {error}", self.name)))
+        writeln!(input, "{request}")
+            .map_err(|error| Failure(format!("{} takes no request: {error}", self.name)))
     }
 
     pub async fn answer(&mut self) -> Result<String, Failure> {

@@ -50,12 +50,18 @@ impl Log {
             return Ok(());
         }
         let words: Vec<&str> = entry.split(' ').collect();
-        let [fence, name, step] = words[..] else { return Err(Failure(format!("'{entry}' is no entry"))) };
-        let fence = fence.parse().map_err(|_| Failure(format!("'{entry}' has no fence")))?;
+        let [fence, name, step] = words[..] else {
+            return Err(Failure(format!("'{entry}' is no entry")));
+        };
+        let fence = fence
+            .parse()
+            .map_err(|_| Failure(format!("'{entry}' has no fence")))?;
         let (last, owner) = &self.last;
         expect(
             fence > *last || (fence == *last && name == owner),
-            format_args!("{kind}: {name} wrote with fence {fence} behind {owner} with {last}: two owners at once"),
+            format_args!(
+                "{kind}: {name} wrote with fence {fence} behind {owner} with {last}: two owners at once"
+            ),
         )?;
         self.owners += usize::from(fence > *last);
         self.last = (fence, name.to_string());
@@ -72,11 +78,23 @@ async fn read(client: &Client, path: &str, kind: &str, log: &mut Log) -> Result<
     names.sort();
     let paths: Vec<String> = names.iter().map(|name| format!("{path}/{name}")).collect();
     for some in paths.chunks(ENTRIES_AT_ONCE) {
-        for answer in retry(|| some.iter().fold(client.multi_read(), |reads, path| reads.get(path)).fetch()).await? {
-            let ReadAnswer::Data(entry, _) = answer else { return Err(Failure(format!("{answer:?} in {path}"))) };
+        for answer in retry(|| {
+            some.iter()
+                .fold(client.multi_read(), |reads, path| reads.get(path))
+                .fetch()
+        })
+        .await?
+        {
+            let ReadAnswer::Data(entry, _) = answer else {
+                return Err(Failure(format!("{answer:?} in {path}")));
+            };
             log.take(kind, &String::from_utf8_lossy(&entry))?;
         }
-        let remove = || some.iter().fold(client.transaction(), |all, path| all.delete(path, -1)).commit();
+        let remove = || {
+            some.iter()
+                .fold(client.transaction(), |all, path| all.delete(path, -1))
+                .commit()
+        };
         match retry(remove).await {
             // A retry after a lost response: the first multi removed them all.
             Err(error) if error.is(ErrorCode::NoNode) => {}
@@ -88,14 +106,18 @@ async fn read(client: &Client, path: &str, kind: &str, log: &mut Log) -> Result<
 
 /// Opens a loopback proxy to `server` over `line`.
 async fn proxy(line: &Line, server: SocketAddr) -> std::io::Result<SocketAddr> {
-    let (listener, line) = (TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?, line.clone());
+    let (listener, line) = (
+        TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?,
+        line.clone(),
+    );
     let address = listener.local_addr()?;
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
             let line = line.clone();
             tokio::spawn(async move {
                 // If the server is down, the client sees its connection close.
-                if let Ok(mut server) = line.connect(&server.ip().to_string(), server.port()).await {
+                if let Ok(mut server) = line.connect(&server.ip().to_string(), server.port()).await
+                {
                     let _ = copy_bidirectional(&mut client, &mut server).await;
                 }
             });
@@ -108,10 +130,15 @@ impl Contender {
     async fn start(ensemble: &Ensemble, name: &str) -> Result<Contender, Failure> {
         let (line, mut hosts) = (Line::new(), Vec::new());
         for server in ensemble.addresses() {
-            let proxy = proxy(&line, server).await.map_err(|error| Failure(format!("a port for {name}: {error}")))?;
+            let proxy = proxy(&line, server)
+                .await
+                .map_err(|error| Failure(format!("a port for {name}: {error}")))?;
             hosts.push(proxy.to_string());
         }
-        Ok(Contender { process: Companion::start(name, &hosts.join(",")).await?, line })
+        Ok(Contender {
+            process: Companion::start(name, &hosts.join(",")).await?,
+            line,
+        })
     }
 }
 
@@ -126,33 +153,59 @@ struct Contest {
 
 impl Contest {
     async fn start(ensemble: &Ensemble, name: &str) -> Result<Contest, Failure> {
-        let (client, top) = (connect(&ensemble.hosts()).await?, format!("/contest-{name}"));
+        let (client, top) = (
+            connect(&ensemble.hosts()).await?,
+            format!("/contest-{name}"),
+        );
         client.create(&top, "", CreateMode::Persistent).await?;
-        let (kinds, number) = if name == "kazoo" { (KAZOOS, "count") } else { (CURATORS, "number") };
+        let (kinds, number) = if name == "kazoo" {
+            (KAZOOS, "count")
+        } else {
+            (CURATORS, "number")
+        };
         for kind in kinds {
-            client.create(&format!("{top}/{kind}-log"), "", CreateMode::Persistent).await?;
+            client
+                .create(&format!("{top}/{kind}-log"), "", CreateMode::Persistent)
+                .await?;
         }
         let mut contenders = Vec::new();
         for (n, name) in ["ours", name, "ours", name].into_iter().enumerate() {
             let mut contender = Contender::start(ensemble, name).await?;
             for kind in kinds {
-                contender.process.ask(format_args!("turns {kind} {top}/{kind} {name}-{n}")).await?;
+                contender
+                    .process
+                    .ask(format_args!("turns {kind} {top}/{kind} {name}-{n}"))
+                    .await?;
             }
-            contender.process.ask(format_args!("adds number {top}/{number}")).await?;
+            contender
+                .process
+                .ask(format_args!("adds number {top}/{number}"))
+                .await?;
             contenders.push(contender);
         }
-        Ok(Contest { client, contenders, logs: kinds.map(|kind| (kind, Log::default())).into(), top, number })
+        Ok(Contest {
+            client,
+            contenders,
+            logs: kinds.map(|kind| (kind, Log::default())).into(),
+            top,
+            number,
+        })
     }
 
     /// Waits until every contender has had a turn in every recipe.
     async fn everybody_has_a_turn(&mut self) -> Result<(), Failure> {
-        let before: Vec<BTreeMap<String, usize>> = self.logs.values().map(|log| log.turns.clone()).collect();
+        let before: Vec<BTreeMap<String, usize>> =
+            self.logs.values().map(|log| log.turns.clone()).collect();
         let since = Instant::now();
         loop {
             let mut waiting = Vec::new();
             for ((kind, log), before) in self.logs.iter_mut().zip(&before) {
                 read(&self.client, &format!("{}/{kind}-log", self.top), kind, log).await?;
-                let comes = log.turns.iter().filter(|(name, turns)| before.get(*name) != Some(turns)).count();
+                let comes = log
+                    .turns
+                    .iter()
+                    .filter(|(name, turns)| before.get(*name) != Some(turns))
+                    .count();
                 if comes < self.contenders.len() {
                     waiting.push(format!("{kind}: {:?}, before {before:?}", log.turns));
                 }
@@ -160,13 +213,21 @@ impl Contest {
             if waiting.is_empty() {
                 return Ok(());
             }
-            expect(since.elapsed() < super::PATIENCE, format_args!("somebody's turn does not come: {waiting:?}"))?;
+            expect(
+                since.elapsed() < super::PATIENCE,
+                format_args!("somebody's turn does not come: {waiting:?}"),
+            )?;
             sleep(PAUSE).await;
         }
     }
 
     /// Injects and ends fault `number`. Faults rotate among server failures, short cuts and session expiries.
-    async fn strike(&self, ensemble: &mut Ensemble, number: usize, rng: &mut Rng) -> Result<&'static str, Failure> {
+    async fn strike(
+        &self,
+        ensemble: &mut Ensemble,
+        number: usize,
+        rng: &mut Rng,
+    ) -> Result<&'static str, Failure> {
         let contender = rng.pick(&self.contenders);
         let longer_than_sessions = SESSION + Duration::from_secs(1);
         Ok(match number % 6 {
@@ -178,7 +239,12 @@ impl Contest {
             }
             n @ (1 | 4) => {
                 contender.line.cut();
-                sleep(if n == 1 { Duration::from_millis(300) } else { longer_than_sessions }).await;
+                sleep(if n == 1 {
+                    Duration::from_millis(300)
+                } else {
+                    longer_than_sessions
+                })
+                .await;
                 contender.line.mend();
                 "connections cut"
             }
@@ -202,14 +268,19 @@ impl Contest {
         let mut added = 0;
         for contender in &mut self.contenders {
             let answer = contender.process.ask("halt").await?;
-            added += answer.parse::<usize>().map_err(|error| Failure(format!("{answer}: {error}")))?;
+            added += answer
+                .parse::<usize>()
+                .map_err(|error| Failure(format!("{answer}: {error}")))?;
         }
         let path = format!("{}/{}", self.top, self.number);
         let is = match self.number {
             "count" => SharedCount::new(&self.client, &path, 0).get().await?.0 as usize,
             _ => AtomicLong::new(&self.client, &path).get().await? as usize,
         };
-        expect(is >= added, format_args!("{added} additions were answered, and the number is {is}"))?;
+        expect(
+            is >= added,
+            format_args!("{added} additions were answered, and the number is {is}"),
+        )?;
         self.client.delete_all(&self.top).await?;
         Ok(added)
     }
@@ -218,15 +289,31 @@ impl Contest {
 pub async fn run(ensemble: &mut Ensemble, name: &str, time: Duration, seed: u64) -> Verdict {
     let mut contest = Contest::start(ensemble, name).await?;
     contest.everybody_has_a_turn().await?;
-    let (end, mut rng, mut faults) = (Instant::now() + time, Rng::fork(seed, 7), BTreeMap::<&str, usize>::new());
+    let (end, mut rng, mut faults) = (
+        Instant::now() + time,
+        Rng::fork(seed, 7),
+        BTreeMap::<&str, usize>::new(),
+    );
     while Instant::now() < end {
-        let fault = contest.strike(ensemble, faults.values().sum(), &mut rng).await?;
+        let fault = contest
+            .strike(ensemble, faults.values().sum(), &mut rng)
+            .await?;
         *faults.entry(fault).or_default() += 1;
         let checked = contest.everybody_has_a_turn().await;
-        checked.map_err(|Failure(why)| Failure(format!("behind {faults:?}, the last: {fault}: {why}")))?;
+        checked.map_err(|Failure(why)| {
+            Failure(format!("behind {faults:?}, the last: {fault}: {why}"))
+        })?;
     }
-    let owners: Vec<String> = contest.logs.iter().map(|(kind, log)| format!("{} of {kind}", log.owners)).collect();
-    let cut_short: usize = contest.logs.values().map(|log| log.owners - log.turns.values().sum::<usize>()).sum();
+    let owners: Vec<String> = contest
+        .logs
+        .iter()
+        .map(|(kind, log)| format!("{} of {kind}", log.owners))
+        .collect();
+    let cut_short: usize = contest
+        .logs
+        .values()
+        .map(|log| log.owners - log.turns.values().sum::<usize>())
+        .sum();
     let added = soon("end of the contest", contest.finish()).await??;
     Ok(format!(
         "{faults:?}; owners one behind the other, each with a larger fence: {}, {cut_short} of them lost it before their second write; {added} \

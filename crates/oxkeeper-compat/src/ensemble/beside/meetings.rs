@@ -22,7 +22,10 @@ const ADDITIONS: usize = 50;
 type Report<'a> = &'a mut dyn FnMut(&str, Seen);
 
 fn report_part(report: Report, name: &str, part: &str, verdict: Verdict) {
-    report(&format!("{name}: {part}"), Some(verdict.map_err(|Failure(why)| why)));
+    report(
+        &format!("{name}: {part}"),
+        Some(verdict.map_err(|Failure(why)| why)),
+    );
 }
 
 impl From<QueueError> for Failure {
@@ -39,7 +42,10 @@ impl From<DiscoveryError> for Failure {
 
 /// Tests every recipe whose znode layout this client shares with ours.
 pub async fn all(theirs: &mut Companion, hosts: &str, report: Report<'_>) {
-    let (name, top) = (theirs.name().to_string(), format!("/beside-{}", theirs.name()));
+    let (name, top) = (
+        theirs.name().to_string(),
+        format!("/beside-{}", theirs.name()),
+    );
     let client = match connect(hosts).await {
         Ok(client) => client,
         Err(Failure(why)) => return report(&name, Some(Err(why))),
@@ -49,8 +55,11 @@ pub async fn all(theirs: &mut Companion, hosts: &str, report: Report<'_>) {
             report_part(report, &name, $part, $meeting.await);
         )*};
     }
-    let seats =
-        if name == "kazoo" { &["lock", "write", "selector"][..] } else { &["lock", "write", "latch", "selector"] };
+    let seats = if name == "kazoo" {
+        &["lock", "write", "selector"][..]
+    } else {
+        &["lock", "write", "latch", "selector"]
+    };
     meet![
         "locks and leaders, one at a time" one_at_a_time(&client, theirs, &top, seats),
         "readers and writers" readers_and_writers(&client, theirs, &format!("{top}/shared")),
@@ -77,37 +86,65 @@ pub async fn all(theirs: &mut Companion, hosts: &str, report: Report<'_>) {
 
 /// Acquires with our client, unless that has to wait.
 async fn at_once(client: &Client, kind: &str, path: &str) -> Result<Option<Seat>, ClientError> {
-    timeout(SHORT, sit(client, kind, path)).await.map_or(Ok(None), |seat| seat.map(Some))
+    timeout(SHORT, sit(client, kind, path))
+        .await
+        .map_or(Ok(None), |seat| seat.map(Some))
 }
 
 fn number(text: String) -> Result<i64, Failure> {
-    text.parse().map_err(|error| Failure(format!("'{text}' is no number: {error}")))
+    text.parse()
+        .map_err(|error| Failure(format!("'{text}' is no number: {error}")))
 }
 
 async fn contenders(client: &Client, path: &str) -> usize {
-    client.children(path).await.map_or(0, |(names, _)| names.len())
+    client
+        .children(path)
+        .await
+        .map_or(0, |(names, _)| names.len())
 }
 
-async fn one_at_a_time(client: &Client, theirs: &mut Companion, top: &str, kinds: &[&str]) -> Verdict {
+async fn one_at_a_time(
+    client: &Client,
+    theirs: &mut Companion,
+    top: &str,
+    kinds: &[&str],
+) -> Verdict {
     for kind in kinds {
         let path = &format!("{top}/{kind}");
         let seat = soon("free seat", sit(client, kind, path)).await??;
-        let got = theirs.ask(format_args!("take {kind} {path} {}", SHORT.as_millis())).await?;
+        let got = theirs
+            .ask(format_args!("take {kind} {path} {}", SHORT.as_millis()))
+            .await?;
         expect_eq(&format!("{kind} that is ours"), got.as_str(), "-")?;
         theirs.send(format_args!("take {kind} {path} {LONG}"))?;
-        eventually("second in line", async || contenders(client, path).await == 2).await?;
+        eventually("second in line", async || {
+            contenders(client, path).await == 2
+        })
+        .await?;
         let first = seat.fence();
         seat.release().await?;
         let second = number(theirs.answer().await?)?;
-        expect(second > first, format_args!("{kind}: fence {second} behind {first}"))?;
-        expect(at_once(client, kind, path).await?.is_none(), format_args!("{kind} that is theirs was given to us"))?;
+        expect(
+            second > first,
+            format_args!("{kind}: fence {second} behind {first}"),
+        )?;
+        expect(
+            at_once(client, kind, path).await?.is_none(),
+            format_args!("{kind} that is theirs was given to us"),
+        )?;
         theirs.send(format_args!("give {kind} {path}"))?;
         let seat = soon("seat that is given back", sit(client, kind, path)).await??;
         theirs.answer().await?;
-        expect(seat.fence() > second, format_args!("{kind}: fence {} behind {second}", seat.fence()))?;
+        expect(
+            seat.fence() > second,
+            format_args!("{kind}: fence {} behind {second}", seat.fence()),
+        )?;
         seat.release().await?;
     }
-    Ok(format!("{}: from us to them and back, each with a larger fence", kinds.join(", ")))
+    Ok(format!(
+        "{}: from us to them and back, each with a larger fence",
+        kinds.join(", ")
+    ))
 }
 
 async fn readers_and_writers(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
@@ -115,24 +152,41 @@ async fn readers_and_writers(client: &Client, theirs: &mut Companion, path: &str
     number(theirs.ask(format_args!("take read {path} {LONG}")).await?)?;
     reading.release().await?;
     let reading = soon("read lock beside theirs", sit(client, "read", path)).await??;
-    expect(at_once(client, "write", path).await?.is_none(), "we write beside their reader")?;
+    expect(
+        at_once(client, "write", path).await?.is_none(),
+        "we write beside their reader",
+    )?;
     theirs.ask(format_args!("give read {path}")).await?;
-    let got = theirs.ask(format_args!("take write {path} {}", SHORT.as_millis())).await?;
+    let got = theirs
+        .ask(format_args!("take write {path} {}", SHORT.as_millis()))
+        .await?;
     expect_eq("their writer beside our reader", got.as_str(), "-")?;
     reading.release().await?;
     number(theirs.ask(format_args!("take write {path} {LONG}")).await?)?;
-    expect(at_once(client, "read", path).await?.is_none(), "we read beside their writer")?;
+    expect(
+        at_once(client, "read", path).await?.is_none(),
+        "we read beside their writer",
+    )?;
     theirs.ask(format_args!("give write {path}")).await?;
     Ok("readers beside each other, writers alone, on either side".into())
 }
 
 async fn semaphore(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
     let ours = soon("lease", sit(client, "semaphore", path)).await??;
-    number(theirs.ask(format_args!("take semaphore {path} {LONG}")).await?)?;
-    expect(at_once(client, "semaphore", path).await?.is_none(), format_args!("more than {LEASES} leases"))?;
+    number(
+        theirs
+            .ask(format_args!("take semaphore {path} {LONG}"))
+            .await?,
+    )?;
+    expect(
+        at_once(client, "semaphore", path).await?.is_none(),
+        format_args!("more than {LEASES} leases"),
+    )?;
     theirs.ask(format_args!("give semaphore {path}")).await?;
     let second = soon("lease that is free again", sit(client, "semaphore", path)).await??;
-    let got = theirs.ask(format_args!("take semaphore {path} {}", SHORT.as_millis())).await?;
+    let got = theirs
+        .ask(format_args!("take semaphore {path} {}", SHORT.as_millis()))
+        .await?;
     expect_eq(&format!("more than {LEASES} leases"), got.as_str(), "-")?;
     ours.release().await?;
     second.release().await?;
@@ -154,21 +208,45 @@ async fn numbers(client: &Client, theirs: &mut Companion, top: &str, kinds: &[&s
             _ => AtomicLong::new(client, &path).get().await?,
         };
         expect_eq(&format!("our {kind}"), ours, due)?;
-        expect_eq(&format!("their {kind}"), number(theirs.ask(format_args!("get {kind} {path}")).await?)?, due)?;
+        expect_eq(
+            &format!("their {kind}"),
+            number(theirs.ask(format_args!("get {kind} {path}")).await?)?,
+            due,
+        )?;
     }
-    Ok(format!("{ADDITIONS} additions of each at the same time, none lost, in {}", kinds.join(" and ")))
+    Ok(format!(
+        "{ADDITIONS} additions of each at the same time, none lost, in {}",
+        kinds.join(" and ")
+    ))
 }
 
 async fn value(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
     let value = SharedValue::new(client, path, b"seed");
     let (seed, version) = value.get().await?;
-    expect_eq("seed", theirs.ask(format_args!("get value {path}")).await?.into_bytes(), seed)?;
+    expect_eq(
+        "seed",
+        theirs
+            .ask(format_args!("get value {path}"))
+            .await?
+            .into_bytes(),
+        seed,
+    )?;
     theirs.ask(format_args!("set value {path} theirs")).await?;
-    expect(value.set_if(b"late", version).await?.is_none(), "a version that is old was taken")?;
+    expect(
+        value.set_if(b"late", version).await?.is_none(),
+        "a version that is old was taken",
+    )?;
     let (now, version) = value.get().await?;
     expect_eq("their value", now, b"theirs".to_vec())?;
-    expect(value.set_if(b"ours", version).await?.is_some(), "a version that is right was not taken")?;
-    expect_eq("our value", theirs.ask(format_args!("get value {path}")).await?.as_str(), "ours")?;
+    expect(
+        value.set_if(b"ours", version).await?.is_some(),
+        "a version that is right was not taken",
+    )?;
+    expect_eq(
+        "our value",
+        theirs.ask(format_args!("get value {path}")).await?.as_str(),
+        "ours",
+    )?;
     Ok("what one sets the other reads, and nobody sets on an old version".into())
 }
 
@@ -176,13 +254,22 @@ async fn barriers(client: &Client, theirs: &mut Companion, path: &str) -> Verdic
     let (single, double) = (&format!("{path}/single"), &format!("{path}/double"));
     let barrier = Barrier::new(client, single);
     barrier.set().await?;
-    let passed = theirs.ask(format_args!("barrier wait {single} {}", SHORT.as_millis())).await?;
+    let passed = theirs
+        .ask(format_args!("barrier wait {single} {}", SHORT.as_millis()))
+        .await?;
     expect_eq("passed a barrier that is set", passed.as_str(), "false")?;
     theirs.send(format_args!("barrier wait {single} {LONG}"))?;
     barrier.remove().await?;
-    expect_eq("passed one that is removed", theirs.answer().await?.as_str(), "true")?;
+    expect_eq(
+        "passed one that is removed",
+        theirs.answer().await?.as_str(),
+        "true",
+    )?;
     theirs.ask(format_args!("barrier set {single}")).await?;
-    expect(timeout(SHORT, barrier.wait()).await.is_err(), "we passed their barrier")?;
+    expect(
+        timeout(SHORT, barrier.wait()).await.is_err(),
+        "we passed their barrier",
+    )?;
     theirs.send(format_args!("barrier remove {single}"))?;
     soon("way past their barrier", barrier.wait()).await??;
     theirs.answer().await?;
@@ -212,12 +299,21 @@ async fn caches(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
     client.delete(&format!("{path}/ours"), -1).await?;
     kept.set_data("2").await?;
     let text = |node: &CachedNode| format!("{}={}", node.path, String::from_utf8_lossy(&node.data));
-    let see =
-        || cache.nodes().iter().map(|node| text(node)).filter(|line| !line.starts_with(&format!("{path}="))).collect();
+    let see = || {
+        cache
+            .nodes()
+            .iter()
+            .map(|node| text(node))
+            .filter(|line| !line.starts_with(&format!("{path}=")))
+            .collect()
+    };
     soon("the same in both caches", async {
         loop {
             let theirs = theirs.ask(format_args!("cached - {path}")).await?;
-            let theirs: Vec<&str> = theirs.split(',').filter(|line| !line.starts_with(&format!("{path}="))).collect();
+            let theirs: Vec<&str> = theirs
+                .split(',')
+                .filter(|line| !line.starts_with(&format!("{path}=")))
+                .collect();
             let ours: Vec<String> = see();
             if theirs == due && ours == due {
                 return Ok::<(), Failure>(());
@@ -230,17 +326,27 @@ async fn caches(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
     if due.len() == 2 {
         theirs.ask(format_args!("drop - {path}/theirs")).await?;
     }
-    Ok(format!("what is kept came back, and both caches show it: {}", due.join(", ")))
+    Ok(format!(
+        "what is kept came back, and both caches show it: {}",
+        due.join(", ")
+    ))
 }
 
 async fn enduring(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
-    theirs.ask(format_args!("endure - {path}/theirs {}", TTL.as_millis())).await?;
+    theirs
+        .ask(format_args!("endure - {path}/theirs {}", TTL.as_millis()))
+        .await?;
     let ours = PersistentTtlNode::start(client, &format!("{path}/ours"), "ours", TTL);
     ours.created().await?;
     let mut kept = Vec::new();
     for side in ["theirs", "ours"] {
         let node = format!("{path}/{side}");
-        let touched = async || client.children(&node).await.is_ok_and(|(names, _)| names == ["touch"]);
+        let touched = async || {
+            client
+                .children(&node)
+                .await
+                .is_ok_and(|(names, _)| names == ["touch"])
+        };
         eventually("child that is touched", touched).await?;
         for path in [node.clone(), format!("{node}/touch")] {
             kept.push(client.get(&path).await?.1.ephemeral_owner);
@@ -254,7 +360,11 @@ async fn members(client: &Client, theirs: &mut Companion, path: &str) -> Verdict
     let ours = GroupMember::start_with(client, path, "ours", "1");
     ours.ready().await?;
     theirs.ask(format_args!("join theirs {path} 2")).await?;
-    let due = if theirs.name() == "kazoo" { "ours,theirs" } else { "ours=1,theirs=2" };
+    let due = if theirs.name() == "kazoo" {
+        "ours,theirs"
+    } else {
+        "ours=1,theirs=2"
+    };
     soon("both members on their side", async {
         while theirs.ask(format_args!("members - {path}")).await? != due {}
         Ok::<(), Failure>(())
@@ -273,15 +383,29 @@ async fn members(client: &Client, theirs: &mut Companion, path: &str) -> Verdict
 }
 
 /// Enqueues `item`. `more` is its priority, due time or ID, depending on the kind.
-async fn put(client: &Client, kind: &str, path: &str, item: &str, more: i64) -> Result<(), ClientError> {
+async fn put(
+    client: &Client,
+    kind: &str,
+    path: &str,
+    item: &str,
+    more: i64,
+) -> Result<(), ClientError> {
     match kind {
         "simple" => SimpleQueue::new(client, path).offer(item).await,
-        "priority" => PriorityQueue::new(client, path).put([item], more as i32).await,
+        "priority" => {
+            PriorityQueue::new(client, path)
+                .put([item], more as i32)
+                .await
+        }
         "delay" => {
             let due = UNIX_EPOCH + Duration::from_millis(more as u64);
             DelayQueue::new(client, path).put([item], due).await
         }
-        "id" => IdQueue::new(client, path).put([item], &more.to_string()).await,
+        "id" => {
+            IdQueue::new(client, path)
+                .put([item], &more.to_string())
+                .await
+        }
         _ => Queue::new(client, path).put([item]).await,
     }
 }
@@ -293,7 +417,9 @@ async fn take(client: &Client, kind: &str, path: &str) -> Result<String, QueueEr
         "delay" => DelayQueue::new(client, path).take().await?,
         "id" => IdQueue::new(client, path).take().await?,
         "leased" => {
-            let lease = Queue::new(client, path).lease(&format!("{path}-locks")).await?;
+            let lease = Queue::new(client, path)
+                .lease(&format!("{path}-locks"))
+                .await?;
             let items = lease.items().to_vec();
             lease.done().await?;
             items
@@ -304,7 +430,9 @@ async fn take(client: &Client, kind: &str, path: &str) -> Result<String, QueueEr
 }
 
 async fn queues(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as i64);
     // By priority and by due time, the second item comes first.
     let kinds = [
         ("simple", [0, 0]),
@@ -315,13 +443,26 @@ async fn queues(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
         ("delay", [now + 300, now + 1]),
     ];
     for (kind, more) in kinds {
-        let (path, due) = (&format!("{path}/{kind}"), if more[1] < more[0] { ["b", "a"] } else { ["a", "b"] });
+        let (path, due) = (
+            &format!("{path}/{kind}"),
+            if more[1] < more[0] {
+                ["b", "a"]
+            } else {
+                ["a", "b"]
+            },
+        );
         let their_kind = if kind == "leased" { "queue" } else { kind };
         for (item, more) in ["a", "b"].iter().zip(more) {
-            theirs.ask(format_args!("put {their_kind} {path} {item} {more}")).await?;
+            theirs
+                .ask(format_args!("put {their_kind} {path} {item} {more}"))
+                .await?;
         }
         for item in due {
-            expect_eq(&format!("their item of {kind}"), soon("item", take(client, kind, path)).await??.as_str(), item)?;
+            expect_eq(
+                &format!("their item of {kind}"),
+                soon("item", take(client, kind, path)).await??.as_str(),
+                item,
+            )?;
         }
         for (item, more) in ["a", "b"].iter().zip(more) {
             put(client, kind, path, item, more).await?;
@@ -329,16 +470,31 @@ async fn queues(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
         let got = theirs.ask(format_args!("out {kind} {path} 2")).await?;
         expect_eq(&format!("our items of {kind}"), got, due.join(","))?;
     }
-    Ok(format!("{}: items either way, in their order", kinds.map(|(kind, _)| kind).join(", ")))
+    Ok(format!(
+        "{}: items either way, in their order",
+        kinds.map(|(kind, _)| kind).join(", ")
+    ))
 }
 
 async fn services(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
-    theirs.ask(format_args!("register web {path} theirs heavy")).await?;
+    theirs
+        .ask(format_args!("register web {path} theirs heavy"))
+        .await?;
     let discovery = ServiceDiscovery::<String>::new(client, path);
     let found = discovery.instances("web").await?;
-    let [instance] = &found.instances[..] else { return Err(Failure(format!("theirs is not found: {found:?}"))) };
-    let seen = (instance.id.as_str(), instance.payload.as_deref(), instance.uri());
-    expect_eq("their instance", seen, ("theirs", Some("heavy"), "http://10.0.0.8:9001".to_string()))?;
+    let [instance] = &found.instances[..] else {
+        return Err(Failure(format!("theirs is not found: {found:?}")));
+    };
+    let seen = (
+        instance.id.as_str(),
+        instance.payload.as_deref(),
+        instance.uri(),
+    );
+    expect_eq(
+        "their instance",
+        seen,
+        ("theirs", Some("heavy"), "http://10.0.0.8:9001".to_string()),
+    )?;
     let ours = ServiceInstance {
         id: "ours".into(),
         address: Some("10.0.0.7".into()),
@@ -349,28 +505,53 @@ async fn services(client: &Client, theirs: &mut Companion, path: &str) -> Verdic
     };
     let registration = discovery.register(ours).await?;
     let found = theirs.ask(format_args!("found web {path}")).await?;
-    expect_eq("both", found.as_str(), "ours=light@http://10.0.0.7:9000,theirs=heavy@http://10.0.0.8:9001")?;
+    expect_eq(
+        "both",
+        found.as_str(),
+        "ours=light@http://10.0.0.7:9000,theirs=heavy@http://10.0.0.8:9001",
+    )?;
     registration.unregister().await?;
     Ok("registered here and found there, with payload and address, both ways".into())
 }
 
 /// Reproduces the incompatible lock combinations that the guide warns about.
 pub async fn of_others(companions: &mut [Companion], hosts: &str, report: Report<'_>) {
-    for theirs in companions.iter_mut().filter(|theirs| theirs.name() == "kazoo") {
+    for theirs in companions
+        .iter_mut()
+        .filter(|theirs| theirs.name() == "kazoo")
+    {
         let verdict = strangers(hosts, theirs).await;
-        report_part(report, "kazoo", "a lock that is not told of -lock- is no lock beside ours", verdict);
+        report_part(
+            report,
+            "kazoo",
+            "a lock that is not told of -lock- is no lock beside ours",
+            verdict,
+        );
     }
     if let [first, second] = companions {
-        let (curator, kazoo) = if first.name() == "curator" { (first, second) } else { (second, first) };
+        let (curator, kazoo) = if first.name() == "curator" {
+            (first, second)
+        } else {
+            (second, first)
+        };
         let verdict = both_own(curator, kazoo).await;
-        report_part(report, "curator and kazoo", "one lock has two owners, as the guide warns", verdict);
+        report_part(
+            report,
+            "curator and kazoo",
+            "one lock has two owners, as the guide warns",
+            verdict,
+        );
     }
 }
 
 async fn strangers(hosts: &str, kazoo: &mut Companion) -> Verdict {
     let client = connect(hosts).await?;
     let ours = sit(&client, "lock", "/untold").await?;
-    number(kazoo.ask(format_args!("take untold /untold {LONG}")).await?)?;
+    number(
+        kazoo
+            .ask(format_args!("take untold /untold {LONG}"))
+            .await?,
+    )?;
     kazoo.ask("give untold /untold").await?;
     ours.release().await?;
     client.delete_all("/untold").await?;
@@ -385,7 +566,11 @@ async fn both_own(curator: &mut Companion, kazoo: &mut Companion) -> Verdict {
         owner.ask("give lock /both").await?;
     }
     number(curator.ask(take(&LONG)).await?)?;
-    expect_eq("kazoo behind Curator", kazoo.ask(take(&SHORT.as_millis())).await?.as_str(), "-")?;
+    expect_eq(
+        "kazoo behind Curator",
+        kazoo.ask(take(&SHORT.as_millis())).await?.as_str(),
+        "-",
+    )?;
     curator.ask("give lock /both").await?;
     Ok("Curator takes what kazoo has; the other way round kazoo waits".into())
 }

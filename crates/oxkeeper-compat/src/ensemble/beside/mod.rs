@@ -32,7 +32,10 @@ pub struct Beside {
 impl Beside {
     /// Calls `report` with the name and result of each part.
     pub fn run(&self, report: &mut dyn FnMut(&str, Seen)) -> Result<(), EnsembleError> {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(2)
+            .enable_all()
+            .build();
         let runtime = runtime.expect("the system can start two threads");
         let mut ensemble = Ensemble::start(&Layout::of(vec![(self.server.clone(), false); 3]))?;
         runtime.block_on(async {
@@ -50,10 +53,14 @@ impl Beside {
                 meetings::all(companion, &ensemble.hosts(), report).await;
             }
             meetings::of_others(&mut all, &ensemble.hosts(), report).await;
-            let names: Vec<String> = all.into_iter().map(|companion| companion.name().to_string()).collect();
+            let names: Vec<String> = all
+                .into_iter()
+                .map(|companion| companion.name().to_string())
+                .collect();
             for name in names {
                 let verdict = contest::run(&mut ensemble, &name, self.time, self.seed).await;
-                let verdict = verdict.map_err(|Failure(why)| format!("{why}\n{}", ensemble.state()));
+                let verdict =
+                    verdict.map_err(|Failure(why)| format!("{why}\n{}", ensemble.state()));
                 report(&format!("{name}: a contest under faults"), Some(verdict));
             }
         });
@@ -62,5 +69,9 @@ impl Beside {
 }
 
 async fn connect(hosts: &str) -> Result<Client, Failure> {
-    Ok(Client::builder().connect_timeout(PATIENCE).request_timeout(PATIENCE).connect(hosts).await?)
+    Ok(Client::builder()
+        .connect_timeout(PATIENCE)
+        .request_timeout(PATIENCE)
+        .connect(hosts)
+        .await?)
 }

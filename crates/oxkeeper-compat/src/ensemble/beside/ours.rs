@@ -3,7 +3,9 @@
 
 use super::PATIENCE;
 use oxkeeper_client::{Client, ClientError, CreateMode};
-use oxkeeper_recipes::{AtomicLong, LeaderElection, Lock, ReadWriteLock, Seat, Semaphore, SharedCount};
+use oxkeeper_recipes::{
+    AtomicLong, LeaderElection, Lock, ReadWriteLock, Seat, Semaphore, SharedCount,
+};
 use std::io::BufRead;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -37,8 +39,14 @@ pub(super) async fn sit(client: &Client, kind: &str, path: &str) -> Result<Seat,
 async fn turn(client: &Client, kind: &str, path: &str, name: &str) -> Result<(), ClientError> {
     let seat = sit(client, kind, path).await?;
     for step in ["in", "out"] {
-        let (entry, text) = (format!("{path}-log/w-"), format!("{} {name} {step}", seat.fence()));
-        seat.transaction().create(&entry, text, CreateMode::PersistentSequential).commit().await?;
+        let (entry, text) = (
+            format!("{path}-log/w-"),
+            format!("{} {name} {step}", seat.fence()),
+        );
+        seat.transaction()
+            .create(&entry, text, CreateMode::PersistentSequential)
+            .commit()
+            .await?;
         sleep(Duration::from_millis(1)).await;
     }
     seat.release().await
@@ -59,13 +67,24 @@ pub(super) async fn add(client: &Client, path: &str) -> Result<(), ClientError> 
 }
 
 /// Repeats `work`, replacing a session that has ended. Returns the number of successes.
-async fn again(hosts: String, over: Arc<AtomicBool>, work: impl AsyncFn(&Client) -> Result<(), ClientError>) -> usize {
+async fn again(
+    hosts: String,
+    over: Arc<AtomicBool>,
+    work: impl AsyncFn(&Client) -> Result<(), ClientError>,
+) -> usize {
     let (mut client, mut done) = (None::<Client>, 0);
     while !over.load(Ordering::SeqCst) {
-        let usable = client.take().filter(|client| !client.current_state().is_final());
+        let usable = client
+            .take()
+            .filter(|client| !client.current_state().is_final());
         let now = match usable {
             Some(client) => client,
-            None => match Client::builder().session_timeout(SESSION).request_timeout(PATIENCE).connect(&hosts).await {
+            None => match Client::builder()
+                .session_timeout(SESSION)
+                .request_timeout(PATIENCE)
+                .connect(&hosts)
+                .await
+            {
                 Ok(client) => client,
                 Err(_) => continue,
             },
@@ -80,7 +99,10 @@ async fn again(hosts: String, over: Arc<AtomicBool>, work: impl AsyncFn(&Client)
 }
 
 /// Runs `work` on a new thread.
-fn start(runtime: &Runtime, work: impl Future<Output = usize> + Send + 'static) -> JoinHandle<usize> {
+fn start(
+    runtime: &Runtime,
+    work: impl Future<Output = usize> + Send + 'static,
+) -> JoinHandle<usize> {
     let handle = runtime.handle().clone();
     std::thread::spawn(move || handle.block_on(work))
 }

@@ -28,12 +28,23 @@ async fn contend(client: Client, board: Arc<Board>) -> Result<(), Failure> {
     for _ in 0..TURNS {
         let guard = soon("turn", lock.acquire()).await??;
         let before = board.fence.fetch_max(guard.fence(), Ordering::SeqCst);
-        expect(before < guard.fence() || !guard.is_held(), format_args!("fence {} behind {before}", guard.fence()))?;
+        expect(
+            before < guard.fence() || !guard.is_held(),
+            format_args!("fence {} behind {before}", guard.fence()),
+        )?;
         tokio::time::sleep(Duration::from_millis(2)).await;
         let after = board.fence.load(Ordering::SeqCst);
         // Another owner may exist only if this one knows that it may have lost the lock.
-        expect(after == guard.fence() || !guard.is_held(), format_args!("{after} owns beside {}", guard.fence()))?;
-        match guard.transaction().set("/lock", guard.fence().to_string(), -1).commit().await {
+        expect(
+            after == guard.fence() || !guard.is_held(),
+            format_args!("{after} owns beside {}", guard.fence()),
+        )?;
+        match guard
+            .transaction()
+            .set("/lock", guard.fence().to_string(), -1)
+            .commit()
+            .await
+        {
             Ok(_) => {}
             Err(error) if error.is_of_the_connection() => {}
             Err(error) if error.is(ErrorCode::NoNode) => {
@@ -51,7 +62,9 @@ pub async fn lock(world: &mut World) -> Verdict {
     let (board, lines) = (Arc::new(Board::default()), [Line::new(), Line::new()]);
     let (mut clients, mut contending) = (Vec::new(), Vec::new());
     for n in 0..CONTENDERS {
-        let client = builder(&lines[n % lines.len()], super::SESSION).connect(&world.hosts).await?;
+        let client = builder(&lines[n % lines.len()], super::SESSION)
+            .connect(&world.hosts)
+            .await?;
         contending.push(tokio::spawn(contend(client.clone(), board.clone())));
         clients.push(client);
     }
@@ -87,7 +100,9 @@ pub async fn lock(world: &mut World) -> Verdict {
         faults += 1;
     }
     for task in contending {
-        soon("everybody's turns", task).await?.map_err(|error| Failure(error.to_string()))??;
+        soon("everybody's turns", task)
+            .await?
+            .map_err(|error| Failure(error.to_string()))??;
     }
     let turns = board.turns.load(Ordering::SeqCst);
     clients[0].sync("/").await?;
@@ -97,5 +112,7 @@ pub async fn lock(world: &mut World) -> Verdict {
     for client in clients {
         client.close().await?;
     }
-    Ok(format!("{turns} turns of {CONTENDERS} over {faults} faults, one owner at a time, each with a larger fence"))
+    Ok(format!(
+        "{turns} turns of {CONTENDERS} over {faults} faults, one owner at a time, each with a larger fence"
+    ))
 }

@@ -17,7 +17,9 @@ pub struct Line {
 
 impl Line {
     pub fn new() -> Line {
-        Line { is_cut: watch::Sender::new(false) }
+        Line {
+            is_cut: watch::Sender::new(false),
+        }
     }
     /// Closes every connection and refuses new ones.
     pub fn cut(&self) {
@@ -33,7 +35,10 @@ impl Transport for Line {
         Box::pin(async move {
             let mut cut = self.is_cut.subscribe();
             if *cut.borrow() {
-                return Err(io::Error::new(io::ErrorKind::ConnectionRefused, "the line is cut"));
+                return Err(io::Error::new(
+                    io::ErrorKind::ConnectionRefused,
+                    "the line is cut",
+                ));
             }
             let mut server = TcpStream::connect((host, port)).await?;
             server.set_nodelay(true)?;

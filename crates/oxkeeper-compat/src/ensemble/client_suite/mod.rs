@@ -46,16 +46,29 @@ impl From<EnsembleError> for Failure {
 pub(super) type Verdict = Result<String, Failure>;
 
 pub(super) fn expect(holds: bool, what: impl Display) -> Result<(), Failure> {
-    if holds { Ok(()) } else { Err(Failure(what.to_string())) }
+    if holds {
+        Ok(())
+    } else {
+        Err(Failure(what.to_string()))
+    }
 }
 
-pub(super) fn expect_eq<T: PartialEq + Debug>(what: &str, got: T, expected: T) -> Result<(), Failure> {
-    expect(got == expected, format_args!("{what}: got {got:?}, expected {expected:?}"))
+pub(super) fn expect_eq<T: PartialEq + Debug>(
+    what: &str,
+    got: T,
+    expected: T,
+) -> Result<(), Failure> {
+    expect(
+        got == expected,
+        format_args!("{what}: got {got:?}, expected {expected:?}"),
+    )
 }
 
 /// Awaits `future` with a generous timeout.
 pub(super) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> Result<T, Failure> {
-    timeout(PATIENCE, future).await.map_err(|_| Failure(format!("no {what} within {} s", PATIENCE.as_secs())))
+    timeout(PATIENCE, future)
+        .await
+        .map_err(|_| Failure(format!("no {what} within {} s", PATIENCE.as_secs())))
 }
 
 /// Polls until the condition holds.
@@ -78,13 +91,17 @@ async fn until(states: &mut StateStream, state: SessionState) -> Result<(), Fail
                 return Ok(());
             }
         }
-        Err(Failure(format!("the session has ended before it was {state:?}")))
+        Err(Failure(format!(
+            "the session has ended before it was {state:?}"
+        )))
     })
     .await?
 }
 
 pub(super) fn builder(line: &Line, session: Duration) -> Builder {
-    let builder = Client::builder().session_timeout(session).transport(line.clone());
+    let builder = Client::builder()
+        .session_timeout(session)
+        .transport(line.clone());
     builder.connect_timeout(PATIENCE).request_timeout(PATIENCE)
 }
 
@@ -96,7 +113,10 @@ struct World {
 
 impl World {
     fn of(ensemble: Ensemble) -> World {
-        World { hosts: ensemble.hosts(), ensemble }
+        World {
+            hosts: ensemble.hosts(),
+            ensemble,
+        }
     }
 
     async fn client(&self, line: &Line) -> Result<Client, Failure> {
@@ -106,8 +126,15 @@ impl World {
     /// The server that holds a session.
     fn holder(&self, session: SessionId) -> Option<u8> {
         let id = format!("sid=0x{:x},", session.0);
-        let alive = self.ensemble.members.iter().filter(|member| member.is_running() && !member.is_paused());
-        alive.filter(|member| member.word("cons").is_some_and(|text| text.contains(&id))).map(|member| member.id).next()
+        let alive = self
+            .ensemble
+            .members
+            .iter()
+            .filter(|member| member.is_running() && !member.is_paused());
+        alive
+            .filter(|member| member.word("cons").is_some_and(|text| text.contains(&id)))
+            .map(|member| member.id)
+            .next()
     }
 
     /// Polls until a server holds the session, which may be moving.
@@ -123,7 +150,12 @@ impl World {
     }
 
     async fn everybody_serves(&mut self) -> Result<(), Failure> {
-        for member in self.ensemble.members.iter_mut().filter(|member| member.is_paused()) {
+        for member in self
+            .ensemble
+            .members
+            .iter_mut()
+            .filter(|member| member.is_paused())
+        {
             member.resume();
         }
         self.ensemble.start_all()?;
@@ -132,10 +164,19 @@ impl World {
 }
 
 /// Runs every stage, and calls `report` with its name and result.
-pub fn run(kind: &ServerKind, report: &mut dyn FnMut(&str, Result<String, String>)) -> Result<(), EnsembleError> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+pub fn run(
+    kind: &ServerKind,
+    report: &mut dyn FnMut(&str, Result<String, String>),
+) -> Result<(), EnsembleError> {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build();
     let runtime = runtime.expect("the system can start two threads");
-    let mut world = World::of(Ensemble::start(&Layout::of(vec![(kind.clone(), false); 3]))?);
+    let mut world = World::of(Ensemble::start(&Layout::of(vec![
+        (kind.clone(), false);
+        3
+    ]))?);
     macro_rules! stages {
         ($($name:literal $stage:path),* $(,)?) => {$(
             let verdict = runtime.block_on(async {

@@ -3,7 +3,8 @@
 use super::line::Line;
 use super::{Failure, Verdict, World, expect, expect_eq};
 use oxkeeper_client::{
-    Acl, Client, ClientError, CreateMode, ErrorCode, Id, MultiResult, NodeOptions, Perms, ReadAnswer,
+    Acl, Client, ClientError, CreateMode, ErrorCode, Id, MultiResult, NodeOptions, Perms,
+    ReadAnswer,
 };
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ const REQUESTS: i32 = 500;
 pub async fn all_of_them(world: &mut World) -> Verdict {
     let (line, other) = (Line::new(), world.client(&Line::new()).await?);
     let root = world.client(&line).await?;
-    root.create("/operations", "", CreateMode::Persistent).await?;
+    root.create("/operations", "", CreateMode::Persistent)
+        .await?;
     let client = root.at("/operations")?;
     modes(&client).await?;
     nodes(&client).await?;
@@ -23,7 +25,10 @@ pub async fn all_of_them(world: &mut World) -> Verdict {
     root.close().await?;
     other.sync("/operations").await?;
     let left = other.children("/operations").await?.0;
-    expect(!left.iter().any(|name| name.starts_with("ephemeral")), format_args!("left by a closed session: {left:?}"))?;
+    expect(
+        !left.iter().any(|name| name.starts_with("ephemeral")),
+        format_args!("left by a closed session: {left:?}"),
+    )?;
     other.delete_all("/operations").await?;
     other.close().await?;
     Ok("creation in every mode, reads, writes, permissions, transactions, what the ensemble says of itself".into())
@@ -39,20 +44,36 @@ async fn modes(client: &Client) -> Result<(), Failure> {
         expect_eq("path", path.as_str(), name)?;
         expect_eq("length", stat.data_length, 4)?;
     }
-    for (mode, name) in
-        [(CreateMode::PersistentSequential, "/numbered-"), (CreateMode::EphemeralSequential, "/ephemeral-")]
-    {
+    for (mode, name) in [
+        (CreateMode::PersistentSequential, "/numbered-"),
+        (CreateMode::EphemeralSequential, "/ephemeral-"),
+    ] {
         let (path, _) = client.create(name, "", mode).await?;
         let number = path.strip_prefix(name).unwrap_or_default();
-        expect(number.len() == 10 && number.parse::<i32>().is_ok(), format_args!("{path} has no number"))?;
+        expect(
+            number.len() == 10 && number.parse::<i32>().is_ok(),
+            format_args!("{path} has no number"),
+        )?;
     }
     let short = NodeOptions::with_ttl(CreateMode::PersistentWithTtl, Duration::from_secs(3600));
     client.create("/ttl", "", short).await?;
-    let numbered = NodeOptions::with_ttl(CreateMode::PersistentSequentialWithTtl, Duration::from_secs(3600));
+    let numbered = NodeOptions::with_ttl(
+        CreateMode::PersistentSequentialWithTtl,
+        Duration::from_secs(3600),
+    );
     client.create("/ttl-", "", numbered).await?;
-    let again = client.create("/persistent", "", CreateMode::Persistent).await.unwrap_err();
-    expect(again.is(ErrorCode::NodeExists) && !again.may_have_happened(), again)?;
-    let below = client.create("/ephemeral/child", "", CreateMode::Persistent).await.unwrap_err();
+    let again = client
+        .create("/persistent", "", CreateMode::Persistent)
+        .await
+        .unwrap_err();
+    expect(
+        again.is(ErrorCode::NodeExists) && !again.may_have_happened(),
+        again,
+    )?;
+    let below = client
+        .create("/ephemeral/child", "", CreateMode::Persistent)
+        .await
+        .unwrap_err();
     expect(below.is(ErrorCode::NoChildrenForEphemerals), below)
 }
 
@@ -71,9 +92,19 @@ async fn nodes(client: &Client) -> Result<(), Failure> {
     expect_eq("below", client.count_below("/").await?, 7)?;
     let mut ephemerals = client.ephemerals("/ephemeral").await?;
     ephemerals.sort();
-    expect_eq("ephemerals", ephemerals.first().map(String::as_str), Some("/ephemeral"))?;
+    expect_eq(
+        "ephemerals",
+        ephemerals.first().map(String::as_str),
+        Some("/ephemeral"),
+    )?;
     expect_eq("number of ephemerals", ephemerals.len(), 2)?;
-    let read_only = [Acl { perms: Perms(1), id: Id { scheme: "world".into(), id: "anyone".into() } }];
+    let read_only = [Acl {
+        perms: Perms(1),
+        id: Id {
+            scheme: "world".into(),
+            id: "anyone".into(),
+        },
+    }];
     client.set_acl("/persistent", &read_only, 0).await?;
     let (acl, stat) = client.get_acl("/persistent").await?;
     expect_eq("acl", acl, read_only.to_vec())?;
@@ -82,7 +113,11 @@ async fn nodes(client: &Client) -> Result<(), Failure> {
     expect(refused.is(ErrorCode::NoAuth), refused)?;
     client.auth("digest", b"somebody:secret").await?;
     let ids = client.who_am_i().await?;
-    expect(ids.iter().any(|id| id.scheme == "digest" && id.id.starts_with("somebody")), format_args!("{ids:?}"))?;
+    expect(
+        ids.iter()
+            .any(|id| id.scheme == "digest" && id.id.starts_with("somebody")),
+        format_args!("{ids:?}"),
+    )?;
     client.sync("/").await?;
     client.delete("/container", -1).await?;
     let gone = client.delete("/container", -1).await.unwrap_err();
@@ -90,30 +125,79 @@ async fn nodes(client: &Client) -> Result<(), Failure> {
 }
 
 async fn transactions(client: &Client) -> Result<(), Failure> {
-    let all = client.transaction().create("/t", "1", CreateMode::Persistent).set("/t", "2", 0).check("/t", 1);
-    let results = all.create("/t/u", "", CreateMode::Persistent).delete("/t/u", 0).commit().await?;
+    let all = client
+        .transaction()
+        .create("/t", "1", CreateMode::Persistent)
+        .set("/t", "2", 0)
+        .check("/t", 1);
+    let results = all
+        .create("/t/u", "", CreateMode::Persistent)
+        .delete("/t/u", 0)
+        .commit()
+        .await?;
     expect(
-        matches!(&results[0], MultiResult::Create { .. } | MultiResult::Create2 { .. }),
+        matches!(
+            &results[0],
+            MultiResult::Create { .. } | MultiResult::Create2 { .. }
+        ),
         format_args!("{results:?}"),
     )?;
     expect_eq("results", results.len(), 5)?;
-    let refused = client.transaction().set("/t", "3", -1).check("/t", 77).delete("/t", -1).commit().await.unwrap_err();
+    let refused = client
+        .transaction()
+        .set("/t", "3", -1)
+        .check("/t", 77)
+        .delete("/t", -1)
+        .commit()
+        .await
+        .unwrap_err();
     match &refused {
         ClientError::Refused { at, path, .. } => {
-            expect_eq("the operation that stopped it", (*at, path.as_str()), (1, "/operations/t"))?;
+            expect_eq(
+                "the operation that stopped it",
+                (*at, path.as_str()),
+                (1, "/operations/t"),
+            )?;
         }
-        other => return Err(Failure(format!("{other} in the place of a refused transaction"))),
+        other => {
+            return Err(Failure(format!(
+                "{other} in the place of a refused transaction"
+            )));
+        }
     }
-    let answers = client.multi_read().get("/t").children("/t").get("/nothing").fetch().await?;
-    expect(matches!(&answers[0], ReadAnswer::Data(data, _) if data == b"2"), format_args!("{answers:?}"))?;
-    expect(matches!(&answers[1], ReadAnswer::Children(names) if names.is_empty()), format_args!("{answers:?}"))?;
-    expect_eq("absent", &answers[2], &ReadAnswer::Error(ErrorCode::NoNode.number()))
+    let answers = client
+        .multi_read()
+        .get("/t")
+        .children("/t")
+        .get("/nothing")
+        .fetch()
+        .await?;
+    expect(
+        matches!(&answers[0], ReadAnswer::Data(data, _) if data == b"2"),
+        format_args!("{answers:?}"),
+    )?;
+    expect(
+        matches!(&answers[1], ReadAnswer::Children(names) if names.is_empty()),
+        format_args!("{answers:?}"),
+    )?;
+    expect_eq(
+        "absent",
+        &answers[2],
+        &ReadAnswer::Error(ErrorCode::NoNode.number()),
+    )
 }
 
 async fn of_the_ensemble(client: &Client) -> Result<(), Failure> {
     let (config, _) = client.config().await?;
     let config = String::from_utf8_lossy(&config).into_owned();
-    expect_eq("members", config.lines().filter(|line| line.starts_with("server.")).count(), 3)?;
+    expect_eq(
+        "members",
+        config
+            .lines()
+            .filter(|line| line.starts_with("server."))
+            .count(),
+        3,
+    )?;
     let refused = client.reconfig(None, Some("3"), -1).await.unwrap_err();
     expect(refused.is(ErrorCode::ReconfigDisabled), refused)
 }
@@ -122,15 +206,23 @@ pub async fn order_of_calls(world: &mut World) -> Verdict {
     let client = world.client(&Line::new()).await?;
     client.create("/order", "", CreateMode::Persistent).await?;
     // Each succeeds only if the previous one has.
-    let mut sets: Vec<_> = (0..REQUESTS).map(|version| client.set("/order", version.to_string(), version)).collect();
+    let mut sets: Vec<_> = (0..REQUESTS)
+        .map(|version| client.set("/order", version.to_string(), version))
+        .collect();
     let last = client.get("/order");
     // Awaited from the last to the first.
     let (data, stat) = last.await?;
     while let Some(set) = sets.pop() {
         expect_eq("version", set.await?.version, sets.len() as i32 + 1)?;
     }
-    expect_eq("the read behind them", (data, stat.version), ((REQUESTS - 1).to_string().into_bytes(), REQUESTS))?;
+    expect_eq(
+        "the read behind them",
+        (data, stat.version),
+        ((REQUESTS - 1).to_string().into_bytes(), REQUESTS),
+    )?;
     client.delete("/order", -1).await?;
     client.close().await?;
-    Ok(format!("{REQUESTS} writes in the order of their calls, whatever order they were awaited in"))
+    Ok(format!(
+        "{REQUESTS} writes in the order of their calls, whatever order they were awaited in"
+    ))
 }

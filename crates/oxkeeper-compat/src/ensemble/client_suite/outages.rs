@@ -2,7 +2,10 @@
 
 use super::line::Line;
 use super::{Ensemble, EnsembleError, Layout, ServerKind};
-use super::{Failure, SESSION, SHORT_SESSION, Verdict, World, builder, eventually, expect, expect_eq, soon, until};
+use super::{
+    Failure, SESSION, SHORT_SESSION, Verdict, World, builder, eventually, expect, expect_eq, soon,
+    until,
+};
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, SessionState, retry};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,7 +38,10 @@ async fn write(
             break;
         }
         let name = format!("n-{n:06}");
-        match client.create(&format!("/moves/{name}"), "", CreateMode::Persistent).await {
+        match client
+            .create(&format!("/moves/{name}"), "", CreateMode::Persistent)
+            .await
+        {
             Ok(_) => {
                 written.done.insert(name);
                 progress.fetch_add(1, Ordering::SeqCst);
@@ -54,7 +60,10 @@ async fn read(client: Client, end: Arc<AtomicBool>) -> Result<usize, Failure> {
     let (mut reads, mut most) = (0, 0);
     while !end.load(Ordering::SeqCst) {
         let (_, stat) = retry(|| client.children("/moves")).await?;
-        expect(stat.cversion >= most, format_args!("a read of version {} behind one of {most}", stat.cversion))?;
+        expect(
+            stat.cversion >= most,
+            format_args!("a read of version {} behind one of {most}", stat.cversion),
+        )?;
         (reads, most) = (reads + 1, stat.cversion);
     }
     Ok(reads)
@@ -65,15 +74,20 @@ pub async fn moves(world: &mut World) -> Verdict {
     let (writer, reader) = (world.client(&line).await?, world.client(&line).await?);
     writer.create("/moves", "", CreateMode::Persistent).await?;
     reader.sync("/").await?;
-    let (sessions, end) = ((writer.session(), reader.session()), Arc::new(AtomicBool::new(false)));
+    let (sessions, end) = (
+        (writer.session(), reader.session()),
+        Arc::new(AtomicBool::new(false)),
+    );
     let progress = Arc::new(std::sync::atomic::AtomicUsize::new(0));
     let writing = tokio::spawn(write(writer.clone(), end.clone(), progress.clone()));
     let reading = tokio::spawn(read(reader.clone(), end.clone()));
     let mut faults = 0;
     for round in 0..ROUNDS * 3 {
         let before = progress.load(Ordering::SeqCst);
-        eventually("writes before a fault", async || progress.load(Ordering::SeqCst) >= before + WRITES_BETWEEN)
-            .await?;
+        eventually("writes before a fault", async || {
+            progress.load(Ordering::SeqCst) >= before + WRITES_BETWEEN
+        })
+        .await?;
         let holder = world.find_holder(sessions.0).await?;
         match round % 3 {
             0 => world.ensemble.member(holder).kill(),
@@ -86,21 +100,35 @@ pub async fn moves(world: &mut World) -> Verdict {
             line.mend();
         }
         let before = progress.load(Ordering::SeqCst);
-        eventually("writes during a fault", async || progress.load(Ordering::SeqCst) >= before + WRITES_BETWEEN)
-            .await?;
+        eventually("writes during a fault", async || {
+            progress.load(Ordering::SeqCst) >= before + WRITES_BETWEEN
+        })
+        .await?;
         world.everybody_serves().await?;
     }
     end.store(true, Ordering::SeqCst);
-    let written = soon("end of writing", writing).await?.map_err(|error| Failure(error.to_string()))??;
-    let reads = soon("end of reading", reading).await?.map_err(|error| Failure(error.to_string()))??;
+    let written = soon("end of writing", writing)
+        .await?
+        .map_err(|error| Failure(error.to_string()))??;
+    let reads = soon("end of reading", reading)
+        .await?
+        .map_err(|error| Failure(error.to_string()))??;
     expect_eq("sessions", (writer.session(), reader.session()), sessions)?;
     reader.sync("/").await?;
     let there: BTreeSet<String> = reader.children("/moves").await?.0.into_iter().collect();
     let lost: Vec<_> = written.done.difference(&there).take(5).collect();
-    expect(lost.is_empty(), format_args!("answered and not there: {lost:?}"))?;
-    let strange: Vec<_> =
-        there.iter().filter(|name| !written.done.contains(*name) && !written.open.contains(*name)).collect();
-    expect(strange.is_empty(), format_args!("there and never written: {strange:?}"))?;
+    expect(
+        lost.is_empty(),
+        format_args!("answered and not there: {lost:?}"),
+    )?;
+    let strange: Vec<_> = there
+        .iter()
+        .filter(|name| !written.done.contains(*name) && !written.open.contains(*name))
+        .collect();
+    expect(
+        strange.is_empty(),
+        format_args!("there and never written: {strange:?}"),
+    )?;
     reader.delete_all("/moves").await?;
     writer.close().await?;
     reader.close().await?;
@@ -113,26 +141,39 @@ pub async fn moves(world: &mut World) -> Verdict {
 pub async fn expiry(world: &mut World) -> Verdict {
     let (line, other) = (Line::new(), world.client(&Line::new()).await?);
     let client = builder(&line, SHORT_SESSION).connect(&world.hosts).await?;
-    let (path, _) = client.create("/expiry-", "", CreateMode::EphemeralSequential).await?;
+    let (path, _) = client
+        .create("/expiry-", "", CreateMode::EphemeralSequential)
+        .await?;
     let (_, watch) = client.get_and_watch(&path).await?;
     let mut stream = client.watch("/").recursive().await?;
     let mut states = client.state();
     line.cut();
     until(&mut states, SessionState::Disconnected).await?;
-    let certain = client.lives_until().ok_or(Failure("a session that has not ended lives until some time".into()))?;
+    let certain = client.lives_until().ok_or(Failure(
+        "a session that has not ended lives until some time".into(),
+    ))?;
     eventually("end of the ephemeral node", async || {
         other.sync("/").await.is_ok() && matches!(other.exists(&path).await, Ok(None))
     })
     .await?;
-    expect(Instant::now() >= certain, "the session ended before the time until which the client counted on it")?;
+    expect(
+        Instant::now() >= certain,
+        "the session ended before the time until which the client counted on it",
+    )?;
     line.mend();
     until(&mut states, SessionState::Expired).await?;
     expect_eq("end of the states", soon("end", states.next()).await?, None)?;
     let refused = client.get("/").await.unwrap_err();
-    expect(matches!(refused, ClientError::SessionExpired { .. }), refused)?;
+    expect(
+        matches!(refused, ClientError::SessionExpired { .. }),
+        refused,
+    )?;
     // The watch misses what happened while the client was disconnected, but reports the expiry.
     let told = soon("end of the watch", watch).await?;
-    expect(matches!(told, Err(ClientError::SessionExpired { .. })), format_args!("{told:?}"))?;
+    expect(
+        matches!(told, Err(ClientError::SessionExpired { .. })),
+        format_args!("{told:?}"),
+    )?;
     while soon("end of the stream", stream.next()).await?.is_some() {}
     other.close().await?;
     Ok("its node is gone; states, requests, a watch and a stream tell of the end".into())
@@ -141,15 +182,30 @@ pub async fn expiry(world: &mut World) -> Verdict {
 pub async fn resumption(world: &mut World) -> Verdict {
     let (line, other) = (Line::new(), Line::new());
     let first = world.client(&line).await?;
-    let (path, _) = first.create("/resumption-", "", CreateMode::EphemeralSequential).await?;
+    let (path, _) = first
+        .create("/resumption-", "", CreateMode::EphemeralSequential)
+        .await?;
     let (session, password) = (first.session(), first.password());
     line.cut();
-    let second = builder(&other, SESSION).resume(session, password).connect(&world.hosts).await?;
+    let second = builder(&other, SESSION)
+        .resume(session, password)
+        .connect(&world.hosts)
+        .await?;
     expect_eq("session", second.session(), session)?;
     let stat = second.exists(&path).await?;
-    expect_eq("owner", stat.map(|stat| stat.ephemeral_owner), Some(session.0))?;
-    let wrong = builder(&other, SESSION).resume(session, [9; 16]).connect(&world.hosts).await;
-    expect(matches!(wrong, Err(ClientError::SessionExpired { .. })), format_args!("a wrong password: {wrong:?}"))?;
+    expect_eq(
+        "owner",
+        stat.map(|stat| stat.ephemeral_owner),
+        Some(session.0),
+    )?;
+    let wrong = builder(&other, SESSION)
+        .resume(session, [9; 16])
+        .connect(&world.hosts)
+        .await;
+    expect(
+        matches!(wrong, Err(ClientError::SessionExpired { .. })),
+        format_args!("a wrong password: {wrong:?}"),
+    )?;
     second.delete(&path, -1).await?;
     second.close().await?;
     Ok("another client went on with the session and its node; a wrong password is refused".into())
@@ -157,28 +213,51 @@ pub async fn resumption(world: &mut World) -> Verdict {
 
 pub async fn deadlines(world: &mut World) -> Verdict {
     let client = world.client(&Line::new()).await?;
-    client.create("/deadlines", "", CreateMode::Persistent).await?;
+    client
+        .create("/deadlines", "", CreateMode::Persistent)
+        .await?;
     let mut states = client.state();
     for id in [1, 2, 3] {
         world.ensemble.member(id).kill();
     }
     until(&mut states, SessionState::Disconnected).await?;
     let asked = Instant::now();
-    let late = client.set("/deadlines", "late", -1).timeout(Duration::from_millis(300)).await.unwrap_err();
-    expect(matches!(late, ClientError::Timeout { sent: false, .. }), format_args!("{late}"))?;
-    expect(!late.may_have_happened() && asked.elapsed() >= Duration::from_millis(300), late)?;
+    let late = client
+        .set("/deadlines", "late", -1)
+        .timeout(Duration::from_millis(300))
+        .await
+        .unwrap_err();
+    expect(
+        matches!(late, ClientError::Timeout { sent: false, .. }),
+        format_args!("{late}"),
+    )?;
+    expect(
+        !late.may_have_happened() && asked.elapsed() >= Duration::from_millis(300),
+        late,
+    )?;
     let waiting = client.set("/deadlines", "patient", -1);
     world.everybody_serves().await?;
-    expect_eq("version", soon("the write that waited", waiting).await??.version, 1)?;
+    expect_eq(
+        "version",
+        soon("the write that waited", waiting).await??.version,
+        1,
+    )?;
     client.delete("/deadlines", -1).await?;
     client.close().await?;
-    Ok("without servers one write gave up in time and never left, another waited and was done".into())
+    Ok(
+        "without servers one write gave up in time and never left, another waited and was done"
+            .into(),
+    )
 }
 
 /// An ensemble with read-only mode, for which ZooKeeper also needs local sessions.
 fn with_read_only_mode(kind: ServerKind) -> Result<Ensemble, EnsembleError> {
     let mut layout = Layout::of(vec![(kind, false); 3]);
-    let lines = ["readonlymode.enabled=true", "localSessionsEnabled=true", "localSessionsUpgradingEnabled=true"];
+    let lines = [
+        "readonlymode.enabled=true",
+        "localSessionsEnabled=true",
+        "localSessionsUpgradingEnabled=true",
+    ];
     layout.extra.extend(lines.map(String::from));
     let mut ensemble = Ensemble::prepare(&layout)?;
     for member in &mut ensemble.members {
@@ -193,8 +272,13 @@ fn with_read_only_mode(kind: ServerKind) -> Result<Ensemble, EnsembleError> {
 /// `ReadOnlyZooKeeperServer.validateSession`), so a client with a global session waits.
 pub async fn read_only(world: &mut World) -> Verdict {
     let mut world = World::of(with_read_only_mode(world.ensemble.members[0].kind.clone())?);
-    let of_the_quorum = builder(&Line::new(), Duration::from_secs(60)).read_only().connect(&world.hosts).await?;
-    let (path, _) = of_the_quorum.create("/read-only-", "1", CreateMode::EphemeralSequential).await?;
+    let of_the_quorum = builder(&Line::new(), Duration::from_secs(60))
+        .read_only()
+        .connect(&world.hosts)
+        .await?;
+    let (path, _) = of_the_quorum
+        .create("/read-only-", "1", CreateMode::EphemeralSequential)
+        .await?;
     let session = of_the_quorum.session();
     // The surviving server must have the node.
     world.ensemble.wait_level()?;
@@ -203,18 +287,35 @@ pub async fn read_only(world: &mut World) -> Verdict {
     }
     // Until it notices the loss, it would create a local session that ends with its role.
     let survivor = &world.ensemble.members[0];
-    eventually("server without a quorum", async || survivor.word("isro").as_deref() == Some("ro")).await?;
-    let client = builder(&Line::new(), SESSION).read_only().connect(&world.hosts).await?;
+    eventually("server without a quorum", async || {
+        survivor.word("isro").as_deref() == Some("ro")
+    })
+    .await?;
+    let client = builder(&Line::new(), SESSION)
+        .read_only()
+        .connect(&world.hosts)
+        .await?;
     let mut states = client.state();
     until(&mut states, SessionState::ConnectedReadOnly).await?;
     expect_eq("data", retry(|| client.get(&path)).await?.0, b"1".to_vec())?;
     let refused = client.set(&path, "2", -1).await.unwrap_err();
-    expect(refused.is(ErrorCode::NotReadOnly) && !refused.may_have_happened(), refused)?;
+    expect(
+        refused.is(ErrorCode::NotReadOnly) && !refused.may_have_happened(),
+        refused,
+    )?;
     world.everybody_serves().await?;
     until(&mut states, SessionState::Connected).await?;
     retry(|| client.set(&path, "2", -1)).await?;
-    let stat = soon("the quorum's session", retry(|| of_the_quorum.exists(&path))).await??;
-    expect_eq("owner", stat.map(|stat| stat.ephemeral_owner), Some(session.0))?;
+    let stat = soon(
+        "the quorum's session",
+        retry(|| of_the_quorum.exists(&path)),
+    )
+    .await??;
+    expect_eq(
+        "owner",
+        stat.map(|stat| stat.ephemeral_owner),
+        Some(session.0),
+    )?;
     of_the_quorum.close().await?;
     client.close().await?;
     Ok("reads without a quorum, writes once there was one again, and a session of the quorum that has lived on".into())

@@ -16,28 +16,53 @@ const CUTS: usize = 4;
 const NODES: usize = 20;
 
 pub async fn once(world: &mut World) -> Verdict {
-    let (client, other) = (world.client(&Line::new()).await?, world.client(&Line::new()).await?);
+    let (client, other) = (
+        world.client(&Line::new()).await?,
+        world.client(&Line::new()).await?,
+    );
     client.create("/once", "", CreateMode::Persistent).await?;
     let (_, created) = client.exists_and_watch("/once/a").await?;
     let (_, listed) = client.children_and_watch("/once").await?;
     other.create("/once/a", "", CreateMode::Persistent).await?;
-    let (event, list) = (soon("creation", created).await??, soon("list", listed).await??);
-    expect_eq("creation", (event.kind, event.path.as_str()), (EventType::NodeCreated, "/once/a"))?;
-    expect_eq("list", (list.kind, list.path.as_str()), (EventType::NodeChildrenChanged, "/once"))?;
+    let (event, list) = (
+        soon("creation", created).await??,
+        soon("list", listed).await??,
+    );
+    expect_eq(
+        "creation",
+        (event.kind, event.path.as_str()),
+        (EventType::NodeCreated, "/once/a"),
+    )?;
+    expect_eq(
+        "list",
+        (list.kind, list.path.as_str()),
+        (EventType::NodeChildrenChanged, "/once"),
+    )?;
     let (_, changed) = client.get_and_watch("/once/a").await?;
     other.set("/once/a", "1", -1).await?;
     let change = soon("change", changed).await??;
-    expect_eq("change", (change.kind, change.path.as_str()), (EventType::NodeDataChanged, "/once/a"))?;
+    expect_eq(
+        "change",
+        (change.kind, change.path.as_str()),
+        (EventType::NodeDataChanged, "/once/a"),
+    )?;
     let (_, deleted) = client.get_and_watch("/once/a").await?;
     other.delete_all("/once").await?;
-    expect_eq("end", soon("end", deleted).await??.kind, EventType::NodeDeleted)?;
+    expect_eq(
+        "end",
+        soon("end", deleted).await??.kind,
+        EventType::NodeDeleted,
+    )?;
     client.close().await?;
     other.close().await?;
     Ok("creation, change, list and end".into())
 }
 
 /// The kind and path of the next `count` events.
-async fn next_events(stream: &mut WatchStream, count: usize) -> Result<Vec<(EventType, String)>, Failure> {
+async fn next_events(
+    stream: &mut WatchStream,
+    count: usize,
+) -> Result<Vec<(EventType, String)>, Failure> {
     let mut events = Vec::new();
     while events.len() < count {
         match soon("event", stream.next()).await? {
@@ -50,27 +75,48 @@ async fn next_events(stream: &mut WatchStream, count: usize) -> Result<Vec<(Even
 
 pub async fn streams(world: &mut World) -> Verdict {
     use EventType::*;
-    let (root, other) = (world.client(&Line::new()).await?, world.client(&Line::new()).await?);
+    let (root, other) = (
+        world.client(&Line::new()).await?,
+        world.client(&Line::new()).await?,
+    );
     root.create("/streams", "", CreateMode::Persistent).await?;
     let client = root.at("/streams")?;
     let mut node = client.watch("/a").await?;
     let mut children = client.watch("/a").children().await?;
     let mut below = client.watch("/").recursive().await?;
-    other.create("/streams/a", "", CreateMode::Persistent).await?;
-    other.create("/streams/a/b", "", CreateMode::Persistent).await?;
+    other
+        .create("/streams/a", "", CreateMode::Persistent)
+        .await?;
+    other
+        .create("/streams/a/b", "", CreateMode::Persistent)
+        .await?;
     other.set("/streams/a/b", "1", -1).await?;
     other.set("/streams/a", "1", -1).await?;
     other.delete("/streams/a/b", -1).await?;
     other.delete("/streams/a", -1).await?;
-    let of =
-        |events: &[(EventType, &str)]| events.iter().map(|(kind, path)| (*kind, path.to_string())).collect::<Vec<_>>();
+    let of = |events: &[(EventType, &str)]| {
+        events
+            .iter()
+            .map(|(kind, path)| (*kind, path.to_string()))
+            .collect::<Vec<_>>()
+    };
     expect_eq(
         "node",
         next_events(&mut node, 3).await?,
-        of(&[(NodeCreated, "/a"), (NodeDataChanged, "/a"), (NodeDeleted, "/a")]),
+        of(&[
+            (NodeCreated, "/a"),
+            (NodeDataChanged, "/a"),
+            (NodeDeleted, "/a"),
+        ]),
     )?;
-    let due =
-        [NodeCreated, NodeChildrenChanged, NodeDataChanged, NodeChildrenChanged, NodeDeleted].map(|kind| (kind, "/a"));
+    let due = [
+        NodeCreated,
+        NodeChildrenChanged,
+        NodeDataChanged,
+        NodeChildrenChanged,
+        NodeDeleted,
+    ]
+    .map(|kind| (kind, "/a"));
     expect_eq("children", next_events(&mut children, 5).await?, of(&due))?;
     let due = [
         (NodeCreated, "/a"),
@@ -85,8 +131,15 @@ pub async fn streams(world: &mut World) -> Verdict {
     client.sync("/").await?;
     let id = format!("0x{:x}", root.session().0);
     let holder = world.find_holder(root.session()).await?;
-    let watches = || world.ensemble.members[usize::from(holder) - 1].word("wchc").unwrap_or_default();
-    eventually("end of the watches at the server", async || !watches().contains(&id)).await?;
+    let watches = || {
+        world.ensemble.members[usize::from(holder) - 1]
+            .word("wchc")
+            .unwrap_or_default()
+    };
+    eventually("end of the watches at the server", async || {
+        !watches().contains(&id)
+    })
+    .await?;
     root.close().await?;
     other.delete_all("/streams").await?;
     other.close().await?;
@@ -102,7 +155,11 @@ async fn follow(
     while let Some(watched) = stream.next().await {
         match watched {
             Watched::Event(event) if event.kind == EventType::NodeDataChanged => {
-                *seen.lock().expect("not poisoned").entry(event.path).or_default() += 1;
+                *seen
+                    .lock()
+                    .expect("not poisoned")
+                    .entry(event.path)
+                    .or_default() += 1;
             }
             Watched::Event(_) => {}
             Watched::Gap => {
@@ -125,7 +182,9 @@ pub async fn over_cuts(world: &mut World) -> Verdict {
     let client = world.client(&line).await?;
     other.create("/cuts", "", CreateMode::Persistent).await?;
     for n in 0..NODES {
-        other.create(&format!("/cuts/{n}"), "", CreateMode::Persistent).await?;
+        other
+            .create(&format!("/cuts/{n}"), "", CreateMode::Persistent)
+            .await?;
     }
     client.sync("/").await?;
     let stream = client.watch("/cuts").recursive().await?;
@@ -138,7 +197,9 @@ pub async fn over_cuts(world: &mut World) -> Verdict {
                 line.cut();
                 until(&mut states, SessionState::Disconnected).await?;
             }
-            other.set(&format!("/cuts/{n}"), format!("{cut}"), -1).await?;
+            other
+                .set(&format!("/cuts/{n}"), format!("{cut}"), -1)
+                .await?;
         }
         line.mend();
         until(&mut states, SessionState::Connected).await?;
@@ -154,19 +215,30 @@ pub async fn over_cuts(world: &mut World) -> Verdict {
     };
     eventually("complete knowledge behind the gaps", async || knows_all()).await?;
     client.close().await?;
-    soon("end of the stream", following).await?.map_err(|error| Failure(error.to_string()))?;
+    soon("end of the stream", following)
+        .await?
+        .map_err(|error| Failure(error.to_string()))?;
     other.delete_all("/cuts").await?;
     other.close().await?;
-    Ok(format!("{} writes over {CUTS} cuts, none of them missed silently", NODES * (CUTS + 1)))
+    Ok(format!(
+        "{} writes over {CUTS} cuts, none of them missed silently",
+        NODES * (CUTS + 1)
+    ))
 }
 
 pub async fn many(world: &mut World) -> Verdict {
-    let (client, other) = (world.client(&Line::new()).await?, world.client(&Line::new()).await?);
+    let (client, other) = (
+        world.client(&Line::new()).await?,
+        world.client(&Line::new()).await?,
+    );
     other.create("/many", "", CreateMode::Persistent).await?;
     let mut watches = BTreeMap::new();
     let names: Vec<usize> = (0..MANY).collect();
     for some in names.chunks(DEPTH) {
-        let asked: Vec<_> = some.iter().map(|n| (*n, client.exists_and_watch(&format!("/many/{n}")))).collect();
+        let asked: Vec<_> = some
+            .iter()
+            .map(|n| (*n, client.exists_and_watch(&format!("/many/{n}"))))
+            .collect();
         for (n, request) in asked {
             watches.insert(n, request.await?.1);
         }
@@ -185,10 +257,16 @@ pub async fn many(world: &mut World) -> Verdict {
         }
         let watch = watches.remove(&n).expect("every one is watched");
         let event = soon("event", watch).await??;
-        expect(event.path == path && event.kind == EventType::NodeCreated, format_args!("{event:?} for {path}"))?;
+        expect(
+            event.path == path && event.kind == EventType::NodeCreated,
+            format_args!("{event:?} for {path}"),
+        )?;
     }
     client.close().await?;
     other.delete_all("/many").await?;
     other.close().await?;
-    Ok(format!("{MANY} watches moved to another server when theirs was killed; {} of them tried", MANY / SAMPLE))
+    Ok(format!(
+        "{MANY} watches moved to another server when theirs was killed; {} of them tried",
+        MANY / SAMPLE
+    ))
 }

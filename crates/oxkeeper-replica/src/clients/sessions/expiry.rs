@@ -18,7 +18,9 @@ impl Sessions {
 
     /// On the leader: renews each session as of its activity, so that a repeated report adds nothing.
     pub fn on_activity(&mut self, holder: HolderId, sessions: &[(SessionId, Millis)], now: Millis) {
-        let Some(holders) = &mut self.holders else { return };
+        let Some(holders) = &mut self.holders else {
+            return;
+        };
 
         for &(session, idle) in sessions {
             holders.on_activity(holder, session, now - idle, now);
@@ -43,7 +45,11 @@ impl Sessions {
     }
 
     pub fn set_expiry_horizon(&mut self, horizon: Millis) {
-        if let Some(holders) = self.holders.as_mut().filter(|holders| holders.horizon < horizon) {
+        if let Some(holders) = self
+            .holders
+            .as_mut()
+            .filter(|holders| holders.horizon < horizon)
+        {
             holders.horizon = horizon;
             self.global.review_postponed();
         }
@@ -51,32 +57,50 @@ impl Sessions {
 
     pub fn prune_holders(&mut self, now: Millis) {
         if let Some(holders) = &mut self.holders {
-            holders.prune(now, |session| self.global.get(session).map_or(UNKNOWN_TIMEOUT, |live| live.timeout));
+            holders.prune(now, |session| {
+                self.global
+                    .get(session)
+                    .map_or(UNKNOWN_TIMEOUT, |live| live.timeout)
+            });
         }
     }
 
     pub fn expire_global(&mut self, now: Millis) -> Vec<SessionId> {
-        if self.postponed_until.take_if(|until| *until <= now).is_some() {
+        if self
+            .postponed_until
+            .take_if(|until| *until <= now)
+            .is_some()
+        {
             self.global.review_postponed();
         }
 
         self.global.expire_unless(now, |session, live| {
-            if self.long_leases.protects(session, live.deadline, live.timeout) {
+            if self
+                .long_leases
+                .protects(session, live.deadline, live.timeout)
+            {
                 self.wants_reports = true;
                 return true;
             }
 
-            let Some(holders) = &self.holders else { return false };
+            let Some(holders) = &self.holders else {
+                return false;
+            };
             let due = holders.expiry_time(session, live);
             if due > now {
-                self.postponed_until = Some(self.postponed_until.map_or(due, |other| other.min(due)));
+                self.postponed_until =
+                    Some(self.postponed_until.map_or(due, |other| other.min(due)));
             }
             due > now.min(holders.horizon)
         })
     }
 
     pub fn next_global_deadline(&self) -> Option<Millis> {
-        self.global.next_deadline().into_iter().chain(self.postponed_until).min()
+        self.global
+            .next_deadline()
+            .into_iter()
+            .chain(self.postponed_until)
+            .min()
     }
 
     pub fn take_report_request(&mut self) -> bool {

@@ -21,10 +21,24 @@ impl Pipeline {
 
         let mut after = 0;
         for (xid, &op) in (1..).zip(ops) {
-            let body: &[u8] = if op == OpCode::Exists { b"\0\0\0\x01/\x01" } else { b"\0\0\0\x01/\0\0\0\x03" };
-            let submitted = Submitted { op, body: body.into(), ..write(1, xid) };
+            let body: &[u8] = if op == OpCode::Exists {
+                b"\0\0\0\x01/\x01"
+            } else {
+                b"\0\0\0\x01/\0\0\0\x03"
+            };
+            let submitted = Submitted {
+                op,
+                body: body.into(),
+                ..write(1, xid)
+            };
             if op.is_read() {
-                follower.clients.reads.push(PipelinedRead { submitted, after, keeper: None, work_max: 1, arrived: 0 });
+                follower.clients.reads.push(PipelinedRead {
+                    submitted,
+                    after,
+                    keeper: None,
+                    work_max: 1,
+                    arrived: 0,
+                });
             } else {
                 follower.run(|clients, cx| clients.on_request(cx, submitted, false, UPSTREAM));
                 after += 1;
@@ -33,11 +47,17 @@ impl Pipeline {
 
         let mut watches = WatchTable::default();
         watches.open(CONN, SESSION, [].into());
-        Pipeline { follower, watches, effects: Effects::default() }
+        Pipeline {
+            follower,
+            watches,
+            effects: Effects::default(),
+        }
     }
 
     fn step(&mut self, run: impl FnOnce(&mut Clients, &mut ReadStep)) {
-        let state = State { tree: std::mem::replace(&mut self.follower.tree, Tree::new(TreeOptions::default())) };
+        let state = State {
+            tree: std::mem::replace(&mut self.follower.tree, Tree::new(TreeOptions::default())),
+        };
         let step = &mut ReadStep {
             state: &state,
             options: &Options::default(),
@@ -74,10 +94,16 @@ impl Pipeline {
     fn responses(&self) -> Vec<(u8, u8, i8)> {
         let header = |frame: &[u8]| (frame[7], frame[15], frame[19] as i8);
         let out = &self.effects.io;
-        let mut all = Vec::from_iter(out.deliveries.iter().map(|delivery| header(&out.frames[delivery.range.clone()])));
+        let mut all = Vec::from_iter(
+            out.deliveries
+                .iter()
+                .map(|delivery| header(&out.frames[delivery.range.clone()])),
+        );
 
         for (position, served) in self.effects.signals.reads.served.iter().rev() {
-            let Response::Complete { frame, .. } = &served.response else { panic!("{served:?}") };
+            let Response::Complete { frame, .. } = &served.response else {
+                panic!("{served:?}")
+            };
             all.insert(*position, header(frame));
         }
         all
@@ -89,9 +115,17 @@ impl Pipeline {
 }
 
 fn flight_with(last: Zxid, session: SessionId, cxid: i32) -> Flight {
-    let header = TxnHeader { session, cxid, zxid: Zxid(last.0 + 1), time: 0 };
+    let header = TxnHeader {
+        session,
+        cxid,
+        zxid: Zxid(last.0 + 1),
+        time: 0,
+    };
     let mut flight = Flight::new(last);
-    flight.push(Proposed { prepared: Prepared::refusal(header, ErrorCode::NoNode), origin: Origin::Elsewhere });
+    flight.push(Proposed {
+        prepared: Prepared::refusal(header, ErrorCode::NoNode),
+        origin: Origin::Elsewhere,
+    });
     flight
 }
 
@@ -105,7 +139,17 @@ fn a_suspension_defers_reads_and_their_watches_in_order() {
     assert!(pipeline.responses().is_empty() && !pipeline.is_watching());
 
     pipeline.resume();
-    assert_eq!(pipeline.responses(), [(1, 1, -101), (2, 1, -121), (3, 1, 0), (4, 1, 0), (5, 1, 0), (6, 2, -101)]);
+    assert_eq!(
+        pipeline.responses(),
+        [
+            (1, 1, -101),
+            (2, 1, -121),
+            (3, 1, 0),
+            (4, 1, 0),
+            (5, 1, 0),
+            (6, 2, -101)
+        ]
+    );
     assert!(pipeline.is_watching());
 }
 
@@ -123,7 +167,10 @@ fn a_read_is_evaluated_again_after_a_truncation() {
     }
 
     pipeline.resume();
-    assert_eq!(pipeline.responses(), [(1, 2, -101), (2, 2, 0), (3, 3, -101)]);
+    assert_eq!(
+        pipeline.responses(),
+        [(1, 2, -101), (2, 2, 0), (3, 3, -101)]
+    );
 }
 
 #[test]
@@ -142,7 +189,11 @@ fn a_read_precedes_the_next_sync_although_more_is_committed() {
 fn nothing_follows_a_read_whose_session_has_ended() {
     let mut pipeline = Pipeline::new(&[OpCode::Delete, OpCode::Exists, OpCode::Delete]);
     assert_eq!(pipeline.commit(1), ["respond 1"]);
-    pipeline.follower.run(|clients, cx| clients.sessions.end(SESSION, CloseReason::SessionExpired, cx.out));
+    pipeline.follower.run(|clients, cx| {
+        clients
+            .sessions
+            .end(SESSION, CloseReason::SessionExpired, cx.out)
+    });
 
     assert!(pipeline.commit(3).is_empty());
     assert!(pipeline.responses().is_empty());

@@ -24,7 +24,11 @@ struct Creation<'a> {
 }
 
 /// Checks the flag, whether TTL nodes are enabled, and the TTL range, in that order. These precede all other checks.
-pub(super) fn create_mode(cx: &Context<'_>, flags: i32, ttl_ms: Option<i64>) -> Result<CreateMode, ErrorCode> {
+pub(super) fn create_mode(
+    cx: &Context<'_>,
+    flags: i32,
+    ttl_ms: Option<i64>,
+) -> Result<CreateMode, ErrorCode> {
     let mode = CreateMode::from_flag(flags).ok_or(ErrorCode::BadArguments)?;
     if mode.is_ttl() && !cx.options.owner_rules.extended_types {
         return Err(ErrorCode::Unimplemented);
@@ -50,22 +54,69 @@ impl Creation<'_> {
     fn into_txn(self, path: String, acl: Vec<Acl>, ephemeral: bool, parent_cversion: i32) -> Txn {
         let data = self.data;
         match (self.op, self.ttl_ms) {
-            (OpCode::CreateContainer, _) => Txn::CreateContainer { path, data, acl, parent_cversion },
-            (_, Some(ttl_ms)) => Txn::CreateTtl { path, data, acl, parent_cversion, ttl_ms },
-            (op, None) => Txn::Create { op, path, data, acl, ephemeral, parent_cversion },
+            (OpCode::CreateContainer, _) => Txn::CreateContainer {
+                path,
+                data,
+                acl,
+                parent_cversion,
+            },
+            (_, Some(ttl_ms)) => Txn::CreateTtl {
+                path,
+                data,
+                acl,
+                parent_cversion,
+                ttl_ms,
+            },
+            (op, None) => Txn::Create {
+                op,
+                path,
+                data,
+                acl,
+                ephemeral,
+                parent_cversion,
+            },
         }
     }
 }
 
 impl Prep {
-    pub(crate) fn create(&mut self, cx: &Context<'_>, op: OpCode, r: CreateRequest<'_>) -> Result<Txn, ErrorCode> {
+    pub(crate) fn create(
+        &mut self,
+        cx: &Context<'_>,
+        op: OpCode,
+        r: CreateRequest<'_>,
+    ) -> Result<Txn, ErrorCode> {
         let data = cx.share(r.data);
-        self.create_node(cx, Creation { op, path: r.path, data, acl: r.acl, flags: r.flags, ttl_ms: None })
+        self.create_node(
+            cx,
+            Creation {
+                op,
+                path: r.path,
+                data,
+                acl: r.acl,
+                flags: r.flags,
+                ttl_ms: None,
+            },
+        )
     }
 
-    pub(super) fn create_ttl(&mut self, cx: &Context<'_>, r: CreateTtlRequest<'_>) -> Result<Txn, ErrorCode> {
+    pub(super) fn create_ttl(
+        &mut self,
+        cx: &Context<'_>,
+        r: CreateTtlRequest<'_>,
+    ) -> Result<Txn, ErrorCode> {
         let (op, data, ttl_ms) = (OpCode::CreateTtl, cx.share(r.data), Some(r.ttl_ms));
-        self.create_node(cx, Creation { op, path: r.path, data, acl: r.acl, flags: r.flags, ttl_ms })
+        self.create_node(
+            cx,
+            Creation {
+                op,
+                path: r.path,
+                data,
+                acl: r.acl,
+                flags: r.flags,
+                ttl_ms,
+            },
+        )
     }
 
     fn create_node(&mut self, cx: &Context<'_>, mut new: Creation<'_>) -> Result<Txn, ErrorCode> {
@@ -89,7 +140,10 @@ impl Prep {
             return Err(ErrorCode::NoChildrenForEphemerals);
         }
         if cx.options.enforce_quota {
-            let growth = Growth { nodes: 1, bytes: new.data.as_ref().map_or(0, Bytes::len) as i64 };
+            let growth = Growth {
+                nodes: 1,
+                bytes: new.data.as_ref().map_or(0, Bytes::len) as i64,
+            };
             quota::check(cx.tree, &path, growth, &mut self.quotas_exceeded)?;
         }
         if let Some(max) = self.session_ephemerals_max
@@ -102,14 +156,15 @@ impl Prep {
         cx.check_fits(&path, new.data.as_ref().map_or(0, Bytes::len), &acl)?;
 
         let cversion = parent_stat.cversion.wrapping_add(1);
-        self.overlay.update(cx.tree, &path[..slash], &parent, cx.zxid, |state| {
-            state.children += 1;
-            // Mirrors the tree: the counter never decreases, so it sticks at its maximum instead of wrapping.
-            if cversion > state.stat.cversion {
-                state.stat.cversion = cversion;
-                state.stat.pzxid = cx.zxid;
-            }
-        });
+        self.overlay
+            .update(cx.tree, &path[..slash], &parent, cx.zxid, |state| {
+                state.children += 1;
+                // Mirrors the tree: the counter never decreases, so it sticks at its maximum instead of wrapping.
+                if cversion > state.stat.cversion {
+                    state.stat.cversion = cversion;
+                    state.stat.pzxid = cx.zxid;
+                }
+            });
         let owner = new.owner(cx, mode);
         // Decode the owner as the tree will: with 3.5.3 TTL emulation, a session ID with the top bit set means a TTL.
         let owner = Owner::from_raw(owner.raw(), cx.options.owner_rules).unwrap_or(owner);

@@ -28,7 +28,12 @@ impl From<ErrorCode> for Failure {
 
 impl Prep {
     /// Leaves the pending changes as they are. The request is no closeSession, which cannot be rolled back.
-    pub(crate) fn dry_run(&mut self, tree: &Tree, options: &Options, request: &PrepRequest) -> Result<(), Failure> {
+    pub(crate) fn dry_run(
+        &mut self,
+        tree: &Tree,
+        options: &Options,
+        request: &PrepRequest,
+    ) -> Result<(), Failure> {
         let context = Context {
             tree,
             options,
@@ -36,7 +41,9 @@ impl Prep {
             zxid: Zxid(i64::MAX),
             wall: Millis(0),
             acl_memo: AclMemo::default(),
-            expansion_budget: Cell::new(size::expansion_budget(request.body.len()).min(options.record_bytes_max)),
+            expansion_budget: Cell::new(
+                size::expansion_budget(request.body.len()).min(options.record_bytes_max),
+            ),
         };
 
         self.overlay.begin(tree);
@@ -59,7 +66,9 @@ impl Prep {
         for (index, part) in multi.parts.into_iter().enumerate() {
             match keeper::prepare(self, cx, part) {
                 Ok(_) => {}
-                Err(code) if multi.is_lone || code == ErrorCode::MarshallingError => return Err(code.into()),
+                Err(code) if multi.is_lone || code == ErrorCode::MarshallingError => {
+                    return Err(code.into());
+                }
                 Err(code) => return Err(Failure::Part { code, index, count }),
             }
         }

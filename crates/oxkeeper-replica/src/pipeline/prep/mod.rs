@@ -36,12 +36,15 @@ use crate::report::QuotaExceeded;
 use bytes::Bytes;
 use overlay::Overlay;
 use oxkeeper_proto::client::{
-    CreateRequest, CreateTtlRequest, DeleteRequest, PathRequest, ReconfigRequest, SetAclRequest, SetDataRequest,
+    CreateRequest, CreateTtlRequest, DeleteRequest, PathRequest, ReconfigRequest, SetAclRequest,
+    SetDataRequest,
 };
 use oxkeeper_proto::jute::{DecodeError, Reader};
 use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};
 use oxkeeper_tree::{ContentCrc, Tree};
-use oxkeeper_types::{Acl, AclList, ErrorCode, Id, Millis, OpCode, Perms, SessionId, Xid, Zxid, acl};
+use oxkeeper_types::{
+    Acl, AclList, ErrorCode, Id, Millis, OpCode, Perms, SessionId, Xid, Zxid, acl,
+};
 use std::cell::Cell;
 
 /// A request that becomes a transaction.
@@ -67,7 +70,15 @@ impl<'a> PrepRequest<'a> {
     /// A request by the server itself, which skips the session check.
     pub fn own(session: SessionId, op: OpCode, body: &'a Bytes) -> PrepRequest<'a> {
         let members = Err(ErrorCode::Unimplemented);
-        PrepRequest { session, xid: Xid(0), op, body, auth: &[], session_check: Ok(()), members }
+        PrepRequest {
+            session,
+            xid: Xid(0),
+            op,
+            body,
+            auth: &[],
+            session_check: Ok(()),
+            members,
+        }
     }
 }
 
@@ -89,12 +100,28 @@ pub struct Prepared {
 impl Prepared {
     /// An error transaction for a request that cannot be prepared.
     pub fn refusal(header: TxnHeader, code: ErrorCode) -> Prepared {
-        let entry = TxnEntry { header, txn: Txn::Error { code: code.number() }, digest: None };
-        Prepared { entry, refused: Some(code), content_crcs: Vec::new(), quotas_exceeded: Vec::new() }
+        let entry = TxnEntry {
+            header,
+            txn: Txn::Error {
+                code: code.number(),
+            },
+            digest: None,
+        };
+        Prepared {
+            entry,
+            refused: Some(code),
+            content_crcs: Vec::new(),
+            quotas_exceeded: Vec::new(),
+        }
     }
     /// Wraps a transaction received from the leader.
     pub fn of_leader(entry: TxnEntry) -> Prepared {
-        Prepared { entry, refused: None, content_crcs: Vec::new(), quotas_exceeded: Vec::new() }
+        Prepared {
+            entry,
+            refused: None,
+            content_crcs: Vec::new(),
+            quotas_exceeded: Vec::new(),
+        }
     }
 }
 
@@ -117,11 +144,22 @@ impl<'a> Context<'a> {
     }
     fn header(&self) -> TxnHeader {
         let PrepRequest { session, xid, .. } = *self.request;
-        TxnHeader { session, cxid: xid.0, zxid: self.zxid, time: self.wall.0 }
+        TxnHeader {
+            session,
+            cxid: xid.0,
+            zxid: self.zxid,
+            time: self.wall.0,
+        }
     }
     fn check_allowed(&self, acl: Option<&AclList>, perms: Perms) -> Result<(), ErrorCode> {
-        let allowed = self.acl_memo.allowed_pinned(self.options, acl, perms, self.request.auth);
-        if allowed { Ok(()) } else { Err(ErrorCode::NoAuth) }
+        let allowed = self
+            .acl_memo
+            .allowed_pinned(self.options, acl, perms, self.request.auth);
+        if allowed {
+            Ok(())
+        } else {
+            Err(ErrorCode::NoAuth)
+        }
     }
 }
 
@@ -169,28 +207,62 @@ impl Prep {
         zxid: Zxid,
         wall: Millis,
     ) -> Prepared {
-        assert!(request.op.is_write(), "{:?} is not a write: it has no transaction", request.op);
-        let expansion_budget = Cell::new(size::expansion_budget(request.body.len()).min(options.record_bytes_max));
-        let context = Context { tree, options, request, zxid, wall, acl_memo: AclMemo::default(), expansion_budget };
+        assert!(
+            request.op.is_write(),
+            "{:?} is not a write: it has no transaction",
+            request.op
+        );
+        let expansion_budget =
+            Cell::new(size::expansion_budget(request.body.len()).min(options.record_bytes_max));
+        let context = Context {
+            tree,
+            options,
+            request,
+            zxid,
+            wall,
+            acl_memo: AclMemo::default(),
+            expansion_budget,
+        };
         let (txn, refused) = match self.transaction(&context) {
             Ok(done) => done,
-            Err(code) => (Txn::Error { code: code.number() }, Some(code)),
+            Err(code) => (
+                Txn::Error {
+                    code: code.number(),
+                },
+                Some(code),
+            ),
         };
         // ZooKeeper's error transactions have no digest, because the failure occurs before it is set.
         let digested = txn.op() != OpCode::Error && !session::is_bare_close(options, &txn);
-        let digest = (tree.options().digest_enabled && digested)
-            .then(|| TxnDigest { version: DIGEST_VERSION, tree_digest: self.overlay.digest(tree) });
+        let digest = (tree.options().digest_enabled && digested).then(|| TxnDigest {
+            version: DIGEST_VERSION,
+            tree_digest: self.overlay.digest(tree),
+        });
         let header = context.header();
         let content_crcs = std::mem::take(&mut self.content_crcs);
         let quotas_exceeded = std::mem::take(&mut self.quotas_exceeded);
-        Prepared { entry: TxnEntry { header, txn, digest }, refused, content_crcs, quotas_exceeded }
+        Prepared {
+            entry: TxnEntry {
+                header,
+                txn,
+                digest,
+            },
+            refused,
+            content_crcs,
+            quotas_exceeded,
+        }
     }
 
     /// Whether `auth` may write `/zookeeper/config`, counting pending changes of its ACL.
     pub(crate) fn may_reconfigure(&self, tree: &Tree, options: &Options, auth: &[Id]) -> bool {
         let lookup = self.overlay.find(tree, oxkeeper_types::path::CONFIG);
         !self.overlay.exists(&lookup)
-            || crate::auth::allowed(options, self.overlay.acl(&lookup).map(|acl| &**acl), Perms::WRITE, auth)
+            || crate::auth::allowed(
+                options,
+                self.overlay.acl(&lookup).map(|acl| &**acl),
+                Perms::WRITE,
+                auth,
+            )
     }
 
     #[inline(always)]
@@ -203,17 +275,25 @@ impl Prep {
             op @ (OpCode::Create | OpCode::Create2 | OpCode::CreateContainer) => {
                 self.create(cx, op, CreateRequest::read(&mut r).map_err(malformed)?)?
             }
-            OpCode::CreateTtl => self.create_ttl(cx, CreateTtlRequest::read(&mut r).map_err(malformed)?)?,
+            OpCode::CreateTtl => {
+                self.create_ttl(cx, CreateTtlRequest::read(&mut r).map_err(malformed)?)?
+            }
             OpCode::Delete => self.delete(cx, DeleteRequest::read(&mut r).map_err(malformed)?)?,
-            OpCode::DeleteContainer => self.delete_container(cx, PathRequest::read(&mut r).map_err(malformed)?)?,
-            OpCode::SetData => self.set_data(cx, SetDataRequest::read(&mut r).map_err(malformed)?)?,
+            OpCode::DeleteContainer => {
+                self.delete_container(cx, PathRequest::read(&mut r).map_err(malformed)?)?
+            }
+            OpCode::SetData => {
+                self.set_data(cx, SetDataRequest::read(&mut r).map_err(malformed)?)?
+            }
             OpCode::SetAcl => self.set_acl(cx, SetAclRequest::read(&mut r).map_err(malformed)?)?,
             OpCode::Multi => return self.multi(cx),
             OpCode::Reconfig => {
                 ReconfigRequest::read(&mut r).map_err(malformed)?;
                 self.reconfigure(cx)?
             }
-            OpCode::CreateSession => Txn::CreateSession { timeout_ms: r.int().map_err(malformed)? },
+            OpCode::CreateSession => Txn::CreateSession {
+                timeout_ms: r.int().map_err(malformed)?,
+            },
             OpCode::CloseSession => self.close_session(cx),
             op => unreachable!("{op:?} is not a write"),
         };

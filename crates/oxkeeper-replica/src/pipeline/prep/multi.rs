@@ -11,7 +11,10 @@ impl Prep {
     /// Each operation sees the effects of earlier ones. The first failure rolls them back; it is recorded with its own
     /// code, and later operations with `RuntimeInconsistency`. As in ZooKeeper, the earlier operations stay in the
     /// record, and apply reports 0 for them (CW188).
-    pub(super) fn multi(&mut self, cx: &Context<'_>) -> Result<(Txn, Option<ErrorCode>), ErrorCode> {
+    pub(super) fn multi(
+        &mut self,
+        cx: &Context<'_>,
+    ) -> Result<(Txn, Option<ErrorCode>), ErrorCode> {
         // A read counts as malformed too: ZooKeeper has no specific error code for it here.
         let ops = Writes::of_multi(cx.request.body).map_err(malformed)?.parts;
         let count = ops.len();
@@ -29,8 +32,15 @@ impl Prep {
                 Err(code) => {
                     self.overlay.roll_back();
                     self.content_crcs.clear();
-                    txns.push(Txn::Error { code: code.number() });
-                    txns.resize(count, Txn::Error { code: ErrorCode::RuntimeInconsistency.number() });
+                    txns.push(Txn::Error {
+                        code: code.number(),
+                    });
+                    txns.resize(
+                        count,
+                        Txn::Error {
+                            code: ErrorCode::RuntimeInconsistency.number(),
+                        },
+                    );
                     // A failed multi is logged too, including the operations before the failure.
                     let multi = Txn::Multi(txns);
                     cx.check_multi_fits(&multi)?;
@@ -56,7 +66,10 @@ impl Prep {
             MultiOp::SetData(request) => self.set_data(cx, request),
             MultiOp::Check(request) => self.check(cx, request),
             MultiOp::GetData(_) | MultiOp::GetChildren(_) => {
-                unreachable!("{:?}: a multi with reads is refused as a whole", OpCode::Multi)
+                unreachable!(
+                    "{:?}: a multi with reads is refused as a whole",
+                    OpCode::Multi
+                )
             }
         }
     }
@@ -65,12 +78,29 @@ impl Prep {
 impl Prep {
     /// In a multi, the flag determines the kind of create. A createTTL without a TTL flag becomes a create or
     /// createContainer, and its TTL is ignored (ZooKeeper's `Op.create`).
-    fn create_ttl_or_other(&mut self, cx: &Context<'_>, r: CreateTtlRequest<'_>) -> Result<Txn, ErrorCode> {
+    fn create_ttl_or_other(
+        &mut self,
+        cx: &Context<'_>,
+        r: CreateTtlRequest<'_>,
+    ) -> Result<Txn, ErrorCode> {
         let mode = CreateMode::from_flag(r.flags);
         if mode.is_some_and(CreateMode::is_ttl) {
             return self.create_ttl(cx, r);
         }
-        let op = if mode == Some(CreateMode::Container) { OpCode::CreateContainer } else { OpCode::Create };
-        self.create(cx, op, CreateRequest { path: r.path, data: r.data, acl: r.acl, flags: r.flags })
+        let op = if mode == Some(CreateMode::Container) {
+            OpCode::CreateContainer
+        } else {
+            OpCode::Create
+        };
+        self.create(
+            cx,
+            op,
+            CreateRequest {
+                path: r.path,
+                data: r.data,
+                acl: r.acl,
+                flags: r.flags,
+            },
+        )
     }
 }

@@ -12,12 +12,18 @@ pub(super) fn refusal(cx: &Context<'_>) -> Option<ErrorCode> {
     let mut r = Reader::unbounded(cx.request.body);
     let has_path = !matches!(
         cx.request.op,
-        OpCode::Multi | OpCode::Reconfig | OpCode::CreateSession | OpCode::CloseSession | OpCode::DeleteContainer
+        OpCode::Multi
+            | OpCode::Reconfig
+            | OpCode::CreateSession
+            | OpCode::CloseSession
+            | OpCode::DeleteContainer
     );
     if !has_path || r.int() != Ok(-1) {
         return None;
     }
-    let checked = read_rest(cx.request.op, &mut r).map_err(malformed).and_then(|create| check_in_order(cx, create));
+    let checked = read_rest(cx.request.op, &mut r)
+        .map_err(malformed)
+        .and_then(|create| check_in_order(cx, create));
     Some(checked.unwrap_or_else(|code| code))
 }
 
@@ -39,7 +45,11 @@ fn read_rest(op: OpCode, r: &mut Reader<'_>) -> Result<CreateNumbers, DecodeErro
             r.buffer()?;
             read_acl_list(r)?;
             let flags = r.int()?;
-            let ttl_ms = if op == OpCode::CreateTtl { Some(r.long()?) } else { None };
+            let ttl_ms = if op == OpCode::CreateTtl {
+                Some(r.long()?)
+            } else {
+                None
+            };
             Ok(Some((flags, ttl_ms)))
         }
     }

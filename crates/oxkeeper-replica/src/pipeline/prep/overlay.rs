@@ -118,24 +118,47 @@ impl Overlay {
 
     /// The digest of the tree once all pending transactions are applied (ZooKeeper's `getCurrentTreeDigest`).
     pub fn digest(&self, tree: &Tree) -> u64 {
-        if self.log.is_empty() { tree.digest() } else { self.digest }
+        if self.log.is_empty() {
+            tree.digest()
+        } else {
+            self.digest
+        }
     }
 
     pub fn find<'t>(&self, tree: &'t Tree, path: &str) -> Lookup<'t> {
         let lookup = self.find_record(path);
         let is_open = |node: &Node| !matches!(node.owner(), Owner::Session(owner) if self.closed.contains(&owner));
-        let node = if lookup.slot.is_some() { None } else { tree.node(path) };
-        Lookup { node: node.filter(|node| self.closes.is_empty() || is_open(node)), ..lookup }
+        let node = if lookup.slot.is_some() {
+            None
+        } else {
+            tree.node(path)
+        };
+        Lookup {
+            node: node.filter(|node| self.closes.is_empty() || is_open(node)),
+            ..lookup
+        }
     }
 
     fn find_record(&self, path: &str) -> Lookup<'static> {
         let path = normalized(path);
         let hash = self.hasher.hash_one(path);
-        Lookup { hash, slot: self.index.find(hash, |i| self.slots[*i as usize].path == path).copied(), node: None }
+        Lookup {
+            hash,
+            slot: self
+                .index
+                .find(hash, |i| self.slots[*i as usize].path == path)
+                .copied(),
+            node: None,
+        }
     }
 
     fn state(&self, slot: u32) -> Option<&NodeState> {
-        self.slots[slot as usize].record.as_ref().expect("indexed slots have a record").state.as_ref()
+        self.slots[slot as usize]
+            .record
+            .as_ref()
+            .expect("indexed slots have a record")
+            .state
+            .as_ref()
     }
 
     pub fn exists(&self, lookup: &Lookup) -> bool {
@@ -190,25 +213,65 @@ impl Overlay {
         }
         .unwrap_or_else(|| panic!("{path} is changed by {zxid} but does not exist"));
         change(&mut state);
-        self.put(tree, path, lookup, Record { zxid, state: Some(state) });
+        self.put(
+            tree,
+            path,
+            lookup,
+            Record {
+                zxid,
+                state: Some(state),
+            },
+        );
     }
 
     /// Records the creation of a node, which must not exist.
-    pub fn create(&mut self, tree: &Tree, path: &str, lookup: &Lookup<'_>, zxid: Zxid, state: NodeState) {
-        assert!(!self.exists(lookup), "{path} is created by {zxid} but exists");
-        self.put(tree, path, lookup, Record { zxid, state: Some(state) });
+    pub fn create(
+        &mut self,
+        tree: &Tree,
+        path: &str,
+        lookup: &Lookup<'_>,
+        zxid: Zxid,
+        state: NodeState,
+    ) {
+        assert!(
+            !self.exists(lookup),
+            "{path} is created by {zxid} but exists"
+        );
+        self.put(
+            tree,
+            path,
+            lookup,
+            Record {
+                zxid,
+                state: Some(state),
+            },
+        );
     }
 
     /// Records the deletion of an existing node.
     pub fn delete(&mut self, tree: &Tree, path: &str, lookup: &Lookup<'_>, zxid: Zxid) {
-        assert!(self.exists(lookup), "{path} is deleted by {zxid} but does not exist");
+        assert!(
+            self.exists(lookup),
+            "{path} is deleted by {zxid} but does not exist"
+        );
         self.put(tree, path, lookup, Record { zxid, state: None });
     }
 
     /// Records that an existing node loses `count` children.
-    pub fn remove_children(&mut self, tree: &Tree, path: &str, lookup: &Lookup<'_>, zxid: Zxid, count: usize) {
+    pub fn remove_children(
+        &mut self,
+        tree: &Tree,
+        path: &str,
+        lookup: &Lookup<'_>,
+        zxid: Zxid,
+        count: usize,
+    ) {
         self.update(tree, path, lookup, zxid, |state| {
-            assert!(state.children >= count, "{zxid} deletes {count} of the {} children of {path}", state.children);
+            assert!(
+                state.children >= count,
+                "{zxid} deletes {count} of the {} children of {path}",
+                state.children
+            );
             state.children -= count;
             state.stat.pzxid = zxid;
         });
@@ -221,7 +284,11 @@ impl Overlay {
             None => lookup.node.map_or(0, |node| node.digest()),
         };
         self.digest = self.digest(tree).wrapping_sub(old.into());
-        if let Some(state) = record.state.as_mut().filter(|_| tree.options().digest_enabled && is_digested(path)) {
+        if let Some(state) = record
+            .state
+            .as_mut()
+            .filter(|_| tree.options().digest_enabled && is_digested(path))
+        {
             state.digest = node_digest_of(state.content_crc, &state.stat) as u32;
             self.digest = self.digest.wrapping_add(state.digest.into());
         }
@@ -245,7 +312,11 @@ impl Overlay {
         let slot = match self.free.pop() {
             Some(slot) => {
                 let entry = &mut self.slots[slot as usize];
-                assert!(entry.record.is_none() && entry.listed.is_none(), "slot {slot} ({}) is not free", entry.path);
+                assert!(
+                    entry.record.is_none() && entry.listed.is_none(),
+                    "slot {slot} ({}) is not free",
+                    entry.path
+                );
                 entry.path.clear();
                 entry.path.push_str(path);
                 entry.hash = hash;
@@ -253,21 +324,33 @@ impl Overlay {
                 slot
             }
             None => {
-                self.slots.push(Slot { path: path.to_owned(), hash, record: Some(record), listed: None });
+                self.slots.push(Slot {
+                    path: path.to_owned(),
+                    hash,
+                    record: Some(record),
+                    listed: None,
+                });
                 u32::try_from(self.slots.len() - 1).expect("pending paths are counted in 32 bits")
             }
         };
         let slots = &self.slots;
-        self.index.insert_unique(hash, slot, |i| slots[*i as usize].hash);
+        self.index
+            .insert_unique(hash, slot, |i| slots[*i as usize].hash);
         slot
     }
 
     fn remove(&mut self, slot: u32) {
         self.slots[slot as usize].record = None;
         self.relist(slot);
-        match self.index.find_entry(self.slots[slot as usize].hash, |i| *i == slot) {
+        match self
+            .index
+            .find_entry(self.slots[slot as usize].hash, |i| *i == slot)
+        {
             Ok(entry) => drop(entry.remove()),
-            Err(_) => panic!("slot {slot} ({}) is not in the index", self.slots[slot as usize].path),
+            Err(_) => panic!(
+                "slot {slot} ({}) is not in the index",
+                self.slots[slot as usize].path
+            ),
         }
         let entry = &mut self.slots[slot as usize];
         // Release the buffer of an unusually long path.
@@ -280,14 +363,29 @@ impl Overlay {
     /// Updates the lists of pending ephemerals after a change to `slot`.
     fn relist(&mut self, slot: u32) {
         let entry = &self.slots[slot as usize];
-        let owner = entry.record.as_ref().and_then(|r| r.state.as_ref()).map(|s| s.owner);
-        let wanted = if let Some(Owner::Session(session)) = owner { Some(session) } else { None };
+        let owner = entry
+            .record
+            .as_ref()
+            .and_then(|r| r.state.as_ref())
+            .map(|s| s.owner);
+        let wanted = if let Some(Owner::Session(session)) = owner {
+            Some(session)
+        } else {
+            None
+        };
         if wanted == entry.listed.map(|(session, _)| session) {
             return;
         }
         if let Some((session, at)) = self.slots[slot as usize].listed.take() {
-            let list = self.ephemerals.get_mut(&session).expect("a listed slot has a list");
-            assert_eq!(list.swap_remove(at), slot, "list of session {session} at {at}");
+            let list = self
+                .ephemerals
+                .get_mut(&session)
+                .expect("a listed slot has a list");
+            assert_eq!(
+                list.swap_remove(at),
+                slot,
+                "list of session {session} at {at}"
+            );
             match list.get(at) {
                 Some(moved) => self.slots[*moved as usize].listed = Some((session, at)),
                 None if list.is_empty() => drop(self.ephemerals.remove(&session)),
@@ -305,7 +403,10 @@ impl Overlay {
     pub fn close_session(&mut self, tree: &Tree, session: SessionId, zxid: Zxid) -> Vec<String> {
         let (mut paths, mut removed) = (Vec::new(), 0u64);
         // An earlier pending close has already deleted the nodes in the tree.
-        for (path, node) in tree.ephemeral_nodes(session).take_while(|_| !self.closed.contains(&session)) {
+        for (path, node) in tree
+            .ephemeral_nodes(session)
+            .take_while(|_| !self.closed.contains(&session))
+        {
             if self.find_record(&path).slot.is_none() {
                 removed = removed.wrapping_add(node.digest().into());
                 paths.push(path);
@@ -313,13 +414,19 @@ impl Overlay {
         }
         let unchanged = paths.len();
         let pending = self.ephemerals.get(&session).map_or(&[][..], Vec::as_slice);
-        paths.extend(pending.iter().map(|slot| self.slots[*slot as usize].path.clone()));
+        paths.extend(
+            pending
+                .iter()
+                .map(|slot| self.slots[*slot as usize].path.clone()),
+        );
         paths[unchanged..].sort_unstable();
         for siblings in paths.chunk_by(|a, b| path::parent(a) == path::parent(b)) {
             let parent = path::parent(&siblings[0]).expect("the root is not ephemeral");
             self.remove_children(tree, parent, &self.find(tree, parent), zxid, siblings.len());
         }
-        paths[unchanged..].iter().for_each(|path| self.delete(tree, path, &self.find_record(path), zxid));
+        paths[unchanged..]
+            .iter()
+            .for_each(|path| self.delete(tree, path, &self.find_record(path), zxid));
         if unchanged > 0 {
             self.digest = self.digest.wrapping_sub(removed);
             self.closed.insert(session);
@@ -330,9 +437,11 @@ impl Overlay {
 
     /// Whether the session has `count` ephemeral nodes or more after all pending transactions.
     pub fn owns_at_least(&self, tree: &Tree, session: SessionId, count: usize) -> bool {
-        let both = tree.ephemerals_count_of(session) + self.ephemerals.get(&session).map_or(0, Vec::len);
+        let both =
+            tree.ephemerals_count_of(session) + self.ephemerals.get(&session).map_or(0, Vec::len);
         let is_superseded = |slot: &&u32| {
-            tree.node(&self.slots[**slot as usize].path).is_some_and(|node| node.owner() == Owner::Session(session))
+            tree.node(&self.slots[**slot as usize].path)
+                .is_some_and(|node| node.owner() == Owner::Session(session))
         };
         both >= count && both - self.index.iter().filter(is_superseded).count() >= count
     }
@@ -368,18 +477,39 @@ impl Overlay {
 
     /// Drops the records of transactions up to `through`, unless a later transaction changed the same path.
     pub fn applied(&mut self, through: Zxid) {
-        assert!(self.savepoint.is_none(), "{through} is applied in the middle of a transaction");
-        while let Some((zxid, slot)) = self.log.front().copied().filter(|(zxid, _)| *zxid <= through) {
+        assert!(
+            self.savepoint.is_none(),
+            "{through} is applied in the middle of a transaction"
+        );
+        while let Some((zxid, slot)) = self
+            .log
+            .front()
+            .copied()
+            .filter(|(zxid, _)| *zxid <= through)
+        {
             self.log.pop_front();
-            if self.slots[slot as usize].record.as_ref().is_some_and(|r| r.zxid == zxid) {
+            if self.slots[slot as usize]
+                .record
+                .as_ref()
+                .is_some_and(|r| r.zxid == zxid)
+            {
                 self.remove(slot);
             }
         }
-        while let Some((_, session)) = self.closes.front().copied().filter(|(zxid, _)| *zxid <= through) {
+        while let Some((_, session)) = self
+            .closes
+            .front()
+            .copied()
+            .filter(|(zxid, _)| *zxid <= through)
+        {
             self.closes.pop_front();
             self.closed.remove(&session);
         }
-        assert!(!self.log.is_empty() || self.index.is_empty(), "{} records without a transaction", self.index.len());
+        assert!(
+            !self.log.is_empty() || self.index.is_empty(),
+            "{} records without a transaction",
+            self.index.len()
+        );
     }
 }
 

@@ -19,13 +19,29 @@ pub(super) fn check(
     growth: Growth,
     exceeded: &mut Vec<QuotaExceeded>,
 ) -> Result<(), ErrorCode> {
-    let Some(quota) = tree.quota_for(path) else { return Ok(()) };
+    let Some(quota) = tree.quota_for(path) else {
+        return Ok(());
+    };
     // ZooKeeper also fails the request if the limits cannot be parsed. A typo must not silently disable a quota.
     let limits = quota.limits.as_ref().ok_or(ErrorCode::MarshallingError)?;
-    let Some(usage) = &quota.usage else { return Ok(()) };
+    let Some(usage) = &quota.usage else {
+        return Ok(());
+    };
     for (kind, grown, used, soft_limit, hard_limit) in [
-        (QuotaKind::Count, growth.nodes, usage.count(), limits.count(), limits.count_hard_limit()),
-        (QuotaKind::Bytes, growth.bytes, usage.bytes(), limits.bytes(), limits.bytes_hard_limit()),
+        (
+            QuotaKind::Count,
+            growth.nodes,
+            usage.count(),
+            limits.count(),
+            limits.count_hard_limit(),
+        ),
+        (
+            QuotaKind::Bytes,
+            growth.bytes,
+            usage.bytes(),
+            limits.bytes(),
+            limits.bytes_hard_limit(),
+        ),
     ] {
         // A hard limit replaces the soft one.
         let is_hard = hard_limit > -1;
@@ -35,7 +51,14 @@ pub(super) fn check(
             continue;
         }
         let namespace = path::top_namespace(path).unwrap_or_default().to_owned();
-        exceeded.push(QuotaExceeded { prefix: quota.prefix.clone(), namespace, kind, is_hard, used, limit });
+        exceeded.push(QuotaExceeded {
+            prefix: quota.prefix.clone(),
+            namespace,
+            kind,
+            is_hard,
+            used,
+            limit,
+        });
         if is_hard {
             return Err(ErrorCode::QuotaExceeded);
         }

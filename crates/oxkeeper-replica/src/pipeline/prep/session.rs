@@ -8,9 +8,13 @@ impl Prep {
     /// Deletes the session's ephemeral nodes, including pending ones. There is no session check, because the server
     /// that expires a session need not own it.
     pub(super) fn close_session(&mut self, cx: &Context<'_>) -> Txn {
-        let paths = self.overlay.close_session(cx.tree, cx.request.session, cx.zxid);
+        let paths = self
+            .overlay
+            .close_session(cx.tree, cx.request.session, cx.zxid);
         let listed = cx.options.close_session_txn && cx.paths_fit(&paths);
-        Txn::CloseSession { paths: listed.then_some(paths) }
+        Txn::CloseSession {
+            paths: listed.then_some(paths),
+        }
     }
 }
 

@@ -18,7 +18,9 @@ const DIGEST_BYTES: usize = 12;
 /// How many bytes the `auth` ACL entries of a request may expand to. Proportional to the request, so that a pipeline of
 /// small requests cannot turn into a pipeline of maximum-size transactions.
 pub(super) fn expansion_budget(request_bytes: usize) -> usize {
-    request_bytes.saturating_mul(32).saturating_add(2 * IDENTITY_BYTES_MAX)
+    request_bytes
+        .saturating_mul(32)
+        .saturating_add(2 * IDENTITY_BYTES_MAX)
 }
 
 impl Context<'_> {
@@ -37,8 +39,13 @@ impl Context<'_> {
 
     /// The same for all parts of a multi together.
     pub(super) fn check_multi_fits(&self, multi: &Txn) -> Result<(), ErrorCode> {
-        let Txn::Multi(parts) = multi else { unreachable!("{multi:?} is not a multi") };
-        let bound: usize = parts.iter().map(|part| PART_OVERHEAD_BYTES + part_bytes(part)).sum();
+        let Txn::Multi(parts) = multi else {
+            unreachable!("{multi:?} is not a multi")
+        };
+        let bound: usize = parts
+            .iter()
+            .map(|part| PART_OVERHEAD_BYTES + part_bytes(part))
+            .sum();
         if self.within(OVERHEAD_BYTES + bound).is_ok() {
             return Ok(());
         }
@@ -51,11 +58,16 @@ impl Context<'_> {
 
     /// Whether the paths of a closed session fit into its transaction.
     pub(super) fn paths_fit(&self, paths: &[String]) -> bool {
-        self.within(OVERHEAD_BYTES + paths.iter().map(|path| 4 + path.len()).sum::<usize>()).is_ok()
+        self.within(OVERHEAD_BYTES + paths.iter().map(|path| 4 + path.len()).sum::<usize>())
+            .is_ok()
     }
 
     fn within(&self, bytes: usize) -> Result<(), ErrorCode> {
-        if bytes <= self.options.record_bytes_max { Ok(()) } else { Err(ErrorCode::MarshallingError) }
+        if bytes <= self.options.record_bytes_max {
+            Ok(())
+        } else {
+            Err(ErrorCode::MarshallingError)
+        }
     }
 }
 
@@ -66,9 +78,15 @@ fn acl_bytes(acl: &[Acl]) -> usize {
 fn part_bytes(part: &Txn) -> usize {
     let of = |data: &Option<bytes::Bytes>| data.as_ref().map_or(0, |d| d.len());
     match part {
-        Txn::Create { path, data, acl, .. }
-        | Txn::CreateContainer { path, data, acl, .. }
-        | Txn::CreateTtl { path, data, acl, .. } => path.len() + of(data) + acl_bytes(acl) + 16,
+        Txn::Create {
+            path, data, acl, ..
+        }
+        | Txn::CreateContainer {
+            path, data, acl, ..
+        }
+        | Txn::CreateTtl {
+            path, data, acl, ..
+        } => path.len() + of(data) + acl_bytes(acl) + 16,
         Txn::SetData { path, data, .. } => path.len() + of(data),
         Txn::SetAcl { path, acl, .. } => path.len() + acl_bytes(acl),
         Txn::Delete { path, .. } | Txn::Check { path, .. } => path.len(),

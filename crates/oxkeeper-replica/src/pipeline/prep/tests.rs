@@ -31,12 +31,21 @@ pub(super) struct Server {
 
 impl Server {
     pub fn new() -> Server {
-        let owner_rules = OwnerRules { extended_types: true, emulate_353_ttl: false };
-        Server::with(Options { owner_rules, ..Options::default() })
+        let owner_rules = OwnerRules {
+            extended_types: true,
+            emulate_353_ttl: false,
+        };
+        Server::with(Options {
+            owner_rules,
+            ..Options::default()
+        })
     }
     pub fn with(options: Options) -> Server {
-        let tree_options =
-            TreeOptions { digest_enabled: options.digest_enabled, owner_rules: options.owner_rules, hash_seed: 7 };
+        let tree_options = TreeOptions {
+            digest_enabled: options.digest_enabled,
+            owner_rules: options.owner_rules,
+            hash_seed: 7,
+        };
         Server {
             tree: Tree::new(tree_options),
             prep: Prep::new(3),
@@ -64,7 +73,9 @@ impl Server {
             ..PrepRequest::own(self.session, op, &body)
         };
         let wall = Millis(1_000_000 + self.zxid.counter() as i64);
-        let prepared = self.prep.prepare(&self.tree, &self.options, &request, self.zxid, wall);
+        let prepared = self
+            .prep
+            .prepare(&self.tree, &self.options, &request, self.zxid, wall);
         assert_eq!(prepared.entry.header.zxid, self.zxid);
         self.waiting.push(prepared.clone());
         prepared
@@ -80,7 +91,9 @@ impl Server {
             if prepared.entry.txn != (Txn::CloseSession { paths: None }) {
                 assert_eq!(entry, prepared.entry);
             }
-            let applied = self.tree.apply_hinted(&entry, &prepared.content_crcs, &mut Vec::new());
+            let applied = self
+                .tree
+                .apply_hinted(&entry, &prepared.content_crcs, &mut Vec::new());
             assert!(!applied.is_refused(), "{entry:?} became {applied:?}");
             if let Some(digest) = entry.digest {
                 assert_eq!(applied.digest, DigestCheck::Match, "{entry:?}");
@@ -91,7 +104,11 @@ impl Server {
     }
     pub fn apply_all(&mut self) {
         self.apply(self.waiting.len());
-        assert_eq!(self.prep.pending(), 0, "records are left with nothing pending");
+        assert_eq!(
+            self.prep.pending(),
+            0,
+            "records are left with nothing pending"
+        );
     }
     /// Prepares and applies.
     pub fn run(&mut self, op: OpCode, write: impl FnOnce(&mut Writer)) -> Prepared {
@@ -101,24 +118,47 @@ impl Server {
     }
 
     pub fn stat(&self, path: &str) -> Stat {
-        self.tree.node(path).unwrap_or_else(|| panic!("{path} is not there")).stat()
+        self.tree
+            .node(path)
+            .unwrap_or_else(|| panic!("{path} is not there"))
+            .stat()
     }
     /// Creates a node and asserts success.
     pub fn given(&mut self, path: &str) {
-        assert_eq!(self.run(OpCode::Create, create(path)).refused, None, "{path}");
+        assert_eq!(
+            self.run(OpCode::Create, create(path)).refused,
+            None,
+            "{path}"
+        );
     }
     pub fn given_ephemeral(&mut self, path: &str) {
-        assert_eq!(self.run(OpCode::Create, create_flag(path, 1)).refused, None, "{path}");
+        assert_eq!(
+            self.run(OpCode::Create, create_flag(path, 1)).refused,
+            None,
+            "{path}"
+        );
     }
     pub fn given_acl(&mut self, path: &str, perms: Perms) {
         let acl = Some(vec![Acl::new(perms, Id::anyone())]);
-        let done = self.run(OpCode::SetAcl, move |w| SetAclRequest { path: path.into(), acl, version: -1 }.write(w));
+        let done = self.run(OpCode::SetAcl, move |w| {
+            SetAclRequest {
+                path: path.into(),
+                acl,
+                version: -1,
+            }
+            .write(w)
+        });
         assert_eq!(done.refused, None, "{path}");
     }
 }
 
 pub(super) fn create_request(path: &str, flags: i32) -> CreateRequest<'_> {
-    CreateRequest { path: path.into(), data: Some(b"data"), acl: Some(open_acl()), flags }
+    CreateRequest {
+        path: path.into(),
+        data: Some(b"data"),
+        acl: Some(open_acl()),
+        flags,
+    }
 }
 pub(super) fn create(path: &str) -> impl FnOnce(&mut Writer) {
     create_flag(path, 0)
@@ -127,22 +167,57 @@ pub(super) fn create_flag(path: &str, flags: i32) -> impl FnOnce(&mut Writer) {
     move |w| create_request(path, flags).write(w)
 }
 pub(super) fn create_ttl(path: &str, flags: i32, ttl_ms: i64) -> impl FnOnce(&mut Writer) {
-    move |w| CreateTtlRequest { path: path.into(), data: None, acl: Some(open_acl()), flags, ttl_ms }.write(w)
+    move |w| {
+        CreateTtlRequest {
+            path: path.into(),
+            data: None,
+            acl: Some(open_acl()),
+            flags,
+            ttl_ms,
+        }
+        .write(w)
+    }
 }
 pub(super) fn delete(path: &str, version: i32) -> impl FnOnce(&mut Writer) {
-    move |w| DeleteRequest { path: path.into(), version }.write(w)
+    move |w| {
+        DeleteRequest {
+            path: path.into(),
+            version,
+        }
+        .write(w)
+    }
 }
-pub(super) fn set_data<'a>(path: &'a str, data: &'a [u8], version: i32) -> impl FnOnce(&mut Writer) {
-    move |w| SetDataRequest { path: path.into(), data: Some(data), version }.write(w)
+pub(super) fn set_data<'a>(
+    path: &'a str,
+    data: &'a [u8],
+    version: i32,
+) -> impl FnOnce(&mut Writer) {
+    move |w| {
+        SetDataRequest {
+            path: path.into(),
+            data: Some(data),
+            version,
+        }
+        .write(w)
+    }
 }
 pub(super) fn set_acl(path: &str, acl: Option<Vec<Acl>>, version: i32) -> impl FnOnce(&mut Writer) {
-    move |w| SetAclRequest { path: path.into(), acl, version }.write(w)
+    move |w| {
+        SetAclRequest {
+            path: path.into(),
+            acl,
+            version,
+        }
+        .write(w)
+    }
 }
 pub(super) fn nothing(_: &mut Writer) {}
 
 pub(super) fn path_of(prepared: &Prepared) -> &str {
     match &prepared.entry.txn {
-        Txn::Create { path, .. } | Txn::CreateContainer { path, .. } | Txn::CreateTtl { path, .. } => path,
+        Txn::Create { path, .. }
+        | Txn::CreateContainer { path, .. }
+        | Txn::CreateTtl { path, .. } => path,
         other => panic!("{other:?} creates nothing"),
     }
 }

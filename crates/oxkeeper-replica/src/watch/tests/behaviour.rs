@@ -7,8 +7,12 @@ fn events_on_the_wire() {
     let mut world = World::with(&["/a"]);
     world.add(ANN, "/a", Data);
     let mut out = Outputs::default();
-    let change =
-        Change { kind: oxkeeper_tree::ChangeKind::DataChanged, path: "/a".into(), zxid: Zxid(0x102), acl: None };
+    let change = Change {
+        kind: oxkeeper_tree::ChangeKind::DataChanged,
+        path: "/a".into(),
+        zxid: Zxid(0x102),
+        acl: None,
+    };
     world.table.trigger(&world.options, &[change], &mut out);
     #[rustfmt::skip]
     assert_eq!(out.frames, [
@@ -25,7 +29,13 @@ fn create_triggers_exists_and_parent_child_watches() {
     world.add(BOB, "/p", Child);
     world.add(CYN, "/p", Data);
     let received = world.create("/p/c");
-    assert_eq!(received, [world.e(ANN, NodeCreated, "/p/c"), world.e(BOB, NodeChildrenChanged, "/p")]);
+    assert_eq!(
+        received,
+        [
+            world.e(ANN, NodeCreated, "/p/c"),
+            world.e(BOB, NodeChildrenChanged, "/p")
+        ]
+    );
     assert_eq!(world.create("/p/d"), []);
     world.add(ANN, "/", Child);
     let received = world.create("/q");
@@ -41,10 +51,17 @@ fn delete_notifies_each_watching_connection_once() {
     world.add(BOB, "/p/c", Child);
     world.add(CYN, "/p", Data);
     let received = world.delete("/p/c");
-    let expected =
-        [world.e(ANN, NodeDeleted, "/p/c"), world.e(BOB, NodeDeleted, "/p/c"), world.e(ANN, NodeChildrenChanged, "/p")];
+    let expected = [
+        world.e(ANN, NodeDeleted, "/p/c"),
+        world.e(BOB, NodeDeleted, "/p/c"),
+        world.e(ANN, NodeChildrenChanged, "/p"),
+    ];
     assert_eq!(received, expected);
-    assert_eq!(world.table.count(), 1, "both kinds of the deleted node's watches are gone");
+    assert_eq!(
+        world.table.count(),
+        1,
+        "both kinds of the deleted node's watches are gone"
+    );
 }
 
 #[test]
@@ -142,7 +159,11 @@ fn overlapping_watches_of_one_connection_give_one_event() {
     let received = world.create("/a/b");
     assert_eq!(received, [world.e(ANN, NodeCreated, "/a/b")]);
     let received = world.delete("/a/b");
-    assert_eq!(received, [world.e(ANN, NodeDeleted, "/a/b")], "recursive above, child watch on the node");
+    assert_eq!(
+        received,
+        [world.e(ANN, NodeDeleted, "/a/b")],
+        "recursive above, child watch on the node"
+    );
 }
 
 #[test]
@@ -152,12 +173,25 @@ fn modes_on_one_path_coexist() {
     world.add(ANN, "/a", PersistentRecursive);
     world.add(ANN, "/a", Data);
     let received = world.create("/a/b");
-    assert_eq!(received, [world.e(ANN, NodeCreated, "/a/b"), world.e(ANN, NodeChildrenChanged, "/a")]);
+    assert_eq!(
+        received,
+        [
+            world.e(ANN, NodeCreated, "/a/b"),
+            world.e(ANN, NodeChildrenChanged, "/a")
+        ]
+    );
     assert_eq!(world.set("/a").len(), 1);
-    for kind in [WatcherType::Persistent, WatcherType::PersistentRecursive, WatcherType::Any] {
+    for kind in [
+        WatcherType::Persistent,
+        WatcherType::PersistentRecursive,
+        WatcherType::Any,
+    ] {
         assert!(world.table.contains(ANN, "/a", kind), "{kind:?}");
     }
-    assert!(!world.table.contains(ANN, "/a", WatcherType::Data), "the one-shot watch has fired");
+    assert!(
+        !world.table.contains(ANN, "/a", WatcherType::Data),
+        "the one-shot watch has fired"
+    );
 }
 
 #[test]
@@ -190,8 +224,19 @@ fn session_close_fires_events_for_its_ephemerals() {
     world.apply(SessionId(7), create("/p/e", open_acl(), true));
     world.add(ANN, "/p/e", Data);
     world.add(ANN, "/p", Child);
-    let received = world.apply(SessionId(7), Txn::CloseSession { paths: Some(vec!["/p/e".into()]) });
-    assert_eq!(received, [world.e(ANN, NodeDeleted, "/p/e"), world.e(ANN, NodeChildrenChanged, "/p")]);
+    let received = world.apply(
+        SessionId(7),
+        Txn::CloseSession {
+            paths: Some(vec!["/p/e".into()]),
+        },
+    );
+    assert_eq!(
+        received,
+        [
+            world.e(ANN, NodeDeleted, "/p/e"),
+            world.e(ANN, NodeChildrenChanged, "/p")
+        ]
+    );
 }
 
 #[test]
@@ -208,13 +253,27 @@ fn events_require_read_permission() {
         world.e(ANN, NodeChildrenChanged, "/p"),
         world.e(BOB, NodeChildrenChanged, "/p"),
     ];
-    assert_eq!(received, expected, "the parent's ACL guards the child event");
-    assert_eq!((world.fired.created.watchers, world.fired.events), (2, 3), "both watches fired");
-    assert!(!world.table.contains(ANN, "/p/c", WatcherType::Data), "the watch is consumed anyway");
+    assert_eq!(
+        received, expected,
+        "the parent's ACL guards the child event"
+    );
+    assert_eq!(
+        (world.fired.created.watchers, world.fired.events),
+        (2, 3),
+        "both watches fired"
+    );
+    assert!(
+        !world.table.contains(ANN, "/p/c", WatcherType::Data),
+        "the watch is consumed anyway"
+    );
     let received = world.set("/p/c");
     assert_eq!(received, [world.e(BOB, NodeDataChanged, "/p/c")]);
     let received = world.delete("/p/c");
-    assert_eq!(received, [world.e(BOB, NodeDeleted, "/p/c")], "the last ACL guards the deletion");
+    assert_eq!(
+        received,
+        [world.e(BOB, NodeDeleted, "/p/c")],
+        "the last ACL guards the deletion"
+    );
 }
 
 #[test]
@@ -226,8 +285,11 @@ fn the_parents_acl_guards_child_events() {
         world.add(conn, "/p/c", Data);
     }
     let received = world.create("/p/c");
-    let expected =
-        [world.e(ANN, NodeCreated, "/p/c"), world.e(BOB, NodeCreated, "/p/c"), world.e(BOB, NodeChildrenChanged, "/p")];
+    let expected = [
+        world.e(ANN, NodeCreated, "/p/c"),
+        world.e(BOB, NodeCreated, "/p/c"),
+        world.e(BOB, NodeChildrenChanged, "/p"),
+    ];
     assert_eq!(received, expected);
 }
 
@@ -249,26 +311,64 @@ fn identities_are_checked_at_delivery() {
 fn removing_a_missing_watch_fails() {
     let mut world = World::with(&["/a"]);
     for kind in WatcherType::ALL {
-        assert!(!world.table.contains(ANN, "/a", kind) && !world.table.remove(ANN, "/a", kind), "{kind:?}");
+        assert!(
+            !world.table.contains(ANN, "/a", kind) && !world.table.remove(ANN, "/a", kind),
+            "{kind:?}"
+        );
     }
     world.add(BOB, "/a", Persistent);
     world.add(BOB, "/a", Data);
     world.add(ANN, "/b", Data);
     for kind in WatcherType::ALL {
-        assert!(!world.table.contains(ANN, "/a", kind) && !world.table.remove(ANN, "/a", kind), "{kind:?}");
+        assert!(
+            !world.table.contains(ANN, "/a", kind) && !world.table.remove(ANN, "/a", kind),
+            "{kind:?}"
+        );
     }
-    assert_eq!(world.table.count(), 3, "two modes of one manager are one watch");
+    assert_eq!(
+        world.table.count(),
+        3,
+        "two modes of one manager are one watch"
+    );
 }
 
 #[test]
 fn each_type_removes_its_own_modes() {
     let all = [Data, Child, Persistent, PersistentRecursive];
     let cases: [(WatcherType, &[WatcherType]); 5] = [
-        (WatcherType::Children, &[WatcherType::Data, WatcherType::Persistent, WatcherType::PersistentRecursive]),
-        (WatcherType::Data, &[WatcherType::Children, WatcherType::Persistent, WatcherType::PersistentRecursive]),
+        (
+            WatcherType::Children,
+            &[
+                WatcherType::Data,
+                WatcherType::Persistent,
+                WatcherType::PersistentRecursive,
+            ],
+        ),
+        (
+            WatcherType::Data,
+            &[
+                WatcherType::Children,
+                WatcherType::Persistent,
+                WatcherType::PersistentRecursive,
+            ],
+        ),
         (WatcherType::Any, &[]),
-        (WatcherType::Persistent, &[WatcherType::Children, WatcherType::Data, WatcherType::PersistentRecursive]),
-        (WatcherType::PersistentRecursive, &[WatcherType::Children, WatcherType::Data, WatcherType::Persistent]),
+        (
+            WatcherType::Persistent,
+            &[
+                WatcherType::Children,
+                WatcherType::Data,
+                WatcherType::PersistentRecursive,
+            ],
+        ),
+        (
+            WatcherType::PersistentRecursive,
+            &[
+                WatcherType::Children,
+                WatcherType::Data,
+                WatcherType::Persistent,
+            ],
+        ),
     ];
     for (removed, left) in cases {
         let mut world = World::with(&["/a", "/a/b"]);
@@ -276,13 +376,24 @@ fn each_type_removes_its_own_modes() {
             world.add(ANN, "/a", kind);
         }
         assert!(world.table.remove(ANN, "/a", removed), "{removed:?}");
-        assert!(!world.table.remove(ANN, "/a", removed), "{removed:?} is gone");
+        assert!(
+            !world.table.remove(ANN, "/a", removed),
+            "{removed:?} is gone"
+        );
         for kind in WatcherType::ALL {
             let expected = left.contains(&kind) || kind == WatcherType::Any && !left.is_empty();
-            assert_eq!(world.table.contains(ANN, "/a", kind), expected, "{kind:?} after {removed:?}");
+            assert_eq!(
+                world.table.contains(ANN, "/a", kind),
+                expected,
+                "{kind:?} after {removed:?}"
+            );
         }
         let below = world.set("/a/b").len();
-        assert_eq!(below, left.contains(&WatcherType::PersistentRecursive) as usize, "{removed:?}");
+        assert_eq!(
+            below,
+            left.contains(&WatcherType::PersistentRecursive) as usize,
+            "{removed:?}"
+        );
     }
 }
 
@@ -290,7 +401,10 @@ fn each_type_removes_its_own_modes() {
 fn watcher_types_match_the_wire_numbers() {
     let numbers = WatcherType::ALL.map(|kind| kind as i32);
     assert_eq!(numbers, [1, 2, 3, 4, 5]);
-    assert_eq!(numbers.map(WatcherType::from_number), WatcherType::ALL.map(Some));
+    assert_eq!(
+        numbers.map(WatcherType::from_number),
+        WatcherType::ALL.map(Some)
+    );
     assert_eq!([0, 6, -1].map(WatcherType::from_number), [None; 3]);
 }
 
@@ -311,7 +425,10 @@ fn watches_end_with_their_connection() {
     world.table.close(BOB);
     let next = ConnId(99);
     world.table.open(next, session(ANN), ids(&[]));
-    assert!(!world.table.contains(next, "/a", WatcherType::Any), "the session's new connection starts without any");
+    assert!(
+        !world.table.contains(next, "/a", WatcherType::Any),
+        "the session's new connection starts without any"
+    );
 }
 
 #[test]
@@ -345,11 +462,25 @@ fn watchers_are_notified_in_registration_order() {
     for &conn in conns.iter().filter(|conn| conn.0 % 3 == 0) {
         world.table.remove(conn, "/a", WatcherType::Any);
     }
-    let notified: Vec<u64> = world.set("/a").iter().map(|received| received.0.0).collect();
+    let notified: Vec<u64> = world
+        .set("/a")
+        .iter()
+        .map(|received| received.0.0)
+        .collect();
     let expected: Vec<u64> = (100..300).rev().filter(|conn| conn % 3 != 0).collect();
     assert_eq!(notified, expected);
-    let notified: Vec<u64> = world.set("/a").iter().map(|received| received.0.0).collect();
-    assert_eq!(notified, expected.into_iter().filter(|conn| conn % 2 == 0).collect::<Vec<_>>());
+    let notified: Vec<u64> = world
+        .set("/a")
+        .iter()
+        .map(|received| received.0.0)
+        .collect();
+    assert_eq!(
+        notified,
+        expected
+            .into_iter()
+            .filter(|conn| conn % 2 == 0)
+            .collect::<Vec<_>>()
+    );
 }
 
 #[test]
@@ -358,13 +489,20 @@ fn watchers_share_one_encoded_event() {
     for conn in [ANN, BOB, CYN] {
         world.add(conn, "/a", Data);
     }
-    let change =
-        |zxid| Change { kind: oxkeeper_tree::ChangeKind::DataChanged, path: "/a".into(), zxid: Zxid(zxid), acl: None };
+    let change = |zxid| Change {
+        kind: oxkeeper_tree::ChangeKind::DataChanged,
+        path: "/a".into(),
+        zxid: Zxid(zxid),
+        acl: None,
+    };
     let mut out = Outputs::default();
     let fired = world.table.trigger(&world.options, &[change(5)], &mut out);
     assert_eq!((out.frames.len(), out.deliveries.len()), (34, 3));
     assert_eq!((fired.events, fired.bytes), (3, 90));
-    assert_eq!(world.table.trigger(&world.options, &[change(6)], &mut out), Fired::default());
+    assert_eq!(
+        world.table.trigger(&world.options, &[change(6)], &mut out),
+        Fired::default()
+    );
     assert_eq!(out.frames.len(), 34, "nothing is written without watchers");
 }
 
@@ -377,12 +515,25 @@ fn watcher_counts_match_zookeeper() {
     world.add(BOB, "/", PersistentRecursive);
     world.add(CYN, "/", PersistentRecursive);
     world.delete("/a");
-    let deleted = Woken { times: 2, watchers: 5, watchers_max: 3, watchers_min: 2 };
+    let deleted = Woken {
+        times: 2,
+        watchers: 5,
+        watchers_max: 3,
+        watchers_min: 2,
+    };
     assert_eq!((world.fired.deleted, world.fired.events), (deleted, 3));
     let mut sum = world.fired;
     world.create("/a");
     sum += world.fired;
-    assert_eq!(sum.created, Woken { times: 1, watchers: 2, watchers_max: 2, watchers_min: 2 });
+    assert_eq!(
+        sum.created,
+        Woken {
+            times: 1,
+            watchers: 2,
+            watchers_max: 2,
+            watchers_min: 2
+        }
+    );
     assert_eq!((sum.deleted, sum.events), (deleted, 5));
 }
 

@@ -9,8 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const PATHS: [&str; 8] = ["/", "/a", "/a/b", "/a/b/c", "/a/b/d", "/ab", "/ab/b", "/z"];
 const KINDS: [WatchKind; 4] = [Data, Child, Persistent, PersistentRecursive];
-const CHANGES: [ChangeKind; 4] =
-    [ChangeKind::Created, ChangeKind::Deleted, ChangeKind::DataChanged, ChangeKind::ChildrenChanged];
+const CHANGES: [ChangeKind; 4] = [
+    ChangeKind::Created,
+    ChangeKind::Deleted,
+    ChangeKind::DataChanged,
+    ChangeKind::ChildrenChanged,
+];
 const CONNS: u64 = 90;
 
 #[derive(Clone, Debug)]
@@ -35,7 +39,13 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let range = || (0..CONNS, prop_oneof![4 => 1..4u64, 1 => 20..CONNS], 0..PATHS.len());
+    let range = || {
+        (
+            0..CONNS,
+            prop_oneof![4 => 1..4u64, 1 => 20..CONNS],
+            0..PATHS.len(),
+        )
+    };
     prop_oneof![
         1 => (0..CONNS).prop_map(Step::Open),
         1 => (0..CONNS).prop_map(Step::Close),
@@ -66,28 +76,42 @@ impl Model {
     fn remove(&mut self, conn: ConnId, path: &str, by: WatcherType) -> bool {
         let all = self.watches.len();
         let data = self.data().len();
-        self.watches.retain(|w| !(w.0 == conn && w.1 == path && matches_type(w.2, by)));
+        self.watches
+            .retain(|w| !(w.0 == conn && w.1 == path && matches_type(w.2, by)));
         if self.data().len() < data && self.data().iter().all(|(other, _)| *other != conn) {
             self.listed.remove(&conn);
         }
         self.watches.len() < all
     }
     fn data(&self) -> BTreeSet<(ConnId, &'static str)> {
-        self.watches.iter().filter(|w| w.2 != Child).map(|w| (w.0, w.1)).collect()
+        self.watches
+            .iter()
+            .filter(|w| w.2 != Child)
+            .map(|w| (w.0, w.1))
+            .collect()
     }
     fn child(&self) -> BTreeSet<(ConnId, &'static str)> {
-        self.watches.iter().filter(|w| matches!(w.2, Child | Persistent)).map(|w| (w.0, w.1)).collect()
+        self.watches
+            .iter()
+            .filter(|w| matches!(w.2, Child | Persistent))
+            .map(|w| (w.0, w.1))
+            .collect()
     }
     fn fire(&mut self, kind: ChangeKind, at: &str) -> BTreeSet<ConnId> {
         let is_child_event = kind == ChangeKind::ChildrenChanged;
         let woken = self.watches.iter().filter(|(_, path, watch)| match watch {
             PersistentRecursive => {
-                let below = *path == "/" || at.strip_prefix(path).is_some_and(|rest| rest.starts_with('/'));
+                let below = *path == "/"
+                    || at
+                        .strip_prefix(path)
+                        .is_some_and(|rest| rest.starts_with('/'));
                 !is_child_event && (at == *path || below)
             }
             Persistent => at == *path,
             Data => at == *path && !is_child_event,
-            Child => at == *path && matches!(kind, ChangeKind::Deleted | ChangeKind::ChildrenChanged),
+            Child => {
+                at == *path && matches!(kind, ChangeKind::Deleted | ChangeKind::ChildrenChanged)
+            }
         });
         let woken: Vec<_> = woken.copied().collect();
         for watch in woken.iter().filter(|w| matches!(w.2, Data | Child)) {
@@ -101,22 +125,40 @@ fn check_same(table: &WatchTable, model: &Model) {
     let (data, child) = (model.data(), model.child());
     assert_eq!(table.count(), data.len() + child.len());
     let paths: BTreeSet<_> = data.iter().map(|(_, path)| *path).collect();
-    let expected = Summary { connections: model.listed.len(), paths: paths.len(), watches: data.len() };
+    let expected = Summary {
+        connections: model.listed.len(),
+        paths: paths.len(),
+        watches: data.len(),
+    };
     assert_eq!(table.summary(), expected);
-    let mut by_session: BTreeMap<SessionId, Vec<&str>> = model.listed.iter().map(|c| (session(*c), vec![])).collect();
+    let mut by_session: BTreeMap<SessionId, Vec<&str>> =
+        model.listed.iter().map(|c| (session(*c), vec![])).collect();
     let mut by_path: BTreeMap<&str, BTreeSet<SessionId>> = BTreeMap::new();
     for (conn, path) in data {
         by_session.get_mut(&session(conn)).unwrap().push(path);
         by_path.entry(path).or_default().insert(session(conn));
     }
-    assert_eq!(table.by_session(), by_session.into_iter().collect::<Vec<_>>());
-    let listed: Vec<_> = table.by_path().into_iter().map(|(path, all)| (path, BTreeSet::from_iter(all))).collect();
+    assert_eq!(
+        table.by_session(),
+        by_session.into_iter().collect::<Vec<_>>()
+    );
+    let listed: Vec<_> = table
+        .by_path()
+        .into_iter()
+        .map(|(path, all)| (path, BTreeSet::from_iter(all)))
+        .collect();
     assert_eq!(listed, by_path.into_iter().collect::<Vec<_>>());
     for conn in (0..CONNS).map(ConnId) {
         for path in PATHS {
             for by in WatcherType::ALL {
-                let expected = KINDS.iter().any(|&k| matches_type(k, by) && model.watches.contains(&(conn, path, k)));
-                assert_eq!(table.contains(conn, path, by), expected, "{conn:?} {path} {by:?}");
+                let expected = KINDS
+                    .iter()
+                    .any(|&k| matches_type(k, by) && model.watches.contains(&(conn, path, k)));
+                assert_eq!(
+                    table.contains(conn, path, by),
+                    expected,
+                    "{conn:?} {path} {by:?}"
+                );
             }
         }
     }
@@ -124,7 +166,11 @@ fn check_same(table: &WatchTable, model: &Model) {
 
 /// Even-numbered connections have the identity that protected nodes require.
 fn auth(conn: ConnId) -> Arc<[Id]> {
-    if conn.0.is_multiple_of(2) { ids(&["10.0.0.2"]) } else { ids(&[]) }
+    if conn.0.is_multiple_of(2) {
+        ids(&["10.0.0.2"])
+    } else {
+        ids(&[])
+    }
 }
 
 fn run(steps: &[Step]) {
@@ -148,7 +194,12 @@ fn run(steps: &[Step]) {
                 model.listed.remove(&ConnId(*n));
                 model.watches.retain(|w| w.0 != ConnId(*n));
             }
-            Step::Add { first, count, path, kind } => {
+            Step::Add {
+                first,
+                count,
+                path,
+                kind,
+            } => {
                 for conn in (*first..(first + count).min(CONNS)).map(ConnId) {
                     let is_open = model.open.contains(&conn);
                     assert_eq!(table.add(conn, PATHS[*path], KINDS[*kind]), is_open);
@@ -160,10 +211,18 @@ fn run(steps: &[Step]) {
                     }
                 }
             }
-            Step::Remove { first, count, path, kind } => {
+            Step::Remove {
+                first,
+                count,
+                path,
+                kind,
+            } => {
                 for conn in (*first..(first + count).min(CONNS)).map(ConnId) {
                     let by = WatcherType::ALL[*kind];
-                    assert_eq!(table.remove(conn, PATHS[*path], by), model.remove(conn, PATHS[*path], by));
+                    assert_eq!(
+                        table.remove(conn, PATHS[*path], by),
+                        model.remove(conn, PATHS[*path], by)
+                    );
                 }
             }
             Step::Trigger(list) => {
@@ -213,7 +272,9 @@ fn table_survives_heavy_path_churn() {
     table.open(ANN, session(ANN), ids(&[]));
     let mut random = 1u64;
     let mut next = |n: u64| {
-        random = random.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
+        random = random
+            .wrapping_mul(6364136223846793005)
+            .wrapping_add(1442695040888963407);
         (random >> 33) % n
     };
     for phase in 0..6 {
@@ -226,13 +287,28 @@ fn table_survives_heavy_path_churn() {
                     table.add(ANN, &path, kind);
                     assert_eq!(model.insert(path, kind), None);
                 }
-            } else if let Some((path, _)) = model.range(path..).next().map(|(path, kind)| (path.clone(), *kind)) {
+            } else if let Some((path, _)) = model
+                .range(path..)
+                .next()
+                .map(|(path, kind)| (path.clone(), *kind))
+            {
                 assert!(table.remove(ANN, &path, WatcherType::Any));
                 model.remove(&path);
             }
         }
-        let data: Vec<&str> = model.iter().filter(|(_, kind)| **kind != Child).map(|(path, _)| path.as_str()).collect();
-        assert_eq!(table.by_path().into_iter().map(|(path, _)| path).collect::<Vec<_>>(), data);
+        let data: Vec<&str> = model
+            .iter()
+            .filter(|(_, kind)| **kind != Child)
+            .map(|(path, _)| path.as_str())
+            .collect();
+        assert_eq!(
+            table
+                .by_path()
+                .into_iter()
+                .map(|(path, _)| path)
+                .collect::<Vec<_>>(),
+            data
+        );
         if phase == 3 {
             table.close(ANN);
             model.clear();
@@ -244,7 +320,13 @@ fn table_survives_heavy_path_churn() {
 
 #[test]
 fn the_modes_fill_their_bits() {
-    let all = KINDS.iter().fold(Modes::NONE, |all, kind| all.with(kind.modes()));
+    let all = KINDS
+        .iter()
+        .fold(Modes::NONE, |all, kind| all.with(kind.modes()));
     assert_eq!(all, Modes::ALL);
-    assert_eq!(path::parent("/"), None, "the ancestor walk ends at the root");
+    assert_eq!(
+        path::parent("/"),
+        None,
+        "the ancestor walk ends at the root"
+    );
 }

@@ -3,7 +3,11 @@
 use super::*;
 
 fn summary(world: &World) -> (usize, usize, usize) {
-    let Summary { connections, paths, watches } = world.table.summary();
+    let Summary {
+        connections,
+        paths,
+        watches,
+    } = world.table.summary();
     (connections, paths, watches)
 }
 
@@ -47,6 +51,15 @@ fn watches_are_listed_by_session_and_by_path() {
     world.add(ANN, "/b", Persistent);
     world.add(ANN, "/child", Child);
     world.add(CYN, "/b", Child);
-    assert_eq!(world.table.by_session(), [(session(ANN), vec!["/b"]), (session(BOB), vec!["/a", "/b"])]);
-    assert_eq!(world.table.by_path(), [("/a", vec![session(BOB)]), ("/b", vec![session(BOB), session(ANN)])]);
+    assert_eq!(
+        world.table.by_session(),
+        [(session(ANN), vec!["/b"]), (session(BOB), vec!["/a", "/b"])]
+    );
+    assert_eq!(
+        world.table.by_path(),
+        [
+            ("/a", vec![session(BOB)]),
+            ("/b", vec![session(BOB), session(ANN)])
+        ]
+    );
 }

@@ -22,7 +22,11 @@ pub(super) const METRICS: &[Metric] = &[
         "TLS connections dropped early while not serving.",
         Counter(|s| s.metrics.total(|io| &io.requests.closed_not_serving)),
     ),
-    metric("commit_count", "Commits issued as leader.", Counter(|s| s.metrics.peers.commits.load(Relaxed))),
+    metric(
+        "commit_count",
+        "Commits issued as leader.",
+        Counter(|s| s.metrics.peers.commits.load(Relaxed)),
+    ),
     metric(
         "connection_drop_count",
         "Connections that clients dropped without closing a session.",
@@ -33,14 +37,26 @@ pub(super) const METRICS: &[Metric] = &[
         "Connections refused by a limit or the throttle.",
         Counter(|s| s.metrics.total(|io| &io.connections_rejected)),
     ),
-    metric("connection_request_count", "Connect requests.", Counter(|s| s.metrics.total(|io| &io.connect_requests))),
+    metric(
+        "connection_request_count",
+        "Connect requests.",
+        Counter(|s| s.metrics.total(|io| &io.connect_requests)),
+    ),
     metric(
         "connection_revalidate_count",
         "Requests to resume a session.",
         Counter(|s| s.metrics.total(|io| &io.requests.resume_requests)),
     ),
-    metric("diff_count", "Learners synchronised from the log.", Counter(|s| s.metrics.peers.diffs.load(Relaxed))),
-    metric("digest_mismatches_count", "Tree digest mismatches.", Counter(|s| s.snapshot.tree.digest_mismatches)),
+    metric(
+        "diff_count",
+        "Learners synchronised from the log.",
+        Counter(|s| s.metrics.peers.diffs.load(Relaxed)),
+    ),
+    metric(
+        "digest_mismatches_count",
+        "Tree digest mismatches.",
+        Counter(|s| s.snapshot.tree.digest_mismatches),
+    ),
     metric(
         "ensemble_auth_fail",
         "Ensemble name checks that failed.",
@@ -76,8 +92,16 @@ pub(super) const METRICS: &[Metric] = &[
         "Proposals received from the leader.",
         Counter(|s| s.metrics.peers.proposals_received.load(Relaxed)),
     ),
-    metric("looking_count", "Leader elections entered.", Counter(|s| s.metrics.peers.looking.load(Relaxed))),
-    metric("outstanding_changes_queued", "Transactions prepared.", Counter(|s| s.snapshot.core.counters.prepared)),
+    metric(
+        "looking_count",
+        "Leader elections entered.",
+        Counter(|s| s.metrics.peers.looking.load(Relaxed)),
+    ),
+    metric(
+        "outstanding_changes_queued",
+        "Transactions prepared.",
+        Counter(|s| s.snapshot.core.counters.prepared),
+    ),
     metric(
         "outstanding_changes_removed",
         "Transactions prepared here and applied.",
@@ -88,7 +112,11 @@ pub(super) const METRICS: &[Metric] = &[
         "Requests that entered prep.",
         Counter(|s| s.snapshot.core.counters.prepared),
     ),
-    metric("proposal_count", "Proposals issued as leader.", Counter(|s| s.metrics.peers.proposals.load(Relaxed))),
+    metric(
+        "proposal_count",
+        "Proposals issued as leader.",
+        Counter(|s| s.metrics.peers.proposals.load(Relaxed)),
+    ),
     metric(
         "quit_leading_due_to_disloyal_voter",
         "Leaderships abandoned after a voter left.",
@@ -104,7 +132,11 @@ pub(super) const METRICS: &[Metric] = &[
         "Waits caused by request_throttle_max_requests.",
         Counter(|s| s.metrics.total(|io| &io.throttle_waits)),
     ),
-    metric("response_bytes", "Bytes of responses.", Counter(|s| s.metrics.total(|io| &io.response_bytes))),
+    metric(
+        "response_bytes",
+        "Bytes of responses.",
+        Counter(|s| s.metrics.total(|io| &io.response_bytes)),
+    ),
     metric(
         "restore_error_count",
         "Failed restore commands.",
@@ -133,7 +165,10 @@ pub(super) const METRICS: &[Metric] = &[
     metric(
         "snapshot_error_count",
         "Failed snapshot commands and background snapshots.",
-        Counter(|s| s.metrics.admin.snapshot_errors.load(Relaxed) + s.metrics.core.snapshot_errors.load(Relaxed)),
+        Counter(|s| {
+            s.metrics.admin.snapshot_errors.load(Relaxed)
+                + s.metrics.core.snapshot_errors.load(Relaxed)
+        }),
     ),
     metric(
         "snapshot_rate_limited_count",
@@ -143,15 +178,25 @@ pub(super) const METRICS: &[Metric] = &[
     metric(
         "stale_replies",
         "Responses ready only after a disconnect or the session timeout.",
-        Counter(|s| s.metrics.total(|io| &io.stale_replies) + s.metrics.core.stale_replies.load(Relaxed)),
+        Counter(|s| {
+            s.metrics.total(|io| &io.stale_replies) + s.metrics.core.stale_replies.load(Relaxed)
+        }),
     ),
-    metric("stale_requests", "Stale requests processed.", Counter(|s| s.metrics.total(|io| &io.stale_requests))),
+    metric(
+        "stale_requests",
+        "Stale requests processed.",
+        Counter(|s| s.metrics.total(|io| &io.stale_requests)),
+    ),
     metric(
         "stale_requests_dropped",
         "Stale requests dropped.",
         Counter(|s| s.metrics.total(|io| &io.stale_requests_dropped)),
     ),
-    metric("stale_sessions_expired", "Sessions expired.", Counter(|s| s.snapshot.core.counters.sessions_expired)),
+    metric(
+        "stale_sessions_expired",
+        "Sessions expired.",
+        Counter(|s| s.snapshot.core.counters.sessions_expired),
+    ),
     metric(
         "sync_processor_request_queued",
         "Transactions queued for the log.",
@@ -180,12 +225,23 @@ pub(super) const METRICS: &[Metric] = &[
     metric(
         "unsuccessful_handshake",
         "Failed TLS handshakes.",
-        Counter(|s| s.metrics.total(|io| &io.tls_failed) + s.metrics.admin.failed_handshakes.load(Relaxed)),
+        Counter(|s| {
+            s.metrics.total(|io| &io.tls_failed) + s.metrics.admin.failed_handshakes.load(Relaxed)
+        }),
     ),
-    metric("watch_bytes", "Bytes of watch events.", Counter(|s| s.snapshot.core.counters.watch_events.bytes)),
+    metric(
+        "watch_bytes",
+        "Bytes of watch events.",
+        Counter(|s| s.snapshot.core.counters.watch_events.bytes),
+    ),
     metric(
         "quota_exceeded_error_per_namespace",
         "Writes refused by a hard quota.",
-        CounterSet(|s, emit| s.snapshot.quota_refusals.iter().for_each(|(key, count)| emit(key, *count))),
+        CounterSet(|s, emit| {
+            s.snapshot
+                .quota_refusals
+                .iter()
+                .for_each(|(key, count)| emit(key, *count))
+        }),
     ),
 ];

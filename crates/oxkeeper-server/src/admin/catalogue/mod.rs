@@ -46,13 +46,32 @@ pub struct Scrape<'a> {
 
 impl<'a> Scrape<'a> {
     /// `None` during shutdown.
-    pub fn gather(reporter: &'a Reporter, info: &'a ServerInfo, format: Format) -> Option<Scrape<'a>> {
+    pub fn gather(
+        reporter: &'a Reporter,
+        info: &'a ServerInfo,
+        format: Format,
+    ) -> Option<Scrape<'a>> {
         let (metrics, snapshot) = (&*reporter.metrics, reporter.figures()?);
-        let learners = lock(&metrics.quorum.learners).iter().map(|(id, view)| (id.to_string(), view.clone())).collect();
+        let learners = lock(&metrics.quorum.learners)
+            .iter()
+            .map(|(id, view)| (id.to_string(), view.clone()))
+            .collect();
         let open_files = descriptors::count_open().unwrap_or(0) as i64;
-        let process = (format == Format::Prometheus).then(ProcessUsage::read).flatten();
+        let process = (format == Format::Prometheus)
+            .then(ProcessUsage::read)
+            .flatten();
         let writes = lock(&metrics.pipeline.writes).clone();
-        Some(Scrape { format, reporter, info, metrics, snapshot, writes, learners, open_files, process })
+        Some(Scrape {
+            format,
+            reporter,
+            info,
+            metrics,
+            snapshot,
+            writes,
+            learners,
+            open_files,
+            process,
+        })
     }
 
     /// The metrics that this server reports in this format.
@@ -77,7 +96,9 @@ impl<'a> Scrape<'a> {
     }
 
     fn followers(&self) -> impl Iterator<Item = &(String, LearnerView)> {
-        self.learners.iter().filter(|(_, learner)| learner.is_follower)
+        self.learners
+            .iter()
+            .filter(|(_, learner)| learner.is_follower)
     }
 }
 
@@ -121,7 +142,9 @@ impl Source {
         match self {
             Text(_) => MetricType::UNTYPED,
             Gauge(_) | FloatGauge(_) | GaugeSet(_) | FloatGaugeSet(_) => MetricType::GAUGE,
-            Counter(_) | FloatCounter(_) | CounterSet(_) | NotApplicable(Kind::Counter) => MetricType::COUNTER,
+            Counter(_) | FloatCounter(_) | CounterSet(_) | NotApplicable(Kind::Counter) => {
+                MetricType::COUNTER
+            }
             Summary(_) | Quantiles(_) | SummarySet(_) | QuantilesSet(_) => MetricType::SUMMARY,
             NotApplicable(Kind::Summary | Kind::Quantiles) => MetricType::SUMMARY,
             Histogram(_) | HistogramSet(_) => MetricType::HISTOGRAM,
@@ -162,7 +185,14 @@ enum Scope {
 }
 
 const fn metric(name: &'static str, help: &'static str, source: Source) -> Metric {
-    Metric { name, help, source, label: "key", scope: Scope::All, format: None }
+    Metric {
+        name,
+        help,
+        source,
+        label: "key",
+        scope: Scope::All,
+        format: None,
+    }
 }
 
 impl Metric {
@@ -171,7 +201,10 @@ impl Metric {
     }
 
     const fn only_in(self, format: Format) -> Metric {
-        Metric { format: Some(format), ..self }
+        Metric {
+            format: Some(format),
+            ..self
+        }
     }
 
     const fn by(self, label: &'static str) -> Metric {
@@ -192,29 +225,51 @@ impl Metric {
             Source::Text(read) => emit(None, Value::Text(read(scrape))),
             Source::Gauge(read) => emit(None, Value::Integer(read(scrape))),
             Source::Counter(read) => emit(None, Value::Integer(read(scrape) as i64)),
-            Source::FloatGauge(read) | Source::FloatCounter(read) => emit(None, Value::Float(read(scrape))),
+            Source::FloatGauge(read) | Source::FloatCounter(read) => {
+                emit(None, Value::Float(read(scrape)))
+            }
             Source::Summary(read) => emit(None, Value::Summary(read(scrape))),
             Source::Quantiles(read) => emit(None, Value::Quantiles(read(scrape))),
             Source::Histogram(read) => emit(None, Value::Histogram(read(scrape).into())),
-            Source::GaugeSet(read) => read(scrape, &mut |key, value| emit(Some(key), Value::Integer(value))),
-            Source::CounterSet(read) => read(scrape, &mut |key, value| emit(Some(key), Value::Integer(value as i64))),
-            Source::FloatGaugeSet(read) => read(scrape, &mut |key, value| emit(Some(key), Value::Float(value))),
-            Source::SummarySet(read) => read(scrape, &mut |key, value| emit(Some(key), Value::Summary(value))),
-            Source::QuantilesSet(read) => read(scrape, &mut |key, value| emit(Some(key), Value::Quantiles(value))),
-            Source::HistogramSet(read) => {
-                read(scrape, &mut |key, value| emit(Some(key), Value::Histogram(value.into())))
-            }
+            Source::GaugeSet(read) => read(scrape, &mut |key, value| {
+                emit(Some(key), Value::Integer(value))
+            }),
+            Source::CounterSet(read) => read(scrape, &mut |key, value| {
+                emit(Some(key), Value::Integer(value as i64))
+            }),
+            Source::FloatGaugeSet(read) => read(scrape, &mut |key, value| {
+                emit(Some(key), Value::Float(value))
+            }),
+            Source::SummarySet(read) => read(scrape, &mut |key, value| {
+                emit(Some(key), Value::Summary(value))
+            }),
+            Source::QuantilesSet(read) => read(scrape, &mut |key, value| {
+                emit(Some(key), Value::Quantiles(value))
+            }),
+            Source::HistogramSet(read) => read(scrape, &mut |key, value| {
+                emit(Some(key), Value::Histogram(value.into()))
+            }),
             Source::NotApplicable(Kind::Counter) => emit(None, Value::Integer(0)),
-            Source::NotApplicable(Kind::Summary) => emit(None, Value::Summary(SummaryView::empty())),
-            Source::NotApplicable(Kind::Quantiles) => emit(None, Value::Quantiles(SummaryView::empty())),
+            Source::NotApplicable(Kind::Summary) => {
+                emit(None, Value::Summary(SummaryView::empty()))
+            }
+            Source::NotApplicable(Kind::Quantiles) => {
+                emit(None, Value::Quantiles(SummaryView::empty()))
+            }
         }
     }
 }
 
 fn all() -> impl Iterator<Item = &'static Metric> {
-    [gauges::METRICS, counters::METRICS, summaries::METRICS, native::METRICS, not_applicable::METRICS]
-        .into_iter()
-        .flatten()
+    [
+        gauges::METRICS,
+        counters::METRICS,
+        summaries::METRICS,
+        native::METRICS,
+        not_applicable::METRICS,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 #[cfg(test)]
@@ -226,8 +281,15 @@ mod tests {
         let mut seen = std::collections::BTreeSet::new();
         for Metric { name, help, .. } in all() {
             assert!(seen.insert(name), "{name} is declared twice");
-            assert!(name.bytes().all(|b| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'_')), "{name}");
-            assert!(help.ends_with('.') && !help.contains('\n'), "the help of {name} must be a one-line sentence");
+            assert!(
+                name.bytes()
+                    .all(|b| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'_')),
+                "{name}"
+            );
+            assert!(
+                help.ends_with('.') && !help.contains('\n'),
+                "the help of {name} must be a one-line sentence"
+            );
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Metrics that follow Prometheus's conventions and are reported only there: Oxkeeper's own and the standard `process_*`.
 
-use super::Source::{Counter, FloatCounter, FloatGauge, FloatGaugeSet, Gauge, GaugeSet, Histogram, HistogramSet};
+use super::Source::{
+    Counter, FloatCounter, FloatGauge, FloatGaugeSet, Gauge, GaugeSet, Histogram, HistogramSet,
+};
 use super::{Format, Metric, Scope, Scrape, Source};
 use crate::admin::text::mode_name;
 use crate::observability::metrics::groups::STAGES;
@@ -198,11 +200,21 @@ fn history<'a>(scrape: &'a Scrape) -> &'a MemberHistory {
 }
 
 fn usage<'a>(scrape: &'a Scrape) -> &'a ProcessUsage {
-    scrape.process.as_ref().expect("the metric's scope requires /proc")
+    scrape
+        .process
+        .as_ref()
+        .expect("the metric's scope requires /proc")
 }
 
 fn roles(scrape: &Scrape, emit: &mut dyn FnMut(&str, i64)) {
-    for role in [Mode::Standalone, Mode::Leader, Mode::Follower, Mode::Observer, Mode::ReadOnly, Mode::Looking] {
+    for role in [
+        Mode::Standalone,
+        Mode::Leader,
+        Mode::Follower,
+        Mode::Observer,
+        Mode::ReadOnly,
+        Mode::Looking,
+    ] {
         emit(mode_name(role), (role == scrape.role()).into());
     }
 }
@@ -210,7 +222,13 @@ fn roles(scrape: &Scrape, emit: &mut dyn FnMut(&str, i64)) {
 /// Operations that were never used are left out: each one costs 19 series.
 fn durations(scrape: &Scrape, emit: &mut dyn FnMut(&str, HistogramView)) {
     for &op in OpCode::ALL {
-        let view = HistogramView::of(scrape.metrics.io.iter().map(|io| io.requests.duration.of(op)));
+        let view = HistogramView::of(
+            scrape
+                .metrics
+                .io
+                .iter()
+                .map(|io| io.requests.duration.of(op)),
+        );
         if view.count() > 0 {
             emit(op.name(), view);
         }
@@ -224,7 +242,10 @@ fn stages(scrape: &Scrape, emit: &mut dyn FnMut(&str, HistogramView)) {
 }
 
 fn certificates(scrape: &Scrape, emit: &mut dyn FnMut(&str, i64)) {
-    let ports = [("client", scrape.reporter.port.options.tls.as_ref()), ("quorum", scrape.metrics.quorum.tls.get())];
+    let ports = [
+        ("client", scrape.reporter.port.options.tls.as_ref()),
+        ("quorum", scrape.metrics.quorum.tls.get()),
+    ];
     for (port, context) in ports {
         if let Some(expiry) = context.and_then(|context| context.certificate_expiry()) {
             emit(port, expiry);

@@ -3,13 +3,13 @@
 use super::*;
 use std::path::Path;
 
-const MARKER: &str =
-    "<!-- Generated from here on: UPDATE_DOCS=1 cargo test -p oxkeeper-server --lib metrics_page -->\n";
+const MARKER: &str = "<!-- Generated from here on: UPDATE_DOCS=1 cargo test -p oxkeeper-server --lib metrics_page -->\n";
 
 fn row(metric: &Metric) -> String {
     use Source::*;
     let label = match metric.source {
-        GaugeSet(_) | FloatGaugeSet(_) | CounterSet(_) | SummarySet(_) | QuantilesSet(_) | HistogramSet(_) => {
+        GaugeSet(_) | FloatGaugeSet(_) | CounterSet(_) | SummarySet(_) | QuantilesSet(_)
+        | HistogramSet(_) => {
             format!("{{{}}}", metric.label)
         }
         _ => String::new(),
@@ -28,11 +28,16 @@ fn row(metric: &Metric) -> String {
         Scope::Audited => " Only with `audit.enable`.",
         Scope::Linux => " Linux only.",
     };
-    format!("| `{}{label}` | {kind} | {}{scope} |\n", metric.name, metric.help)
+    format!(
+        "| `{}{label}` | {kind} | {}{scope} |\n",
+        metric.name, metric.help
+    )
 }
 
 fn tables() -> String {
-    let mut measured: Vec<_> = all().filter(|metric| !matches!(metric.source, Source::NotApplicable(_))).collect();
+    let mut measured: Vec<_> = all()
+        .filter(|metric| !matches!(metric.source, Source::NotApplicable(_)))
+        .collect();
     measured.sort_by_key(|metric| metric.name);
     let mut text = String::new();
     for (title, formats) in [
@@ -41,8 +46,9 @@ fn tables() -> String {
         ("`mntr` and JSON only", [false, true]),
     ] {
         text += &format!("\n## {title}\n\n| Name | Type | Meaning |\n|---|---|---|\n");
-        let belongs =
-            |metric: &&Metric| [Format::Prometheus, Format::Mntr].map(|format| metric.is_in(format)) == formats;
+        let belongs = |metric: &&Metric| {
+            [Format::Prometheus, Format::Mntr].map(|format| metric.is_in(format)) == formats
+        };
         text.extend(measured.iter().copied().filter(belongs).map(row));
     }
     text += "\n## Not applicable\n\n";
@@ -61,6 +67,9 @@ fn the_metrics_page_is_up_to_date() {
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(&path, format!("{introduction}{MARKER}{}", tables())).unwrap();
     } else {
-        assert!(generated == tables(), "docs/reference/metrics.md is stale. {MARKER}");
+        assert!(
+            generated == tables(),
+            "docs/reference/metrics.md is stale. {MARKER}"
+        );
     }
 }

@@ -9,7 +9,9 @@ use super::{Error, ErrorKind, Notes, Result, Service};
 use crate::shared::incidents::Caller;
 use crate::util::lock::lock;
 use crate::util::random;
-use oxkeeper_incident::changes::{self, Access, Changes, Files, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request};
+use oxkeeper_incident::changes::{
+    self, Access, Changes, Files, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request,
+};
 use oxkeeper_incident::records::{ClientRecord, Clients};
 use oxkeeper_incident::time::{Since, time_text};
 use oxkeeper_machine::sync::atomic::AtomicU64;
@@ -52,14 +54,31 @@ impl Access for Reader<'_> {
     }
 
     fn visible_acl(&self, acl: &[Acl]) -> Vec<Acl> {
-        if self.allows(acl, Perms::ADMIN) { acl.to_vec() } else { self.listed_acl(acl) }
+        if self.allows(acl, Perms::ADMIN) {
+            acl.to_vec()
+        } else {
+            self.listed_acl(acl)
+        }
     }
 
     /// Without hashes even for an administrator of the node: an entry may have existed only for a moment.
     fn listed_acl(&self, acl: &[Acl]) -> Vec<Acl> {
-        let masked = |id: &Id| Id::new("digest", format!("{}:x", auth::public_user_name(&self.0.auth, id)));
-        let mask =
-            |Acl { perms, id }: &Acl| Acl::new(*perms, if id.scheme == "digest" { masked(id) } else { id.clone() });
+        let masked = |id: &Id| {
+            Id::new(
+                "digest",
+                format!("{}:x", auth::public_user_name(&self.0.auth, id)),
+            )
+        };
+        let mask = |Acl { perms, id }: &Acl| {
+            Acl::new(
+                *perms,
+                if id.scheme == "digest" {
+                    masked(id)
+                } else {
+                    id.clone()
+                },
+            )
+        };
         acl.iter().map(mask).collect()
     }
 }
@@ -69,47 +88,97 @@ fn unavailable(text: impl Into<String>) -> Error {
 }
 
 impl Service {
-    pub(super) fn changes(&self, caller: &Caller, parameters: &mut Parameters, notes: &mut Notes) -> Result {
+    pub(super) fn changes(
+        &self,
+        caller: &Caller,
+        parameters: &mut Parameters,
+        notes: &mut Notes,
+    ) -> Result {
         if let Some(id) = parameters.text("scan") {
             return self.poll_scan(caller, &id, parameters, notes);
         }
         let (path, is_recursive) = (parameters.path(None)?, parameters.flag("recursive")?);
-        let (since, limit) = (parameters.since()?, parameters.number("limit", LIMIT_DEFAULT, 1..=LIMIT_MAX)?);
-        let request = Request { path, is_recursive, since, limit };
+        let (since, limit) = (
+            parameters.since()?,
+            parameters.number("limit", LIMIT_DEFAULT, 1..=LIMIT_MAX)?,
+        );
+        let request = Request {
+            path,
+            is_recursive,
+            since,
+            limit,
+        };
         // A thread at the lowest priority must not hold the tree's lock.
         let exists = self.state().tree.contains(&request.path);
         let scanned = request.clone();
-        let read = move |files: &Files, reader: &Reader| changes::changes(files, &scanned, reader).map_err(unavailable);
-        let respond = move |service: &Service, found| service.describe_changes(found, &request, exists);
+        let read = move |files: &Files, reader: &Reader| {
+            changes::changes(files, &scanned, reader).map_err(unavailable)
+        };
+        let respond =
+            move |service: &Service, found| service.describe_changes(found, &request, exists);
         self.start_scan(caller, parameters, notes, read, respond)
     }
 
-    pub(super) fn export_before(&self, caller: &Caller, parameters: &mut Parameters, notes: &mut Notes) -> Result {
+    pub(super) fn export_before(
+        &self,
+        caller: &Caller,
+        parameters: &mut Parameters,
+        notes: &mut Notes,
+    ) -> Result {
         if let Some(id) = parameters.text("scan") {
             return self.poll_scan(caller, &id, parameters, notes);
         }
-        let (path, is_recursive, before) =
-            (parameters.path(None)?, parameters.flag("recursive")?, parameters.zxid("zxid")?);
-        let request = Request { path, is_recursive, since: None, limit: LIMIT_DEFAULT };
+        let (path, is_recursive, before) = (
+            parameters.path(None)?,
+            parameters.flag("recursive")?,
+            parameters.zxid("zxid")?,
+        );
+        let request = Request {
+            path,
+            is_recursive,
+            since: None,
+            limit: LIMIT_DEFAULT,
+        };
         // Each export leaves half of the memory to the next.
-        let room = (self.reporter.core.memory.buffers_max() / EXPORT_COPIES) >> lock(&self.scans.0).len();
+        let room =
+            (self.reporter.core.memory.buffers_max() / EXPORT_COPIES) >> lock(&self.scans.0).len();
         let bytes_max = room.clamp(1 << 20, EXPORT_BYTES_MAX as u64) as usize;
         let read = move |files: &Files, reader: &Reader| {
             let export = changes::export(files, &request, before, reader, bytes_max);
             let export = export.map_err(|why| Error(ErrorKind::NotFound, why))?;
-            let notes = Notes { texts: export.notes, is_partial: export.is_partial };
+            let notes = Notes {
+                texts: export.notes,
+                is_partial: export.is_partial,
+            };
             // The macro would copy the document.
             let mut fields = json!({ "rows": [] });
-            fields["export"] = String::from_utf8(export.document).expect("JSON is UTF-8").into();
+            fields["export"] = String::from_utf8(export.document)
+                .expect("JSON is UTF-8")
+                .into();
             Ok((fields, notes))
         };
         self.start_scan(caller, parameters, notes, read, |_, response| response)
     }
 
-    fn describe_changes(&self, mut found: Changes, request: &Request, exists: bool) -> (Value, Notes) {
-        let mut notes = Notes { texts: std::mem::take(&mut found.notes), is_partial: found.is_partial };
+    fn describe_changes(
+        &self,
+        mut found: Changes,
+        request: &Request,
+        exists: bool,
+    ) -> (Value, Notes) {
+        let mut notes = Notes {
+            texts: std::mem::take(&mut found.notes),
+            is_partial: found.is_partial,
+        };
         if found.is_empty {
-            let (path, below) = (&request.path, if request.is_recursive { " or below it" } else { "" });
+            let (path, below) = (
+                &request.path,
+                if request.is_recursive {
+                    " or below it"
+                } else {
+                    ""
+                },
+            );
             let absent = match (exists, found.is_whole) {
                 (true, _) => "",
                 (false, true) => ", and it does not exist now; check the path",
@@ -121,15 +190,18 @@ impl Service {
                 Some(Since::Time(time)) => format!("since {}", time_text(time)),
                 _ => "in that period".to_owned(),
             };
-            notes.add(format!("no change of {path}{below} was found {period}{absent}"));
+            notes.add(format!(
+                "no change of {path}{below} was found {period}{absent}"
+            ));
         }
         let (sessions, mut clients) = (found.sessions(), Clients::default());
         if !sessions.is_empty() {
             let query = Query::Clients { sessions };
-            let records =
-                self.query_all::<Vec<ClientRecord>>(&query, (&mut notes, "clients' addresses and identities"), |_| {
-                    None
-                });
+            let records = self.query_all::<Vec<ClientRecord>>(
+                &query,
+                (&mut notes, "clients' addresses and identities"),
+                |_| None,
+            );
             clients.extend(records.into_values().flatten());
         }
         (found.into_json(&clients), notes)
@@ -150,7 +222,10 @@ impl Service {
                 "this observer keeps no transaction log (syncEnabled=false); connect to another member",
             ));
         }
-        let (now, id) = (self.server().clock.micros(), format!("{:016x}", random::from_system()));
+        let (now, id) = (
+            self.server().clock.micros(),
+            format!("{:016x}", random::from_system()),
+        );
         let (progress, result, finished) = Default::default();
         let scan = Arc::new(Scan {
             ids: caller.ids.clone(),
@@ -168,15 +243,20 @@ impl Service {
         }
         scans.insert(id.clone(), scan.clone());
         drop(scans);
-        let (service, committed) = (self.this.upgrade().expect("it is in use"), self.state().tree.last_processed());
+        let (service, committed) = (
+            self.this.upgrade().expect("it is in use"),
+            self.state().tree.last_processed(),
+        );
         let run = move || {
-            let result =
-                service.read_at_low_priority(scan.clone(), committed, read).map(|found| respond(&service, found));
+            let result = service
+                .read_at_low_priority(scan.clone(), committed, read)
+                .map(|found| respond(&service, found));
             *lock(&scan.result) = Some(result);
             scan.finished.notify_all();
         };
         let started = self.reporter.core.supervisor.spawn("scan", run);
-        started.map_err(|error| unavailable(format!("cannot start a thread for the scan: {error}")))?;
+        started
+            .map_err(|error| unavailable(format!("cannot start a thread for the scan: {error}")))?;
         self.poll_scan(caller, &id, parameters, notes)
     }
 
@@ -192,13 +272,18 @@ impl Service {
         let run = move || {
             lower_priority();
             let reader = Reader(&service.server().options, &scan.ids);
-            let result = service.open_files(&scan, committed).and_then(|files| read(&files, &reader));
+            let result = service
+                .open_files(&scan, committed)
+                .and_then(|files| read(&files, &reader));
             drop(sender.send(result));
         };
 
         let started = self.reporter.core.supervisor.spawn("scan-files", run);
-        started.map_err(|error| unavailable(format!("cannot start a thread for the scan: {error}")))?;
-        receiver.recv().map_err(|_| unavailable("the scan failed; see this server's log"))?
+        started
+            .map_err(|error| unavailable(format!("cannot start a thread for the scan: {error}")))?;
+        receiver
+            .recv()
+            .map_err(|_| unavailable("the scan failed; see this server's log"))?
     }
 
     fn open_files(&self, scan: &Arc<Scan>, committed: Zxid) -> Result<Files> {
@@ -208,12 +293,25 @@ impl Service {
             && supervisor.sleep(Duration::from_millis(2))
         {}
         let (progress, scan, clock) = (scan.progress.clone(), scan.clone(), self.server().clock);
-        let goes_on = move || clock.micros() < scan.deadline.load(Relaxed) && !supervisor.is_halted();
-        Files::open(self.disk.clone(), self.storage.files.dirs.clone(), Some(committed), progress, Arc::new(goes_on))
-            .map_err(unavailable)
+        let goes_on =
+            move || clock.micros() < scan.deadline.load(Relaxed) && !supervisor.is_halted();
+        Files::open(
+            self.disk.clone(),
+            self.storage.files.dirs.clone(),
+            Some(committed),
+            progress,
+            Arc::new(goes_on),
+        )
+        .map_err(unavailable)
     }
 
-    fn poll_scan(&self, caller: &Caller, id: &str, parameters: &mut Parameters, notes: &mut Notes) -> Result {
+    fn poll_scan(
+        &self,
+        caller: &Caller,
+        id: &str,
+        parameters: &mut Parameters,
+        notes: &mut Notes,
+    ) -> Result {
         let is_cancelled = parameters.flag("cancel")?;
         parameters.finish()?;
         let now = self.server().clock.micros();
@@ -221,22 +319,36 @@ impl Service {
             .get(id)
             .filter(|scan| scan.ids == caller.ids && scan.deadline.load(Relaxed) > now)
             .cloned();
-        let unknown =
-            "this server does not know the scan: it was cancelled, or the connection has moved; run the command again";
+        let unknown = "this server does not know the scan: it was cancelled, or the connection has moved; run the command again";
         let scan = scan.ok_or_else(|| Error(ErrorKind::NotFound, unknown.into()))?;
-        scan.deadline.store(if is_cancelled { 0 } else { now + ABANDONED_MICROS }, Relaxed);
+        scan.deadline.store(
+            if is_cancelled {
+                0
+            } else {
+                now + ABANDONED_MICROS
+            },
+            Relaxed,
+        );
         if is_cancelled {
             return Ok(json!({ "rows": [] }));
         }
         let mut result = lock(&scan.result);
         if result.is_none() {
-            result = scan.finished.wait_timeout(result, POLL_WAIT).unwrap_or_else(PoisonError::into_inner);
+            result = scan
+                .finished
+                .wait_timeout(result, POLL_WAIT)
+                .unwrap_or_else(PoisonError::into_inner);
         }
         let Some(result) = result.take() else {
-            let Progress { transactions, bytes, total_bytes } = &*scan.progress;
+            let Progress {
+                transactions,
+                bytes,
+                total_bytes,
+            } = &*scan.progress;
             let [transactions, bytes, total_bytes] =
                 [transactions, bytes, total_bytes].map(|value| value.load(Relaxed));
-            let progress = json!({ "transactions": transactions, "bytes": bytes, "total_bytes": total_bytes });
+            let progress =
+                json!({ "transactions": transactions, "bytes": bytes, "total_bytes": total_bytes });
             return Ok(json!({ "rows": [], "scan": id, "progress": progress }));
         };
         lock(&self.scans.0).remove(id);
@@ -250,7 +362,8 @@ impl Service {
     pub(super) fn drop_abandoned_scans(&self) {
         let now = self.server().clock.micros();
         // A thread that is still running holds a reference too.
-        lock(&self.scans.0).retain(|_, scan| scan.deadline.load(Relaxed) > now || Arc::strong_count(scan) > 1);
+        lock(&self.scans.0)
+            .retain(|_, scan| scan.deadline.load(Relaxed) > now || Arc::strong_count(scan) > 1);
     }
 }
 

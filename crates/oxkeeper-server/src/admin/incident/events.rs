@@ -11,8 +11,14 @@ use oxkeeper_incident::time::{Since, time_text};
 use serde_json::{Value, json};
 
 impl Service {
-    pub(super) fn events(&self, _: &Caller, parameters: &mut Parameters, notes: &mut Notes) -> Result {
-        let since = start_time(parameters.since()?).map_err(|why| Error(ErrorKind::Invalid, why))?;
+    pub(super) fn events(
+        &self,
+        _: &Caller,
+        parameters: &mut Parameters,
+        notes: &mut Notes,
+    ) -> Result {
+        let since =
+            start_time(parameters.since()?).map_err(|why| Error(ErrorKind::Invalid, why))?;
         let limit = parameters.number("limit", 100, 1..=100_000)?;
         parameters.finish()?;
         let journals = self.query_all(&Query::Events, (notes, "events"), |_| None);
@@ -28,15 +34,24 @@ pub fn stored_events(
     limit: usize,
 ) -> std::result::Result<Value, String> {
     let (since, path) = (start_time(since)?, file.path().display());
-    let events: Vec<Event> = file.read(|_| true).map_err(|error| format!("cannot read {path}: {error}"))?;
+    let events: Vec<Event> = file
+        .read(|_| true)
+        .map_err(|error| format!("cannot read {path}: {error}"))?;
     if events.is_empty() {
         return Err(format!(
             "{path} has no events: Oxkeeper has not run on this directory, or has incidentCommands=false"
         ));
     }
     let mut notes = Notes::default();
-    notes.add(format!("only server {server} recorded these events; one of its elections may have been a rejoin"));
-    let fields = report(&Journals::from([(server, events)]), since, limit, &mut notes);
+    notes.add(format!(
+        "only server {server} recorded these events; one of its elections may have been a rejoin"
+    ));
+    let fields = report(
+        &Journals::from([(server, events)]),
+        since,
+        limit,
+        &mut notes,
+    );
     Ok(notes.attach(fields))
 }
 
@@ -52,18 +67,30 @@ fn report(journals: &Journals, since: Option<i64>, limit: usize, notes: &mut Not
     for (id, events) in journals {
         let oldest = events.iter().map(|event| event.time_ms).min();
         if let Some(oldest) = oldest.filter(|oldest| since.is_some_and(|since| since < *oldest)) {
-            notes.add(format!("the events of server {id} begin at {}", time_text(oldest)));
+            notes.add(format!(
+                "the events of server {id} begin at {}",
+                time_text(oldest)
+            ));
         }
     }
     let mut rows = merge(journals);
     rows.retain(|(_, event)| since.is_none_or(|since| event.end_ms() >= since));
     if rows.len() > limit {
-        notes.add(format!("showing the newest {limit} of {} events", rows.len()));
+        notes.add(format!(
+            "showing the newest {limit} of {} events",
+            rows.len()
+        ));
     } else if let Some(since) = since.filter(|_| rows.is_empty()) {
         notes.add(format!("no event was recorded since {}", time_text(since)));
     }
     let row = |(server, event): &(i64, Event)| {
-        let Event { time_ms, kind, duration_ms, text, .. } = event;
+        let Event {
+            time_ms,
+            kind,
+            duration_ms,
+            text,
+            ..
+        } = event;
         json!({ "time_ms": time_ms, "server": server, "kind": kind, "duration_ms": duration_ms, "text": text })
     };
     json!({ "rows": rows[rows.len().saturating_sub(limit)..].iter().map(row).collect::<Value>() })

@@ -29,7 +29,10 @@ pub(super) struct Size {
 
 impl Size {
     pub fn of(node: Node) -> Size {
-        Size { nodes: node.subtree_nodes() as i64, bytes: node.subtree_bytes() as i64 }
+        Size {
+            nodes: node.subtree_nodes() as i64,
+            bytes: node.subtree_bytes() as i64,
+        }
     }
 
     pub fn rank(self) -> i64 {
@@ -58,7 +61,13 @@ pub(super) struct Growth {
 }
 
 pub(super) fn depth_below(top: &str, path: &str) -> usize {
-    let depth = |path: &str| if path == "/" { 0 } else { path.matches('/').count() };
+    let depth = |path: &str| {
+        if path == "/" {
+            0
+        } else {
+            path.matches('/').count()
+        }
+    };
     depth(path) - depth(top)
 }
 
@@ -71,7 +80,9 @@ impl Sizes {
         let mut ancestors = path.rmatch_indices('/').map(|(at, _)| &path[..at.max(1)]);
         let (_, is_examined) = ancestors.find_map(|ancestor| self.subtrees.get(ancestor))?;
         // An unlisted subtree counts as new once that makes at most half of its growth uncertain.
-        let has_outgrown = self.unlisted_max.is_none_or(|unlisted| current.rank() > 2 * unlisted);
+        let has_outgrown = self
+            .unlisted_max
+            .is_none_or(|unlisted| current.rank() > 2 * unlisted);
         (*is_examined && has_outgrown && path.len() <= PATH_BYTES_MAX)
             .then_some((Size::default(), self.unlisted_max.is_some()))
     }
@@ -81,7 +92,12 @@ impl Service {
     /// Visits the largest subtrees first, and takes the read lock for one parent at a time.
     fn sizes(&self, top: &str, depth_max: usize) -> Sizes {
         let rank = |node: Node, path: String| (Size::of(node).rank(), path, Size::of(node));
-        let mut pending = BinaryHeap::from_iter(self.state().tree.node(top).map(|node| rank(node, top.to_owned())));
+        let mut pending = BinaryHeap::from_iter(
+            self.state()
+                .tree
+                .node(top)
+                .map(|node| rank(node, top.to_owned())),
+        );
         let (mut subtrees, mut visits) = (BTreeMap::new(), 0);
         while subtrees.len() < SUBTREES_MAX
             && let Some((_, path, size)) = pending.pop()
@@ -89,17 +105,25 @@ impl Service {
             let mut is_examined = size.nodes == 1;
             if !is_examined && depth_below(top, &path) < depth_max {
                 let state = self.state();
-                let fits = |node: &Node| node.num_children() <= CHILDREN_MAX.min(VISITS_MAX - visits);
+                let fits =
+                    |node: &Node| node.num_children() <= CHILDREN_MAX.min(VISITS_MAX - visits);
                 if let Some(parent) = state.tree.node(&path).filter(fits) {
                     (is_examined, visits) = (true, visits + parent.num_children());
-                    let children =
-                        parent.children().nodes().filter(|child| path.len() + child.name().len() < PATH_BYTES_MAX);
-                    pending.extend(children.map(|child| rank(child, path::join(&path, child.name()))));
+                    let children = parent
+                        .children()
+                        .nodes()
+                        .filter(|child| path.len() + child.name().len() < PATH_BYTES_MAX);
+                    pending
+                        .extend(children.map(|child| rank(child, path::join(&path, child.name()))));
                 }
             }
             subtrees.insert(path, (size, is_examined));
         }
-        Sizes { taken: Instant::now(), subtrees, unlisted_max: pending.peek().map(|(rank, ..)| *rank) }
+        Sizes {
+            taken: Instant::now(),
+            subtrees,
+            unlisted_max: pending.peek().map(|(rank, ..)| *rank),
+        }
     }
 
     pub(super) fn record_first_baseline(&self) {
@@ -109,7 +133,11 @@ impl Service {
     }
 
     pub(super) fn record_due_baseline(&self) {
-        if lock(&self.growth).0.back().is_some_and(|newest| newest.taken.elapsed() >= INTERVAL) {
+        if lock(&self.growth)
+            .0
+            .back()
+            .is_some_and(|newest| newest.taken.elapsed() >= INTERVAL)
+        {
             self.record_baseline();
         }
     }
@@ -123,16 +151,28 @@ impl Service {
 
     /// Since the oldest baseline. `None` before the server has served.
     pub(super) fn growth(&self, top: &str, depth_max: usize) -> Option<Growth> {
-        let (before, now) = (lock(&self.growth).0.front()?.clone(), self.sizes(top, depth_max));
-        let known = before.subtrees.keys().filter(|path| is_within(path, top) && depth_below(top, path) <= depth_max);
+        let (before, now) = (
+            lock(&self.growth).0.front()?.clone(),
+            self.sizes(top, depth_max),
+        );
+        let known = before
+            .subtrees
+            .keys()
+            .filter(|path| is_within(path, top) && depth_below(top, path) <= depth_max);
         let mut subtrees = BTreeMap::new();
         self.for_each(now.subtrees.keys().chain(known), |tree, path| {
             let current = tree.node(path).map(Size::of).unwrap_or_default();
             if let Some((old, is_estimate)) = before.get(path, current) {
-                let change = Size { nodes: current.nodes - old.nodes, bytes: current.bytes - old.bytes };
+                let change = Size {
+                    nodes: current.nodes - old.nodes,
+                    bytes: current.bytes - old.bytes,
+                };
                 subtrees.insert(path.clone(), (change, is_estimate));
             }
         });
-        Some(Growth { seconds: before.taken.elapsed().as_secs(), subtrees })
+        Some(Growth {
+            seconds: before.taken.elapsed().as_secs(),
+            subtrees,
+        })
     }
 }

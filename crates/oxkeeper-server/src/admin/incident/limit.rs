@@ -31,9 +31,14 @@ fn invalid(text: impl Into<String>) -> Error {
 
 fn parse_target(text: &str) -> Result<Target> {
     if text.len() > TARGET_BYTES_MAX {
-        return Err(invalid(format!("the target is longer than {TARGET_BYTES_MAX} bytes")));
+        return Err(invalid(format!(
+            "the target is longer than {TARGET_BYTES_MAX} bytes"
+        )));
     }
-    let bare = text.strip_prefix("ip:").unwrap_or(text).trim_start_matches('/');
+    let bare = text
+        .strip_prefix("ip:")
+        .unwrap_or(text)
+        .trim_start_matches('/');
     if let Ok(address) = bare.trim_matches(['[', ']']).parse::<IpAddr>() {
         return Ok(Target::Address(address.to_canonical()));
     }
@@ -51,7 +56,9 @@ fn parse_target(text: &str) -> Result<Target> {
         (_, Some(("digest", user))) if user.contains(':') => {
             Err(invalid("give a digest identity without its password"))
         }
-        (_, Some(("digest" | "sasl" | "x509", user))) if !user.is_empty() => Ok(Target::Identity(text.to_owned())),
+        (_, Some(("digest" | "sasl" | "x509", user))) if !user.is_empty() => {
+            Ok(Target::Identity(text.to_owned()))
+        }
         _ => Err(invalid(format!(
             "target {text:?}: expected an IP address, a range such as 10.0.3.0/24, a session ID such as \
              0x100000a1b2c0000, or an identity such as digest:ann, as `top clients` shows them"
@@ -63,7 +70,12 @@ fn parse_target(text: &str) -> Result<Target> {
 fn parse_action(parameters: &mut Parameters) -> Result<(u32, i64)> {
     let rate = parameters.number("rate", 0, 1..=RATE_MAX)? as u32;
     let (blocks, removes) = (parameters.flag("block")?, parameters.flag("remove")?);
-    if [rate > 0, blocks, removes].into_iter().filter(|is_given| *is_given).count() != 1 {
+    if [rate > 0, blocks, removes]
+        .into_iter()
+        .filter(|is_given| *is_given)
+        .count()
+        != 1
+    {
         return Err(invalid("give exactly one of rate, block and remove"));
     }
     let text = match (parameters.text("for"), removes) {
@@ -72,8 +84,13 @@ fn parse_action(parameters: &mut Parameters) -> Result<(u32, i64)> {
         (None, false) => return Err(invalid("state how long the limit lasts, such as for 10m")),
         (Some(_), true) => return Err(invalid("remove takes no duration")),
     };
-    match parse_duration(&text).map_err(|why| invalid(format!("for {text:?}: {why}")))?.as_millis() {
-        millis if millis > DURATION_MAX.0 as u128 => Err(invalid(format!("for {text:?}: a limit lasts at most 30d"))),
+    match parse_duration(&text)
+        .map_err(|why| invalid(format!("for {text:?}: {why}")))?
+        .as_millis()
+    {
+        millis if millis > DURATION_MAX.0 as u128 => {
+            Err(invalid(format!("for {text:?}: a limit lasts at most 30d")))
+        }
         millis => Ok((rate, (millis as i64).max(1))),
     }
 }
@@ -81,24 +98,46 @@ fn parse_action(parameters: &mut Parameters) -> Result<(u32, i64)> {
 impl Service {
     /// Adopts other members' entries, and ends those whose time is over.
     pub(super) fn update_limits(&self, entries: Vec<Entry>) {
-        if self.reporter.core.incidents.limits.update(entries, self.server().clock.monotonic()) {
+        if self
+            .reporter
+            .core
+            .incidents
+            .limits
+            .update(entries, self.server().clock.monotonic())
+        {
             self.reporter.port.wake_all();
         }
     }
 
     pub(super) fn limit_entries(&self) -> Vec<Entry> {
-        self.reporter.core.incidents.limits.entries(self.server().clock.monotonic())
+        self.reporter
+            .core
+            .incidents
+            .limits
+            .entries(self.server().clock.monotonic())
     }
 
     pub(super) fn local_limits(&self, entries: &[Entry]) -> Table {
         // Counted first, because a block closes them.
         let mut counts = BTreeMap::<Target, usize>::new();
         let links = Vec::from_iter(lock(&self.reporter.port.links).values().cloned());
-        for link in links.iter().filter(|link| link.figures.session.load(Relaxed) != 0) {
-            let identities = lock(&link.client).as_ref().and_then(|client| client.identity.clone()).unwrap_or_default();
-            let own =
-                [Target::Address(link.peer.ip().to_canonical()), Target::Session(link.figures.session.load(Relaxed))];
-            for target in identities.split(", ").map(|name| Target::Identity(name.into())).chain(own) {
+        for link in links
+            .iter()
+            .filter(|link| link.figures.session.load(Relaxed) != 0)
+        {
+            let identities = lock(&link.client)
+                .as_ref()
+                .and_then(|client| client.identity.clone())
+                .unwrap_or_default();
+            let own = [
+                Target::Address(link.peer.ip().to_canonical()),
+                Target::Session(link.figures.session.load(Relaxed)),
+            ];
+            for target in identities
+                .split(", ")
+                .map(|name| Target::Identity(name.into()))
+                .chain(own)
+            {
                 *counts.entry(target).or_default() += 1;
             }
         }
@@ -106,17 +145,32 @@ impl Service {
 
         let count = |target: &Target| {
             let matches = target.matcher();
-            counts.iter().filter_map(|(client, count)| matches(client).then_some(count)).sum()
+            counts
+                .iter()
+                .filter_map(|(client, count)| matches(client).then_some(count))
+                .sum()
         };
-        Table(self.limit_entries().iter().map(|entry| (entry.clone(), count(&entry.target))).collect())
+        Table(
+            self.limit_entries()
+                .iter()
+                .map(|entry| (entry.clone(), count(&entry.target)))
+                .collect(),
+        )
     }
 
     /// Sends all entries and `new` to every member, and adopts theirs. Returns the matching connections of all members.
     fn exchange_limits(&self, new: Option<Entry>, notes: &mut Notes) -> BTreeMap<Target, usize> {
-        let query = Query::Limits { entries: self.limit_entries().into_iter().chain(new).collect() };
+        let query = Query::Limits {
+            entries: self.limit_entries().into_iter().chain(new).collect(),
+        };
         let mut connections = BTreeMap::<Target, usize>::new();
-        for Table(rows) in self.query_all(&query, (notes, "limits"), |_| None).into_values() {
-            rows.iter().for_each(|(entry, count)| *connections.entry(entry.target.clone()).or_default() += count);
+        for Table(rows) in self
+            .query_all(&query, (notes, "limits"), |_| None)
+            .into_values()
+        {
+            rows.iter().for_each(|(entry, count)| {
+                *connections.entry(entry.target.clone()).or_default() += count
+            });
             self.update_limits(rows.into_iter().map(|(entry, _)| entry).collect());
         }
         connections
@@ -124,13 +178,29 @@ impl Service {
 
     /// For members that have restarted or missed a change. It does not block.
     pub(super) fn synchronise_limits(&self) {
-        let (Some(service), Some(_)) = (self.this.upgrade(), &self.peers) else { return };
+        let (Some(service), Some(_)) = (self.this.upgrade(), &self.peers) else {
+            return;
+        };
         let work = move || drop(service.exchange_limits(None, &mut Notes::default()));
-        self.reporter.core.incidents.peer_queries.spawn(&self.reporter.core.supervisor, work);
+        self.reporter
+            .core
+            .incidents
+            .peer_queries
+            .spawn(&self.reporter.core.supervisor, work);
     }
 
-    fn limit_rows(&self, connections: &BTreeMap<Target, usize>, is_shown: impl Fn(&Entry) -> bool) -> Value {
-        let row = |Entry { target, rate, by, remaining_ms, .. }: Entry| {
+    fn limit_rows(
+        &self,
+        connections: &BTreeMap<Target, usize>,
+        is_shown: impl Fn(&Entry) -> bool,
+    ) -> Value {
+        let row = |Entry {
+                       target,
+                       rate,
+                       by,
+                       remaining_ms,
+                       ..
+                   }: Entry| {
             json!({
                 "kind": target.kind(),
                 "target": target.to_string(),
@@ -141,11 +211,19 @@ impl Service {
                 "by": by,
             })
         };
-        let entries = self.limit_entries().into_iter().filter(|entry| entry.remaining_ms > 0 && is_shown(entry));
+        let entries = self
+            .limit_entries()
+            .into_iter()
+            .filter(|entry| entry.remaining_ms > 0 && is_shown(entry));
         json!({ "rows": entries.map(row).collect::<Value>() })
     }
 
-    pub(super) fn limits(&self, _: &Caller, parameters: &mut Parameters, notes: &mut Notes) -> Result {
+    pub(super) fn limits(
+        &self,
+        _: &Caller,
+        parameters: &mut Parameters,
+        notes: &mut Notes,
+    ) -> Result {
         parameters.finish()?;
         Ok(self.limit_rows(&self.exchange_limits(None, notes), |_| true))
     }
@@ -160,10 +238,26 @@ impl Service {
     pub(super) fn audit_limit(&self, caller: &Caller, query: &str, succeeded: bool) {
         let Some(audit) = &self.audit else { return };
         let mut parameters = Parameters::new(query);
-        let target = parameters.text("target").and_then(|text| parse_target(text.trim()).ok());
-        let change = target.zip(parse_action(&mut parameters).ok()).map(|(target, action)| describe(&target, action));
-        let (session, auth, operation) = (caller.session, caller.ids.clone(), AdminOperation::Limit { change });
-        audit.put_admin(Clock::wall(), AdminRequest { session, auth, operation, succeeded });
+        let target = parameters
+            .text("target")
+            .and_then(|text| parse_target(text.trim()).ok());
+        let change = target
+            .zip(parse_action(&mut parameters).ok())
+            .map(|(target, action)| describe(&target, action));
+        let (session, auth, operation) = (
+            caller.session,
+            caller.ids.clone(),
+            AdminOperation::Limit { change },
+        );
+        audit.put_admin(
+            Clock::wall(),
+            AdminRequest {
+                session,
+                auth,
+                operation,
+                succeeded,
+            },
+        );
     }
 
     fn set_limit(&self, caller: &Caller, parameters: &mut Parameters) -> Result {
@@ -172,9 +266,16 @@ impl Service {
         parameters.finish()?;
         let ((rate, remaining_ms), entries) = (action, self.limit_entries());
         let known = entries.iter().find(|entry| entry.target == target);
-        let own = Target::all_of(&self.server().options.auth, caller.session.unwrap_or(SessionId::NONE), &caller.ids);
+        let own = Target::all_of(
+            &self.server().options.auth,
+            caller.session.unwrap_or(SessionId::NONE),
+            &caller.ids,
+        );
         if remaining_ms == 0 && known.is_none_or(|entry| entry.remaining_ms == 0) {
-            return Err(Error(ErrorKind::NotFound, format!("{target} has no limit; `limit` lists them")));
+            return Err(Error(
+                ErrorKind::NotFound,
+                format!("{target} has no limit; `limit` lists them"),
+            ));
         } else if remaining_ms > 0 && !is_forced && own.iter().any(target.matcher()) {
             let kind = target.kind();
             return Err(invalid(format!(
@@ -186,14 +287,23 @@ impl Service {
             )));
         }
 
-        let time = Clock::wall().0.max(known.map_or(0, |entry| entry.version.0.saturating_add(1)));
+        let time = Clock::wall()
+            .0
+            .max(known.map_or(0, |entry| entry.version.0.saturating_add(1)));
         let mut by = self.caller_text(caller);
         let text = format!("{by}: {}", describe(&target, action));
         tracing::warn!("limit: {}", text.escape_debug());
         self.journal().note(Kind::Limit, text);
         shorten(&mut by, 128);
         let version = (time, self.own_id());
-        let entry = Entry { target: target.clone(), rate, version, by, remaining_ms, retained_ms: 0 };
+        let entry = Entry {
+            target: target.clone(),
+            rate,
+            version,
+            by,
+            remaining_ms,
+            retained_ms: 0,
+        };
         let mut notes = Notes::default();
         let connections = self.exchange_limits(Some(entry), &mut notes);
         if notes.is_partial {
@@ -202,7 +312,10 @@ impl Service {
             );
         }
         if remaining_ms > 0 && connections.get(&target).is_none_or(|count| *count == 0) {
-            notes.add(format!("no open connection has the {} {target}; check it with `sessions`", target.kind()));
+            notes.add(format!(
+                "no open connection has the {} {target}; check it with `sessions`",
+                target.kind()
+            ));
         }
         Ok(notes.attach(self.limit_rows(&connections, |entry| entry.target == target)))
     }
@@ -223,16 +336,27 @@ mod tests {
 
     #[test]
     fn targets_are_read_as_the_reports_print_them() {
-        let read = |text| parse_target(text).map(|target| format!("{} {target}", target.kind())).map_err(|e| e.1);
+        let read = |text| {
+            parse_target(text)
+                .map(|target| format!("{} {target}", target.kind()))
+                .map_err(|e| e.1)
+        };
         for text in ["10.0.3.7", "/10.0.3.7", "ip:10.0.3.7", "::ffff:10.0.3.7"] {
             assert_eq!(read(text).unwrap(), "address 10.0.3.7");
         }
         assert_eq!(read("[0:0:0:0:0:0:0:1]").unwrap(), "address ::1");
         assert_eq!(read("ip:10.0.3.7/24").unwrap(), "range 10.0.3.0/24");
         assert_eq!(read("FD00::/8").unwrap(), "range fd00::/8");
-        assert_eq!(read("0xFF00000000000001").unwrap(), "session 0xff00000000000001");
+        assert_eq!(
+            read("0xFF00000000000001").unwrap(),
+            "session 0xff00000000000001"
+        );
         assert_eq!(read("x509:CN=a,O=b").unwrap(), "identity x509:CN=a,O=b");
-        assert!(read("10.0.3.7:4980").unwrap_err().contains("give 10.0.3.7 for all"));
+        assert!(
+            read("10.0.3.7:4980")
+                .unwrap_err()
+                .contains("give 10.0.3.7 for all")
+        );
         assert!(!read("digest:ann:secret").unwrap_err().contains("secret"));
         ["", "ann", "zk1:2181", "10.0.0.0/33", "0x0", "digest:"]
             .into_iter()

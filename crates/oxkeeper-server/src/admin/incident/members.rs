@@ -67,7 +67,8 @@ impl Query {
 
 impl Service {
     pub(super) fn local_response(&self, query: &Query) -> Value {
-        let word = |word| four_letter::answer_unlisted(&self.reporter, &self.info, word, None).into();
+        let word =
+            |word| four_letter::answer_unlisted(&self.reporter, &self.info, word, None).into();
         match query {
             Query::Srvr => word(FourLetterWord::Srvr),
             Query::Dirs => word(FourLetterWord::Dirs),
@@ -84,7 +85,9 @@ impl Service {
 
     fn console_url(&self) -> Option<String> {
         let (scheme, port) = *self.console.get()?;
-        let host = self.info.ensemble.as_ref()?.directory.get().own[0].host.clone();
+        let host = self.info.ensemble.as_ref()?.directory.get().own[0]
+            .host
+            .clone();
         Some(format!("{scheme}://{}/ui/", Place { host, port }))
     }
 
@@ -97,28 +100,48 @@ impl Service {
             Ok(Ok(Value::Null) | Err(_)) => Response::Unsupported(None),
             Ok(Ok(value)) => Response::Json(value),
             Err(error) if error.kind() == ErrorKind::Unsupported => Response::Unsupported(
-                query.four_letter_word().and_then(|word| self.send_four_letter_word(member, word)),
+                query
+                    .four_letter_word()
+                    .and_then(|word| self.send_four_letter_word(member, word)),
             ),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => Response::Unreachable(ErrorKind::TimedOut.into()),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                Response::Unreachable(ErrorKind::TimedOut.into())
+            }
             Err(error) => Response::Unreachable(error),
         }
     }
 
     /// Queries the other members in parallel, and runs `meanwhile`.
-    pub fn query_others(&self, query: &Query, meanwhile: impl FnOnce()) -> BTreeMap<ServerId, Response> {
+    pub fn query_others(
+        &self,
+        query: &Query,
+        meanwhile: impl FnOnce(),
+    ) -> BTreeMap<ServerId, Response> {
         let deadline = Instant::now() + TIMEOUT + Duration::from_millis(500);
-        let members = self.peers.iter().flat_map(|peers| Vec::from_iter(peers.directory.get().members.keys().copied()));
+        let members = self
+            .peers
+            .iter()
+            .flat_map(|peers| Vec::from_iter(peers.directory.get().members.keys().copied()));
         let (mut responses, (sender, received)) = (BTreeMap::new(), channel());
         for member in members.filter(|member| member.0 != self.own_id()) {
-            let (service, query, sender) = (self.this.upgrade().expect("it is in use"), query.clone(), sender.clone());
+            let (service, query, sender) = (
+                self.this.upgrade().expect("it is in use"),
+                query.clone(),
+                sender.clone(),
+            );
             // A thread each, because a name lookup cannot be cancelled.
             let work = move || drop(sender.send((member, service.query_member(member, &query))));
             let started = self.reporter.core.supervisor.spawn("query-peer", work);
-            responses.insert(member, Response::Unreachable(started.err().unwrap_or(ErrorKind::TimedOut.into())));
+            responses.insert(
+                member,
+                Response::Unreachable(started.err().unwrap_or(ErrorKind::TimedOut.into())),
+            );
         }
         drop(sender);
         meanwhile();
-        while let Ok((member, response)) = received.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+        while let Ok((member, response)) =
+            received.recv_timeout(deadline.saturating_duration_since(Instant::now()))
+        {
             responses.insert(member, response);
         }
         responses
@@ -137,13 +160,15 @@ impl Service {
         responses.insert(ServerId(self.own_id()), Response::Json(own));
         let mut decoded = BTreeMap::new();
         for (ServerId(id), response) in responses {
-            let older = format!("server {id} runs ZooKeeper or an older release, or has incidentCommands=false");
+            let older = format!(
+                "server {id} runs ZooKeeper or an older release, or has incidentCommands=false"
+            );
             let value = match response {
                 Response::Json(json) => serde_json::from_value(json).map_err(|_| older),
                 Response::Unsupported(None) => Err(older),
-                Response::Unsupported(Some(Err(error))) => {
-                    Err(format!("{older}, and its client port is unreachable ({error})"))
-                }
+                Response::Unsupported(Some(Err(error))) => Err(format!(
+                    "{older}, and its client port is unreachable ({error})"
+                )),
                 Response::Unsupported(Some(Ok(text))) => {
                     let value = fallback(&text);
                     value.inspect(|_| notes.lack(format!("{older}; it reports no identities or watches"))).ok_or_else(
@@ -155,9 +180,9 @@ impl Service {
                         },
                     )
                 }
-                Response::Unreachable(error) => {
-                    Err(format!("server {id} is unreachable on its election port ({error})"))
-                }
+                Response::Unreachable(error) => Err(format!(
+                    "server {id} is unreachable on its election port ({error})"
+                )),
             };
             match value {
                 Ok(value) => drop(decoded.insert(id, value)),

@@ -27,7 +27,9 @@ use crate::observability::journal::Journal;
 use crate::peer::shared::PeerShared;
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::history::StorageContext;
-use crate::shared::incidents::{Caller, QueryService, has_all_permissions, identity_text, reads_everything};
+use crate::shared::incidents::{
+    Caller, QueryService, has_all_permissions, identity_text, reads_everything,
+};
 use crate::shared::server_state::ServerState;
 use oxkeeper_machine::sync::{Arc, Mutex, RwLockReadGuard, Weak};
 use oxkeeper_replica::output::Mode;
@@ -110,7 +112,20 @@ impl Service {
         let (console, growth, scans, storing, probe_tls) = Default::default();
         Arc::new_cyclic(|this| {
             let this = this.clone();
-            Service { reporter, info, storage, peers, audit, disk, console, growth, scans, storing, probe_tls, this }
+            Service {
+                reporter,
+                info,
+                storage,
+                peers,
+                audit,
+                disk,
+                console,
+                growth,
+                scans,
+                storing,
+                probe_tls,
+                this,
+            }
         })
     }
 
@@ -129,7 +144,10 @@ impl Service {
         }
         let mut notes = Notes::default();
         if !self.has_leader() && !works_without_quorum(name) {
-            notes.lack(format!("server {} has no leader, so its data may be out of date", self.own_id()));
+            notes.lack(format!(
+                "server {} has no leader, so its data may be out of date",
+                self.own_id()
+            ));
         }
         let command = match name {
             "top_clients" => Service::top_clients,
@@ -156,9 +174,13 @@ impl Service {
     /// Whether the caller may run this command. It does not block, and it audits a refused change.
     pub fn check(&self, caller: &Caller, name: &str, query: &str) -> Result<()> {
         if !self.is_enabled() {
-            return Err(Error(ErrorKind::Unavailable, "disabled by incidentCommands=false".into()));
+            return Err(Error(
+                ErrorKind::Unavailable,
+                "disabled by incidentCommands=false".into(),
+            ));
         }
-        self.authorise(caller, name).inspect_err(|_| self.audit_refusal(caller, name, query))
+        self.authorise(caller, name)
+            .inspect_err(|_| self.audit_refusal(caller, name, query))
     }
 
     pub fn audit_refusal(&self, caller: &Caller, name: &str, query: &str) {
@@ -171,8 +193,13 @@ impl Service {
 
     /// Such as `10.0.3.7 as digest:ops`.
     fn caller_text(&self, caller: &Caller) -> String {
-        let address = caller.ids.iter().find(|id| id.scheme == "ip").map_or("an unknown address", |id| &id.id);
-        let identity = identity_text(&self.server().options.auth, &caller.ids).map(|text| format!(" as {text}"));
+        let address = caller
+            .ids
+            .iter()
+            .find(|id| id.scheme == "ip")
+            .map_or("an unknown address", |id| &id.id);
+        let identity = identity_text(&self.server().options.auth, &caller.ids)
+            .map(|text| format!(" as {text}"));
         format!("{address}{}", identity.unwrap_or_default())
     }
 
@@ -182,7 +209,10 @@ impl Service {
         let is_current = server.mode.has_synchronised();
         if !works_without_quorum(name) {
             if caller.session == Some(SessionId::NONE) {
-                return Err(Error(ErrorKind::Invalid, "only `events` and `status` work without a session".into()));
+                return Err(Error(
+                    ErrorKind::Invalid,
+                    "only `events` and `status` work without a session".into(),
+                ));
             } else if !is_current {
                 let why = "this server cannot check the ACL of / until it has synchronised with a leader; query another member";
                 return Err(Error(ErrorKind::Unavailable, why.into()));
@@ -191,7 +221,11 @@ impl Service {
         let state = server.handover.read();
         // The open ACL of an emptied or degraded member proves nothing.
         let oldest = if is_current { Zxid::ZERO } else { Zxid(1) };
-        let Some(root) = state.tree.node("/").filter(|_| state.tree.last_processed() >= oldest) else {
+        let Some(root) = state
+            .tree
+            .node("/")
+            .filter(|_| state.tree.last_processed() >= oldest)
+        else {
             let why = "this server has no data to check the ACL of / against, so it admits only the super user; query \
                        another member, or run `oxkeeper events ZOO_CFG` on its host";
             let is_super = reads_everything(&server.options, &caller.ids);
@@ -224,7 +258,10 @@ impl Service {
 
     /// 0 on a standalone server.
     pub fn own_id(&self) -> i64 {
-        self.info.ensemble.as_ref().map_or(0, |ensemble| ensemble.my_id.0)
+        self.info
+            .ensemble
+            .as_ref()
+            .map_or(0, |ensemble| ensemble.my_id.0)
     }
 
     /// The read lock, for work that takes it again and again.
@@ -238,7 +275,10 @@ impl Service {
         let mut items = items.into_iter().peekable();
         while items.peek().is_some() {
             let state = self.state();
-            items.by_ref().take(SLICE_ITEMS).for_each(|item| visit(&state.tree, item));
+            items
+                .by_ref()
+                .take(SLICE_ITEMS)
+                .for_each(|item| visit(&state.tree, item));
         }
     }
 
@@ -256,7 +296,9 @@ impl Service {
         }
         let (mut parent, mut length) = (tree.node("/"), 0);
         for name in path.split('/').skip(1) {
-            let Some(node) = parent.filter(|node| self.may(caller, Perms::READ, *node)) else { break };
+            let Some(node) = parent.filter(|node| self.may(caller, Perms::READ, *node)) else {
+                break;
+            };
             parent = node.child(name);
             if parent.is_none() && node.stat().ctime >= since_ms {
                 break;
@@ -278,13 +320,18 @@ pub(crate) fn works_without_quorum(name: &str) -> bool {
 }
 
 fn to_bytes(result: Result) -> Vec<u8> {
-    result.unwrap_or_else(|Error(_, text)| json!({ "error": text })).to_string().into_bytes()
+    result
+        .unwrap_or_else(|Error(_, text)| json!({ "error": text }))
+        .to_string()
+        .into_bytes()
 }
 
 impl QueryService for Service {
     fn refusal(&self, caller: &Caller, query: &str) -> Option<Vec<u8>> {
         let (name, parameters) = query.split_once('?').unwrap_or((query, ""));
-        self.check(caller, name, parameters).err().map(|error| to_bytes(Err(error)))
+        self.check(caller, name, parameters)
+            .err()
+            .map(|error| to_bytes(Err(error)))
     }
 
     fn respond_to_client(&self, caller: &Caller, query: &str) -> Vec<u8> {
@@ -297,7 +344,10 @@ impl QueryService for Service {
     }
 
     fn respond_to_peer(&self, query: &[u8]) -> Vec<u8> {
-        serde_json::from_slice(query).map_or(Value::Null, |query| self.local_response(&query)).to_string().into_bytes()
+        serde_json::from_slice(query)
+            .map_or(Value::Null, |query| self.local_response(&query))
+            .to_string()
+            .into_bytes()
     }
 
     fn on_serving(&self) {

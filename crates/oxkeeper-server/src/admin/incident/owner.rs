@@ -48,18 +48,35 @@ enum Recipe {
 
 /// Also returns the sequence number.
 fn recognise(name: &str) -> (Recipe, Option<u64>) {
-    let split = name.len().checked_sub(SEQUENCE_DIGITS).and_then(|at| name.split_at_checked(at));
-    let Some((prefix, digits)) = split.filter(|(_, digits)| digits.bytes().all(|byte| byte.is_ascii_digit())) else {
+    let split = name
+        .len()
+        .checked_sub(SEQUENCE_DIGITS)
+        .and_then(|at| name.split_at_checked(at));
+    let Some((prefix, digits)) =
+        split.filter(|(_, digits)| digits.bytes().all(|byte| byte.is_ascii_digit()))
+    else {
         return (Recipe::Plain, None);
     };
     // `block-` is not a lock.
     let ends_with = |mark: &str| {
-        prefix.strip_suffix(mark).is_some_and(|rest| mark.starts_with('_') || !rest.ends_with(char::is_alphabetic))
+        prefix
+            .strip_suffix(mark)
+            .is_some_and(|rest| mark.starts_with('_') || !rest.ends_with(char::is_alphabetic))
     };
     // ZooKeeper's WriteLock uses `x-SESSION-`.
-    let session = prefix.strip_prefix("x-").and_then(|rest| rest.strip_suffix('-')?.parse::<i64>().ok());
-    let marked = MARKS.iter().find(|(mark, _)| ends_with(mark)).map(|(_, recipe)| *recipe);
-    (marked.or(session.map(|_| Recipe::Exclusive)).unwrap_or(Recipe::Unknown), digits.parse().ok())
+    let session = prefix
+        .strip_prefix("x-")
+        .and_then(|rest| rest.strip_suffix('-')?.parse::<i64>().ok());
+    let marked = MARKS
+        .iter()
+        .find(|(mark, _)| ends_with(mark))
+        .map(|(_, recipe)| *recipe);
+    (
+        marked
+            .or(session.map(|_| Recipe::Exclusive))
+            .unwrap_or(Recipe::Unknown),
+        digits.parse().ok(),
+    )
 }
 
 struct Contender {
@@ -81,20 +98,29 @@ type Rows = Vec<(&'static str, Contender)>;
 
 /// Whether kazoo's locks share a parent with another library's. By default, kazoo does not wait for those.
 fn is_mixed<'a>(contenders: impl Iterator<Item = &'a Contender>) -> bool {
-    let is_kazoo = |node: &Contender| node.path.trim_end_matches(|c: char| c.is_ascii_digit()).ends_with("lock__");
+    let is_kazoo = |node: &Contender| {
+        node.path
+            .trim_end_matches(|c: char| c.is_ascii_digit())
+            .ends_with("lock__")
+    };
     BTreeSet::from_iter(contenders.filter(|node| node.is_queued()).map(is_kazoo)).len() > 1
 }
 
 /// `contenders` are in the order of their sequence numbers.
 fn judge_lock(contenders: Vec<Contender>) -> Rows {
     let has_queue = contenders.iter().any(Contender::is_queued);
-    let first = contenders.iter().find(|node| node.is_queued()).map(|node| (node.sequence, node.stat.ephemeral_owner));
+    let first = contenders
+        .iter()
+        .find(|node| node.is_queued())
+        .map(|node| (node.sequence, node.stat.ephemeral_owner));
     let (is_mixed, mut is_open) = (is_mixed(contenders.iter()), true);
     let judge = |node: Contender| {
         let state = match node.recipe {
             _ if is_mixed => "owner",
             // Curator gives a writer's read lock the writer's own number.
-            _ if node.is_queued() && first == Some((node.sequence, node.stat.ephemeral_owner)) => "holder",
+            _ if node.is_queued() && first == Some((node.sequence, node.stat.ephemeral_owner)) => {
+                "holder"
+            }
             Recipe::Shared if is_open => "holder",
             Recipe::Shared | Recipe::Exclusive => "waiting",
             Recipe::Plain | Recipe::Lease if !has_queue => "holder",
@@ -119,7 +145,10 @@ fn judge_semaphore(leases: Vec<Contender>, mut queue: Vec<Contender>) -> Rows {
     let (pending, held): (Vec<_>, Vec<_>) = leases.into_iter().partition(is_pending);
     queue.splice(..pending.len().min(1), pending);
     let with = |state| move |node| (state, node);
-    held.into_iter().map(with("holder")).chain(queue.into_iter().map(with("waiting"))).collect()
+    held.into_iter()
+        .map(with("holder"))
+        .chain(queue.into_iter().map(with("waiting")))
+        .collect()
 }
 
 /// The parents of the leases and of the queue, if `top` is a semaphore or one of its parts.
@@ -128,7 +157,8 @@ fn semaphore(tree: &Tree, top: &str) -> Option<(String, String)> {
     let queue = format!("{kazoo}{KAZOO_QUEUE}");
     // The queue outlives the semaphore, whose path may since have become a lock.
     let first_child = |parent: &str| tree.node(parent)?.children().nodes().next();
-    let has_leases = first_child(kazoo).is_none_or(|child| recognise(child.name()).0 == Recipe::Plain);
+    let has_leases =
+        first_child(kazoo).is_none_or(|child| recognise(child.name()).0 == Recipe::Plain);
     if tree.contains(kazoo) && tree.contains(&queue) && has_leases {
         return Some((kazoo.to_owned(), queue));
     }
@@ -144,24 +174,59 @@ fn semaphore(tree: &Tree, top: &str) -> Option<(String, String)> {
 impl Service {
     fn contender(&self, caller: &Caller, path: String, node: ViewNode) -> Contender {
         let (recipe, sequence) = recognise(node.name());
-        let is_readable = auth::allowed(&self.server().options, node.acl().map(|acl| &**acl), Perms::READ, &caller.ids);
-        let data = node.data().filter(|data| is_readable && !data.is_empty()).map(|data| {
-            let mut text = String::from_utf8_lossy(&data[..data.len().min(DATA_BYTES_MAX + 4)]).into_owned();
-            shorten(&mut text, DATA_BYTES_MAX);
-            text
-        });
-        Contender { path, recipe, sequence, stat: node.stat(), data }
+        let is_readable = auth::allowed(
+            &self.server().options,
+            node.acl().map(|acl| &**acl),
+            Perms::READ,
+            &caller.ids,
+        );
+        let data = node
+            .data()
+            .filter(|data| is_readable && !data.is_empty())
+            .map(|data| {
+                let mut text = String::from_utf8_lossy(&data[..data.len().min(DATA_BYTES_MAX + 4)])
+                    .into_owned();
+                shorten(&mut text, DATA_BYTES_MAX);
+                text
+            });
+        Contender {
+            path,
+            recipe,
+            sequence,
+            stat: node.stat(),
+            data,
+        }
     }
 
     /// The first `limit` children that a session owns or that a lock would wait for, in order.
-    fn contenders(&self, caller: &Caller, parent: &str, limit: usize, notes: &mut Notes) -> Result<Vec<Contender>> {
+    fn contenders(
+        &self,
+        caller: &Caller,
+        parent: &str,
+        limit: usize,
+        notes: &mut Notes,
+    ) -> Result<Vec<Contender>> {
         let children = |tree: &Tree| {
-            if tree.node(parent).is_some_and(|node| !self.may(caller, Perms::READ, node)) {
-                return Err(Error(ErrorKind::Forbidden, format!("you lack READ permission on {parent}")));
+            if tree
+                .node(parent)
+                .is_some_and(|node| !self.may(caller, Perms::READ, node))
+            {
+                return Err(Error(
+                    ErrorKind::Forbidden,
+                    format!("you lack READ permission on {parent}"),
+                ));
             }
-            let missing =
-                || Error(ErrorKind::NotFound, format!("{parent} does not exist; `changes` shows whether it did"));
-            Ok(tree.current_view().node(parent).ok_or_else(missing)?.children())
+            let missing = || {
+                Error(
+                    ErrorKind::NotFound,
+                    format!("{parent} does not exist; `changes` shows whether it did"),
+                )
+            };
+            Ok(tree
+                .current_view()
+                .node(parent)
+                .ok_or_else(missing)?
+                .children())
         };
         let (mut first, mut total, mut has_ephemeral) = (BTreeMap::new(), 0, false);
         self.visit_list(children, |_, child| {
@@ -176,7 +241,9 @@ impl Service {
             }
         })?;
         if has_ephemeral && total > limit {
-            notes.add(format!("showing the first {limit} of {total} contenders in {parent}"));
+            notes.add(format!(
+                "showing the first {limit} of {total} contenders in {parent}"
+            ));
         }
         Ok(first.into_values().filter(|_| has_ephemeral).collect())
     }
@@ -185,19 +252,28 @@ impl Service {
         let children = self.contenders(caller, top, limit, notes)?;
         let (own, parts) = {
             let tree = &self.state().tree;
-            let own = tree.current_view().node(top).filter(|node| node.stat().ephemeral_owner != 0);
-            (own.map(|node| self.contender(caller, top.to_owned(), node)), semaphore(tree, top))
+            let own = tree
+                .current_view()
+                .node(top)
+                .filter(|node| node.stat().ephemeral_owner != 0);
+            (
+                own.map(|node| self.contender(caller, top.to_owned(), node)),
+                semaphore(tree, top),
+            )
         };
         // One node does not show its place in a queue.
         if let Some(own) = own {
             return Ok(vec![("owner", own)]);
         }
         let is_lock = |queue: &str| queue != top && children.iter().any(Contender::is_queued);
-        let Some((leases, queue)) = parts.filter(|(_, queue)| !is_lock(queue)) else { return Ok(judge_lock(children)) };
+        let Some((leases, queue)) = parts.filter(|(_, queue)| !is_lock(queue)) else {
+            return Ok(judge_lock(children));
+        };
         let mut children = Some(children);
         let mut part = |path: &str| {
-            let listed =
-                children.take_if(|_| path == top).map_or_else(|| self.contenders(caller, path, limit, notes), Ok);
+            let listed = children
+                .take_if(|_| path == top)
+                .map_or_else(|| self.contenders(caller, path, limit, notes), Ok);
             match listed {
                 // An empty container is deleted.
                 Err(Error(ErrorKind::NotFound, _)) => Ok(Vec::new()),
@@ -207,15 +283,28 @@ impl Service {
         Ok(judge_semaphore(part(&leases)?, part(&queue)?))
     }
 
-    pub(super) fn owner(&self, caller: &Caller, parameters: &mut Parameters, notes: &mut Notes) -> Result {
-        let (top, limit) = (parameters.path(None)?, parameters.number("limit", 100, 1..=10_000)?);
+    pub(super) fn owner(
+        &self,
+        caller: &Caller,
+        parameters: &mut Parameters,
+        notes: &mut Notes,
+    ) -> Result {
+        let (top, limit) = (
+            parameters.path(None)?,
+            parameters.number("limit", 100, 1..=10_000)?,
+        );
         parameters.finish()?;
         let rows = self.judge(caller, &top, limit, notes)?;
         if rows.is_empty() {
-            notes.add(format!("no session holds {top}: it is not ephemeral, and has no ephemeral children"));
+            notes.add(format!(
+                "no session holds {top}: it is not ephemeral, and has no ephemeral children"
+            ));
             return Ok(json!({ "rows": [] }));
         }
-        if rows.iter().any(|(_, node)| node.recipe == Recipe::Unknown && node.path != top) {
+        if rows
+            .iter()
+            .any(|(_, node)| node.recipe == Recipe::Unknown && node.path != top)
+        {
             notes.add(
                 "some names belong to no known recipe, so the server cannot tell holders from waiters. In a lock or \
                  election, the lowest sequence number usually wins",
@@ -229,15 +318,26 @@ impl Service {
             notes.add("a node without a session is persistent: it blocks those after it until it is deleted");
         }
         let sessions = self.gather(Some(owners().filter(|owner| *owner != 0).collect()), notes);
-        let rows = rows.iter().map(|(state, Contender { path, stat, data, .. })| {
-            let session = sessions.get(&stat.ephemeral_owner).map(|session| session.to_json(stat.ephemeral_owner));
-            let (session, mut row) = (
-                session.unwrap_or_default(),
-                json!({ "state": state, "path": path, "created_ms": stat.ctime, "data": data }),
-            );
-            ["session", "server", "address", "identity"].into_iter().for_each(|key| row[key] = session[key].clone());
-            row
-        });
+        let rows = rows.iter().map(
+            |(
+                state,
+                Contender {
+                    path, stat, data, ..
+                },
+            )| {
+                let session = sessions
+                    .get(&stat.ephemeral_owner)
+                    .map(|session| session.to_json(stat.ephemeral_owner));
+                let (session, mut row) = (
+                    session.unwrap_or_default(),
+                    json!({ "state": state, "path": path, "created_ms": stat.ctime, "data": data }),
+                );
+                ["session", "server", "address", "identity"]
+                    .into_iter()
+                    .for_each(|key| row[key] = session[key].clone());
+                row
+            },
+        );
         Ok(json!({ "rows": rows.collect::<Value>() }))
     }
 }
@@ -252,13 +352,27 @@ mod tests {
         let node = |&(prefix, number, ephemeral_owner, czxid): &(&str, u32, i64, i64)| {
             let path = format!("{prefix}{number:010}");
             let ((recipe, sequence), czxid) = (recognise(&path), Zxid(czxid));
-            Contender { path, recipe, sequence, stat: Stat { ephemeral_owner, czxid, ..Stat::default() }, data: None }
+            Contender {
+                path,
+                recipe,
+                sequence,
+                stat: Stat {
+                    ephemeral_owner,
+                    czxid,
+                    ..Stat::default()
+                },
+                data: None,
+            }
         };
         list.iter().map(node).collect()
     }
 
     fn states(rows: &Rows) -> String {
-        Vec::from_iter(rows.iter().map(|(state, node)| format!("{state} {}", node.stat.ephemeral_owner))).join(", ")
+        Vec::from_iter(
+            rows.iter()
+                .map(|(state, node)| format!("{state} {}", node.stat.ephemeral_owner)),
+        )
+        .join(", ")
     }
 
     #[test]
@@ -281,7 +395,12 @@ mod tests {
     fn readers_hold_a_lock_until_the_first_writer() {
         let judged = |list| states(&judge_lock(nodes(list)));
         let (read, write) = ("__READ__", "__WRIT__");
-        let shared = [(read, 0, 1, 1), (read, 1, 2, 2), (write, 2, 3, 3), (read, 3, 4, 4)];
+        let shared = [
+            (read, 0, 1, 1),
+            (read, 1, 2, 2),
+            (write, 2, 3, 3),
+            (read, 3, 4, 4),
+        ];
         assert_eq!(judged(&shared), "holder 1, holder 2, waiting 3, waiting 4");
         let downgrading = [(write, 0, 1, 1), (read, 0, 1, 3), (read, 1, 2, 2)];
         assert_eq!(judged(&downgrading), "holder 1, holder 1, waiting 2");
@@ -293,9 +412,21 @@ mod tests {
 
     #[test]
     fn only_the_lease_of_the_mutex_holder_is_pending() {
-        let leases = || nodes(&[("lease-", 0, 1, 2), ("lease-", 1, 2, 5), ("lease-", 2, 2, 8)]);
-        assert_eq!(states(&judge_semaphore(leases(), Vec::new())), "holder 1, holder 2, holder 2");
+        let leases = || {
+            nodes(&[
+                ("lease-", 0, 1, 2),
+                ("lease-", 1, 2, 5),
+                ("lease-", 2, 2, 8),
+            ])
+        };
+        assert_eq!(
+            states(&judge_semaphore(leases(), Vec::new())),
+            "holder 1, holder 2, holder 2"
+        );
         let queue = nodes(&[("lock-", 2, 2, 7), ("lock-", 3, 3, 9)]);
-        assert_eq!(states(&judge_semaphore(leases(), queue)), "holder 1, holder 2, waiting 2, waiting 3");
+        assert_eq!(
+            states(&judge_semaphore(leases(), queue)),
+            "holder 1, holder 2, waiting 2, waiting 3"
+        );
     }
 }

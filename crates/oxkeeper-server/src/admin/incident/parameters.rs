@@ -17,7 +17,10 @@ fn invalid(name: &str, value: &str, expected: impl Display) -> Error {
 impl Parameters {
     pub fn new(query: &str) -> Parameters {
         Parameters(
-            form_urlencoded::parse(query.as_bytes()).into_owned().filter(|(_, value)| !value.is_empty()).collect(),
+            form_urlencoded::parse(query.as_bytes())
+                .into_owned()
+                .filter(|(_, value)| !value.is_empty())
+                .collect(),
         )
     }
 
@@ -27,50 +30,103 @@ impl Parameters {
 
     /// Call this once all parameters are read, so that a misspelt one is not ignored.
     pub fn finish(&self) -> Result<()> {
-        self.0.keys().next().map_or(Ok(()), |name| Err(invalid("parameter", name, "unknown for this command")))
+        self.0.keys().next().map_or(Ok(()), |name| {
+            Err(invalid("parameter", name, "unknown for this command"))
+        })
     }
 
     /// The first of `choices` is the default.
     pub fn choice(&mut self, name: &str, choices: &[&'static str]) -> Result<&'static str> {
-        let Some(text) = self.text(name) else { return Ok(choices[0]) };
+        let Some(text) = self.text(name) else {
+            return Ok(choices[0]);
+        };
         let found = choices.iter().find(|choice| **choice == text).copied();
-        found.ok_or_else(|| invalid(name, &text, format!("expected one of {}", choices.join(", "))))
+        found.ok_or_else(|| {
+            invalid(
+                name,
+                &text,
+                format!("expected one of {}", choices.join(", ")),
+            )
+        })
     }
 
     pub fn flag(&mut self, name: &str) -> Result<bool> {
         Ok(self.choice(name, &["false", "true"])? == "true")
     }
 
-    pub fn number(&mut self, name: &str, default: usize, range: RangeInclusive<usize>) -> Result<usize> {
-        let Some(text) = self.text(name) else { return Ok(default) };
-        let expected = || invalid(name, &text, format!("expected a number from {} to {}", range.start(), range.end()));
-        text.parse().ok().filter(|number| range.contains(number)).ok_or_else(expected)
+    pub fn number(
+        &mut self,
+        name: &str,
+        default: usize,
+        range: RangeInclusive<usize>,
+    ) -> Result<usize> {
+        let Some(text) = self.text(name) else {
+            return Ok(default);
+        };
+        let expected = || {
+            invalid(
+                name,
+                &text,
+                format!(
+                    "expected a number from {} to {}",
+                    range.start(),
+                    range.end()
+                ),
+            )
+        };
+        text.parse()
+            .ok()
+            .filter(|number| range.contains(number))
+            .ok_or_else(expected)
     }
 
     pub fn path(&mut self, default: Option<&str>) -> Result<String> {
-        let text = self.text("path").or(default.map(str::to_owned)).unwrap_or_default();
+        let text = self
+            .text("path")
+            .or(default.map(str::to_owned))
+            .unwrap_or_default();
         path::validate(&text, false).map_err(|error| invalid("path", &text, error))?;
         Ok(text)
     }
 
     pub fn since(&mut self) -> Result<Option<Since>> {
         let zone = self.text("zone");
-        let parse = |text: String| Since::parse_in(&text, zone.as_deref()).map_err(|why| invalid("since", &text, why));
+        let parse = |text: String| {
+            Since::parse_in(&text, zone.as_deref()).map_err(|why| invalid("since", &text, why))
+        };
         self.text("since").map(parse).transpose()
     }
 
     pub fn zxid(&mut self, name: &str) -> Result<Zxid> {
         let text = self.text(name).unwrap_or_default();
         let zxid = parse_hex(text.trim()).filter(|zxid| *zxid > 0);
-        zxid.map(Zxid).ok_or_else(|| invalid("zxid", &text, "expected one such as 0x100000a2f, as `changes` shows it"))
+        zxid.map(Zxid).ok_or_else(|| {
+            invalid(
+                "zxid",
+                &text,
+                "expected one such as 0x100000a2f, as `changes` shows it",
+            )
+        })
     }
 
     /// Hexadecimal as in the logs, or decimal as some clients and the AdminServer print it.
     pub fn session(&mut self) -> Result<SessionId> {
-        let missing =
-            || Error(ErrorKind::Invalid, "the session ID is missing; over HTTP, add ?id=ID to the URL".into());
+        let missing = || {
+            Error(
+                ErrorKind::Invalid,
+                "the session ID is missing; over HTTP, add ?id=ID to the URL".into(),
+            )
+        };
         let text = self.text("id").ok_or_else(missing)?;
-        let id = parse_hex(text.trim()).or_else(|| text.trim().parse().ok()).filter(|id| *id != 0);
-        id.map(SessionId).ok_or_else(|| invalid("session ID", &text, "expected one such as 0x100000a1b2c0000"))
+        let id = parse_hex(text.trim())
+            .or_else(|| text.trim().parse().ok())
+            .filter(|id| *id != 0);
+        id.map(SessionId).ok_or_else(|| {
+            invalid(
+                "session ID",
+                &text,
+                "expected one such as 0x100000a1b2c0000",
+            )
+        })
     }
 }

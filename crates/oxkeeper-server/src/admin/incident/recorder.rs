@@ -25,15 +25,24 @@ impl Service {
     pub fn start(self: &Arc<Service>) -> io::Result<()> {
         let file = RecordFile::events(self.disk.clone(), &self.storage.files.dirs);
         let stored: Vec<Event> = file.read(|_| true).unwrap_or_else(|error| {
-            tracing::warn!("cannot read {}: {error}; `events` will not show earlier runs", file.path().display());
+            tracing::warn!(
+                "cannot read {}: {error}; `events` will not show earlier runs",
+                file.path().display()
+            );
             Vec::new()
         });
-        let last_run = stored.iter().rfind(|event| matches!(event.kind, Kind::Start | Kind::Crash | Kind::Stop));
+        let last_run = stored
+            .iter()
+            .rfind(|event| matches!(event.kind, Kind::Start | Kind::Crash | Kind::Stop));
         let start = match last_run.map(|event| event.kind) {
-            None | Some(Kind::Stop) => {
-                Event::now(Kind::Start, format!("started Oxkeeper {}", env!("CARGO_PKG_VERSION")))
-            }
-            Some(_) => Event::now(Kind::Crash, "started after a crash, a kill or a fatal error; its log may say which"),
+            None | Some(Kind::Stop) => Event::now(
+                Kind::Start,
+                format!("started Oxkeeper {}", env!("CARGO_PKG_VERSION")),
+            ),
+            Some(_) => Event::now(
+                Kind::Crash,
+                "started after a crash, a kill or a fatal error; its log may say which",
+            ),
         };
         self.journal().enable(stored);
         self.journal().record(start);
@@ -44,7 +53,11 @@ impl Service {
         }
         let (weak, service): (Weak<dyn QueryService>, _) = (self.this.clone(), self.clone());
         self.reporter.core.incidents.service.get_or_init(|| weak);
-        self.reporter.core.supervisor.spawn("journal", move || service.record()).map(drop)
+        self.reporter
+            .core
+            .supervisor
+            .spawn("journal", move || service.record())
+            .map(drop)
     }
 
     fn record(&self) {
@@ -58,8 +71,15 @@ impl Service {
             let pause = before.elapsed().saturating_sub(INTERVAL);
             if pause >= PAUSE_MIN {
                 let text = "the process was paused, as by swapping, a hypervisor, CPU throttling or SIGSTOP";
-                tracing::warn!("{text}, for about {} ms; its peers may have timed out meanwhile", pause.as_millis());
-                self.journal().record(Event::lasting(Kind::ProcessStall, pause.as_millis() as i64, text));
+                tracing::warn!(
+                    "{text}, for about {} ms; its peers may have timed out meanwhile",
+                    pause.as_millis()
+                );
+                self.journal().record(Event::lasting(
+                    Kind::ProcessStall,
+                    pause.as_millis() as i64,
+                    text,
+                ));
             }
             match self.journal().expired.swap(0, Relaxed) {
                 0 => {}
@@ -69,7 +89,11 @@ impl Service {
                 expiries.take_if(|(since, _)| since.elapsed() >= EXPIRY_PERIOD)
             {
                 let millis = since.elapsed().as_millis() as i64;
-                self.journal().record(Event::lasting(Kind::Expiry, millis, format!("{count} sessions expired")));
+                self.journal().record(Event::lasting(
+                    Kind::Expiry,
+                    millis,
+                    format!("{count} sessions expired"),
+                ));
             }
             self.record_due_baseline();
             self.drop_abandoned_scans();
@@ -89,7 +113,11 @@ impl Service {
 
     /// What cannot be stored is dropped.
     pub fn store_journal(&self) {
-        let (mut is_failing, journal, dirs) = (lock(&self.storing), self.journal(), &self.storage.files.dirs);
+        let (mut is_failing, journal, dirs) = (
+            lock(&self.storing),
+            self.journal(),
+            &self.storage.files.dirs,
+        );
         let (events, clients) = (journal.take_unwritten_events(), journal.unwritten_clients());
         let mut results = Vec::new();
         if !events.is_empty() {
@@ -102,7 +130,9 @@ impl Service {
             journal.on_clients_written(clients.len());
         }
         for (result, file) in results {
-            if let (false, Err(error)) = (std::mem::replace(&mut *is_failing, result.is_err()), result) {
+            if let (false, Err(error)) =
+                (std::mem::replace(&mut *is_failing, result.is_err()), result)
+            {
                 tracing::warn!(
                     "cannot write {}: {error}; `events` and `changes` will lack details",
                     file.path().display()
@@ -119,7 +149,11 @@ impl Service {
             tracing::warn!("cannot read {}: {error}", file.path().display());
             Vec::new()
         });
-        records.extend(unwritten.into_iter().filter(|record| sessions.contains(&record.session)));
+        records.extend(
+            unwritten
+                .into_iter()
+                .filter(|record| sessions.contains(&record.session)),
+        );
         records
     }
 }

@@ -70,9 +70,10 @@ impl Session {
     }
 
     fn identity(&self) -> Option<&str> {
-        self.connection
-            .as_ref()
-            .map_or_else(|| self.last_known.as_ref()?.identity.as_deref(), |(_, open)| open.identity.as_deref())
+        self.connection.as_ref().map_or_else(
+            || self.last_known.as_ref()?.identity.as_deref(),
+            |(_, open)| open.identity.as_deref(),
+        )
     }
 
     fn open(&self) -> Option<&Connection> {
@@ -105,8 +106,14 @@ impl Service {
             if session == 0 || wanted.is_some_and(|wanted| !wanted.contains(&session)) {
                 continue;
             }
-            let identity = lock(&link.client).as_ref().and_then(|client| client.identity.clone());
-            let paths_max = if wanted.is_some_and(|wanted| wanted.len() == 1) { PATHS_MAX } else { 0 };
+            let identity = lock(&link.client)
+                .as_ref()
+                .and_then(|client| client.identity.clone());
+            let paths_max = if wanted.is_some_and(|wanted| wanted.len() == 1) {
+                PATHS_MAX
+            } else {
+                0
+            };
             self.server().yield_to_waiters();
             let watches = self.reporter.watches();
             open.push(Connection {
@@ -118,10 +125,15 @@ impl Service {
                 received: Some(stats.received.load(Relaxed)),
                 sent: Some(stats.sent.load(Relaxed)),
                 watches: Some(watches.watched_path_count(link.conn) as u64),
-                watched_paths: watches.watched_paths(link.conn).take(paths_max).map(str::to_owned).collect(),
+                watched_paths: watches
+                    .watched_paths(link.conn)
+                    .take(paths_max)
+                    .map(str::to_owned)
+                    .collect(),
             });
         }
-        let absent = wanted.map(|wanted| wanted - &open.iter().map(|connection| connection.session).collect());
+        let absent = wanted
+            .map(|wanted| wanted - &open.iter().map(|connection| connection.session).collect());
         Connections {
             records: absent
                 .filter(|absent| !absent.is_empty())
@@ -132,25 +144,42 @@ impl Service {
     }
 
     /// All open sessions, or the `wanted` ones whether or not they are open.
-    pub(super) fn gather(&self, wanted: Option<BTreeSet<i64>>, notes: &mut Notes) -> BTreeMap<i64, Session> {
-        let mut sessions = BTreeMap::from_iter(wanted.iter().flatten().map(|id| (*id, Session::default())));
+    pub(super) fn gather(
+        &self,
+        wanted: Option<BTreeSet<i64>>,
+        notes: &mut Notes,
+    ) -> BTreeMap<i64, Session> {
+        let mut sessions =
+            BTreeMap::from_iter(wanted.iter().flatten().map(|id| (*id, Session::default())));
         let is_listing = wanted.is_none();
-        for (server, Connections { open, records }) in
-            self.query_all(&Query::Connections { sessions: wanted }, (notes, "connections"), parse_cons)
-        {
+        for (server, Connections { open, records }) in self.query_all(
+            &Query::Connections { sessions: wanted },
+            (notes, "connections"),
+            parse_cons,
+        ) {
             for connection in open {
                 let id = connection.session;
-                let session = if is_listing { Some(sessions.entry(id).or_default()) } else { sessions.get_mut(&id) };
+                let session = if is_listing {
+                    Some(sessions.entry(id).or_default())
+                } else {
+                    sessions.get_mut(&id)
+                };
                 // The old connection of a session that has moved may still be open.
-                if let Some(session) =
-                    session.filter(|known| known.open().is_none_or(|old| old.connected_ms < connection.connected_ms))
-                {
+                if let Some(session) = session.filter(|known| {
+                    known
+                        .open()
+                        .is_none_or(|old| old.connected_ms < connection.connected_ms)
+                }) {
                     session.connection = Some((server, connection));
                 }
             }
             for record in records {
-                let is_newer =
-                    |known: &&mut Session| known.last_known.as_ref().is_none_or(|old| old.after <= record.after);
+                let is_newer = |known: &&mut Session| {
+                    known
+                        .last_known
+                        .as_ref()
+                        .is_none_or(|old| old.after <= record.after)
+                };
                 if let Some(session) = sessions.get_mut(&record.session).filter(is_newer) {
                     session.last_known = Some(record);
                 }
@@ -158,8 +187,14 @@ impl Service {
         }
         let global = Vec::from_iter(self.state().tree.sessions().iter());
         for (SessionId(id), timeout) in global {
-            let session = if is_listing { Some(sessions.entry(id).or_default()) } else { sessions.get_mut(&id) };
-            session.into_iter().for_each(|session| session.global_timeout_ms = Some(timeout.0));
+            let session = if is_listing {
+                Some(sessions.entry(id).or_default())
+            } else {
+                sessions.get_mut(&id)
+            };
+            session
+                .into_iter()
+                .for_each(|session| session.global_timeout_ms = Some(timeout.0));
         }
         self.for_each(&mut sessions, |tree, (id, session)| {
             session.ephemerals = tree.ephemerals_count_of(SessionId(*id)) as u64
@@ -167,16 +202,33 @@ impl Service {
         sessions
     }
 
-    pub(super) fn sessions(&self, _: &Caller, parameters: &mut Parameters, notes: &mut Notes) -> Result {
-        let sort = parameters.choice("sort", &["session", "ephemerals", "watches", "received", "sent"])?;
-        let text = parameters.text("q").unwrap_or_default().trim().to_lowercase();
-        let (offset, limit) =
-            (parameters.number("offset", 0, 0..=u32::MAX as usize)?, parameters.number("limit", 100, 1..=100_000)?);
+    pub(super) fn sessions(
+        &self,
+        _: &Caller,
+        parameters: &mut Parameters,
+        notes: &mut Notes,
+    ) -> Result {
+        let sort = parameters.choice(
+            "sort",
+            &["session", "ephemerals", "watches", "received", "sent"],
+        )?;
+        let text = parameters
+            .text("q")
+            .unwrap_or_default()
+            .trim()
+            .to_lowercase();
+        let (offset, limit) = (
+            parameters.number("offset", 0, 0..=u32::MAX as usize)?,
+            parameters.number("limit", 100, 1..=100_000)?,
+        );
         parameters.finish()?;
         let host = text.parse::<IpAddr>().ok();
         let matches = |(id, session): &(i64, Session)| {
             if host.is_some() {
-                return session.address().and_then(|address| address.parse::<SocketAddr>().ok()).map(|peer| peer.ip())
+                return session
+                    .address()
+                    .and_then(|address| address.parse::<SocketAddr>().ok())
+                    .map(|peer| peer.ip())
                     == host;
             }
             let id = SessionId(*id).to_string();
@@ -197,46 +249,85 @@ impl Service {
         });
         // Sessions may have ended since the previous page.
         let offset = offset.min(sessions.len().saturating_sub(1) / limit * limit);
-        let rows: Value = sessions.iter().skip(offset).take(limit).map(|(id, session)| session.to_json(*id)).collect();
+        let rows: Value = sessions
+            .iter()
+            .skip(offset)
+            .take(limit)
+            .map(|(id, session)| session.to_json(*id))
+            .collect();
         Ok(json!({ "rows": rows, "total": sessions.len(), "offset": offset }))
     }
 
     fn open_session(&self, id: SessionId, notes: &mut Notes) -> Result<Session> {
-        let session = self.gather(Some(BTreeSet::from([id.0])), notes).remove(&id.0).unwrap_or_default();
+        let session = self
+            .gather(Some(BTreeSet::from([id.0])), notes)
+            .remove(&id.0)
+            .unwrap_or_default();
         let why = match (session.address(), session.identity()) {
             _ if session.is_open() => return Ok(session),
-            (Some(address), None) => format!("has closed or expired; it was connected from {address}"),
+            (Some(address), None) => {
+                format!("has closed or expired; it was connected from {address}")
+            }
             (Some(address), Some(identity)) => {
                 format!("has closed or expired; it was connected from {address} as {identity}")
             }
-            (None, _) => "is unknown: it ended long ago or never existed; `sessions` lists the open ones".to_owned(),
+            (None, _) => {
+                "is unknown: it ended long ago or never existed; `sessions` lists the open ones"
+                    .to_owned()
+            }
         };
         let caveats = notes.texts.iter().map(|note| format!(". Note: {note}"));
-        Err(Error(ErrorKind::NotFound, format!("session {id} {why}{}", caveats.collect::<String>())))
+        Err(Error(
+            ErrorKind::NotFound,
+            format!("session {id} {why}{}", caveats.collect::<String>()),
+        ))
     }
 
     fn describe(&self, caller: &Caller, id: SessionId, session: &Session) -> Value {
-        let since_ms = session.open().and_then(|open| open.connected_ms).unwrap_or(0);
+        let since_ms = session
+            .open()
+            .and_then(|open| open.connected_ms)
+            .unwrap_or(0);
         let visible = |paths: Vec<String>| {
             let mut shown = BTreeSet::new();
             self.for_each(paths, |tree, path| {
-                shown.extend((self.visible_length(caller, tree, &path, since_ms) == path.len()).then_some(path))
+                shown.extend(
+                    (self.visible_length(caller, tree, &path, since_ms) == path.len())
+                        .then_some(path),
+                )
             });
             json!(shown)
         };
-        let ephemerals = self.state().tree.ephemerals_of(id).take(PATHS_MAX).collect();
+        let ephemerals = self
+            .state()
+            .tree
+            .ephemerals_of(id)
+            .take(PATHS_MAX)
+            .collect();
         let mut row = session.to_json(id.0);
         row["ephemeral_paths"] = visible(ephemerals);
-        row["watched_paths"] = visible(session.open().map(|open| open.watched_paths.clone()).unwrap_or_default());
+        row["watched_paths"] = visible(
+            session
+                .open()
+                .map(|open| open.watched_paths.clone())
+                .unwrap_or_default(),
+        );
         json!({ "rows": [row] })
     }
 
-    pub(super) fn session(&self, caller: &Caller, parameters: &mut Parameters, notes: &mut Notes) -> Result {
+    pub(super) fn session(
+        &self,
+        caller: &Caller,
+        parameters: &mut Parameters,
+        notes: &mut Notes,
+    ) -> Result {
         let id = parameters.session()?;
         parameters.finish()?;
         let session = self.open_session(id, notes)?;
         if session.connection.is_none() && !notes.is_partial {
-            notes.add("it is not connected, and expires unless its client returns within the timeout");
+            notes.add(
+                "it is not connected, and expires unless its client returns within the timeout",
+            );
         }
         Ok(self.describe(caller, id, &session))
     }
@@ -249,20 +340,31 @@ impl Service {
     ) -> Result<()> {
         let (pin, mut cursor) = {
             let state = self.state();
-            (self.reporter.port.views.pin(&state.tree), list(&state.tree)?)
+            (
+                self.reporter.port.views.pin(&state.tree),
+                list(&state.tree)?,
+            )
         };
         while cursor.remaining() > 0 {
             let state = self.state();
-            let replaced =
-                || Error(ErrorKind::Unavailable, "the leader has replaced this server's data; try again".into());
+            let replaced = || {
+                Error(
+                    ErrorKind::Unavailable,
+                    "the leader has replaced this server's data; try again".into(),
+                )
+            };
             let view = state.tree.view(pin.id).ok_or_else(replaced)?;
-            std::iter::from_fn(|| view.next(&mut cursor)).take(SLICE_ITEMS).for_each(|node| visit(view, node));
+            std::iter::from_fn(|| view.next(&mut cursor))
+                .take(SLICE_ITEMS)
+                .for_each(|node| visit(view, node));
         }
         Ok(())
     }
 
     pub(super) fn kill_session(&self, caller: &Caller, mut parameters: Parameters) -> Result {
-        let id = parameters.session().and_then(|id| parameters.finish().map(|()| id));
+        let id = parameters
+            .session()
+            .and_then(|id| parameters.finish().map(|()| id));
         let target = id.as_ref().ok().copied();
         let result = id.and_then(|id| self.kill(caller, id));
         self.audit_kill(caller, target, result.is_ok());
@@ -271,23 +373,44 @@ impl Service {
 
     pub(super) fn audit_kill(&self, caller: &Caller, target: Option<SessionId>, succeeded: bool) {
         if let Some(audit) = &self.audit {
-            let (session, auth, operation) =
-                (caller.session, caller.ids.clone(), AdminOperation::KillSession { target });
-            audit.put_admin(Clock::wall(), AdminRequest { session, auth, operation, succeeded });
+            let (session, auth, operation) = (
+                caller.session,
+                caller.ids.clone(),
+                AdminOperation::KillSession { target },
+            );
+            audit.put_admin(
+                Clock::wall(),
+                AdminRequest {
+                    session,
+                    auth,
+                    operation,
+                    succeeded,
+                },
+            );
         }
     }
 
     fn kill(&self, caller: &Caller, id: SessionId) -> Result {
         if caller.session == Some(id) {
-            return Err(Error(ErrorKind::Invalid, format!("{id} is your own session; use `close` to end it")));
+            return Err(Error(
+                ErrorKind::Invalid,
+                format!("{id} is your own session; use `close` to end it"),
+            ));
         }
         let mut notes = Notes::default();
         let session = self.open_session(id, &mut notes)?;
         self.check_may_delete_ephemerals(caller, id)?;
         let description = self.describe(caller, id, &session);
-        let is_gone = match session.connection.as_ref().filter(|_| session.global_timeout_ms.is_none()) {
+        let is_gone = match session
+            .connection
+            .as_ref()
+            .filter(|_| session.global_timeout_ms.is_none())
+        {
             Some((server, _)) => {
-                let response = self.query_member(ServerId(*server), &Query::KillLocalSession { session: id.0 });
+                let response = self.query_member(
+                    ServerId(*server),
+                    &Query::KillLocalSession { session: id.0 },
+                );
                 if let Response::Unsupported(_) = response {
                     let why = format!(
                         "session {id} is local to server {server}, which cannot end it; stop its client instead"
@@ -297,22 +420,33 @@ impl Service {
                 matches!(response, Response::Json(Value::Bool(true)))
             }
             // Without a leader the tree may hold uncommitted transactions.
-            None => {
-                self.kill_until(id, KILL_TIMEOUT, || !self.state().tree.sessions().contains(id) && self.has_leader())
-            }
+            None => self.kill_until(id, KILL_TIMEOUT, || {
+                !self.state().tree.sessions().contains(id) && self.has_leader()
+            }),
         };
-        let (verb, victim) =
-            (if is_gone { "ended" } else { "tried to end" }, session.address().unwrap_or("an unknown address"));
-        let text = format!("{} {verb} session {id} of {victim}", self.caller_text(caller));
+        let (verb, victim) = (
+            if is_gone { "ended" } else { "tried to end" },
+            session.address().unwrap_or("an unknown address"),
+        );
+        let text = format!(
+            "{} {verb} session {id} of {victim}",
+            self.caller_text(caller)
+        );
         tracing::warn!("kill-session: {}", text.escape_debug());
         self.journal().note(Kind::KillSession, text);
         if !is_gone {
-            let why =
-                "the leader or the session's server did not confirm it in time; check with `session`, and try again";
-            return Err(Error(ErrorKind::Unavailable, format!("session {id} may still be open: {why}")));
+            let why = "the leader or the session's server did not confirm it in time; check with `session`, and try again";
+            return Err(Error(
+                ErrorKind::Unavailable,
+                format!("session {id} may still be open: {why}"),
+            ));
         }
         // A silent member takes nothing away from the result.
-        Ok(Notes { is_partial: false, ..notes }.attach(description))
+        Ok(Notes {
+            is_partial: false,
+            ..notes
+        }
+        .attach(description))
     }
 
     /// Ending a session must not delete what the ACLs protect from the caller.
@@ -325,19 +459,30 @@ impl Service {
         })?;
         let mut denied = None;
         self.for_each(parents, |tree, parent| {
-            if tree.node(&parent).is_some_and(|node| !self.may(caller, Perms::DELETE, node)) {
+            if tree
+                .node(&parent)
+                .is_some_and(|node| !self.may(caller, Perms::DELETE, node))
+            {
                 denied = Some(parent[..self.visible_length(caller, tree, &parent, 0)].to_owned());
             }
         });
-        let refusal =
-            |path| format!("session {id} has an ephemeral node below {path} that you lack DELETE permission for");
-        denied.map_or(Ok(()), |path| Err(Error(ErrorKind::Forbidden, refusal(path))))
+        let refusal = |path| {
+            format!(
+                "session {id} has an ephemeral node below {path} that you lack DELETE permission for"
+            )
+        };
+        denied.map_or(Ok(()), |path| {
+            Err(Error(ErrorKind::Forbidden, refusal(path)))
+        })
     }
 
     /// Global sessions are refused: they end through consensus, on the member that checked the caller.
     pub(super) fn kill_local_session(&self, session: i64) -> bool {
-        let is_connected =
-            || lock(&self.reporter.port.links).values().any(|link| link.figures.session.load(Relaxed) == session);
+        let is_connected = || {
+            lock(&self.reporter.port.links)
+                .values()
+                .any(|link| link.figures.session.load(Relaxed) == session)
+        };
         let is_local = session != 0 && !self.state().tree.sessions().contains(SessionId(session));
         is_local && self.kill_until(SessionId(session), KILL_RETRY, || !is_connected())
     }
@@ -362,7 +507,10 @@ impl Service {
 /// `None` if the member does not allow `cons`, or is not serving.
 fn parse_cons(text: &str) -> Option<Connections> {
     let open = text.lines().filter_map(parse_connection).collect();
-    text.starts_with(" /").then_some(Connections { open, records: Vec::new() })
+    text.starts_with(" /").then_some(Connections {
+        open,
+        records: Vec::new(),
+    })
 }
 
 /// `None` for a connection without a session.

@@ -17,15 +17,20 @@ impl Service {
         let status = self.reporter.status();
         let member = lock(&self.server().history.member.status).clone();
         let problem = match self.server().admission() {
-            _ if member.as_ref().is_some_and(|member| member.is_chosen) => {
-                Some("has no leader, and a pending `resolve --keep` that may replace the others' data".to_owned())
+            _ if member.as_ref().is_some_and(|member| member.is_chosen) => Some(
+                "has no leader, and a pending `resolve --keep` that may replace the others' data"
+                    .to_owned(),
+            ),
+            Ok(()) if status.mode == Mode::ReadOnly => {
+                Some("has no quorum, and serves only reads".to_owned())
             }
-            Ok(()) if status.mode == Mode::ReadOnly => Some("has no quorum, and serves only reads".to_owned()),
             Ok(()) | Err(NotServing::DedicatedLeader) => None,
             Err(NotServing::NoLeader) => Some("is running, but has no leader".to_owned()),
-            Err(why) => {
-                Some(why.to_string().replacen("this server ", "", 1).replacen("this server's", "is excluded: its", 1))
-            }
+            Err(why) => Some(why.to_string().replacen("this server ", "", 1).replacen(
+                "this server's",
+                "is excluded: its",
+                1,
+            )),
         };
         json!({
             "mode": mode_name(status.mode),
@@ -40,10 +45,13 @@ impl Service {
 
     /// Another member that is serving with a quorum. It blocks for a few seconds at most.
     pub fn serving_peer(&self) -> Option<ServerId> {
-        let mut rows =
-            self.query_others(&Query::Srvr, || {}).into_iter().map(|(id, response)| (id, from_srvr(response)));
+        let mut rows = self
+            .query_others(&Query::Srvr, || {})
+            .into_iter()
+            .map(|(id, response)| (id, from_srvr(response)));
 
-        rows.find(|(_, row)| matches!(row["mode"].as_str(), Some("leader" | "follower"))).map(|(id, _)| id)
+        rows.find(|(_, row)| matches!(row["mode"].as_str(), Some("leader" | "follower")))
+            .map(|(id, _)| id)
     }
 
     pub(super) fn status(&self, _: &Caller, parameters: &mut Parameters, _: &mut Notes) -> Result {
@@ -71,7 +79,9 @@ fn from_srvr(response: Response) -> Value {
         Response::Unsupported(Some(Err(error))) => {
             return problem(&format!("is unreachable on its client port ({error})"));
         }
-        Response::Unreachable(error) => return problem(&format!("is unreachable on its election port ({error})")),
+        Response::Unreachable(error) => {
+            return problem(&format!("is unreachable on its election port ({error})"));
+        }
         Response::Json(_) | Response::Unsupported(None) => String::new(),
     };
     let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));

@@ -19,13 +19,17 @@ struct Outage<'a> {
 }
 
 fn overlap(a: &Event, b: &Event) -> bool {
-    a.time_ms <= b.end_ms().saturating_add(SLACK_MS) && b.time_ms <= a.end_ms().saturating_add(SLACK_MS)
+    a.time_ms <= b.end_ms().saturating_add(SLACK_MS)
+        && b.time_ms <= a.end_ms().saturating_add(SLACK_MS)
 }
 
 /// All events with their servers, oldest first. The members' views of one election, transfer or membership change become one row.
 pub(super) fn merge(journals: &Journals) -> Vec<(i64, Event)> {
     let (mut rows, mut memberships) = (Vec::new(), BTreeSet::new());
-    let (mut epochs, mut transfers) = (BTreeMap::<_, Vec<Outage>>::new(), Vec::<(i64, &Event)>::new());
+    let (mut epochs, mut transfers) = (
+        BTreeMap::<_, Vec<Outage>>::new(),
+        Vec::<(i64, &Event)>::new(),
+    );
     for (&server, events) in journals {
         let (mut lost, mut is_stopping) = (None::<&Event>, false);
         for event in events {
@@ -34,20 +38,32 @@ pub(super) fn merge(journals: &Journals) -> Vec<(i64, Event)> {
                 Kind::LeaderLost | Kind::FollowerLost if is_stopping => {}
                 Kind::LeaderLost => lost = Some(event),
                 Kind::Election => {
-                    let outage = Outage { server, lost: lost.take(), joined: event };
-                    epochs.entry((event.epoch, event.leader)).or_default().push(outage);
+                    let outage = Outage {
+                        server,
+                        lost: lost.take(),
+                        joined: event,
+                    };
+                    epochs
+                        .entry((event.epoch, event.leader))
+                        .or_default()
+                        .push(outage);
                 }
                 Kind::Transfer => transfers.push((server, event)),
                 Kind::Membership if !memberships.insert(&event.text) => {}
-                Kind::FollowerLost => rows.extend(follower_loss(event, journals).map(|row| (server, row))),
+                Kind::FollowerLost => {
+                    rows.extend(follower_loss(event, journals).map(|row| (server, row)))
+                }
                 kind => {
-                    is_stopping = kind == Kind::Stop || is_stopping && !matches!(kind, Kind::Start | Kind::Crash);
+                    is_stopping = kind == Kind::Stop
+                        || is_stopping && !matches!(kind, Kind::Start | Kind::Crash);
                     rows.push((server, event.clone()));
                 }
             }
         }
-        let ongoing =
-            |lost: &Event| Event { text: format!("{}; it has had no leader since", lost.text), ..lost.clone() };
+        let ongoing = |lost: &Event| Event {
+            text: format!("{}; it has had no leader since", lost.text),
+            ..lost.clone()
+        };
         rows.extend(lost.map(|lost| (server, ongoing(lost))));
     }
     let mut previous = None;
@@ -57,26 +73,45 @@ pub(super) fn merge(journals: &Journals) -> Vec<(i64, Event)> {
         let first = outages[0].joined;
         let mut seen = BTreeSet::new();
         let took_part = |outage: &&Outage| {
-            seen.insert(outage.server) && outage.joined.time_ms <= first.end_ms() && overlap(outage.joined, first)
+            seen.insert(outage.server)
+                && outage.joined.time_ms <= first.end_ms()
+                && overlap(outage.joined, first)
         };
         let (voters, later): (Vec<&Outage>, Vec<&Outage>) = outages.iter().partition(took_part);
         if !shows_election(&voters, outages) {
             previous = Some(first);
-            rows.extend(outages.iter().map(|outage| (outage.server, rejoin(outage, journals))));
+            rows.extend(
+                outages
+                    .iter()
+                    .map(|outage| (outage.server, rejoin(outage, journals))),
+            );
             continue;
         }
 
         let (leader, mut row) = election(&voters, journals, &mut transfers);
-        if let Some(previous) = previous.replace(first).filter(|_| row.kind != Kind::Transfer) {
+        if let Some(previous) = previous
+            .replace(first)
+            .filter(|_| row.kind != Kind::Transfer)
+        {
             cover_outage(&mut row, (previous, first), journals);
         }
         rows.push((leader, row));
-        rows.extend(later.into_iter().map(|outage| (outage.server, rejoin(outage, journals))));
+        rows.extend(
+            later
+                .into_iter()
+                .map(|outage| (outage.server, rejoin(outage, journals))),
+        );
     }
     transfers.sort_by_key(|(_, transfer)| transfer.time_ms);
     transfers.dedup_by(|(_, a), (_, b)| a.leader == b.leader && overlap(a, b));
     let abandoned = |(server, event): (i64, &Event)| {
-        (server, Event { text: format!("{}, and was abandoned", event.text), ..event.clone() })
+        (
+            server,
+            Event {
+                text: format!("{}, and was abandoned", event.text),
+                ..event.clone()
+            },
+        )
     };
     rows.extend(transfers.into_iter().map(abandoned));
     rows.sort_by_key(|(server, event)| (event.time_ms, *server));
@@ -86,36 +121,60 @@ pub(super) fn merge(journals: &Journals) -> Vec<(i64, Event)> {
 /// A lone member that starts and finds a leader shows none: a leader without a journal, such as ZooKeeper, may have
 /// served all along.
 fn shows_election(voters: &[&Outage], all: &[Outage]) -> bool {
-    let has_leaders_record = all.iter().any(|outage| outage.joined.leader == Some(outage.server));
+    let has_leaders_record = all
+        .iter()
+        .any(|outage| outage.joined.leader == Some(outage.server));
     has_leaders_record || voters.len() > 1 || voters.iter().any(|outage| outage.lost.is_some())
 }
 
 /// Removes the transfer that caused this election, if one did. `outages` begins with the first to end.
-fn election(outages: &[&Outage], journals: &Journals, transfers: &mut Vec<(i64, &Event)>) -> (i64, Event) {
+fn election(
+    outages: &[&Outage],
+    journals: &Journals,
+    transfers: &mut Vec<(i64, &Event)>,
+) -> (i64, Event) {
     let first = outages[0].joined;
-    let losses = || outages.iter().filter_map(|outage| Some((outage.server, outage.lost?)));
+    let losses = || {
+        outages
+            .iter()
+            .filter_map(|outage| Some((outage.server, outage.lost?)))
+    };
     // Another member may have been without a leader for longer, while the rest still served.
     let leader = first.leader.unwrap_or_default();
-    let own = outages.iter().find(|outage| outage.server == leader).map_or(first, |outage| outage.joined);
-    let mut row = Event { duration_ms: Some((first.end_ms() - own.time_ms).max(0)), ..own.clone() };
-    let is_cause = |(_, transfer): &(i64, &Event)| transfer.leader == first.leader && overlap(transfer, &row);
-    let paused =
-        transfers.iter().filter(|transfer| is_cause(transfer)).filter_map(|(_, transfer)| transfer.duration_ms).max();
+    let own = outages
+        .iter()
+        .find(|outage| outage.server == leader)
+        .map_or(first, |outage| outage.joined);
+    let mut row = Event {
+        duration_ms: Some((first.end_ms() - own.time_ms).max(0)),
+        ..own.clone()
+    };
+    let is_cause =
+        |(_, transfer): &(i64, &Event)| transfer.leader == first.leader && overlap(transfer, &row);
+    let paused = transfers
+        .iter()
+        .filter(|transfer| is_cause(transfer))
+        .filter_map(|(_, transfer)| transfer.duration_ms)
+        .max();
     transfers.retain(|transfer| !is_cause(transfer));
-    let loss = losses().max_by_key(|(server, lost)| (lost.is_rollover, *server == leader, lost.time_ms));
+    let loss =
+        losses().max_by_key(|(server, lost)| (lost.is_rollover, *server == leader, lost.time_ms));
     let cause = match (paused, loss) {
         (Some(millis), _) => {
             (row.kind, row.duration_ms) = (Kind::Transfer, Some(millis));
-            let previous =
-                loss.and_then(|(_, lost)| lost.leader).filter(|previous| explain(*previous, &row, journals).is_some());
+            let previous = loss
+                .and_then(|(_, lost)| lost.leader)
+                .filter(|previous| explain(*previous, &row, journals).is_some());
             previous.map_or("a leader transfer".to_owned(), |id| {
                 format!("leader {id} handed over its role before it stopped")
             })
         }
         (None, Some((_, lost))) => {
             let previous = lost.leader.unwrap_or_default();
-            explain(previous, lost, journals)
-                .map_or_else(|| lost.text.clone(), |what| format!("leader {previous} {what}"))
+            explain(previous, lost, journals).map_or_else(
+                || lost.text.clone(),
+                |what| format!("leader {previous} {what}"),
+            )
         }
         (None, None) => STARTED.to_owned(),
     };
@@ -129,27 +188,43 @@ fn cover_outage(row: &mut Event, (previous, elected): (&Event, &Event), journals
     // How each member's last time in that epoch ended.
     let last_sign = |server: i64| {
         let events = journals.get(&server)?;
-        let joined = events.iter().rposition(|event| event.kind == Kind::Election && event.epoch == previous.epoch)?;
-        let is_end = |event: &&Event| matches!(event.kind, Kind::LeaderLost | Kind::Stop | Kind::Crash);
-        events[joined..].iter().find(is_end).filter(|event| event.kind != Kind::Crash && event.time_ms < end)
+        let joined = events
+            .iter()
+            .rposition(|event| event.kind == Kind::Election && event.epoch == previous.epoch)?;
+        let is_end =
+            |event: &&Event| matches!(event.kind, Kind::LeaderLost | Kind::Stop | Kind::Crash);
+        events[joined..]
+            .iter()
+            .find(is_end)
+            .filter(|event| event.kind != Kind::Crash && event.time_ms < end)
     };
     // A follower's loss shows the end of the epoch unless the follower was paused, or the leader outlived it.
     let ends_epoch = |(server, lost): &(i64, &Event)| {
         let during = |server, is_wanted: &dyn Fn(&Event) -> bool| {
-            journals
-                .get(&server)
-                .is_some_and(|events| events.iter().any(|event| is_wanted(event) && overlap(event, lost)))
+            journals.get(&server).is_some_and(|events| {
+                events
+                    .iter()
+                    .any(|event| is_wanted(event) && overlap(event, lost))
+            })
         };
         lost.kind == Kind::LeaderLost
             && !during(*server, &|event| event.kind == Kind::ProcessStall)
             && !during(leader, &|event| event.member == Some(*server))
     };
     // Otherwise members whose journals are missing may have served in between.
-    let is_next = |event: &Event| event.kind == Kind::Election && event.epoch == previous.epoch.map(|epoch| epoch + 1);
+    let is_next = |event: &Event| {
+        event.kind == Kind::Election && event.epoch == previous.epoch.map(|epoch| epoch + 1)
+    };
     let is_certain = is_next(elected)
-        && elected.leader.and_then(|id| journals.get(&id)).is_some_and(|events| events.iter().any(is_next));
+        && elected
+            .leader
+            .and_then(|id| journals.get(&id))
+            .is_some_and(|events| events.iter().any(is_next));
     let own = last_sign(leader).filter(|end| is_certain || end.kind != Kind::Stop);
-    let others = journals.keys().filter_map(|server| Some((*server, last_sign(*server)?))).filter(ends_epoch);
+    let others = journals
+        .keys()
+        .filter_map(|server| Some((*server, last_sign(*server)?)))
+        .filter(ends_epoch);
     let Some(lost) = own.or(others.map(|(_, lost)| lost).max_by_key(|lost| lost.time_ms)) else {
         if row.text.ends_with(STARTED) {
             row.text += "; it is unknown how long there was no leader before that";
@@ -165,10 +240,17 @@ fn cover_outage(row: &mut Event, (previous, elected): (&Event, &Event), journals
         row.time_ms = lost.time_ms.min(row.time_ms);
         row.duration_ms = Some(end - row.time_ms);
     }
-    let causes =
-        Vec::from_iter(journals.keys().filter_map(|id| Some(format!("server {id} {}", explain(*id, lost, journals)?))));
+    let causes = Vec::from_iter(
+        journals
+            .keys()
+            .filter_map(|id| Some(format!("server {id} {}", explain(*id, lost, journals)?))),
+    );
     if is_quorum_loss && !causes.is_empty() {
-        row.text = format!("{}. Cause: leader {leader} lost its quorum; {}", elected.text, causes.join(", "));
+        row.text = format!(
+            "{}. Cause: leader {leader} lost its quorum; {}",
+            elected.text,
+            causes.join(", ")
+        );
     }
     if spans_restart && !is_certain {
         row.text += "; other members may have served for part of this time";
@@ -183,30 +265,51 @@ fn follower_loss(lost: &Event, journals: &Journals) -> Option<Event> {
             && event.epoch > lost.epoch
             && event.end_ms() <= lost.time_ms.saturating_add(SLACK_MS)
     };
-    if journals.get(&member).is_some_and(|events| events.iter().any(has_moved_on)) {
+    if journals
+        .get(&member)
+        .is_some_and(|events| events.iter().any(has_moved_on))
+    {
         return None;
     }
-    let cause = explain(member, lost, journals).map(|what| format!(". Cause: server {member} {what}"));
-    Some(Event { text: format!("{}{}", lost.text, cause.unwrap_or_default()), ..lost.clone() })
+    let cause =
+        explain(member, lost, journals).map(|what| format!(". Cause: server {member} {what}"));
+    Some(Event {
+        text: format!("{}{}", lost.text, cause.unwrap_or_default()),
+        ..lost.clone()
+    })
 }
 
 fn rejoin(outage: &Outage, journals: &Journals) -> Event {
     let cause = outage.lost.map(|lost| {
-        let own = explain(outage.server, lost, journals).map(|what| format!("server {} {what}", outage.server));
+        let own = explain(outage.server, lost, journals)
+            .map(|what| format!("server {} {what}", outage.server));
         format!(". Cause: {}", own.unwrap_or_else(|| lost.text.clone()))
     });
-    let text = format!("joined the ensemble; {}{}", outage.joined.text, cause.unwrap_or_default());
-    Event { kind: Kind::Rejoin, text, ..outage.joined.clone() }
+    let text = format!(
+        "joined the ensemble; {}{}",
+        outage.joined.text,
+        cause.unwrap_or_default()
+    );
+    Event {
+        kind: Kind::Rejoin,
+        text,
+        ..outage.joined.clone()
+    }
 }
 
 /// What the journal of `server` shows to have been wrong with it during `moment`.
 fn explain(server: i64, moment: &Event, journals: &Journals) -> Option<String> {
     let events = journals.get(&server)?;
     let seconds = |event: &Event| {
-        event.duration_ms.map_or(String::new(), |millis| format!(" for {:.1} s", millis as f64 / 1000.0))
+        event.duration_ms.map_or(String::new(), |millis| {
+            format!(" for {:.1} s", millis as f64 / 1000.0)
+        })
     };
     let during = |kind| {
-        events.iter().filter(|event| event.kind == kind && overlap(event, moment)).max_by_key(|event| event.duration_ms)
+        events
+            .iter()
+            .filter(|event| event.kind == kind && overlap(event, moment))
+            .max_by_key(|event| event.duration_ms)
     };
     if let Some(stall) = during(Kind::ProcessStall) {
         return Some(format!("was paused{}", seconds(stall)));
@@ -218,7 +321,9 @@ fn explain(server: i64, moment: &Event, journals: &Journals) -> Option<String> {
         return Some("was stopped".into());
     }
     // A process that was dead at that moment recorded nothing more until its next start.
-    let next = events.iter().find(|event| event.end_ms() >= moment.time_ms)?;
+    let next = events
+        .iter()
+        .find(|event| event.end_ms() >= moment.time_ms)?;
     (next.kind == Kind::Crash).then(|| "crashed or was killed".into())
 }
 
@@ -236,25 +341,46 @@ mod tests {
 
     /// The leader is lost, and a second later the server serves again.
     fn change(second: i64, (from, to): (i64, i64), epoch: i64) -> [Event; 2] {
-        let lost = Event { leader: Some(from), ..at(second, Kind::LeaderLost, None) };
-        [lost, Event { leader: Some(to), epoch: Some(epoch), ..at(second, Kind::Election, Some(1)) }]
+        let lost = Event {
+            leader: Some(from),
+            ..at(second, Kind::LeaderLost, None)
+        };
+        [
+            lost,
+            Event {
+                leader: Some(to),
+                epoch: Some(epoch),
+                ..at(second, Kind::Election, Some(1))
+            },
+        ]
     }
 
     /// Server 1 leads epoch 1.
     fn first_election() -> Event {
-        Event { leader: Some(1), epoch: Some(1), ..at(0, Kind::Election, Some(1)) }
+        Event {
+            leader: Some(1),
+            epoch: Some(1),
+            ..at(0, Kind::Election, Some(1))
+        }
     }
 
     /// Servers 1 and 2 replace leader 3 in second 100.
     fn merged(leader: Vec<Event>, extra: &[Event]) -> Vec<String> {
         let follower = [&change(100, (3, 2), 2), extra].concat();
         let journals = Journals::from([(1, follower.clone()), (2, follower), (3, leader)]);
-        merge(&journals).iter().map(|(server, event)| format!("{server} {:?}: {}", event.kind, event.text)).collect()
+        merge(&journals)
+            .iter()
+            .map(|(server, event)| format!("{server} {:?}: {}", event.kind, event.text))
+            .collect()
     }
 
     #[test]
     fn a_frozen_leader_is_the_cause_although_it_blames_its_followers() {
-        let leader = [&change(110, (3, 2), 2)[..], &[at(90, Kind::ProcessStall, Some(20))]].concat();
+        let leader = [
+            &change(110, (3, 2), 2)[..],
+            &[at(90, Kind::ProcessStall, Some(20))],
+        ]
+        .concat();
         let expected = [
             "3 ProcessStall: ProcessStall",
             "2 Election: Election. Cause: leader 3 was paused for 20.0 s",
@@ -270,34 +396,74 @@ mod tests {
             "2 Election: Election. Cause: leader 3 crashed or was killed"
         );
         assert!(
-            merged(vec![at(95, Kind::DiskStall, Some(9))], &[])[1].ends_with("leader 3 waited for its disk for 9.0 s")
+            merged(vec![at(95, Kind::DiskStall, Some(9))], &[])[1]
+                .ends_with("leader 3 waited for its disk for 9.0 s")
         );
-        assert_eq!(merged(vec![at(5, Kind::ProcessStall, Some(9))], &[])[1], "2 Election: Election. Cause: LeaderLost");
-        let transfers = [100, 200].map(|second| Event { leader: Some(2), ..at(second, Kind::Transfer, Some(1)) });
-        let expected = ["2 Transfer: Election. Cause: a leader transfer", "1 Transfer: Transfer, and was abandoned"];
+        assert_eq!(
+            merged(vec![at(5, Kind::ProcessStall, Some(9))], &[])[1],
+            "2 Election: Election. Cause: LeaderLost"
+        );
+        let transfers = [100, 200].map(|second| Event {
+            leader: Some(2),
+            ..at(second, Kind::Transfer, Some(1))
+        });
+        let expected = [
+            "2 Transfer: Election. Cause: a leader transfer",
+            "1 Transfer: Transfer, and was abandoned",
+        ];
         assert_eq!(merged(Vec::new(), &transfers), expected);
     }
 
     #[test]
     fn a_lost_quorum_counts_from_its_start_and_names_the_followers() {
-        let elected =
-            |second, seconds| Event { leader: Some(2), epoch: Some(2), ..at(second, Kind::Election, Some(seconds)) };
+        let elected = |second, seconds| Event {
+            leader: Some(2),
+            epoch: Some(2),
+            ..at(second, Kind::Election, Some(seconds))
+        };
         let (leader, follower) = (
-            vec![first_election(), change(100, (1, 2), 2)[0].clone(), elected(100, 9)],
-            vec![first_election(), at(108, Kind::Crash, None), elected(108, 1)],
+            vec![
+                first_election(),
+                change(100, (1, 2), 2)[0].clone(),
+                elected(100, 9),
+            ],
+            vec![
+                first_election(),
+                at(108, Kind::Crash, None),
+                elected(108, 1),
+            ],
         );
-        let (_, row) = merge(&Journals::from([(1, leader), (2, follower.clone()), (3, follower)])).remove(1);
-        let text =
-            "Election. Cause: leader 1 lost its quorum; server 2 crashed or was killed, server 3 crashed or was killed";
-        assert_eq!((row.time_ms, row.duration_ms, row.text.as_str()), (100_000, Some(9000), text));
+        let (_, row) = merge(&Journals::from([
+            (1, leader),
+            (2, follower.clone()),
+            (3, follower),
+        ]))
+        .remove(1);
+        let text = "Election. Cause: leader 1 lost its quorum; server 2 crashed or was killed, server 3 crashed or was killed";
+        assert_eq!(
+            (row.time_ms, row.duration_ms, row.text.as_str()),
+            (100_000, Some(9000), text)
+        );
     }
 
     /// The election of server 2 in second 174, after these events of servers 1 and 2.
     fn after_outage(leader: &[Event], follower: &[Event]) -> Event {
-        let elected = Event { leader: Some(2), epoch: Some(2), ..at(173, Kind::Election, Some(1)) };
-        let journal = |events: &[Event]| [&[first_election()], events, std::slice::from_ref(&elected)].concat();
-        let rows = merge(&Journals::from([(1, journal(leader)), (2, journal(follower))]));
-        rows.into_iter().map(|(_, row)| row).rfind(|row| row.kind == Kind::Election).unwrap()
+        let elected = Event {
+            leader: Some(2),
+            epoch: Some(2),
+            ..at(173, Kind::Election, Some(1))
+        };
+        let journal = |events: &[Event]| {
+            [&[first_election()], events, std::slice::from_ref(&elected)].concat()
+        };
+        let rows = merge(&Journals::from([
+            (1, journal(leader)),
+            (2, journal(follower)),
+        ]));
+        rows.into_iter()
+            .map(|(_, row)| row)
+            .rfind(|row| row.kind == Kind::Election)
+            .unwrap()
     }
 
     #[test]
@@ -305,55 +471,115 @@ mod tests {
         let ([lost, _], crash) = (change(100, (1, 2), 2), at(173, Kind::Crash, None));
         let restart = [at(150, Kind::Stop, None), at(173, Kind::Start, None)];
         for restart in [&restart, std::slice::from_ref(&crash)] {
-            let (survivor, dead) = ([std::slice::from_ref(&lost), restart].concat(), std::slice::from_ref(&crash));
-            let (as_leader, as_follower) = (after_outage(&survivor, dead), after_outage(dead, &survivor));
-            assert_eq!([as_leader.duration_ms, as_follower.duration_ms], [Some(74_000); 2]);
+            let (survivor, dead) = (
+                [std::slice::from_ref(&lost), restart].concat(),
+                std::slice::from_ref(&crash),
+            );
+            let (as_leader, as_follower) =
+                (after_outage(&survivor, dead), after_outage(dead, &survivor));
+            assert_eq!(
+                [as_leader.duration_ms, as_follower.duration_ms],
+                [Some(74_000); 2]
+            );
             assert!(
-                as_leader.text.ends_with("leader 1 lost its quorum; server 2 crashed or was killed"),
+                as_leader
+                    .text
+                    .ends_with("leader 1 lost its quorum; server 2 crashed or was killed"),
                 "{as_leader:?}"
             );
-            assert!(as_follower.text.ends_with("leader 1 crashed or was killed"), "{as_follower:?}");
+            assert!(
+                as_follower.text.ends_with("leader 1 crashed or was killed"),
+                "{as_follower:?}"
+            );
         }
         assert_eq!(after_outage(&restart, &restart).duration_ms, Some(24_000));
     }
 
     #[test]
     fn a_stop_is_no_outage_unless_the_next_leader_confirms_it() {
-        let joined = Event { leader: Some(2), epoch: Some(2), ..at(500, Kind::Election, Some(1)) };
-        let journal = vec![first_election(), at(100, Kind::Stop, None), at(500, Kind::Start, None), joined];
+        let joined = Event {
+            leader: Some(2),
+            epoch: Some(2),
+            ..at(500, Kind::Election, Some(1))
+        };
+        let journal = vec![
+            first_election(),
+            at(100, Kind::Stop, None),
+            at(500, Kind::Start, None),
+            joined,
+        ];
         let journals = Journals::from([(1, journal.clone()), (3, journal)]);
-        let (_, row) = merge(&journals).into_iter().rfind(|(_, row)| row.kind == Kind::Election).unwrap();
-        assert_eq!((row.epoch, row.duration_ms), (Some(2), Some(1000)), "{row:?}");
+        let (_, row) = merge(&journals)
+            .into_iter()
+            .rfind(|(_, row)| row.kind == Kind::Election)
+            .unwrap();
+        assert_eq!(
+            (row.epoch, row.duration_ms),
+            (Some(2), Some(1000)),
+            "{row:?}"
+        );
     }
 
     #[test]
     fn a_power_cut_has_no_known_start() {
         let ([lost, _], crash) = (change(100, (1, 2), 2), at(173, Kind::Crash, None));
         let both = after_outage(std::slice::from_ref(&crash), std::slice::from_ref(&crash));
-        assert!(both.text.ends_with("it is unknown how long there was no leader before that"), "{both:?}");
+        assert!(
+            both.text
+                .ends_with("it is unknown how long there was no leader before that"),
+            "{both:?}"
+        );
         // The leader served on after it had lost this follower.
-        let noticed = Event { member: Some(2), epoch: Some(1), ..at(100, Kind::FollowerLost, None) };
-        assert_eq!(after_outage(&[noticed, crash.clone()], &[lost, crash]).duration_ms, Some(1000));
+        let noticed = Event {
+            member: Some(2),
+            epoch: Some(1),
+            ..at(100, Kind::FollowerLost, None)
+        };
+        assert_eq!(
+            after_outage(&[noticed, crash.clone()], &[lost, crash]).duration_ms,
+            Some(1000)
+        );
     }
 
     #[test]
     fn a_rollover_is_the_cause_although_only_one_member_saw_it() {
         let [lost, _] = change(173, (1, 2), 2);
-        let rollover = Event { is_rollover: true, text: "rollover".into(), ..lost.clone() };
-        assert!(after_outage(&[rollover], &[lost]).text.ends_with("Cause: rollover"));
+        let rollover = Event {
+            is_rollover: true,
+            text: "rollover".into(),
+            ..lost.clone()
+        };
+        assert!(
+            after_outage(&[rollover], &[lost])
+                .text
+                .ends_with("Cause: rollover")
+        );
     }
 
     #[test]
     fn a_lost_follower_has_a_row_unless_it_followed_the_next_leader() {
-        let lost = |second| Event { member: Some(1), epoch: Some(1), ..at(second, Kind::FollowerLost, None) };
-        let rows = merged(vec![lost(50), lost(110)], &[at(45, Kind::ProcessStall, Some(9))]);
+        let lost = |second| Event {
+            member: Some(1),
+            epoch: Some(1),
+            ..at(second, Kind::FollowerLost, None)
+        };
+        let rows = merged(
+            vec![lost(50), lost(110)],
+            &[at(45, Kind::ProcessStall, Some(9))],
+        );
         let rows = Vec::from_iter(rows.iter().filter(|row| row.contains("FollowerLost")));
-        assert_eq!(rows, ["3 FollowerLost: FollowerLost. Cause: server 1 was paused for 9.0 s"]);
+        assert_eq!(
+            rows,
+            ["3 FollowerLost: FollowerLost. Cause: server 1 was paused for 9.0 s"]
+        );
     }
 
     #[test]
     fn a_member_without_a_leader_says_so() {
         let [lost, _] = change(300, (2, 2), 3);
-        assert_eq!(merged(vec![lost], &[])[1], "3 LeaderLost: LeaderLost; it has had no leader since");
+        assert_eq!(
+            merged(vec![lost], &[])[1],
+            "3 LeaderLost: LeaderLost; it has had no leader since"
+        );
     }
 }

@@ -81,8 +81,17 @@ impl Rates {
 /// The ancestors of `path` below `top`, then the path itself, to a depth. `top` counts only for its own requests.
 fn subtrees<'a>(path: &'a str, top: &str, depth: usize) -> impl Iterator<Item = &'a str> {
     let start = top.len();
-    let ends = path.match_indices('/').map(|(at, _)| at).filter(move |at| *at > start).chain([path.len()]);
-    ends.take(if !path.is_empty() && is_within(path, top) { depth } else { 0 }).map(|end| &path[..end])
+    let ends = path
+        .match_indices('/')
+        .map(|(at, _)| at)
+        .filter(move |at| *at > start)
+        .chain([path.len()]);
+    ends.take(if !path.is_empty() && is_within(path, top) {
+        depth
+    } else {
+        0
+    })
+    .map(|end| &path[..end])
 }
 
 fn heaviest<K: Ord>(weights: impl Iterator<Item = (K, f64)>) -> Vec<(K, f64)> {
@@ -95,59 +104,107 @@ fn heaviest<K: Ord>(weights: impl Iterator<Item = (K, f64)>) -> Vec<(K, f64)> {
 
 /// The deepest subtree that has most of the weight, or else the heaviest.
 fn top_path<'a>(cells: &[&'a Cell], sort: &str) -> Option<&'a str> {
-    let weights =
-        cells.iter().flat_map(|cell| subtrees(&cell.path, "/", DEPTH_MAX).map(|path| (path, cell.rates.by(sort))));
-    let (totals, all) = (heaviest(weights), Rates::sum(cells.iter().copied()).by(sort));
-    let deepest = totals.iter().filter(|(_, weight)| *weight > 0.6 * all).max_by_key(|(path, _)| path.len());
+    let weights = cells.iter().flat_map(|cell| {
+        subtrees(&cell.path, "/", DEPTH_MAX).map(|path| (path, cell.rates.by(sort)))
+    });
+    let (totals, all) = (
+        heaviest(weights),
+        Rates::sum(cells.iter().copied()).by(sort),
+    );
+    let deepest = totals
+        .iter()
+        .filter(|(_, weight)| *weight > 0.6 * all)
+        .max_by_key(|(path, _)| path.len());
     deepest.or(totals.first()).map(|(path, _)| *path)
 }
 
 impl Service {
     pub(super) fn local_traffic(&self, growth: Option<&(String, usize)>) -> Traffic {
-        let (samples, seconds) = self.reporter.metrics.traffic.recent(self.server().clock.micros());
+        let (samples, seconds) = self
+            .reporter
+            .metrics
+            .traffic
+            .recent(self.server().clock.micros());
         let mut cells = BTreeMap::<_, Rates>::new();
         for sample in &samples {
             let (client, rate) = (&sample.client, sample.weight / seconds);
-            let (reads, writes) = if sample.is_write { (0.0, rate) } else { (rate, 0.0) };
+            let (reads, writes) = if sample.is_write {
+                (0.0, rate)
+            } else {
+                (rate, 0.0)
+            };
             let (bytes, millis) = (rate * sample.bytes as f64, rate * sample.micros / 1000.0);
-            let path =
-                str::from_utf8(&sample.path).ok().filter(|path| oxkeeper_types::path::validate(path, true).is_ok());
+            let path = str::from_utf8(&sample.path)
+                .ok()
+                .filter(|path| oxkeeper_types::path::validate(path, true).is_ok());
             // A sequential name may be empty.
-            let path =
-                path.map_or("", |path| path.strip_suffix('/').filter(|parent| !parent.is_empty()).unwrap_or(path));
-            let rates = Rates { reads, writes, bytes, millis, is_estimate: sample.weight > 1.001 };
-            cells.entry((client.session.0, client.address, &client.identity, path)).or_default().add(rates);
+            let path = path.map_or("", |path| {
+                path.strip_suffix('/')
+                    .filter(|parent| !parent.is_empty())
+                    .unwrap_or(path)
+            });
+            let rates = Rates {
+                reads,
+                writes,
+                bytes,
+                millis,
+                is_estimate: sample.weight > 1.001,
+            };
+            cells
+                .entry((client.session.0, client.address, &client.identity, path))
+                .or_default()
+                .add(rates);
         }
-        let cells = cells.into_iter().map(|((session, address, identity, path), rates)| Cell {
-            session,
-            address,
-            identity: identity.clone(),
-            path: path.to_owned(),
-            rates,
-        });
+        let cells = cells
+            .into_iter()
+            .map(|((session, address, identity, path), rates)| Cell {
+                session,
+                address,
+                identity: identity.clone(),
+                path: path.to_owned(),
+                rates,
+            });
         let growth = growth.and_then(|(top, depth)| self.growth(top, *depth));
-        Traffic { seconds, cells: cells.collect(), growth }
+        Traffic {
+            seconds,
+            cells: cells.collect(),
+            growth,
+        }
     }
 
     /// Each member's traffic, with the paths cut to what the caller may list.
-    fn traffic(&self, caller: &Caller, growth: Option<(String, usize)>, notes: &mut Notes) -> BTreeMap<i64, Traffic> {
+    fn traffic(
+        &self,
+        caller: &Caller,
+        growth: Option<(String, usize)>,
+        notes: &mut Notes,
+    ) -> BTreeMap<i64, Traffic> {
         let mut members: BTreeMap<i64, Traffic> =
             self.query_all(&Query::Traffic { growth }, (notes, "requests"), |_| None);
         let since_ms = millis_ago(window_seconds(&members) as u64);
         let cells = members.values_mut().flat_map(|traffic| &mut traffic.cells);
-        self.for_each(cells, |tree, cell| cell.path.truncate(self.visible_length(caller, tree, &cell.path, since_ms)));
+        self.for_each(cells, |tree, cell| {
+            cell.path
+                .truncate(self.visible_length(caller, tree, &cell.path, since_ms))
+        });
         members
     }
 
-    pub(super) fn top_clients(&self, caller: &Caller, parameters: &mut Parameters, notes: &mut Notes) -> Result {
+    pub(super) fn top_clients(
+        &self,
+        caller: &Caller,
+        parameters: &mut Parameters,
+        notes: &mut Notes,
+    ) -> Result {
         let by = parameters.choice("by", &["session", "address", "identity"])?;
         let sort = parameters.choice("sort", &["requests", "bytes", "time"])?;
         let limit = parameters.number("limit", 20, 1..=10_000)?;
         parameters.finish()?;
         let members = self.traffic(caller, None, notes);
         let mut groups = BTreeMap::<_, (Vec<&Cell>, BTreeSet<i64>)>::new();
-        for (server, cell) in
-            members.iter().flat_map(|(server, traffic)| traffic.cells.iter().map(move |cell| (*server, cell)))
+        for (server, cell) in members
+            .iter()
+            .flat_map(|(server, traffic)| traffic.cells.iter().map(move |cell| (*server, cell)))
         {
             // Handshakes have no session yet, and count by host.
             let key = match by {
@@ -159,33 +216,58 @@ impl Service {
             cells.push(cell);
             servers.insert(server);
         }
-        let mut groups =
-            Vec::from_iter(groups.into_iter().map(|(key, group)| (Rates::sum(group.0.iter().copied()), key, group)));
+        let mut groups = Vec::from_iter(
+            groups
+                .into_iter()
+                .map(|(key, group)| (Rates::sum(group.0.iter().copied()), key, group)),
+        );
         groups.sort_by(|a, b| b.0.by(sort).total_cmp(&a.0.by(sort)));
-        let rows = groups.iter().take(limit).map(|(rates, (session, host, identity), (cells, servers))| {
-            let busiest =
-                cells.iter().max_by(|a, b| a.rates.by(sort).total_cmp(&b.rates.by(sort))).filter(|_| session.is_some());
-            let mut row = rates.to_json();
-            row["session"] = session.map(|id| SessionId(id).to_string()).into();
-            row["address"] =
-                busiest.map(|cell| address_text(cell.address)).or(host.map(|host| host.to_string())).into();
-            row["identity"] = busiest.and_then(|cell| cell.identity.as_deref()).or(*identity).into();
-            let path = top_path(cells, sort);
-            (row["servers"], row["top_path"]) = (json!(servers), path.into());
-            row["node"] = path.map(|path| nearest_node(&self.state().tree, path)).into();
-            row
-        });
+        let rows = groups.iter().take(limit).map(
+            |(rates, (session, host, identity), (cells, servers))| {
+                let busiest = cells
+                    .iter()
+                    .max_by(|a, b| a.rates.by(sort).total_cmp(&b.rates.by(sort)))
+                    .filter(|_| session.is_some());
+                let mut row = rates.to_json();
+                row["session"] = session.map(|id| SessionId(id).to_string()).into();
+                row["address"] = busiest
+                    .map(|cell| address_text(cell.address))
+                    .or(host.map(|host| host.to_string()))
+                    .into();
+                row["identity"] = busiest
+                    .and_then(|cell| cell.identity.as_deref())
+                    .or(*identity)
+                    .into();
+                let path = top_path(cells, sort);
+                (row["servers"], row["top_path"]) = (json!(servers), path.into());
+                row["node"] = path
+                    .map(|path| nearest_node(&self.state().tree, path))
+                    .into();
+                row
+            },
+        );
         Ok(json!({ "rows": rows.collect::<Value>(), "window_seconds": window_seconds(&members) }))
     }
 
-    pub(super) fn top_paths(&self, caller: &Caller, parameters: &mut Parameters, notes: &mut Notes) -> Result {
-        let (top, depth) = (parameters.path(Some("/"))?, parameters.number("depth", 3, 1..=DEPTH_MAX)?);
+    pub(super) fn top_paths(
+        &self,
+        caller: &Caller,
+        parameters: &mut Parameters,
+        notes: &mut Notes,
+    ) -> Result {
+        let (top, depth) = (
+            parameters.path(Some("/"))?,
+            parameters.number("depth", 3, 1..=DEPTH_MAX)?,
+        );
         let sort = parameters.choice("sort", &["requests", "bytes", "time", "growth"])?;
         let limit = parameters.number("limit", 20, 1..=10_000)?;
         parameters.finish()?;
         let members = self.traffic(caller, Some((top.clone(), depth)), notes);
         // All members have the same tree, but one that has restarted remembers less.
-        let growth = members.values().filter_map(|traffic| traffic.growth.as_ref()).max_by_key(|growth| growth.seconds);
+        let growth = members
+            .values()
+            .filter_map(|traffic| traffic.growth.as_ref())
+            .max_by_key(|growth| growth.seconds);
         let mut groups = BTreeMap::<&str, Subtree>::new();
         for cell in members.values().flat_map(|traffic| &traffic.cells) {
             for path in subtrees(&cell.path, &top, depth) {
@@ -194,34 +276,64 @@ impl Service {
                 group.cells.push(cell);
             }
         }
-        let grown =
-            growth.iter().flat_map(|growth| &growth.subtrees).filter(|(path, _)| *path != "/" && is_within(path, &top));
+        let grown = growth
+            .iter()
+            .flat_map(|growth| &growth.subtrees)
+            .filter(|(path, _)| *path != "/" && is_within(path, &top));
         let since_ms = millis_ago(growth.map_or(0, |growth| growth.seconds));
         self.for_each(grown, |tree, (path, (change, is_estimate))| {
-            if *change != Size::default() && self.visible_length(caller, tree, path, since_ms) == path.len() {
+            if *change != Size::default()
+                && self.visible_length(caller, tree, path, since_ms) == path.len()
+            {
                 let group = groups.entry(path).or_default();
                 (group.growth, group.is_estimate) = (*change, *is_estimate);
             }
         });
         let mut rows = Vec::new();
-        self.for_each(rank_subtrees(groups, &top, sort).into_iter().take(limit), |tree, (path, group)| {
-            let size = tree.node(path).filter(|node| self.may(caller, Perms::READ, *node)).map(Size::of);
-            let hosts = heaviest(group.cells.iter().map(|cell| (cell.address.ip(), cell.rates.by(sort))));
-            let mut row = Rates { is_estimate: group.rates.is_estimate || group.is_estimate, ..group.rates }.to_json();
-            (row["path"], row["top_client"]) = (path.into(), hosts.first().map(|(host, _)| host.to_string()).into());
-            row["node"] = nearest_node(tree, path).into();
-            (row["nodes"], row["data_bytes"]) =
-                (size.map(|size| size.nodes).into(), size.map(|size| size.bytes).into());
-            let grown = growth.filter(|growth| path != "/" && growth.subtrees.contains_key(path)).map(|_| group.growth);
-            (row["nodes_growth"], row["bytes_growth"]) =
-                (grown.map(|size| size.nodes).into(), grown.map(|size| size.bytes).into());
-            rows.push(row);
-        });
+        self.for_each(
+            rank_subtrees(groups, &top, sort).into_iter().take(limit),
+            |tree, (path, group)| {
+                let size = tree
+                    .node(path)
+                    .filter(|node| self.may(caller, Perms::READ, *node))
+                    .map(Size::of);
+                let hosts = heaviest(
+                    group
+                        .cells
+                        .iter()
+                        .map(|cell| (cell.address.ip(), cell.rates.by(sort))),
+                );
+                let mut row = Rates {
+                    is_estimate: group.rates.is_estimate || group.is_estimate,
+                    ..group.rates
+                }
+                .to_json();
+                (row["path"], row["top_client"]) = (
+                    path.into(),
+                    hosts.first().map(|(host, _)| host.to_string()).into(),
+                );
+                row["node"] = nearest_node(tree, path).into();
+                (row["nodes"], row["data_bytes"]) = (
+                    size.map(|size| size.nodes).into(),
+                    size.map(|size| size.bytes).into(),
+                );
+                let grown = growth
+                    .filter(|growth| path != "/" && growth.subtrees.contains_key(path))
+                    .map(|_| group.growth);
+                (row["nodes_growth"], row["bytes_growth"]) = (
+                    grown.map(|size| size.nodes).into(),
+                    grown.map(|size| size.bytes).into(),
+                );
+                rows.push(row);
+            },
+        );
         if rows.is_empty() && !self.state().tree.contains(&top) {
             notes.add(format!("{top} does not exist"));
         }
         let growth_seconds = growth.map(|growth| growth.seconds);
-        Ok(json!({ "rows": rows, "window_seconds": window_seconds(&members), "growth_seconds": growth_seconds }))
+        Ok(
+            json!({ "rows": rows, "window_seconds": window_seconds(&members), "growth_seconds": growth_seconds }),
+        )
     }
 }
 
@@ -236,29 +348,55 @@ struct Subtree<'a> {
 impl Subtree<'_> {
     fn measures(&self) -> [f64; 5] {
         let Subtree { rates, growth, .. } = self;
-        [rates.reads + rates.writes, rates.bytes, rates.millis, growth.nodes.abs() as f64, growth.bytes.abs() as f64]
+        [
+            rates.reads + rates.writes,
+            rates.bytes,
+            rates.millis,
+            growth.nodes.abs() as f64,
+            growth.bytes.abs() as f64,
+        ]
     }
 }
 
 /// Leaves out a node if one of its children accounts for all of it, or if it is a negligible part of its parent.
-fn rank_subtrees<'a>(groups: BTreeMap<&'a str, Subtree<'a>>, top: &str, sort: &str) -> Vec<(&'a str, Subtree<'a>)> {
+fn rank_subtrees<'a>(
+    groups: BTreeMap<&'a str, Subtree<'a>>,
+    top: &str,
+    sort: &str,
+) -> Vec<(&'a str, Subtree<'a>)> {
     let mut omitted = BTreeSet::new();
     for (path, child) in groups.iter().filter(|(path, _)| depth_below(top, path) > 1) {
-        let Some((above, parent)) = oxkeeper_types::path::parent(path).and_then(|above| groups.get_key_value(above))
+        let Some((above, parent)) =
+            oxkeeper_types::path::parent(path).and_then(|above| groups.get_key_value(above))
         else {
             continue;
         };
         if (parent.rates, parent.growth) == (child.rates, child.growth) {
             omitted.insert(*above);
-        } else if child.measures().into_iter().zip(parent.measures()).all(|(part, all)| part <= all * NEGLIGIBLE_SHARE)
+        } else if child
+            .measures()
+            .into_iter()
+            .zip(parent.measures())
+            .all(|(part, all)| part <= all * NEGLIGIBLE_SHARE)
         {
             omitted.insert(*path);
         }
     }
-    let mut ranked = Vec::from_iter(groups.into_iter().filter(|(path, _)| !omitted.contains(path)));
+    let mut ranked = Vec::from_iter(
+        groups
+            .into_iter()
+            .filter(|(path, _)| !omitted.contains(path)),
+    );
     ranked.sort_by(|(_, a), (_, b)| {
-        let (rate, growth) = (b.rates.by(sort).total_cmp(&a.rates.by(sort)), b.growth.rank().cmp(&a.growth.rank()));
-        if sort == "growth" { growth.then(rate) } else { rate.then(growth) }
+        let (rate, growth) = (
+            b.rates.by(sort).total_cmp(&a.rates.by(sort)),
+            b.growth.rank().cmp(&a.growth.rank()),
+        );
+        if sort == "growth" {
+            growth.then(rate)
+        } else {
+            rate.then(growth)
+        }
     });
     ranked
 }
@@ -270,10 +408,17 @@ fn millis_ago(seconds: u64) -> i64 {
 
 /// The node itself, or for a sequential prefix or a deleted node, its nearest ancestor that exists.
 fn nearest_node<'a>(tree: &Tree, path: &'a str) -> &'a str {
-    let mut candidates = std::iter::successors(Some(path), |path| oxkeeper_types::path::parent(path));
-    candidates.find(|path| !path.is_empty() && tree.contains(path)).unwrap_or("/")
+    let mut candidates =
+        std::iter::successors(Some(path), |path| oxkeeper_types::path::parent(path));
+    candidates
+        .find(|path| !path.is_empty() && tree.contains(path))
+        .unwrap_or("/")
 }
 
 fn window_seconds(members: &BTreeMap<i64, Traffic>) -> f64 {
-    members.values().map(|traffic| traffic.seconds).fold(0.0, f64::max).round()
+    members
+        .values()
+        .map(|traffic| traffic.seconds)
+        .fold(0.0, f64::max)
+        .round()
 }

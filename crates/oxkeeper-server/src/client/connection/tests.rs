@@ -30,22 +30,59 @@ struct Fixture {
 impl Fixture {
     /// The client has received its connect response.
     fn responded() -> Fixture {
-        let state = Arc::new(SharedState::new(State { tree: Tree::new(TreeOptions::default()) }));
-        let serving = ServerState::new(state, Arc::default(), Options::default(), Clock::default(), Mode::Standalone);
+        let state = Arc::new(SharedState::new(State {
+            tree: Tree::new(TreeOptions::default()),
+        }));
+        let serving = ServerState::new(
+            state,
+            Arc::default(),
+            Options::default(),
+            Clock::default(),
+            Mode::Standalone,
+        );
         let (metrics, options) = (Arc::new(Metrics::new(1)), ClientPortOptions::default());
-        let port = ClientPort::new(Arc::new(serving), Arc::default(), metrics, options, Vec::new(), channel().0);
+        let port = ClientPort::new(
+            Arc::new(serving),
+            Arc::default(),
+            metrics,
+            options,
+            Vec::new(),
+            channel().0,
+        );
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         client.set_read_timeout(Some(TIMEOUT)).unwrap();
         let ((socket, peer), poll) = (listener.accept().unwrap(), Poll::new(1).unwrap());
         socket.set_nonblocking(true).unwrap();
-        let connection = Connection::new(&port, 0, ConnId(1), (socket.into(), peer), poll.registry(), 0).unwrap();
-        let scratch = Buffers { read: vec![0; READ_BYTES], ..Buffers::default() };
-        let mut it = Fixture { port, poll, scratch, connection, client };
+        let connection = Connection::new(
+            &port,
+            0,
+            ConnId(1),
+            (socket.into(), peer),
+            poll.registry(),
+            0,
+        )
+        .unwrap();
+        let scratch = Buffers {
+            read: vec![0; READ_BYTES],
+            ..Buffers::default()
+        };
+        let mut it = Fixture {
+            port,
+            poll,
+            scratch,
+            connection,
+            client,
+        };
 
-        it.client.write_all(&[&[0, 0, 0, 28][..], &[0; 28]].concat()).unwrap();
+        it.client
+            .write_all(&[&[0, 0, 0, 28][..], &[0; 28]].concat())
+            .unwrap();
         assert_eq!(it.turn_after_input(), Turn::Open);
-        it.connection.link.outbox.put(|waiting| (waiting.bytes, waiting.replies) = (RESPONSE.to_vec(), 1));
+        it.connection
+            .link
+            .outbox
+            .put(|waiting| (waiting.bytes, waiting.replies) = (RESPONSE.to_vec(), 1));
         assert_eq!(it.turn(), Turn::Open);
         assert_eq!(&it.receive(), RESPONSE);
         it
@@ -78,9 +115,21 @@ fn requests_wait_until_the_session_is_established() {
     let mut it = Fixture::responded();
     it.client.write_all(&PING).unwrap();
     assert_eq!(it.turn_after_input(), Turn::Open);
-    assert_eq!((it.connection.sender.socket.arrived(), it.scratch.touched.len()), (PING.len(), 0));
-    let established = Notice::Established { session: SESSION, timeout: Millis(4000) };
-    it.connection.link.outbox.put(|waiting| waiting.notices.push(established));
+    assert_eq!(
+        (
+            it.connection.sender.socket.arrived(),
+            it.scratch.touched.len()
+        ),
+        (PING.len(), 0)
+    );
+    let established = Notice::Established {
+        session: SESSION,
+        timeout: Millis(4000),
+    };
+    it.connection
+        .link
+        .outbox
+        .put(|waiting| waiting.notices.push(established));
     assert_eq!(it.turn(), Turn::Open);
     assert_eq!(it.receive::<8>()[4..], PING[4..8], "the xid");
     assert_eq!(it.scratch.touched, [SESSION]);

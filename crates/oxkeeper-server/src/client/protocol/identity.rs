@@ -28,12 +28,21 @@ pub(crate) struct Identity {
 
 impl Identity {
     pub fn new(peer: IpAddr) -> Identity {
-        Identity { ids: Arc::new([auth::ip_id(peer)]), ..Identity::empty(peer) }
+        Identity {
+            ids: Arc::new([auth::ip_id(peer)]),
+            ..Identity::empty(peer)
+        }
     }
 
     /// Without the `ip` identity, which an AdminServer command has only if it names that scheme.
     pub fn empty(peer: IpAddr) -> Identity {
-        Identity { peer, ids: Arc::default(), sasl_enabled: false, attempts: 0, sasl_failures: 0 }
+        Identity {
+            peer,
+            ids: Arc::default(),
+            sasl_enabled: false,
+            attempts: 0,
+            sasl_failures: 0,
+        }
     }
 
     pub fn ids(&self) -> &Arc<[Id]> {
@@ -63,7 +72,12 @@ impl Identity {
     }
 
     /// What `addauth` does.
-    pub fn add_auth(&mut self, options: &AuthOptions, scheme: Option<&str>, data: Option<&[u8]>) -> AuthVerdict {
+    pub fn add_auth(
+        &mut self,
+        options: &AuthOptions,
+        scheme: Option<&str>,
+        data: Option<&[u8]>,
+    ) -> AuthVerdict {
         let mut ids = self.ids.to_vec();
         let verdict = auth::authenticate(options, scheme, data, self.peer, &mut ids);
         if verdict == AuthVerdict::Accepted {
@@ -79,7 +93,8 @@ impl Identity {
         out: &mut Vec<u8>,
     ) -> Result<Action, ProtocolError> {
         self.attempts = self.attempts.saturating_add(1);
-        let packet = AuthRequest::read(&mut Reader::unbounded(request.body)).map_err(ProtocolError::MalformedAuth)?;
+        let packet = AuthRequest::read(&mut Reader::unbounded(request.body))
+            .map_err(ProtocolError::MalformedAuth)?;
         let scheme = packet.scheme.as_deref();
         match self.add_auth(options, scheme, packet.auth) {
             AuthVerdict::Accepted => {
@@ -88,14 +103,20 @@ impl Identity {
             }
             AuthVerdict::Failed => {
                 write_status(request.xid, Zxid::ZERO, ErrorCode::AuthFailed, out);
-                Err(ProtocolError::AuthFailed(scheme.unwrap_or("null").to_owned()))
+                Err(ProtocolError::AuthFailed(
+                    scheme.unwrap_or("null").to_owned(),
+                ))
             }
             AuthVerdict::CloseWithoutReply => Err(ProtocolError::WrongEnsemble),
         }
     }
 
     /// Without a mechanism, any token gets an empty success response and proves nothing, as in ZooKeeper.
-    pub(super) fn on_sasl_token(&mut self, request: &Request, out: &mut Vec<u8>) -> Result<Action, ProtocolError> {
+    pub(super) fn on_sasl_token(
+        &mut self,
+        request: &Request,
+        out: &mut Vec<u8>,
+    ) -> Result<Action, ProtocolError> {
         if self.sasl_enabled {
             return Ok(Action::Sasl);
         }
@@ -104,7 +125,13 @@ impl Identity {
         Ok(Action::Responded)
     }
 
-    pub fn on_sasl_step(&mut self, xid: Xid, step: &ServerStep, options: &AuthOptions, out: &mut Vec<u8>) {
+    pub fn on_sasl_step(
+        &mut self,
+        xid: Xid,
+        step: &ServerStep,
+        options: &AuthOptions,
+        out: &mut Vec<u8>,
+    ) {
         let token = match step {
             ServerStep::Challenge(token) => Some(token.as_slice()),
             ServerStep::Done { token, identity } => {
@@ -116,8 +143,18 @@ impl Identity {
     }
 
     /// Follows `ZooKeeperServer.processSasl`.
-    pub fn on_sasl_failure(&mut self, xid: Xid, tolerate: bool, options: &AuthOptions, out: &mut Vec<u8>) -> bool {
-        let code = if options.enforced_schemes.iter().any(|scheme| scheme == "sasl") {
+    pub fn on_sasl_failure(
+        &mut self,
+        xid: Xid,
+        tolerate: bool,
+        options: &AuthOptions,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        let code = if options
+            .enforced_schemes
+            .iter()
+            .any(|scheme| scheme == "sasl")
+        {
             ErrorCode::SessionClosedRequireSaslAuth
         } else if tolerate && self.sasl_failures < SASL_FAILURES_MAX {
             self.sasl_failures += 1;
@@ -129,11 +166,22 @@ impl Identity {
         code == ErrorCode::Ok
     }
 
-    fn respond_to_sasl(&mut self, xid: Xid, code: ErrorCode, token: Option<&[u8]>, out: &mut Vec<u8>) {
+    fn respond_to_sasl(
+        &mut self,
+        xid: Xid,
+        code: ErrorCode,
+        token: Option<&[u8]>,
+        out: &mut Vec<u8>,
+    ) {
         self.attempts = self.attempts.saturating_add(1);
         frame::append(out, |body| {
             let mut writer = Writer::new(body);
-            ReplyHeader { xid, zxid: Zxid::ZERO, error: code.number() }.write(&mut writer);
+            ReplyHeader {
+                xid,
+                zxid: Zxid::ZERO,
+                error: code.number(),
+            }
+            .write(&mut writer);
             writer.buffer(token);
         });
     }
@@ -141,6 +189,7 @@ impl Identity {
 
 /// Decodes the token of a SASL request.
 pub(in crate::client) fn sasl_token<'a>(request: &Request<'a>) -> Result<&'a [u8], ProtocolError> {
-    let packet = SaslRequest::read(&mut Reader::unbounded(request.body)).map_err(ProtocolError::MalformedSasl)?;
+    let packet = SaslRequest::read(&mut Reader::unbounded(request.body))
+        .map_err(ProtocolError::MalformedSasl)?;
     packet.token.ok_or(ProtocolError::NullSaslToken)
 }

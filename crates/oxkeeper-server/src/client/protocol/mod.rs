@@ -159,12 +159,14 @@ impl Protocol {
     /// that was established without a session gets no more time than that.
     pub fn waiting_since(&self) -> Option<Millis> {
         let is_sessionless = self.phase == Phase::Established && self.session == SessionId::NONE;
-        (is_sessionless || matches!(self.phase, Phase::Fresh | Phase::Closing)).then_some(self.since)
+        (is_sessionless || matches!(self.phase, Phase::Fresh | Phase::Closing))
+            .then_some(self.since)
     }
 
     /// When the connection was opened, if it has a session but not the authentication that the server enforces.
     pub fn unauthenticated_since(&self, options: &AuthOptions) -> Option<Millis> {
-        (self.phase == Phase::Established && !self.identity.meets_enforcement(options)).then_some(self.since)
+        (self.phase == Phase::Established && !self.identity.meets_enforcement(options))
+            .then_some(self.since)
     }
 
     /// Whether the connection is established and has the authentication that the server enforces.
@@ -173,12 +175,24 @@ impl Protocol {
     }
 
     /// Responds to a valid SASL token. The identity in `step` is the ID for ACLs.
-    pub fn on_sasl_step(&mut self, xid: Xid, step: &ServerStep, options: &AuthOptions, out: &mut Vec<u8>) {
+    pub fn on_sasl_step(
+        &mut self,
+        xid: Xid,
+        step: &ServerStep,
+        options: &AuthOptions,
+        out: &mut Vec<u8>,
+    ) {
         self.identity.on_sasl_step(xid, step, options, out);
     }
 
     /// Responds to an invalid SASL token, and returns whether the connection stays open.
-    pub fn on_sasl_failure(&mut self, xid: Xid, tolerate: bool, options: &AuthOptions, out: &mut Vec<u8>) -> bool {
+    pub fn on_sasl_failure(
+        &mut self,
+        xid: Xid,
+        tolerate: bool,
+        options: &AuthOptions,
+        out: &mut Vec<u8>,
+    ) -> bool {
         self.identity.on_sasl_failure(xid, tolerate, options, out)
     }
 
@@ -217,11 +231,16 @@ impl Protocol {
         }
         if let Some(frame) = self.oversized(input) {
             let length = frame.received;
-            return Ok(order.may_take(Class::Here, saturated).then_some((Message::Oversized(frame), length)));
+            return Ok(order
+                .may_take(Class::Here, saturated)
+                .then_some((Message::Oversized(frame), length)));
         }
-        let Some((frame, length)) = self.frame(input)? else { return Ok(None) };
+        let Some((frame, length)) = self.frame(input)? else {
+            return Ok(None);
+        };
         let mut reader = Reader::new(frame, self.frame_bytes_max);
-        let header = RequestHeader::read(&mut reader).map_err(|_| ProtocolError::MissingHeader(frame.len()))?;
+        let header = RequestHeader::read(&mut reader)
+            .map_err(|_| ProtocolError::MissingHeader(frame.len()))?;
         let route = self.keeper.route(header.op);
         if !order.may_take(class_of(route, order), saturated) {
             return Ok(None);
@@ -236,8 +255,13 @@ impl Protocol {
         Ok(Some((Message::Request(request), length)))
     }
 
-    fn decode_opening<'a>(&mut self, input: &'a [u8]) -> Result<Option<(Message<'a>, usize)>, ProtocolError> {
-        let Some((first, rest)) = input.split_first_chunk::<4>() else { return Ok(None) };
+    fn decode_opening<'a>(
+        &mut self,
+        input: &'a [u8],
+    ) -> Result<Option<(Message<'a>, usize)>, ProtocolError> {
+        let Some((first, rest)) = input.split_first_chunk::<4>() else {
+            return Ok(None);
+        };
         if *first == TELNET_CLOSE {
             return Ok(Some((Message::Interrupt, input.len())));
         }
@@ -246,7 +270,9 @@ impl Protocol {
             let mask = rest.first_chunk().copied().map(i64::from_be_bytes);
             return Ok(Some((Message::Command { word, mask }, input.len())));
         }
-        let Some((frame, length)) = self.frame(input)? else { return Ok(None) };
+        let Some((frame, length)) = self.frame(input)? else {
+            return Ok(None);
+        };
         let request = ConnectRequest::read(&mut Reader::new(frame, self.frame_bytes_max))
             .map_err(ProtocolError::MalformedConnect)?;
         self.phase = Phase::Handshaking;
@@ -262,10 +288,20 @@ impl Protocol {
     #[inline]
     fn frame<'a>(&self, input: &'a [u8]) -> Result<Option<(&'a [u8], usize)>, ProtocolError> {
         // With Keeper's extensions, the limit depends on the request's type.
-        match frame::next(input, if self.keeper.is_active() { usize::MAX } else { self.frame_bytes_max }) {
+        match frame::next(
+            input,
+            if self.keeper.is_active() {
+                usize::MAX
+            } else {
+                self.frame_bytes_max
+            },
+        ) {
             Frame::Whole { body, consumed } => Ok(Some((body, consumed))),
             Frame::Partial { .. } => Ok(None),
-            Frame::BadLength(length) => Err(ProtocolError::FrameLength { length, max: self.frame_bytes_max }),
+            Frame::BadLength(length) => Err(ProtocolError::FrameLength {
+                length,
+                max: self.frame_bytes_max,
+            }),
         }
     }
 
@@ -284,7 +320,12 @@ impl Protocol {
             Route::Auth => self.identity.on_auth_packet(request, options, out),
             Route::Sasl => self.identity.on_sasl_token(request, out),
             _ if !self.identity.meets_enforcement(options) => {
-                write_status(request.xid, Zxid::ZERO, ErrorCode::SessionClosedRequireSaslAuth, out);
+                write_status(
+                    request.xid,
+                    Zxid::ZERO,
+                    ErrorCode::SessionClosedRequireSaslAuth,
+                    out,
+                );
                 Err(ProtocolError::AuthRequired)
             }
             Route::Read(op) => Ok(Action::Read(op)),
@@ -314,5 +355,12 @@ fn class_of(route: Route, order: &Order) -> Class {
 
 /// Appends a response that has no body.
 pub(super) fn write_status(xid: Xid, zxid: Zxid, code: ErrorCode, out: &mut Vec<u8>) {
-    frame::append(out, |b| ReplyHeader { xid, zxid, error: code.number() }.write(&mut Writer::new(b)));
+    frame::append(out, |b| {
+        ReplyHeader {
+            xid,
+            zxid,
+            error: code.number(),
+        }
+        .write(&mut Writer::new(b))
+    });
 }

@@ -15,7 +15,12 @@ struct Harness {
 impl Harness {
     fn fresh() -> Harness {
         let protocol = Protocol::new(IpAddr::from([127, 0, 0, 1]), 1000, Millis(5));
-        Harness { protocol, order: Order::default(), auth: oxkeeper_replica::Options::default().auth, out: Vec::new() }
+        Harness {
+            protocol,
+            order: Order::default(),
+            auth: oxkeeper_replica::Options::default().auth,
+            out: Vec::new(),
+        }
     }
 
     fn established() -> Harness {
@@ -25,7 +30,10 @@ impl Harness {
         harness
     }
 
-    fn decode<'a>(&mut self, input: &'a [u8]) -> Result<Option<(Message<'a>, usize)>, ProtocolError> {
+    fn decode<'a>(
+        &mut self,
+        input: &'a [u8],
+    ) -> Result<Option<(Message<'a>, usize)>, ProtocolError> {
         self.protocol.decode(input, &self.order, false)
     }
 
@@ -33,9 +41,10 @@ impl Harness {
     fn send(&mut self, input: &[u8]) -> Result<Option<Action>, ProtocolError> {
         match self.decode(input)? {
             None => Ok(None),
-            Some((Message::Request(request), _)) => {
-                self.protocol.dispatch(&request, &self.auth, &mut self.out).map(Some)
-            }
+            Some((Message::Request(request), _)) => self
+                .protocol
+                .dispatch(&request, &self.auth, &mut self.out)
+                .map(Some),
             Some(other) => panic!("not a request: {other:?}"),
         }
     }
@@ -72,7 +81,11 @@ fn connect() -> Vec<u8> {
 
 fn request(op: OpCode, buffers: &[Option<&str>]) -> Vec<u8> {
     framed(|writer| {
-        RequestHeader { xid: XID, op: op.number() }.write(writer);
+        RequestHeader {
+            xid: XID,
+            op: op.number(),
+        }
+        .write(writer);
         for buffer in buffers {
             writer.buffer(buffer.map(str::as_bytes));
         }
@@ -92,56 +105,111 @@ fn requests_are_taken_only_between_the_handshake_and_the_close() {
     }
     assert_eq!(h.protocol.waiting_since(), Some(Millis(5)));
     let pipelined = [&hello[..], &ping].concat();
-    assert!(matches!(h.decode(&pipelined), Ok(Some((Message::Connect(_), length))) if length == hello.len()));
-    assert_eq!((h.send(&ping).unwrap(), h.protocol.waiting_since()), (None, None));
+    assert!(
+        matches!(h.decode(&pipelined), Ok(Some((Message::Connect(_), length))) if length == hello.len())
+    );
+    assert_eq!(
+        (h.send(&ping).unwrap(), h.protocol.waiting_since()),
+        (None, None)
+    );
     h.protocol.establish(SessionId(9));
     assert_eq!(h.send(&ping).unwrap(), Some(Action::Read(OpCode::Ping)));
     h.protocol.close(Millis(80));
-    assert_eq!((h.send(&ping).unwrap(), h.protocol.waiting_since()), (None, Some(Millis(80))));
+    assert_eq!(
+        (h.send(&ping).unwrap(), h.protocol.waiting_since()),
+        (None, Some(Millis(80)))
+    );
 }
 
 #[test]
 fn a_four_letter_word_is_recognised_only_as_the_first_input() {
     let mut h = Harness::fresh();
     let command = h.decode(b"stmk\0\0\0\0\0\0\0\x03\n").unwrap();
-    assert!(matches!(command, Some((Message::Command { word: FourLetterWord::Stmk, mask: Some(3) }, 13))));
+    assert!(matches!(
+        command,
+        Some((
+            Message::Command {
+                word: FourLetterWord::Stmk,
+                mask: Some(3)
+            },
+            13
+        ))
+    ));
     assert!(h.decode(b"ruok").unwrap().is_none());
-    assert!(matches!(Harness::established().decode(b"ruok"), Err(ProtocolError::FrameLength { .. })));
-    assert!(matches!(Harness::fresh().decode(&TELNET_CLOSE), Ok(Some((Message::Interrupt, _)))));
+    assert!(matches!(
+        Harness::established().decode(b"ruok"),
+        Err(ProtocolError::FrameLength { .. })
+    ));
+    assert!(matches!(
+        Harness::fresh().decode(&TELNET_CLOSE),
+        Ok(Some((Message::Interrupt, _)))
+    ));
 }
 
 #[test]
 fn only_writes_and_reads_may_follow_a_write_in_flight() {
     let (mut h, write) = (Harness::established(), request(OpCode::SetData, &[]));
-    h.order.submitted(InCore { xid: Xid(6), op: OpCode::SetData.number(), since: Millis(0), large_bytes: 0 });
-    for input in [request(OpCode::SetWatches, &[]), auth("digest"), request(OpCode::Check, &[])] {
+    h.order.submitted(InCore {
+        xid: Xid(6),
+        op: OpCode::SetData.number(),
+        since: Millis(0),
+        large_bytes: 0,
+    });
+    for input in [
+        request(OpCode::SetWatches, &[]),
+        auth("digest"),
+        request(OpCode::Check, &[]),
+    ] {
         assert_eq!(h.send(&input).unwrap(), None);
     }
-    assert_eq!(h.send(&write).unwrap(), Some(Action::Submit(OpCode::SetData)));
-    assert!(h.protocol.decode(&write, &h.order, true).unwrap().is_none(), "the server is saturated");
+    assert_eq!(
+        h.send(&write).unwrap(),
+        Some(Action::Submit(OpCode::SetData))
+    );
+    assert!(
+        h.protocol.decode(&write, &h.order, true).unwrap().is_none(),
+        "the server is saturated"
+    );
     assert!(h.out.is_empty());
-    assert_eq!(h.send(&request(OpCode::GetData, &[])).unwrap(), Some(Action::Read(OpCode::GetData)));
+    assert_eq!(
+        h.send(&request(OpCode::GetData, &[])).unwrap(),
+        Some(Action::Read(OpCode::GetData))
+    );
 }
 
 #[test]
 fn reads_and_close_wait_once_only_reads_are_in_flight() {
     let mut h = Harness::established();
-    h.order.submitted(InCore { xid: Xid(6), op: OpCode::GetData.number(), since: Millis(0), large_bytes: 0 });
+    h.order.submitted(InCore {
+        xid: Xid(6),
+        op: OpCode::GetData.number(),
+        since: Millis(0),
+        large_bytes: 0,
+    });
     for op in [OpCode::GetData, OpCode::CloseSession] {
         assert_eq!(h.send(&request(op, &[])).unwrap(), None);
     }
 
     h.order.answered();
-    assert_eq!(h.send(&request(OpCode::GetData, &[])).unwrap(), Some(Action::Read(OpCode::GetData)));
+    assert_eq!(
+        h.send(&request(OpCode::GetData, &[])).unwrap(),
+        Some(Action::Read(OpCode::GetData))
+    );
 }
 
 #[test]
 fn identities_accumulate_and_a_failure_adds_none() {
     let mut h = Harness::established();
     h.protocol.certify(&h.auth, "CN=app");
-    assert_eq!(h.send(&auth("digest")).unwrap(), Some(Action::Authenticated));
+    assert_eq!(
+        h.send(&auth("digest")).unwrap(),
+        Some(Action::Authenticated)
+    );
     h.expect_response(ErrorCode::Ok);
-    assert!(matches!(h.send(&auth("bogus")), Err(ProtocolError::AuthFailed(_))));
+    assert!(matches!(
+        h.send(&auth("bogus")),
+        Err(ProtocolError::AuthFailed(_))
+    ));
     h.expect_response(ErrorCode::AuthFailed);
     assert_eq!(h.schemes(), ["ip", "x509", "digest"]);
 }
@@ -150,7 +218,10 @@ fn identities_accumulate_and_a_failure_adds_none() {
 fn enforcement_admits_only_authentication_until_it_is_met() {
     let (mut h, ping) = (Harness::established(), request(OpCode::Ping, &[]));
     h.auth.enforced_schemes = vec!["digest".into(), "sasl".into()];
-    assert_eq!(h.send(&request(OpCode::Sasl, &[Some("token")])).unwrap(), Some(Action::Responded));
+    assert_eq!(
+        h.send(&request(OpCode::Sasl, &[Some("token")])).unwrap(),
+        Some(Action::Responded)
+    );
     h.expect_response(ErrorCode::Ok);
     assert!(matches!(h.send(&ping), Err(ProtocolError::AuthRequired)));
     h.expect_response(ErrorCode::SessionClosedRequireSaslAuth);
@@ -160,15 +231,39 @@ fn enforcement_admits_only_authentication_until_it_is_met() {
 
 #[test]
 fn malformed_input_is_an_error() {
-    assert!(matches!(Harness::fresh().decode(&[0; 4]), Err(ProtocolError::MalformedConnect(_))));
+    assert!(matches!(
+        Harness::fresh().decode(&[0; 4]),
+        Err(ProtocolError::MalformedConnect(_))
+    ));
     let mut h = Harness::established();
-    assert!(matches!(h.send(&1001_i32.to_be_bytes()), Err(ProtocolError::FrameLength { length: 1001, max: 1000 })));
-    assert!(matches!(h.send(&[0; 4]), Err(ProtocolError::MissingHeader(0))));
-    assert!(matches!(h.send(&request(OpCode::Auth, &[])), Err(ProtocolError::MalformedAuth(_))));
-    assert!(matches!(h.send(&request(OpCode::Sasl, &[])), Err(ProtocolError::MalformedSasl(_))));
-    assert!(matches!(h.send(&request(OpCode::Sasl, &[None])), Err(ProtocolError::NullSaslToken)));
+    assert!(matches!(
+        h.send(&1001_i32.to_be_bytes()),
+        Err(ProtocolError::FrameLength {
+            length: 1001,
+            max: 1000
+        })
+    ));
+    assert!(matches!(
+        h.send(&[0; 4]),
+        Err(ProtocolError::MissingHeader(0))
+    ));
+    assert!(matches!(
+        h.send(&request(OpCode::Auth, &[])),
+        Err(ProtocolError::MalformedAuth(_))
+    ));
+    assert!(matches!(
+        h.send(&request(OpCode::Sasl, &[])),
+        Err(ProtocolError::MalformedSasl(_))
+    ));
+    assert!(matches!(
+        h.send(&request(OpCode::Sasl, &[None])),
+        Err(ProtocolError::NullSaslToken)
+    ));
     assert!(h.out.is_empty());
-    assert!(matches!(h.send(&request(OpCode::CreateSession, &[])), Err(ProtocolError::UnknownOp(-10))));
+    assert!(matches!(
+        h.send(&request(OpCode::CreateSession, &[])),
+        Err(ProtocolError::UnknownOp(-10))
+    ));
     h.expect_response(ErrorCode::Unimplemented);
 }
 
@@ -178,11 +273,23 @@ fn only_a_completed_sasl_exchange_meets_enforcement() {
     h.protocol = h.protocol.with_sasl(true);
     h.auth.enforced_schemes = vec!["sasl".into()];
     h.auth.sasl_super_users = vec!["root".into()];
-    assert_eq!(h.send(&request(OpCode::Sasl, &[Some("")])).unwrap(), Some(Action::Sasl));
-    h.protocol.on_sasl_step(XID, &ServerStep::Challenge(vec![1]), &h.auth, &mut h.out);
+    assert_eq!(
+        h.send(&request(OpCode::Sasl, &[Some("")])).unwrap(),
+        Some(Action::Sasl)
+    );
+    h.protocol
+        .on_sasl_step(XID, &ServerStep::Challenge(vec![1]), &h.auth, &mut h.out);
     h.expect_response(ErrorCode::Ok);
     assert_eq!(h.protocol.unauthenticated_since(&h.auth), Some(Millis(5)));
-    h.protocol.on_sasl_step(XID, &ServerStep::Done { token: None, identity: "root".into() }, &h.auth, &mut h.out);
+    h.protocol.on_sasl_step(
+        XID,
+        &ServerStep::Done {
+            token: None,
+            identity: "root".into(),
+        },
+        &h.auth,
+        &mut h.out,
+    );
     assert_eq!(h.schemes(), ["ip", "sasl", "super"]);
     assert_eq!(h.protocol.unauthenticated_since(&h.auth), None);
 }
@@ -190,11 +297,15 @@ fn only_a_completed_sasl_exchange_meets_enforcement() {
 #[test]
 fn authentication_attempts_are_bounded() {
     let mut h = Harness::established();
-    let tolerated = (0..100).take_while(|_| h.protocol.on_sasl_failure(XID, true, &h.auth, &mut h.out)).count();
+    let tolerated = (0..100)
+        .take_while(|_| h.protocol.on_sasl_failure(XID, true, &h.auth, &mut h.out))
+        .count();
     assert_eq!(tolerated, usize::from(identity::SASL_FAILURES_MAX));
 
     let mut h = Harness::established();
     h.auth.enforced_schemes = vec!["sasl".into()];
-    let accepted = (0..2000).take_while(|_| h.send(&request(OpCode::Sasl, &[Some("")])).is_ok()).count();
+    let accepted = (0..2000)
+        .take_while(|_| h.send(&request(OpCode::Sasl, &[Some("")])).is_ok())
+        .count();
     assert_eq!(accepted, usize::from(identity::ATTEMPTS_MAX));
 }

@@ -12,7 +12,9 @@ use super::port::ClientPort;
 use super::protocol::{Request, sasl_token};
 use super::requests::End;
 use crate::observability::metrics::bump;
-use oxkeeper_sasl::{Acceptor, Error, Mechanism, NameMapper, ServerExchange, ServerStep, TOKEN_BYTES_MAX};
+use oxkeeper_sasl::{
+    Acceptor, Error, Mechanism, NameMapper, ServerExchange, ServerStep, TOKEN_BYTES_MAX,
+};
 use oxkeeper_types::address::socket_text;
 use workers::Pending;
 
@@ -32,14 +34,17 @@ impl ClientSasl {
 
     /// Checks the password of a DIGEST-MD5 user, and returns the user's ID in `sasl` ACLs.
     pub fn verify_password(&self, user: &str, password: &str) -> Option<String> {
-        self.acceptor.verify_password(user, password).then(|| self.names.map(user).ok())?
+        self.acceptor
+            .verify_password(user, password)
+            .then(|| self.names.map(user).ok())?
     }
 
     fn map_name(&self, step: ServerStep) -> Result<ServerStep, Error> {
         match step {
-            ServerStep::Done { token, identity } => {
-                Ok(ServerStep::Done { token, identity: self.names.map(&identity)? })
-            }
+            ServerStep::Done { token, identity } => Ok(ServerStep::Done {
+                token,
+                identity: self.names.map(&identity)?,
+            }),
             challenge => Ok(challenge),
         }
     }
@@ -64,10 +69,20 @@ pub(super) enum Exchange {
 impl Connection {
     /// Processes a SASL request. Returns false if it must wait.
     #[cold]
-    pub(super) fn take_sasl(&mut self, port: &ClientPort, request: &Request, out: &mut Vec<u8>) -> Result<bool, End> {
-        let sasl = port.sasl.as_ref().expect("the protocol responds by itself if SASL is off");
+    pub(super) fn take_sasl(
+        &mut self,
+        port: &ClientPort,
+        request: &Request,
+        out: &mut Vec<u8>,
+    ) -> Result<bool, End> {
+        let sasl = port
+            .sasl
+            .as_ref()
+            .expect("the protocol responds by itself if SASL is off");
         let token = sasl_token(request).map_err(|error| End::Because(error.to_string()))?;
-        let Some(result) = self.evaluate(port, sasl, token)? else { return Ok(false) };
+        let Some(result) = self.evaluate(port, sasl, token)? else {
+            return Ok(false);
+        };
         let (options, session) = (&port.serving.options.auth, self.protocol.session());
         match result.and_then(|step| sasl.map_name(step)) {
             Ok(step) => {
@@ -80,8 +95,17 @@ impl Connection {
             }
             Err(error) => {
                 bump(&port.metrics.io[self.link.thread].auth_failed, 1);
-                let stays = self.protocol.on_sasl_failure(request.xid, sasl.keep_failed_clients, options, out);
-                let outcome = if stays { "kept (allowSaslFailedClients)" } else { "closed" };
+                let stays = self.protocol.on_sasl_failure(
+                    request.xid,
+                    sasl.keep_failed_clients,
+                    options,
+                    out,
+                );
+                let outcome = if stays {
+                    "kept (allowSaslFailedClients)"
+                } else {
+                    "closed"
+                };
                 let peer = socket_text(self.link.peer);
                 tracing::warn!(
                     "SASL authentication failed for /{peer}, session {session}: {error}; connection {outcome}"
@@ -105,10 +129,20 @@ impl Connection {
                 None => return Ok(None),
             },
             // Only the first token can block; an oversized one fails before any I/O.
-            Exchange::NotStarted if sasl.mechanism().may_block() && token.len() <= TOKEN_BYTES_MAX => {
+            Exchange::NotStarted
+                if sasl.mechanism().may_block() && token.len() <= TOKEN_BYTES_MAX =>
+            {
                 // Without a response the client tries another server, whereas an error code would end its session.
-                let busy = || End::Because("too many Kerberos logins are waiting; check access to the keytab".into());
-                self.sasl = Exchange::WithWorker(port.sasl_workers.submit(&self.link, token).ok_or_else(busy)?);
+                let busy = || {
+                    End::Because(
+                        "too many Kerberos logins are waiting; check access to the keytab".into(),
+                    )
+                };
+                self.sasl = Exchange::WithWorker(
+                    port.sasl_workers
+                        .submit(&self.link, token)
+                        .ok_or_else(busy)?,
+                );
                 return Ok(None);
             }
             Exchange::NotStarted => {

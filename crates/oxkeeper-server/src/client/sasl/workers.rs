@@ -46,10 +46,18 @@ pub(crate) struct Workers {
 impl Workers {
     /// Starts the threads if the port's mechanism needs them.
     pub fn start(port: &Arc<ClientPort>) -> io::Result<()> {
-        let Some(sasl) = port.sasl.as_ref().filter(|sasl| sasl.mechanism().may_block()) else { return Ok(()) };
+        let Some(sasl) = port
+            .sasl
+            .as_ref()
+            .filter(|sasl| sasl.mechanism().may_block())
+        else {
+            return Ok(());
+        };
         for index in 0..port.io.len().min(THREADS_MAX) {
             let (shared, acceptor) = (port.clone(), sasl.acceptor.clone());
-            port.core.supervisor.spawn(format!("sasl-{index}"), move || run(&shared, &acceptor))?;
+            port.core
+                .supervisor
+                .spawn(format!("sasl-{index}"), move || run(&shared, &acceptor))?;
         }
         Ok(())
     }
@@ -62,8 +70,12 @@ impl Workers {
 
     /// Queues the first token of a connection. `None` if the queue is full.
     pub(super) fn submit(&self, link: &ConnectionHandle, token: &[u8]) -> Option<Pending> {
-        let job =
-            Arc::new(Job { io_thread: link.thread, conn: link.conn, token: token.into(), result: Mutex::default() });
+        let job = Arc::new(Job {
+            io_thread: link.thread,
+            conn: link.conn,
+            token: token.into(),
+            result: Mutex::default(),
+        });
         let mut queue = lock(&self.queue);
         if queue.jobs.len() >= QUEUE_MAX {
             return None;
@@ -80,7 +92,12 @@ impl Workers {
             match queue.jobs.pop_front().map(|job| job.upgrade()) {
                 Some(Some(job)) => return Some(job),
                 Some(None) => {}
-                None => queue = self.changed.wait(queue).unwrap_or_else(PoisonError::into_inner),
+                None => {
+                    queue = self
+                        .changed
+                        .wait(queue)
+                        .unwrap_or_else(PoisonError::into_inner)
+                }
             }
         }
         None

@@ -20,7 +20,8 @@ use quorum::Quorum;
 use requests::{Completion, Requests};
 use timeline::{Batch, Timeline};
 
-pub(super) type Connections = hashbrown::HashMap<ConnId, Arc<ConnectionHandle>, foldhash::fast::FixedState>;
+pub(super) type Connections =
+    hashbrown::HashMap<ConnId, Arc<ConnectionHandle>, foldhash::fast::FixedState>;
 
 pub(super) struct Probe {
     metrics: Arc<Metrics>,
@@ -42,7 +43,18 @@ impl Probe {
     pub fn new(metrics: Arc<Metrics>, clock: Clock, role: Mode) -> Probe {
         let (requests, unlogged, unapplied, quorum) = Default::default();
         let round = clock.moment();
-        Probe { metrics, clock, role, round, phase_end: 0, prepared: 0, requests, unlogged, unapplied, quorum }
+        Probe {
+            metrics,
+            clock,
+            role,
+            round,
+            phase_end: 0,
+            prepared: 0,
+            requests,
+            unlogged,
+            unapplied,
+            quorum,
+        }
     }
 
     pub fn begin_round(&mut self, at: Moment) {
@@ -53,8 +65,10 @@ impl Probe {
         let now = self.round.micros;
         match input {
             Input::Submit(request) => {
-                let label = RequestLabel::new(request.session, request.xid, request.op, &request.body);
-                self.requests.taken(request.conn, (label, request.body.len()), now, connections);
+                let label =
+                    RequestLabel::new(request.session, request.xid, request.op, &request.body);
+                self.requests
+                    .taken(request.conn, (label, request.body.len()), now, connections);
             }
             Input::Connect { conn, request } => {
                 let label = RequestLabel::new(request.session, Xid(0), OpCode::CreateSession, &[]);
@@ -63,7 +77,9 @@ impl Probe {
             Input::Persisted(Persisted::Log { through }) => {
                 let pipeline = &self.metrics.pipeline;
                 self.unlogged.release(*through, |batch| {
-                    pipeline.log_ms.add_many(millis_between(batch.queued, now), batch.count);
+                    pipeline
+                        .log_ms
+                        .add_many(millis_between(batch.queued, now), batch.count);
                     if matches!(self.role, Mode::Leader | Mode::Follower) {
                         add_age(&pipeline.age_logged_ms, batch, self.round);
                     }
@@ -97,17 +113,31 @@ impl Probe {
         if count > 0 {
             let prepared = std::mem::replace(&mut self.phase_end, self.clock.micros());
             self.metrics.pipeline.prep_batch.add(count);
-            self.metrics.core.prep_ms.add_shared(millis_between(self.round.micros, prepared), count);
-            self.metrics.pipeline.propose_ms.add_shared(millis_between(prepared, self.phase_end), count);
+            self.metrics
+                .core
+                .prep_ms
+                .add_shared(millis_between(self.round.micros, prepared), count);
+            self.metrics
+                .pipeline
+                .propose_ms
+                .add_shared(millis_between(prepared, self.phase_end), count);
         }
     }
 
     /// The replica got the write lock at `locked` and has applied everything up to `through`.
-    pub fn applied(&mut self, locked: Moment, through: Zxid, out: &Outputs, connections: &Connections) {
+    pub fn applied(
+        &mut self,
+        locked: Moment,
+        through: Zxid,
+        out: &Outputs,
+        connections: &Connections,
+    ) {
         let ready = std::mem::replace(&mut self.phase_end, self.clock.micros());
         let waiting = self.requests.len() as u64;
         let local = self.outputs(out, connections);
-        let Metrics { pipeline, peers, .. } = &*self.metrics;
+        let Metrics {
+            pipeline, peers, ..
+        } = &*self.metrics;
         let count = self.unapplied.release(through, |batch| {
             add_age(&pipeline.age_applied_ms, batch, locked);
             match self.role {
@@ -123,14 +153,27 @@ impl Probe {
         if count == 0 || self.role == Mode::Standalone {
             return;
         }
-        bump(if self.role == Mode::Leader { &peers.commits } else { &peers.commits_received }, count);
+        bump(
+            if self.role == Mode::Leader {
+                &peers.commits
+            } else {
+                &peers.commits_received
+            },
+            count,
+        );
         bump(&pipeline.committed, count);
-        let (waited, took) =
-            (millis_between(self.round.micros, locked.micros), millis_between(locked.micros, self.phase_end));
+        let (waited, took) = (
+            millis_between(self.round.micros, locked.micros),
+            millis_between(locked.micros, self.phase_end),
+        );
         pipeline.awaiting_commit.add(waiting);
-        pipeline.lock_wait_ms.add(millis_between(ready, locked.micros));
+        pipeline
+            .lock_wait_ms
+            .add(millis_between(ready, locked.micros));
         pipeline.local_committed_ms.add_many(waited, local);
-        pipeline.remote_committed_ms.add_many(waited, count.saturating_sub(local));
+        pipeline
+            .remote_committed_ms
+            .add_many(waited, count.saturating_sub(local));
         pipeline.apply_batch.add(count);
         pipeline.apply_batch_ms.add(took);
         pipeline.apply_ms.add_shared(took, count);
@@ -138,12 +181,17 @@ impl Probe {
 
     /// Records the learners that this leader has lost.
     pub fn record_losses(&mut self, peers: &Peers) {
-        self.quorum.losses.drain(..).for_each(|event| peers.record_loss(event));
+        self.quorum
+            .losses
+            .drain(..)
+            .for_each(|event| peers.record_loss(event));
     }
 
     /// Makes the per-learner values available to a scrape.
     pub fn publish(&self, peers: &Peers) {
-        let learners = self.quorum.learners(self.round.micros, |link| peers.send_queue_metrics(link));
+        let learners = self
+            .quorum
+            .learners(self.round.micros, |link| peers.send_queue_metrics(link));
         *lock(&self.metrics.quorum.learners) = learners;
     }
 
@@ -163,23 +211,42 @@ impl Probe {
         if !matches!(self.role, Mode::Looking | Mode::ReadOnly) {
             self.appends(&out.persist);
         }
-        out.peers.iter().for_each(|output| self.quorum.output(&self.metrics, output, self.round.micros));
-        let done = Completion { committed: self.round.micros, answered: self.phase_end };
-        self.requests.answered(&self.metrics, self.role, &out.deliveries, done, connections)
+        out.peers
+            .iter()
+            .for_each(|output| self.quorum.output(&self.metrics, output, self.round.micros));
+        let done = Completion {
+            committed: self.round.micros,
+            answered: self.phase_end,
+        };
+        self.requests
+            .answered(&self.metrics, self.role, &out.deliveries, done, connections)
     }
 
     fn appends(&mut self, requests: &[Persist]) {
         let mut run: Option<Batch> = None;
         for request in requests {
-            let Persist::Append { zxid, txn } = request else { continue };
-            let Some((created, op)) = time_and_op(txn) else { continue };
+            let Persist::Append { zxid, txn } = request else {
+                continue;
+            };
+            let Some((created, op)) = time_and_op(txn) else {
+                continue;
+            };
             if op == OpCode::CloseSession.number() && self.prepares() {
-                self.metrics.pipeline.close_session_prep_ms.add(millis_between(self.round.micros, self.phase_end));
+                self.metrics
+                    .pipeline
+                    .close_session_prep_ms
+                    .add(millis_between(self.round.micros, self.phase_end));
             }
             if let Some(batch) = run.take_if(|batch| batch.created != created) {
                 self.appended(batch);
             }
-            run.get_or_insert(Batch { first: *zxid, count: 0, created, queued: self.phase_end }).count += 1;
+            run.get_or_insert(Batch {
+                first: *zxid,
+                count: 0,
+                created,
+                queued: self.phase_end,
+            })
+            .count += 1;
         }
         if let Some(batch) = run {
             self.appended(batch);
@@ -192,7 +259,9 @@ impl Probe {
         if self.prepares() {
             self.prepared += batch.count;
         }
-        let Metrics { pipeline, peers, .. } = &*self.metrics;
+        let Metrics {
+            pipeline, peers, ..
+        } = &*self.metrics;
         bump(&pipeline.logged, batch.count);
         if self.role == Mode::Leader {
             bump(&peers.proposals, batch.count);
@@ -207,7 +276,10 @@ impl Probe {
 /// The last two fields of an encoded transaction's header, after the session, cxid and zxid.
 fn time_and_op(txn: &[u8]) -> Option<(Millis, i32)> {
     let (time, rest) = txn.get(8 + 4 + 8..)?.split_first_chunk()?;
-    Some((Millis(i64::from_be_bytes(*time)), i32::from_be_bytes(*rest.first_chunk()?)))
+    Some((
+        Millis(i64::from_be_bytes(*time)),
+        i32::from_be_bytes(*rest.first_chunk()?),
+    ))
 }
 
 /// Skips negative ages, which clock skew between servers causes, as ZooKeeper does.

@@ -46,9 +46,14 @@ pub(super) struct Quorum {
 impl Quorum {
     pub fn input(&mut self, input: &Input, now: u64) {
         match input {
-            Input::LearnerConnected { link } => drop(self.learners.insert(*link, Learner::default())),
+            Input::LearnerConnected { link } => {
+                drop(self.learners.insert(*link, Learner::default()))
+            }
             Input::LinkClosed { link } => self.lose(*link, "its connection closed"),
-            Input::Packet { packet: Packet::LeaderInfo { .. }, .. } => self.syncing_since = Some(now),
+            Input::Packet {
+                packet: Packet::LeaderInfo { .. },
+                ..
+            } => self.syncing_since = Some(now),
             Input::Packet { link, packet } => {
                 if let Some(learner) = self.learners.get_mut(link) {
                     learner.received(packet, now);
@@ -60,7 +65,15 @@ impl Quorum {
 
     /// `outputs` is the reaction to another server's vote.
     pub fn vote_processed(&self, metrics: &Metrics, outputs: &[PeerOutput]) {
-        let resigns = |output: &PeerOutput| matches!(output, PeerOutput::Role { role: RoleChange::Looking, .. });
+        let resigns = |output: &PeerOutput| {
+            matches!(
+                output,
+                PeerOutput::Role {
+                    role: RoleChange::Looking,
+                    ..
+                }
+            )
+        };
         if self.awaits_epoch && outputs.iter().any(resigns) {
             bump(&metrics.quorum.abandoned_by_voter, 1);
         }
@@ -68,15 +81,24 @@ impl Quorum {
 
     /// Transactions sent during synchronisation are left out, because they are not acknowledged one by one.
     pub fn proposed(&mut self, batch: Batch) {
-        let followers = self.learners.values_mut().filter(|l| l.is_follower && l.progress == Progress::Synced);
+        let followers = self
+            .learners
+            .values_mut()
+            .filter(|l| l.is_follower && l.progress == Progress::Synced);
         followers.for_each(|follower| follower.unacknowledged.push(batch));
     }
 
     pub fn output(&mut self, metrics: &Metrics, output: &PeerOutput, now: u64) {
         match output {
             PeerOutput::Send { link, packet } => self.sent(metrics, *link, packet),
-            PeerOutput::CloseLink { link, why: LinkEnd::Silent } => self.lose(*link, "it stopped responding"),
-            PeerOutput::CloseLink { link, why: LinkEnd::Misbehaved(_) } => self.lose(*link, "it violated the protocol"),
+            PeerOutput::CloseLink {
+                link,
+                why: LinkEnd::Silent,
+            } => self.lose(*link, "it stopped responding"),
+            PeerOutput::CloseLink {
+                link,
+                why: LinkEnd::Misbehaved(_),
+            } => self.lose(*link, "it violated the protocol"),
             PeerOutput::CloseLink { link, .. } => drop(self.learners.remove(link)),
             PeerOutput::Role { role, .. } => self.enter(&metrics.quorum, *role, now),
             _ => {}
@@ -84,11 +106,25 @@ impl Quorum {
     }
 
     fn lose(&mut self, link: LinkId, cause: &str) {
-        let learner = self.learners.remove(&link).filter(|learner| learner.progress == Progress::Synced);
+        let learner = self
+            .learners
+            .remove(&link)
+            .filter(|learner| learner.progress == Progress::Synced);
         if let Some((learner, epoch)) = learner.zip(self.epoch) {
-            let role = if learner.is_follower { "follower" } else { "observer" };
-            let lost = Event::now(Kind::FollowerLost, format!("lost {role} {}: {cause}", learner.server));
-            self.losses.push(Event { member: Some(learner.server), epoch: Some(epoch.0), ..lost });
+            let role = if learner.is_follower {
+                "follower"
+            } else {
+                "observer"
+            };
+            let lost = Event::now(
+                Kind::FollowerLost,
+                format!("lost {role} {}: {cause}", learner.server),
+            );
+            self.losses.push(Event {
+                member: Some(learner.server),
+                epoch: Some(epoch.0),
+                ..lost
+            });
         }
     }
 
@@ -105,7 +141,9 @@ impl Quorum {
             Packet::UpToDate { .. } => self.advance(quorum, link, Progress::Synced),
             Packet::Revalidate(Revalidate::Answer { .. }) => bump(&quorum.revalidations, 1),
             Packet::Sync { .. } => {
-                self.learners.entry(link).and_modify(|l| l.pending_syncs = l.pending_syncs.saturating_sub(1));
+                self.learners
+                    .entry(link)
+                    .and_modify(|l| l.pending_syncs = l.pending_syncs.saturating_sub(1));
             }
             _ => {}
         }
@@ -113,27 +151,51 @@ impl Quorum {
 
     /// Samples the concurrent synchronisations when one starts and when it ends, as ZooKeeper does.
     fn advance(&mut self, metrics: &QuorumMetrics, link: LinkId, to: Progress) {
-        let Some(learner) = self.learners.get_mut(&link) else { return };
+        let Some(learner) = self.learners.get_mut(&link) else {
+            return;
+        };
         let from = std::mem::replace(&mut learner.progress, to);
-        let kinds = [(Progress::Diff, &metrics.diffs_in_flight), (Progress::Snapshot, &metrics.snapshots_in_flight)];
-        for (kind, summary) in kinds.into_iter().filter(|(kind, _)| [from, to].contains(kind)) {
-            summary.add(self.learners.values().filter(|learner| learner.progress == kind).count() as u64);
+        let kinds = [
+            (Progress::Diff, &metrics.diffs_in_flight),
+            (Progress::Snapshot, &metrics.snapshots_in_flight),
+        ];
+        for (kind, summary) in kinds
+            .into_iter()
+            .filter(|(kind, _)| [from, to].contains(kind))
+        {
+            summary.add(
+                self.learners
+                    .values()
+                    .filter(|learner| learner.progress == kind)
+                    .count() as u64,
+            );
         }
     }
 
     fn enter(&mut self, metrics: &QuorumMetrics, role: RoleChange, now: u64) {
         self.awaits_epoch = role == RoleChange::Preparing { epoch: None };
-        self.epoch = if let RoleChange::Leading { epoch } = role { Some(epoch) } else { None };
+        self.epoch = if let RoleChange::Leading { epoch } = role {
+            Some(epoch)
+        } else {
+            None
+        };
         let of_role = match role {
             RoleChange::Leading { .. } => (&metrics.leader_unavailable_ms, self.unavailable_since),
-            RoleChange::Following { serving: true, .. } => (&metrics.follower_sync_ms, self.syncing_since.take()),
-            RoleChange::Observing { serving: true, .. } => (&metrics.observer_sync_ms, self.syncing_since.take()),
+            RoleChange::Following { serving: true, .. } => {
+                (&metrics.follower_sync_ms, self.syncing_since.take())
+            }
+            RoleChange::Observing { serving: true, .. } => {
+                (&metrics.observer_sync_ms, self.syncing_since.take())
+            }
             _ => {
                 self.unavailable_since.get_or_insert(now);
                 return;
             }
         };
-        for (summary, since) in [of_role, (&metrics.unavailable_ms, self.unavailable_since.take())] {
+        for (summary, since) in [
+            of_role,
+            (&metrics.unavailable_ms, self.unavailable_since.take()),
+        ] {
             if let Some(since) = since {
                 summary.add(millis_between(since, now));
             }
@@ -158,7 +220,11 @@ impl Quorum {
             };
             Some((learner.server, view))
         };
-        self.learners.iter().filter(|(_, learner)| learner.progress == Progress::Synced).filter_map(view).collect()
+        self.learners
+            .iter()
+            .filter(|(_, learner)| learner.progress == Progress::Synced)
+            .filter_map(view)
+            .collect()
     }
 }
 
@@ -166,10 +232,15 @@ impl Learner {
     fn received(&mut self, packet: &Packet, now: u64) {
         match packet {
             Packet::Ack { zxid } => {
-                let record = |batch: &Batch| self.ack_ms.add_many(millis_between(batch.queued, now), batch.count);
+                let record = |batch: &Batch| {
+                    self.ack_ms
+                        .add_many(millis_between(batch.queued, now), batch.count)
+                };
                 self.unacknowledged.release(*zxid, record);
             }
-            Packet::Request { request, .. } if request.op == OpCode::Sync.number() => self.pending_syncs += 1,
+            Packet::Request { request, .. } if request.op == OpCode::Sync.number() => {
+                self.pending_syncs += 1
+            }
             Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
                 self.server = info.server.map_or(-1, |server| server.0);
                 self.is_follower = matches!(packet, Packet::FollowerInfo { .. });
@@ -186,7 +257,10 @@ mod tests {
     use oxkeeper_types::Epoch;
 
     fn role(role: RoleChange) -> PeerOutput {
-        PeerOutput::Role { role, epoch_began: None }
+        PeerOutput::Role {
+            role,
+            epoch_began: None,
+        }
     }
 
     #[test]
@@ -204,7 +278,13 @@ mod tests {
     fn unavailable_time_spans_failed_elections() {
         let (metrics, mut quorum) = (Metrics::new(1), Quorum::default());
         let (looking, elected) = (RoleChange::Looking, RoleChange::Preparing { epoch: None });
-        for (ms, change) in (1..).zip([looking, elected, looking, elected, RoleChange::Leading { epoch: Epoch(1) }]) {
+        for (ms, change) in (1..).zip([
+            looking,
+            elected,
+            looking,
+            elected,
+            RoleChange::Leading { epoch: Epoch(1) },
+        ]) {
             quorum.output(&metrics, &role(change), ms * 1000);
         }
         let unavailable = metrics.quorum.unavailable_ms.view();

@@ -53,18 +53,39 @@ impl Requests {
         self.fresh
     }
 
-    pub fn taken(&mut self, conn: ConnId, (label, bytes): (RequestLabel, usize), now: u64, connections: &Connections) {
+    pub fn taken(
+        &mut self,
+        conn: ConnId,
+        (label, bytes): (RequestLabel, usize),
+        now: u64,
+        connections: &Connections,
+    ) {
         let arrived = match self.pending.back() {
             Some(previous) if self.fresh > 0 && previous.conn == conn => previous.times.arrived,
-            _ => connections.get(&conn).map_or(now, |link| link.figures.arrival.take().min(now)),
+            _ => connections
+                .get(&conn)
+                .map_or(now, |link| link.figures.arrival.take().min(now)),
         };
-        self.pending.push_back(Pending { conn, times: Times { arrived, taken: now, prepared: now }, label, bytes });
+        self.pending.push_back(Pending {
+            conn,
+            times: Times {
+                arrived,
+                taken: now,
+                prepared: now,
+            },
+            label,
+            bytes,
+        });
         self.fresh += 1;
     }
 
     pub fn prepared(&mut self, now: u64) {
         let fresh = std::mem::take(&mut self.fresh);
-        self.pending.iter_mut().rev().take(fresh).for_each(|request| request.times.prepared = now);
+        self.pending
+            .iter_mut()
+            .rev()
+            .take(fresh)
+            .for_each(|request| request.times.prepared = now);
     }
 
     /// Records the requests that `deliveries` answer, and returns how many of them were writes.
@@ -81,7 +102,12 @@ impl Requests {
         let (mut writes, mut bytes) = (0, 0);
         self.sampler.advance(done.answered);
         for reply in deliveries.iter().filter(|delivery| delivery.is_reply) {
-            let Some(request @ Pending { conn, times, label, .. }) = &self.remove(reply.conn, connections) else {
+            let Some(
+                request @ Pending {
+                    conn, times, label, ..
+                },
+            ) = &self.remove(reply.conn, connections)
+            else {
                 continue;
             };
             let size = request.bytes + reply.range.len();
@@ -92,9 +118,17 @@ impl Requests {
             if label.op != OpCode::CreateSession {
                 bytes += reply.range.len() as u64;
             }
-            if metrics.slow_log.is_slow(done.answered.saturating_sub(times.arrived)) {
+            if metrics
+                .slow_log
+                .is_slow(done.answered.saturating_sub(times.arrived))
+            {
                 let client = connections.get(conn).map(|link| link.peer);
-                let slow = SlowRequest { label, client, stages: &STAGES, micros: &times.stages(done) };
+                let slow = SlowRequest {
+                    label,
+                    client,
+                    stages: &STAGES,
+                    micros: &times.stages(done),
+                };
                 metrics.slow_log.record(&slow, 1, done.answered);
             }
             if let Some((key, count)) = run.take_if(|(key, _)| *key != (label.op, *times)) {
@@ -121,12 +155,20 @@ impl Requests {
         }
         // A closed connection's requests may be gone already, and searching for each would take quadratic time.
         connections.get(&conn)?;
-        self.pending.remove(self.pending.iter().position(|request| request.conn == conn)?)
+        self.pending.remove(
+            self.pending
+                .iter()
+                .position(|request| request.conn == conn)?,
+        )
     }
 
     /// Requests of closed connections may never be answered.
     fn drop_abandoned(&mut self, except: Option<ConnId>, connections: &Connections) {
-        while self.pending.front().is_some_and(|p| Some(p.conn) != except && !connections.contains_key(&p.conn)) {
+        while self
+            .pending
+            .front()
+            .is_some_and(|p| Some(p.conn) != except && !connections.contains_key(&p.conn))
+        {
             self.pending.pop_front();
         }
     }
@@ -134,7 +176,13 @@ impl Requests {
 
 impl Times {
     fn stages(&self, done: Completion) -> [u64; STAGES.len()] {
-        let ends = [self.arrived, self.taken, self.prepared, done.committed.max(self.prepared), done.answered];
+        let ends = [
+            self.arrived,
+            self.taken,
+            self.prepared,
+            done.committed.max(self.prepared),
+            done.answered,
+        ];
         std::array::from_fn(|stage| ends[stage + 1].saturating_sub(ends[stage]))
     }
 }
@@ -147,21 +195,56 @@ fn sample(
     done: Completion,
     connections: &Connections,
 ) {
-    let Some(client) = connections.get(&request.conn).and_then(|link| lock(&link.client).clone()) else { return };
-    let (path, micros) = (request.label.path().into(), done.answered.saturating_sub(request.times.taken) as f64);
+    let Some(client) = connections
+        .get(&request.conn)
+        .and_then(|link| lock(&link.client).clone())
+    else {
+        return;
+    };
+    let (path, micros) = (
+        request.label.path().into(),
+        done.answered.saturating_sub(request.times.taken) as f64,
+    );
     let is_write = request.label.op.is_write();
-    metrics.traffic.add(Sample { at: done.answered, client, path, is_write, weight, bytes, micros });
+    metrics.traffic.add(Sample {
+        at: done.answered,
+        client,
+        path,
+        is_write,
+        weight,
+        bytes,
+        micros,
+    });
 }
 
-fn record(metrics: &Metrics, role: Mode, (op, times): (OpCode, Times), done: Completion, count: u64) {
+fn record(
+    metrics: &Metrics,
+    role: Mode,
+    (op, times): (OpCode, Times),
+    done: Completion,
+    count: u64,
+) {
     let (pipeline, stages) = (&metrics.pipeline, times.stages(done));
-    metrics.of_core().requests.duration.of(op).add(stages.iter().sum(), count);
-    pipeline.stages.iter().zip(stages).for_each(|(histogram, micros)| histogram.add(micros, count));
+    metrics
+        .of_core()
+        .requests
+        .duration
+        .of(op)
+        .add(stages.iter().sum(), count);
+    pipeline
+        .stages
+        .iter()
+        .zip(stages)
+        .for_each(|(histogram, micros)| histogram.add(micros, count));
     if matches!(role, Mode::Standalone | Mode::Leader) {
-        pipeline.prep_queue_ms.add_many(millis_between(times.arrived, times.taken), count);
+        pipeline
+            .prep_queue_ms
+            .add_many(millis_between(times.arrived, times.taken), count);
     }
     if role != Mode::Standalone {
-        pipeline.commit_wait_ms.add_many(millis_between(times.prepared, done.committed), count);
+        pipeline
+            .commit_wait_ms
+            .add_many(millis_between(times.prepared, done.committed), count);
     }
 }
 
@@ -174,21 +257,49 @@ mod tests {
 
     #[test]
     fn responses_are_matched_out_of_order_and_abandoned_requests_are_dropped() {
-        let (metrics, mut requests, mut connections) = (Metrics::new(1), Requests::default(), Connections::default());
-        for (id, op) in [(1, OpCode::Sync), (2, OpCode::SetData), (2, OpCode::SetData), (3, OpCode::Delete)] {
+        let (metrics, mut requests, mut connections) =
+            (Metrics::new(1), Requests::default(), Connections::default());
+        for (id, op) in [
+            (1, OpCode::Sync),
+            (2, OpCode::SetData),
+            (2, OpCode::SetData),
+            (3, OpCode::Delete),
+        ] {
             let link = ConnectionHandle::new(ConnId(id), 0, ([127, 0, 0, 1], 1).into(), Millis(0));
             link.figures.arrival.note(9);
             connections.insert(ConnId(id), link.into());
-            requests.taken(ConnId(id), (RequestLabel::new(SessionId(1), Xid(1), op, &[]), 0), 10, &connections);
+            requests.taken(
+                ConnId(id),
+                (RequestLabel::new(SessionId(1), Xid(1), op, &[]), 0),
+                10,
+                &connections,
+            );
         }
         requests.prepared(30);
-        let replies = [2, 2].map(|id| Delivery { conn: ConnId(id), range: 0..20, is_reply: true });
-        let done = Completion { committed: 330, answered: 4330 };
-        assert_eq!(requests.answered(&metrics, Mode::Leader, &replies, done, &connections), 2);
-        let stages = metrics.pipeline.stages.each_ref().map(|stage| HistogramView::of([stage]).sum_micros / 2);
+        let replies = [2, 2].map(|id| Delivery {
+            conn: ConnId(id),
+            range: 0..20,
+            is_reply: true,
+        });
+        let done = Completion {
+            committed: 330,
+            answered: 4330,
+        };
+        assert_eq!(
+            requests.answered(&metrics, Mode::Leader, &replies, done, &connections),
+            2
+        );
+        let stages = metrics
+            .pipeline
+            .stages
+            .each_ref()
+            .map(|stage| HistogramView::of([stage]).sum_micros / 2);
         assert_eq!(stages, [1, 20, 300, 4000]);
         let total = HistogramView::of([metrics.of_core().requests.duration.of(OpCode::SetData)]);
-        assert_eq!((total.count(), total.sum_micros, requests.len()), (2, 2 * 4321, 2));
+        assert_eq!(
+            (total.count(), total.sum_micros, requests.len()),
+            (2, 2 * 4321, 2)
+        );
         requests.answered(&metrics, Mode::Leader, &[], done, &Connections::default());
         assert_eq!(requests.len(), 0);
     }

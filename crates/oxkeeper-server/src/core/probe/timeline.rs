@@ -33,7 +33,9 @@ impl Timeline {
     pub fn release(&mut self, through: Zxid, mut visit: impl FnMut(&Batch)) -> u64 {
         let mut released = 0;
         while let Some(oldest) = self.0.front_mut().filter(|oldest| oldest.first <= through) {
-            let count = oldest.count.min(through.0.abs_diff(oldest.first.0).saturating_add(1));
+            let count = oldest
+                .count
+                .min(through.0.abs_diff(oldest.first.0).saturating_add(1));
             visit(&Batch { count, ..*oldest });
             released += count;
             oldest.first.0 = oldest.first.0.saturating_add_unsigned(count);
@@ -50,7 +52,9 @@ impl Timeline {
     }
 
     pub fn oldest_age(&self, now: u64) -> u64 {
-        self.0.front().map_or(0, |oldest| now.saturating_sub(oldest.queued))
+        self.0
+            .front()
+            .map_or(0, |oldest| now.saturating_sub(oldest.queued))
     }
 }
 
@@ -62,13 +66,30 @@ mod tests {
     fn batches_are_released_in_parts_and_memory_is_bounded() {
         let mut timeline = Timeline::default();
         for n in 0..10_000 {
-            timeline.push(Batch { first: Zxid(1 + 3 * n), count: 3, created: Millis(0), queued: n as u64 });
+            timeline.push(Batch {
+                first: Zxid(1 + 3 * n),
+                count: 3,
+                created: Millis(0),
+                queued: n as u64,
+            });
         }
-        assert_eq!((timeline.0.len(), timeline.release(Zxid::NONE, |_| {})), (BATCHES_MAX, 0));
+        assert_eq!(
+            (timeline.0.len(), timeline.release(Zxid::NONE, |_| {})),
+            (BATCHES_MAX, 0)
+        );
         let mut seen = Vec::new();
         timeline.release(Zxid(4), |batch| seen.push((batch.queued, batch.count)));
         assert_eq!(seen, [(0, 3), (1, 1)]);
-        assert_eq!((timeline.transactions(), timeline.oldest_age(10)), (29_996, 9));
-        assert_eq!((timeline.release(Zxid(i64::MAX), |_| {}), timeline.oldest_age(10)), (29_996, 0));
+        assert_eq!(
+            (timeline.transactions(), timeline.oldest_age(10)),
+            (29_996, 9)
+        );
+        assert_eq!(
+            (
+                timeline.release(Zxid(i64::MAX), |_| {}),
+                timeline.oldest_age(10)
+            ),
+            (29_996, 0)
+        );
     }
 }

@@ -45,7 +45,12 @@ impl Limits {
         Limits {
             // ZooKeeper 3.9.6 reads the setting as microseconds here, and backup schedules may rely on that.
             snapshot: limit("snapshot", config.snapshot_enabled, interval / 1000, None),
-            restore: limit("restore", config.restore_enabled, interval, restored.then(Instant::now)),
+            restore: limit(
+                "restore",
+                config.restore_enabled,
+                interval,
+                restored.then(Instant::now),
+            ),
             permit: Arc::new(Semaphore::new(1)),
         }
     }
@@ -58,11 +63,18 @@ struct Transfer {
     _busy: [Arc<()>; 2],
 }
 
-async fn admit(app: &Arc<App>, request: &Parts, limit: &Limit, rate_limited: &AtomicU64) -> Result<Transfer, Failure> {
+async fn admit(
+    app: &Arc<App>,
+    request: &Parts,
+    limit: &Limit,
+    rate_limited: &AtomicU64,
+) -> Result<Transfer, Failure> {
     auth::authorise(app, request, &limit.command).await.result?;
     let (caller, command) = (Caller::of(request).clone(), limit.command.name);
     if !app.backend.storage.files.snapshot.last_processed {
-        return Err(Failure::internal(format!("{command} requires serializeLastProcessedZxid.enabled=true")));
+        return Err(Failure::internal(format!(
+            "{command} requires serializeLastProcessedZxid.enabled=true"
+        )));
     }
     let too_many = |reason: &str| {
         rate_limited.fetch_add(1, Relaxed);
@@ -71,12 +83,18 @@ async fn admit(app: &Arc<App>, request: &Parts, limit: &Limit, rate_limited: &At
     let mut last = lock(&limit.last);
     if let Some(wait) = last.and_then(|last| limit.interval.checked_sub(last.elapsed())) {
         let seconds = wait.as_secs() + 1;
-        return Err(too_many(&format!("rate limited by admin.rateLimiterIntervalInMS; retry in {seconds} s")));
+        return Err(too_many(&format!(
+            "rate limited by admin.rateLimiterIntervalInMS; retry in {seconds} s"
+        )));
     }
     let permit = app.backups.permit.clone().try_acquire_owned();
     let permit = permit.map_err(|_| too_many("another snapshot or restore is in progress"))?;
     *last = Some(Instant::now());
     tracing::info!("{command} requested by {}", caller.address);
     // Counts twice, to outrank ordinary requests.
-    Ok(Transfer { _permit: permit, _busy: [caller.activity.begin(), caller.activity.begin()], caller })
+    Ok(Transfer {
+        _permit: permit,
+        _busy: [caller.activity.begin(), caller.activity.begin()],
+        caller,
+    })
 }

@@ -17,31 +17,53 @@ use oxkeeper_types::Zxid;
 use serde_json::json;
 use tokio::time::timeout;
 
-pub(in crate::http) async fn resolve(app: &Arc<App>, request: Request) -> Result<Response, Failure> {
+pub(in crate::http) async fn resolve(
+    app: &Arc<App>,
+    request: Request,
+) -> Result<Response, Failure> {
     let (request, _) = request.into_parts();
     let access = auth::authorise_without_leader(app, &request, &app.backups.restore.command).await;
-    let (app, caller, decision) = (app.clone(), Caller::of(&request).clone(), decision(&request.uri));
+    let (app, caller, decision) = (
+        app.clone(),
+        Caller::of(&request).clone(),
+        decision(&request.uri),
+    );
     // In a task of its own: once the request is stored, the restart must follow even if the client has gone.
     let task = tokio::spawn(async move {
         let result = async {
             access.result.clone()?;
-            let usage = "expected either keep=ZXID, as in resolve?keep=0x100000003, or discard=true";
-            run(&app, decision.ok_or_else(|| Failure::new(StatusCode::BAD_REQUEST, usage))?, caller).await
+            let usage =
+                "expected either keep=ZXID, as in resolve?keep=0x100000003, or discard=true";
+            run(
+                &app,
+                decision.ok_or_else(|| Failure::new(StatusCode::BAD_REQUEST, usage))?,
+                caller,
+            )
+            .await
         };
         let result = result.await;
         access.audit(&app, AdminOperation::Resolve { decision }, result.is_ok());
         result
     });
     task.await.map_err(Failure::internal)??;
-    Ok(([(header::CONNECTION, "close")], success("resolve", json!({}))).into_response())
+    Ok((
+        [(header::CONNECTION, "close")],
+        success("resolve", json!({})),
+    )
+        .into_response())
 }
 
 fn decision(uri: &Uri) -> Option<Decision> {
     let [keep, discard] = ["keep", "discard"].map(|name| parameter(uri, name).collect::<Vec<_>>());
     match (&keep[..], &discard[..]) {
         ([zxid], []) => {
-            let number = zxid.strip_prefix("0x").map_or_else(|| zxid.parse(), |hex| i64::from_str_radix(hex, 16));
-            number.ok().filter(|number| *number >= 0).map(|number| Decision::Keep(Zxid(number)))
+            let number = zxid
+                .strip_prefix("0x")
+                .map_or_else(|| zxid.parse(), |hex| i64::from_str_radix(hex, 16));
+            number
+                .ok()
+                .filter(|number| *number >= 0)
+                .map(|number| Decision::Keep(Zxid(number)))
         }
         ([], [flag]) if flag == "true" => Some(Decision::Discard),
         _ => None,
@@ -49,15 +71,34 @@ fn decision(uri: &Uri) -> Option<Decision> {
 }
 
 async fn run(app: &Arc<App>, decision: Decision, caller: Caller) -> Result<(), Failure> {
-    let busy = |_| Failure::new(StatusCode::TOO_MANY_REQUESTS, "a snapshot, restore or resolve is in progress");
-    let permit = app.backups.permit.clone().try_acquire_owned().map_err(busy)?;
+    let busy = |_| {
+        Failure::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            "a snapshot, restore or resolve is in progress",
+        )
+    };
+    let permit = app
+        .backups
+        .permit
+        .clone()
+        .try_acquire_owned()
+        .map_err(busy)?;
     tracing::info!("`resolve {decision}` requested by {}", caller.address);
-    let Backend { reporter, storage, incidents, .. } = app.backend.clone();
+    let Backend {
+        reporter,
+        storage,
+        incidents,
+        ..
+    } = app.backend.clone();
     let core = reporter.core.clone();
     let submit = move || {
         let admit = || resolve::admit(decision, &reporter.serving, &reporter.core);
         admit()?;
-        decision.check(storage.disk.clone(), &storage.files.dirs, &storage.files.recover)?;
+        decision.check(
+            storage.disk.clone(),
+            &storage.files.dirs,
+            &storage.files.recover,
+        )?;
         if matches!(decision, Decision::Keep(_))
             && let Some(peer) = incidents.serving_peer()
         {
@@ -69,9 +110,12 @@ async fn run(app: &Arc<App>, decision: Decision, caller: Caller) -> Result<(), F
         }
         // The check can take long enough for an election.
         admit()?;
-        StoredRequest::new(decision, Clock::wall(), false).submit(&*storage.disk, &storage.files.dirs)
+        StoredRequest::new(decision, Clock::wall(), false)
+            .submit(&*storage.disk, &storage.files.dirs)
     };
-    blocking(submit).await.map_err(|reason| Failure::new(StatusCode::CONFLICT, reason))?;
+    blocking(submit)
+        .await
+        .map_err(|reason| Failure::new(StatusCode::CONFLICT, reason))?;
     tokio::spawn(async move {
         let _permit = permit;
         let _ = timeout(RESPONSE_TIMEOUT, caller.activity.finished.notified()).await;

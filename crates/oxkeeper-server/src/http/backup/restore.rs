@@ -22,46 +22,102 @@ use tokio::time::timeout;
 /// How long the restart waits for the client to take the response.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(in crate::http) async fn restore(app: &Arc<App>, request: Request) -> Result<Response, Failure> {
+pub(in crate::http) async fn restore(
+    app: &Arc<App>,
+    request: Request,
+) -> Result<Response, Failure> {
     let (request, body) = request.into_parts();
     let metrics = &app.backend.reporter.metrics.admin;
-    let transfer = admit(app, &request, &app.backups.restore, &metrics.restore_rate_limited).await?;
+    let transfer = admit(
+        app,
+        &request,
+        &app.backups.restore,
+        &metrics.restore_rate_limited,
+    )
+    .await?;
     // In a task of its own: once the upload is kept, the restart must follow even if the client has gone.
-    let result = tokio::spawn(run(app.clone(), body, transfer)).await.map_err(Failure::internal)?;
+    let result = tokio::spawn(run(app.clone(), body, transfer))
+        .await
+        .map_err(Failure::internal)?;
     let zxid = result.inspect_err(|failure| {
         metrics.restore_errors.fetch_add(1, Relaxed);
-        tracing::warn!("the restore command failed: {}", failure.reason.escape_debug());
+        tracing::warn!(
+            "the restore command failed: {}",
+            failure.reason.escape_debug()
+        );
     })?;
-    Ok(([(header::CONNECTION, "close")], success("restore", json!({ "last_zxid": zxid.0 }))).into_response())
+    Ok((
+        [(header::CONNECTION, "close")],
+        success("restore", json!({ "last_zxid": zxid.0 })),
+    )
+        .into_response())
 }
 
 async fn run(app: Arc<App>, body: Body, transfer: Transfer) -> Result<Zxid, Failure> {
-    let Backend { reporter, info, storage, .. } = &app.backend;
+    let Backend {
+        reporter,
+        info,
+        storage,
+        ..
+    } = &app.backend;
     let upload = receive(&app, body).await?;
     let record_bytes_max = storage.files.recover.record_bytes_max;
-    let upload = blocking(move || upload.check_lengths(record_bytes_max).map(|()| upload)).await.map_err(invalid)?;
+    let upload = blocking(move || upload.check_lengths(record_bytes_max).map(|()| upload))
+        .await
+        .map_err(invalid)?;
     let options = storage.files.recover.tree;
     // Clients are still being served, and their buffers may take the other half.
     let room = reporter.core.memory.second_tree_max() / 2;
-    let (zxid, upload) =
-        blocking(move || upload.validate_within(options, room).map(|zxid| (zxid, upload))).await.map_err(invalid)?;
-    if info.ensemble.as_ref().is_some_and(|ensemble| ensemble.directory.get().is_observer) {
-        tracing::info!("discarded the uploaded snapshot: an observer receives the restored data from the leader");
+    let (zxid, upload) = blocking(move || {
+        upload
+            .validate_within(options, room)
+            .map(|zxid| (zxid, upload))
+    })
+    .await
+    .map_err(invalid)?;
+    if info
+        .ensemble
+        .as_ref()
+        .is_some_and(|ensemble| ensemble.directory.get().is_observer)
+    {
+        tracing::info!(
+            "discarded the uploaded snapshot: an observer receives the restored data from the leader"
+        );
         return Ok(zxid);
     }
-    let (dirs, epoch) = (storage.files.dirs.clone(), reporter.serving.handover.read().tree.last_processed().epoch());
+    let (dirs, epoch) = (
+        storage.files.dirs.clone(),
+        reporter
+            .serving
+            .handover
+            .read()
+            .tree
+            .last_processed()
+            .epoch(),
+    );
     let history = reporter.serving.history.member.id();
-    blocking(move || upload.remember(&dirs, epoch, history).and_then(|()| upload.keep()))
-        .await
-        .map_err(Failure::internal)?;
+    blocking(move || {
+        upload
+            .remember(&dirs, epoch, history)
+            .and_then(|()| upload.keep())
+    })
+    .await
+    .map_err(Failure::internal)?;
     // A write that this server accepted after the response would be lost.
     reporter.serving.stopping.store(true, Relaxed);
     reporter.port.io.iter().for_each(|io| io.wake());
     let supervisor = reporter.core.supervisor.clone();
     tokio::spawn(async move {
         let transfer = transfer;
-        let _ = timeout(RESPONSE_TIMEOUT, transfer.caller.activity.finished.notified()).await;
-        let message = format!("restarting to restore the snapshot of zxid {zxid} from {}", transfer.caller.address);
+        let _ = timeout(
+            RESPONSE_TIMEOUT,
+            transfer.caller.activity.finished.notified(),
+        )
+        .await;
+        let message = format!(
+            "restarting to restore the snapshot of zxid {zxid} from {}",
+            transfer.caller.address
+        );
         supervisor.fail(FailureKind::RestartRequired, message);
     });
     Ok(zxid)
@@ -72,7 +128,12 @@ async fn receive(app: &App, mut body: Body) -> Result<Upload, Failure> {
     let create = move || {
         let (dirs, dir) = (&storage.files.dirs, &storage.files.dirs.snapshots);
         let upload = Upload::create(storage.disk, dirs).map_err(Failure::internal)?;
-        let unmeasured = |error| Failure::internal(format!("cannot read the free space of {}: {error}", dir.display()));
+        let unmeasured = |error| {
+            Failure::internal(format!(
+                "cannot read the free space of {}: {error}",
+                dir.display()
+            ))
+        };
         let volume = match rustix::fs::statvfs(dir) {
             // The upload was just created there, so this is an embedded server in memory.
             Err(rustix::io::Errno::NOENT) => return Ok((upload, u64::MAX)),
@@ -89,22 +150,34 @@ async fn receive(app: &App, mut body: Body) -> Result<Upload, Failure> {
             Ok(Some(Ok(frame))) => frame.into_data().unwrap_or_default(),
             Ok(None) => return Ok(upload),
             Ok(Some(Err(error))) => {
-                return Err(Failure::new(StatusCode::BAD_REQUEST, format!("the upload is incomplete: {error}")));
+                return Err(Failure::new(
+                    StatusCode::BAD_REQUEST,
+                    format!("the upload is incomplete: {error}"),
+                ));
             }
             Err(_) => {
-                return Err(Failure::new(StatusCode::REQUEST_TIMEOUT, "the upload stalled for admin.idleTimeout"));
+                return Err(Failure::new(
+                    StatusCode::REQUEST_TIMEOUT,
+                    "the upload stalled for admin.idleTimeout",
+                ));
             }
         };
         received += bytes.len() as u64;
-        upload = blocking(move || upload.append(&bytes).map(|()| upload)).await.map_err(Failure::internal)?;
+        upload = blocking(move || upload.append(&bytes).map(|()| upload))
+            .await
+            .map_err(Failure::internal)?;
     }
     let reason = format!("the upload exceeds {max} bytes, a third of the free space in dataDir");
     Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, reason))
 }
 
 fn invalid(error: StorageError) -> Failure {
-    let StorageError::Damaged(damage) = error else { return Failure::internal(error) };
+    let StorageError::Damaged(damage) = error else {
+        return Failure::internal(error);
+    };
     let (offset, expected, got) = (damage.offset, &damage.expected, &damage.got);
-    let reason = format!("not a valid snapshot, nothing was changed: at byte {offset}, expected {expected}, got {got}");
+    let reason = format!(
+        "not a valid snapshot, nothing was changed: at byte {offset}, expected {expected}, got {got}"
+    );
     Failure::new(StatusCode::BAD_REQUEST, reason)
 }

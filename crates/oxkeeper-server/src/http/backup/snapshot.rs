@@ -33,22 +33,40 @@ struct Snapshot {
     file: Arc<dyn DiskFile>,
 }
 
-pub(in crate::http) async fn snapshot(app: &Arc<App>, request: Request) -> Result<Response, Failure> {
+pub(in crate::http) async fn snapshot(
+    app: &Arc<App>,
+    request: Request,
+) -> Result<Response, Failure> {
     let (request, _) = request.into_parts();
     let metrics = &app.backend.reporter.metrics.admin;
-    let transfer = admit(app, &request, &app.backups.snapshot, &metrics.snapshot_rate_limited).await?;
+    let transfer = admit(
+        app,
+        &request,
+        &app.backups.snapshot,
+        &metrics.snapshot_rate_limited,
+    )
+    .await?;
     let backend = app.backend.clone();
     let (written, transfer) = blocking(move || (write(&backend), transfer)).await;
     let snapshot = written?;
     let length = snapshot.length.to_string();
-    let headers = [("last_zxid", snapshot.zxid.to_string()), ("snapshot_size", length.clone())];
-    if parameter(&request.uri, "streaming").next().is_some_and(|value| !value.eq_ignore_ascii_case("true")) {
+    let headers = [
+        ("last_zxid", snapshot.zxid.to_string()),
+        ("snapshot_size", length.clone()),
+    ];
+    if parameter(&request.uri, "streaming")
+        .next()
+        .is_some_and(|value| !value.eq_ignore_ascii_case("true"))
+    {
         return Ok((headers, success("snapshot", json!({}))).into_response());
     }
     let (sender, chunks) = channel(1);
     tokio::spawn(stream(snapshot, sender, app.options.idle_timeout, transfer));
     // With a length, the client notices a transfer that ends early.
-    let content = [("content-type", "application/octet-stream"), ("content-length", &length)];
+    let content = [
+        ("content-type", "application/octet-stream"),
+        ("content-length", &length),
+    ];
     Ok((headers, content, Body::from_stream(Chunks(chunks))).into_response())
 }
 
@@ -61,25 +79,54 @@ fn write(backend: &Backend) -> Result<Snapshot, Failure> {
     if zxid < wanted {
         zxid = next_snapshot(backend)?;
     }
-    let path = storage.files.dirs.snapshot_path(zxid, storage.files.snapshot.compression);
-    let open = |file: Box<dyn DiskFile>| Ok(Snapshot { zxid, length: file.length()?, file: file.into() });
-    storage.disk.open_read(&path).and_then(open).map_err(|error| {
-        // The snapshot thread counts and logs its own failures.
-        backend.reporter.metrics.admin.snapshot_errors.fetch_add(1, Relaxed);
-        Failure::internal(StorageError::io("open", &path, error))
-    })
+    let path = storage
+        .files
+        .dirs
+        .snapshot_path(zxid, storage.files.snapshot.compression);
+    let open = |file: Box<dyn DiskFile>| {
+        Ok(Snapshot {
+            zxid,
+            length: file.length()?,
+            file: file.into(),
+        })
+    };
+    storage
+        .disk
+        .open_read(&path)
+        .and_then(open)
+        .map_err(|error| {
+            // The snapshot thread counts and logs its own failures.
+            backend
+                .reporter
+                .metrics
+                .admin
+                .snapshot_errors
+                .fetch_add(1, Relaxed);
+            Failure::internal(StorageError::io("open", &path, error))
+        })
 }
 
-fn next_snapshot(Backend { reporter, storage, .. }: &Backend) -> Result<Zxid, Failure> {
+fn next_snapshot(
+    Backend {
+        reporter, storage, ..
+    }: &Backend,
+) -> Result<Zxid, Failure> {
     // Without a leader, the tree may hold uncommitted transactions, and the replica writes no snapshot.
-    let has_leader = || !matches!(reporter.mode(), Mode::Looking | Mode::ReadOnly) && !reporter.serving.is_stopping();
+    let has_leader = || {
+        !matches!(reporter.mode(), Mode::Looking | Mode::ReadOnly)
+            && !reporter.serving.is_stopping()
+    };
     let before = storage.history.snapshots_finished.load(SeqCst);
     if has_leader() {
-        reporter.core.put_one(CoreEvent::Input(Input::SnapshotWanted));
+        reporter
+            .core
+            .put_one(CoreEvent::Input(Input::SnapshotWanted));
         while has_leader() {
             if storage.history.snapshots_finished.load(SeqCst) != before {
                 return match Zxid(storage.history.last_snapshot.load(SeqCst)) {
-                    Zxid::NONE => Err(Failure::internal("the snapshot could not be written; see the server log")),
+                    Zxid::NONE => Err(Failure::internal(
+                        "the snapshot could not be written; see the server log",
+                    )),
                     zxid => Ok(zxid),
                 };
             }
@@ -87,10 +134,18 @@ fn next_snapshot(Backend { reporter, storage, .. }: &Backend) -> Result<Zxid, Fa
         }
     }
     // Not ZooKeeper's 200, which would make `curl -f` save the error as a backup.
-    Err(Failure { status: StatusCode::SERVICE_UNAVAILABLE, ..Failure::not_serving() })
+    Err(Failure {
+        status: StatusCode::SERVICE_UNAVAILABLE,
+        ..Failure::not_serving()
+    })
 }
 
-async fn stream(snapshot: Snapshot, sender: Sender<io::Result<Vec<u8>>>, idle: Duration, transfer: Transfer) {
+async fn stream(
+    snapshot: Snapshot,
+    sender: Sender<io::Result<Vec<u8>>>,
+    idle: Duration,
+    transfer: Transfer,
+) {
     for offset in (0..snapshot.length).step_by(CHUNK_BYTES) {
         let file = snapshot.file.clone();
         let read = move || {
@@ -99,9 +154,14 @@ async fn stream(snapshot: Snapshot, sender: Sender<io::Result<Vec<u8>>>, idle: D
             chunk.truncate(count);
             Ok(chunk)
         };
-        let chunk = blocking(read).await.inspect_err(|error| tracing::error!("cannot read the snapshot: {error}"));
+        let chunk = blocking(read)
+            .await
+            .inspect_err(|error| tracing::error!("cannot read the snapshot: {error}"));
         if sender.send_timeout(chunk, idle).await.is_err() {
-            return tracing::warn!("the snapshot download by {} ended after {offset} bytes", transfer.caller.address);
+            return tracing::warn!(
+                "the snapshot download by {} ended after {offset} bytes",
+                transfer.caller.address
+            );
         }
     }
 }

@@ -63,33 +63,53 @@ pub fn reset(app: &App, _: &Uri) -> Fields {
 }
 
 pub fn dump(app: &App, _: &Uri) -> Fields {
-    let sessions = app.backend.reporter.sessions().ok_or_else(Failure::not_serving)?;
+    let sessions = app
+        .backend
+        .reporter
+        .sessions()
+        .ok_or_else(Failure::not_serving)?;
     let tracks_expiry = !matches!(sessions.core.mode, Mode::Follower | Mode::Observer);
     let mut buckets = BTreeMap::from_iter(sessions.core.expiry);
     for (deadline, local) in app.backend.reporter.local_sessions().into_iter().flatten() {
         buckets.entry(deadline).or_default().extend(local);
     }
     let buckets = buckets.iter().filter(|_| tracks_expiry);
-    let expiry: Value = buckets.map(|(deadline, sessions)| (deadline.0.to_string(), ids(sessions))).collect();
-    let ephemerals: Value = sessions.ephemerals.into_iter().map(|(id, paths)| (id.0.to_string(), paths)).collect();
+    let expiry: Value = buckets
+        .map(|(deadline, sessions)| (deadline.0.to_string(), ids(sessions)))
+        .collect();
+    let ephemerals: Value = sessions
+        .ephemerals
+        .into_iter()
+        .map(|(id, paths)| (id.0.to_string(), paths))
+        .collect();
     Ok(json!({ "expiry_time_to_session_ids": expiry, "session_id_to_ephemeral_paths": ephemerals }))
 }
 
 pub fn watches(app: &App, _: &Uri) -> Fields {
     let reporter = &app.backend.reporter;
-    let all: Value = reporter.watches_by_session().into_iter().map(|(id, paths)| (id.0.to_string(), paths)).collect();
+    let all: Value = reporter
+        .watches_by_session()
+        .into_iter()
+        .map(|(id, paths)| (id.0.to_string(), paths))
+        .collect();
     Ok(Value::from_iter([("session_id_to_watched_paths", all)]))
 }
 
 pub fn watches_by_path(app: &App, _: &Uri) -> Fields {
     let reporter = &app.backend.reporter;
-    let all: Value = reporter.watches_by_path().into_iter().map(|(path, sessions)| (path, ids(&sessions))).collect();
+    let all: Value = reporter
+        .watches_by_path()
+        .into_iter()
+        .map(|(path, sessions)| (path, ids(&sessions)))
+        .collect();
     Ok(Value::from_iter([("path_to_session_ids", all)]))
 }
 
 pub fn watch_summary(app: &App, _: &Uri) -> Fields {
     let all = app.backend.reporter.watches().summary();
-    Ok(json!({ "num_connections": all.connections, "num_paths": all.paths, "num_total_watches": all.watches }))
+    Ok(
+        json!({ "num_connections": all.connections, "num_paths": all.paths, "num_total_watches": all.watches }),
+    )
 }
 
 fn ids(sessions: &[SessionId]) -> Value {

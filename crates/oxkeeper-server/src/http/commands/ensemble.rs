@@ -18,13 +18,24 @@ use std::collections::BTreeSet;
 
 /// `None` on a standalone server.
 fn zab(app: &App) -> Result<Option<ZabReport>, Failure> {
-    Ok(app.backend.reporter.core().ok_or_else(Failure::not_serving)?.zab)
+    Ok(app
+        .backend
+        .reporter
+        .core()
+        .ok_or_else(Failure::not_serving)?
+        .zab)
 }
 
 pub fn membership(app: &App) -> Option<Ensemble> {
     app.backend.info.ensemble.as_ref()?;
     let text = app.backend.reporter.members_text();
-    Ensemble::from_text(&String::from_utf8_lossy(&text), MemberRules { multi_address: true }).ok()
+    Ensemble::from_text(
+        &String::from_utf8_lossy(&text),
+        MemberRules {
+            multi_address: true,
+        },
+    )
+    .ok()
 }
 
 pub fn leader(app: &App, _: &Uri) -> Fields {
@@ -32,15 +43,32 @@ pub fn leader(app: &App, _: &Uri) -> Fields {
         return Err(Failure::in_body("server is not initialized"));
     };
     let leader = zab.leader.ok_or_else(Failure::not_serving)?;
-    let hosts: Vec<String> =
-        ensemble.directory.get().quorum_places(leader).into_iter().map(|place| place.host).collect();
-    Ok(json!({ "is_leader": leader == zab.me, "leader_id": leader.0, "leader_ip": hosts.join("|") }))
+    let hosts: Vec<String> = ensemble
+        .directory
+        .get()
+        .quorum_places(leader)
+        .into_iter()
+        .map(|place| place.host)
+        .collect();
+    Ok(
+        json!({ "is_leader": leader == zab.me, "leader_id": leader.0, "leader_ip": hosts.join("|") }),
+    )
 }
 
 pub fn voting_view(app: &App, _: &Uri) -> Fields {
     let view = |member: &Member| {
         let addresses = |port: fn(&MemberAddress) -> u16| -> Value {
-            member.addresses.iter().map(|at| Place { host: at.host.clone(), port: port(at) }.to_string()).collect()
+            member
+                .addresses
+                .iter()
+                .map(|at| {
+                    Place {
+                        host: at.host.clone(),
+                        port: port(at),
+                    }
+                    .to_string()
+                })
+                .collect()
         };
         let view = json!({
             "server_addresses": addresses(|at| at.quorum_port),
@@ -50,13 +78,24 @@ pub fn voting_view(app: &App, _: &Uri) -> Fields {
         });
         (member.id.0.to_string(), view)
     };
-    Ok(json!({ "current_config": membership(app).iter().flat_map(Ensemble::voters).map(view).collect::<Value>() }))
+    Ok(
+        json!({ "current_config": membership(app).iter().flat_map(Ensemble::voters).map(view).collect::<Value>() }),
+    )
 }
 
 /// For this server, falls back to `clientPort` if its member line has no client address.
 fn client_address(app: &App, member: &Member) -> Option<String> {
-    let is_me = app.backend.info.ensemble.as_ref().is_some_and(|ensemble| ensemble.my_id == member.id);
-    member.client.as_ref().or(app.options.client_address.as_ref().filter(|_| is_me)).map(ToString::to_string)
+    let is_me = app
+        .backend
+        .info
+        .ensemble
+        .as_ref()
+        .is_some_and(|ensemble| ensemble.my_id == member.id);
+    member
+        .client
+        .as_ref()
+        .or(app.options.client_address.as_ref().filter(|_| is_me))
+        .map(ToString::to_string)
 }
 
 pub fn zab_state(app: &App, _: &Uri) -> Fields {
@@ -66,11 +105,13 @@ pub fn zab_state(app: &App, _: &Uri) -> Fields {
     };
     let phase = match zab.standing {
         Standing::Looking => "election",
-        Standing::Leading(phase) | Standing::Following(phase) | Standing::Observing(phase) => match phase {
-            Phase::Discovery => "discovery",
-            Phase::Synchronisation => "synchronization",
-            Phase::Broadcast => "broadcast",
-        },
+        Standing::Leading(phase) | Standing::Following(phase) | Standing::Observing(phase) => {
+            match phase {
+                Phase::Discovery => "discovery",
+                Phase::Synchronisation => "synchronization",
+                Phase::Broadcast => "broadcast",
+            }
+        }
     };
     let (directory, zxid) = (ensemble.directory.get(), reporter.status().zxid);
     Ok(json!({
@@ -106,10 +147,17 @@ fn addresses(places: &[Place]) -> Value {
 }
 
 fn observer_links(app: &App) -> Result<Vec<(ServerId, Arc<PeerLink>)>, Failure> {
-    let Some((zab, peers)) = zab(app)?.zip(app.backend.peers.as_ref()) else { return Ok(Vec::new()) };
+    let Some((zab, peers)) = zab(app)?.zip(app.backend.peers.as_ref()) else {
+        return Ok(Vec::new());
+    };
     let links = lock(&peers.links);
-    let observers = zab.learners.iter().filter(|learner| learner.observer && learner.synced);
-    Ok(observers.filter_map(|observer| Some((observer.server, links.get(&observer.link)?.clone()))).collect())
+    let observers = zab
+        .learners
+        .iter()
+        .filter(|learner| learner.observer && learner.synced);
+    Ok(observers
+        .filter_map(|observer| Some((observer.server, links.get(&observer.link)?.clone())))
+        .collect())
 }
 
 pub fn observers(app: &App, _: &Uri) -> Fields {
@@ -128,10 +176,14 @@ pub fn observers(app: &App, _: &Uri) -> Fields {
         })
     };
     let links = observer_links(app)?;
-    Ok(json!({ "synced_observers": links.len(), "observers": links.iter().map(describe).collect::<Value>() }))
+    Ok(
+        json!({ "synced_observers": links.len(), "observers": links.iter().map(describe).collect::<Value>() }),
+    )
 }
 
 pub fn reset_observers(app: &App, _: &Uri) -> Fields {
-    observer_links(app)?.iter().for_each(|(_, link)| link.stats.reset());
+    observer_links(app)?
+        .iter()
+        .for_each(|(_, link)| link.stats.reset());
     Ok(json!({}))
 }

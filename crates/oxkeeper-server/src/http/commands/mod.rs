@@ -9,7 +9,9 @@ mod shed;
 
 use super::response::{Failure, success};
 use super::{App, backup};
-use Action::{Always, Incident, IncidentChange, MoveLeader, Resolve, Restore, Serving, Shed, Snapshot};
+use Action::{
+    Always, Incident, IncidentChange, MoveLeader, Resolve, Restore, Serving, Shed, Snapshot,
+};
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{Html, IntoResponse, Response};
@@ -37,7 +39,10 @@ enum Action {
 /// Sorted by the primary name, which comes first.
 const COMMANDS: &[(&[&str], Action)] = &[
     (&["changes"], Incident),
-    (&["configuration", "conf", "config"], Serving(server::configuration)),
+    (
+        &["configuration", "conf", "config"],
+        Serving(server::configuration),
+    ),
     (&["connection_stat_reset", "crst"], Serving(clients::reset)),
     (&["connections", "cons"], Serving(clients::connections)),
     (&["dirs"], Serving(server::dirs)),
@@ -46,7 +51,10 @@ const COMMANDS: &[(&[&str], Action)] = &[
     (&["events"], Incident),
     (&["get_trace_mask", "gtmk"], Always(server::get_trace_mask)),
     (&["hash"], Serving(server::hash)),
-    (&["initial_configuration", "icfg"], Serving(server::initial_configuration)),
+    (
+        &["initial_configuration", "icfg"],
+        Serving(server::initial_configuration),
+    ),
     (&["is_read_only", "isro"], Serving(server::is_read_only)),
     (&["kill_session", "kill-session"], IncidentChange),
     (&["last_snapshot", "lsnp"], Serving(server::last_snapshot)),
@@ -55,7 +63,10 @@ const COMMANDS: &[(&[&str], Action)] = &[
     (&["limits"], Incident),
     (&["monitor", "mntr"], Always(server::monitor)),
     (&["move_leader", "move-leader"], MoveLeader),
-    (&["observer_connection_stat_reset", "orst"], Serving(ensemble::reset_observers)),
+    (
+        &["observer_connection_stat_reset", "orst"],
+        Serving(ensemble::reset_observers),
+    ),
     (&["observers", "obsr"], Serving(ensemble::observers)),
     (&["owner"], Incident),
     (&["resolve"], Resolve),
@@ -70,13 +81,19 @@ const COMMANDS: &[(&[&str], Action)] = &[
     (&["stat_reset", "srst"], Serving(server::reset)),
     (&["stats", "stat"], Serving(clients::stats)),
     (&["status"], Incident),
-    (&["system_properties", "sysp"], Always(server::system_properties)),
+    (
+        &["system_properties", "sysp"],
+        Always(server::system_properties),
+    ),
     (&["top_clients"], Incident),
     (&["top_paths"], Incident),
     (&["voting_view"], Serving(ensemble::voting_view)),
     (&["watch_summary", "wchs"], Serving(clients::watch_summary)),
     (&["watches", "wchc"], Serving(clients::watches)),
-    (&["watches_by_path", "wchp"], Serving(clients::watches_by_path)),
+    (
+        &["watches_by_path", "wchp"],
+        Serving(clients::watches_by_path),
+    ),
     (&["zabstate"], Always(ensemble::zab_state)),
 ];
 
@@ -86,10 +103,14 @@ pub(super) fn index(base: &str, method: &Method) -> Response {
         return wrong_method("", "GET");
     }
     let base = base.replace('&', "&amp;").replace('"', "&quot;");
-    let listed = COMMANDS
-        .iter()
-        .filter(|(_, action)| !matches!(action, Resolve | MoveLeader | Shed | Incident | IncidentChange));
-    let links = listed.map(|(names, _)| format!("<a href=\"{base}/{0}\">{0}</a>\n<br/>\n", names[0]));
+    let listed = COMMANDS.iter().filter(|(_, action)| {
+        !matches!(
+            action,
+            Resolve | MoveLeader | Shed | Incident | IncidentChange
+        )
+    });
+    let links =
+        listed.map(|(names, _)| format!("<a href=\"{base}/{0}\">{0}</a>\n<br/>\n", names[0]));
     Html(links.collect::<String>()).into_response()
 }
 
@@ -101,12 +122,17 @@ pub(super) async fn run(app: &Arc<App>, name: &str, request: Request) -> Respons
         (Restore | Resolve | MoveLeader | Shed | IncidentChange, &Method::POST)
         | (Snapshot | Incident, &Method::GET)
         | (Always(_) | Serving(_), &Method::GET | &Method::HEAD) => {}
-        (Restore | Resolve | MoveLeader | Shed | IncidentChange, _) => return wrong_method(name, "POST"),
+        (Restore | Resolve | MoveLeader | Shed | IncidentChange, _) => {
+            return wrong_method(name, "POST");
+        }
         _ => return wrong_method(name, "GET"),
     }
     let result = match action {
         // A leader with `leaderServes=no` admits no clients, but runs commands.
-        Serving(_) if app.backend.reporter.mode() == Mode::Looking || app.backend.reporter.serving.is_stopping() => {
+        Serving(_)
+            if app.backend.reporter.mode() == Mode::Looking
+                || app.backend.reporter.serving.is_stopping() =>
+        {
             Err(Failure::not_serving())
         }
         Always(handler) | Serving(handler) => {
@@ -128,6 +154,9 @@ pub(super) async fn run(app: &Arc<App>, name: &str, request: Request) -> Respons
 }
 
 fn wrong_method(name: &str, allowed: &'static str) -> Response {
-    let failure = Failure::new(StatusCode::METHOD_NOT_ALLOWED, format!("this command requires {allowed}"));
+    let failure = Failure::new(
+        StatusCode::METHOD_NOT_ALLOWED,
+        format!("this command requires {allowed}"),
+    );
     ([(header::ALLOW, allowed)], failure.response(name)).into_response()
 }

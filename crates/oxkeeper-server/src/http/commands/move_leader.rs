@@ -17,21 +17,43 @@ use serde_json::json;
 
 pub(super) async fn run(app: &Arc<App>, request: Request) -> Result<Response, Failure> {
     let (request, _) = request.into_parts();
-    let command = Guarded { name: "moveLeader", enabled: app.options.move_leader_enabled };
+    let command = Guarded {
+        name: "moveLeader",
+        enabled: app.options.move_leader_enabled,
+    };
     let access = auth::authorise(app, &request, &command).await;
-    let ids: Vec<_> = parameter(&request.uri, "id").map(|id| id.parse::<i64>()).collect();
+    let ids: Vec<_> = parameter(&request.uri, "id")
+        .map(|id| id.parse::<i64>())
+        .collect();
     let [Ok(id)] = ids[..] else {
         access.audit(app, AdminOperation::MoveLeader { target: None }, false);
         access.result?;
-        return Err(Failure::new(StatusCode::BAD_REQUEST, "id must be one server ID, as in move_leader?id=2"));
+        return Err(Failure::new(
+            StatusCode::BAD_REQUEST,
+            "id must be one server ID, as in move_leader?id=2",
+        ));
     };
     let authorised = access.result.clone();
     let record = move |app: &App, result: Result<(), TransferError>| {
-        app.backend.reporter.metrics.quorum.transfers.count_request(result);
-        access.audit(app, AdminOperation::MoveLeader { target: Some(ServerId(id)) }, result.is_ok());
+        app.backend
+            .reporter
+            .metrics
+            .quorum
+            .transfers
+            .count_request(result);
+        access.audit(
+            app,
+            AdminOperation::MoveLeader {
+                target: Some(ServerId(id)),
+            },
+            result.is_ok(),
+        );
     };
     authorised.inspect_err(|_| record(app, Err(TransferError::NotAuthorised)))?;
-    tracing::info!("leader transfer to server {id} requested by {}", Caller::of(&request).address);
+    tracing::info!(
+        "leader transfer to server {id} requested by {}",
+        Caller::of(&request).address
+    );
     let transfer = move |app: &App| {
         let result = Leadership(app.backend.reporter.core.clone()).move_to(ServerId(id));
         record(app, result);
@@ -39,7 +61,10 @@ pub(super) async fn run(app: &Arc<App>, request: Request) -> Result<Response, Fa
     };
     match app.on_worker(transfer).await {
         Ok(()) => Ok(success("move_leader", json!({ "leader_id": id }))),
-        Err(error) => Err(Failure::new(status(error), format!("cannot move the leader to server {id}: {error}"))),
+        Err(error) => Err(Failure::new(
+            status(error),
+            format!("cannot move the leader to server {id}: {error}"),
+        )),
     }
 }
 

@@ -33,15 +33,28 @@ pub fn initial_configuration(app: &App, _: &Uri) -> Fields {
 }
 
 pub fn environment(app: &App, _: &Uri) -> Fields {
-    Ok(four_letter::environment(&app.backend.reporter, &app.backend.info).into_iter().collect())
+    Ok(
+        four_letter::environment(&app.backend.reporter, &app.backend.info)
+            .into_iter()
+            .collect(),
+    )
 }
 
 pub fn system_properties(app: &App, _: &Uri) -> Fields {
-    let is_property = |key: &str| !matches!(key, "host.name" | "zookeeper.version") && !key.starts_with("os.memory");
+    let is_property = |key: &str| {
+        !matches!(key, "host.name" | "zookeeper.version") && !key.starts_with("os.memory")
+    };
     let built_in = four_letter::environment(&app.backend.reporter, &app.backend.info)
         .into_iter()
         .filter(|(key, _)| is_property(key));
-    Ok(built_in.chain(app.options.system_properties.iter().map(|(key, value)| (key.as_str(), value.clone()))).collect())
+    Ok(built_in
+        .chain(
+            app.options
+                .system_properties
+                .iter()
+                .map(|(key, value)| (key.as_str(), value.clone())),
+        )
+        .collect())
 }
 
 pub fn dirs(app: &App, _: &Uri) -> Fields {
@@ -55,8 +68,12 @@ pub fn get_trace_mask(_: &App, _: &Uri) -> Fields {
 
 pub fn set_trace_mask(_: &App, uri: &Uri) -> Fields {
     const USAGE: &str = "setTraceMask requires long traceMask argument";
-    let text = parameter(uri, "traceMask").next().ok_or_else(|| Failure::in_body(USAGE))?;
-    let mask: i64 = text.parse().map_err(|_| Failure::in_body(format!("{USAGE}, got {text}")))?;
+    let text = parameter(uri, "traceMask")
+        .next()
+        .ok_or_else(|| Failure::in_body(USAGE))?;
+    let mask: i64 = text
+        .parse()
+        .map_err(|_| Failure::in_body(format!("{USAGE}, got {text}")))?;
     TRACE_MASK.store(mask, Relaxed);
     Ok(json!({ "tracemask": mask }))
 }
@@ -75,16 +92,21 @@ pub fn is_read_only(app: &App, _: &Uri) -> Fields {
 
 pub fn last_snapshot(app: &App, _: &Uri) -> Fields {
     let storage = &app.backend.storage;
-    let snapshots = list_snapshots(&*storage.disk, &storage.files.dirs.snapshots).map_err(Failure::internal)?;
+    let snapshots =
+        list_snapshots(&*storage.disk, &storage.files.dirs.snapshots).map_err(Failure::internal)?;
     let (zxid, timestamp) = match snapshots.first() {
-        Some(file) => (file.zxid.0, file.path.metadata().map_err(Failure::internal)?.mtime()),
+        Some(file) => (
+            file.zxid.0,
+            file.path.metadata().map_err(Failure::internal)?.mtime(),
+        ),
         None => (-1, -1),
     };
     Ok(json!({ "zxid": format!("{zxid:x}"), "timestamp": timestamp }))
 }
 
 pub fn monitor(app: &App, _: &Uri) -> Fields {
-    let values = mntr::values(&app.backend.reporter, &app.backend.info).ok_or_else(Failure::not_serving)?;
+    let values =
+        mntr::values(&app.backend.reporter, &app.backend.info).ok_or_else(Failure::not_serving)?;
     let field = |(name, value)| match value {
         Scalar::Text(text) => (name, json!(text)),
         Scalar::Integer(number) => (name, json!(number)),
@@ -102,7 +124,12 @@ pub fn stats(app: &App, uri: &Uri) -> Fields {
     let Backend { reporter, info, .. } = &app.backend;
     let (metrics, status) = (monitor(app, uri)?, reporter.status());
     let sizes = |kind: &str| -> Value {
-        let field = |part| (format!("{part}_buffer_size"), metrics[format!("{part}_{kind}_size")].clone());
+        let field = |part| {
+            (
+                format!("{part}_buffer_size"),
+                metrics[format!("{part}_{kind}_size")].clone(),
+            )
+        };
         ["last", "min", "max"].into_iter().map(field).collect()
     };
     let mut fields = json!({
@@ -123,8 +150,17 @@ pub fn stats(app: &App, uri: &Uri) -> Fields {
         },
     });
     let latencies = ["min_latency", "avg_latency", "max_latency"];
-    let counts = ["auth_failed_count", "outstanding_requests", "packets_received", "packets_sent"];
-    for name in ["server_state", "uptime"].into_iter().chain(latencies).chain(counts) {
+    let counts = [
+        "auth_failed_count",
+        "outstanding_requests",
+        "packets_received",
+        "packets_sent",
+    ];
+    for name in ["server_state", "uptime"]
+        .into_iter()
+        .chain(latencies)
+        .chain(counts)
+    {
         fields["server_stats"][name] = metrics[name].clone();
     }
     if metrics["server_state"] == "leader" {

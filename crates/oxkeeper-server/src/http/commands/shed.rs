@@ -20,9 +20,21 @@ const BODY_BYTES_MAX: usize = 4096;
 
 pub(super) async fn run(app: &Arc<App>, request: Request) -> Result<Response, Failure> {
     let (request, body) = request.into_parts();
-    let access = auth::authorise(app, &request, &Guarded { name: "shed", enabled: app.options.shed_enabled }).await;
+    let access = auth::authorise(
+        app,
+        &request,
+        &Guarded {
+            name: "shed",
+            enabled: app.options.shed_enabled,
+        },
+    )
+    .await;
     let audit = |percentage: Option<u64>| {
-        access.audit(app, AdminOperation::ShedConnections { percentage }, percentage.is_some());
+        access.audit(
+            app,
+            AdminOperation::ShedConnections { percentage },
+            percentage.is_some(),
+        );
     };
     access.result.clone().inspect_err(|_| audit(None))?;
     let body = timeout(app.options.idle_timeout, to_bytes(body, BODY_BYTES_MAX)).await;
@@ -30,24 +42,41 @@ pub(super) async fn run(app: &Arc<App>, request: Request) -> Result<Response, Fa
     // Before the work, which goes on even if the client disconnects.
     audit(percentage);
     let percentage = percentage.ok_or_else(|| {
-        Failure::new(StatusCode::BAD_REQUEST, r#"the body must be {"percentage": N}, with N from 0 to 100"#)
+        Failure::new(
+            StatusCode::BAD_REQUEST,
+            r#"the body must be {"percentage": N}, with N from 0 to 100"#,
+        )
     })?;
-    let (count, address) = (app.on_worker(move |app| shed(app, percentage)).await, Caller::of(&request).address);
+    let (count, address) = (
+        app.on_worker(move |app| shed(app, percentage)).await,
+        Caller::of(&request).address,
+    );
     tracing::info!("Shed {count} connections ({percentage}%) at the request of {address}");
-    Ok(success("shed_connections", json!({ "connections_shed": count, "percentage_requested": percentage })))
+    Ok(success(
+        "shed_connections",
+        json!({ "connections_shed": count, "percentage_requested": percentage }),
+    ))
 }
 
 fn percentage(body: &[u8]) -> Option<u64> {
-    serde_json::from_slice::<Value>(body).ok()?.get("percentage")?.as_u64().filter(|percentage| *percentage <= 100)
+    serde_json::from_slice::<Value>(body)
+        .ok()?
+        .get("percentage")?
+        .as_u64()
+        .filter(|percentage| *percentage <= 100)
 }
 
 /// Picks each connection independently, as ZooKeeper does.
 fn shed(app: &App, percentage: u64) -> usize {
     let (port, mut rng) = (&app.backend.reporter.port, Rng(random::from_system()));
-    let chosen: Vec<_> =
-        lock(&port.links).values().filter(|_| rng.next_f64() < percentage as f64 / 100.0).cloned().collect();
+    let chosen: Vec<_> = lock(&port.links)
+        .values()
+        .filter(|_| rng.next_f64() < percentage as f64 / 100.0)
+        .cloned()
+        .collect();
     for link in &chosen {
-        link.outbox.put(|waiting| waiting.notices.push(Notice::Done));
+        link.outbox
+            .put(|waiting| waiting.notices.push(Notice::Done));
         port.io[link.thread].tell(&mut vec![link.conn]);
     }
     chosen.len()

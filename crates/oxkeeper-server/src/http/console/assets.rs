@@ -44,9 +44,18 @@ const FILES: &[(&str, &str)] = embed![
 /// Any path outside `/ui/assets/` gets the page, whose script does the routing.
 pub(super) fn respond(head: &Parts) -> Response {
     if !matches!(head.method, Method::GET | Method::HEAD) {
-        return (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET")], "this path requires GET\n").into_response();
+        return (
+            StatusCode::METHOD_NOT_ALLOWED,
+            [(header::ALLOW, "GET")],
+            "this path requires GET\n",
+        )
+            .into_response();
     }
-    let wanted = head.uri.path().strip_prefix("/ui/assets/").unwrap_or("index.html");
+    let wanted = head
+        .uri
+        .path()
+        .strip_prefix("/ui/assets/")
+        .unwrap_or("index.html");
     let Some(&(name, text)) = FILES.iter().find(|(name, _)| *name == wanted) else {
         return (StatusCode::NOT_FOUND, "unknown file\n").into_response();
     };

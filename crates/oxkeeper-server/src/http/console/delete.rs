@@ -24,17 +24,28 @@ const OP_BYTES: usize = 17;
 
 fn deletable_path(query: &Query) -> Result<String> {
     let top = query.path()?;
-    if top == "/" || top.strip_prefix(path::SYSTEM).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
-        return Err(bad_request("the console does not delete / or a subtree of /zookeeper, which the server needs"));
+    if top == "/"
+        || top
+            .strip_prefix(path::SYSTEM)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    {
+        return Err(bad_request(
+            "the console does not delete / or a subtree of /zookeeper, which the server needs",
+        ));
     }
     Ok(top)
 }
 
 /// The permissions that the shell's `deleteall` needs to remove this node.
 fn check_permissions(viewer: &Viewer, node: Node) -> Result<()> {
-    let Some(parent) = node.ancestors().next() else { return Ok(()) };
+    let Some(parent) = node.ancestors().next() else {
+        return Ok(());
+    };
     if !viewer.may(Perms::DELETE, parent) {
-        return Err(forbidden(format!("you lack DELETE permission on {}", parent.path())));
+        return Err(forbidden(format!(
+            "you lack DELETE permission on {}",
+            parent.path()
+        )));
     }
     viewer.require_read(node)
 }
@@ -46,7 +57,9 @@ pub(super) fn preview(viewer: &Viewer, query: &Query) -> Result {
         ephemerals += usize::from(matches!(node.owner(), Owner::Session(_)));
         check_permissions(viewer, node).map(|()| true)
     })?;
-    let nodes = viewer.readable(&viewer.state()?.tree, &top)?.subtree_nodes();
+    let nodes = viewer
+        .readable(&viewer.state()?.tree, &top)?
+        .subtree_nodes();
     Ok(json!({ "nodes": nodes, "ephemerals": ephemerals }))
 }
 
@@ -67,7 +80,10 @@ impl Target {
         }
         let top = self.viewer.readable(&state.tree, &self.path)?;
         if top.stat().czxid.to_string() != self.czxid {
-            return Err(Failure::new(StatusCode::CONFLICT, format!("another client has created {} again", self.path)));
+            return Err(Failure::new(
+                StatusCode::CONFLICT,
+                format!("another client has created {} again", self.path),
+            ));
         }
         let (mut paths, mut bytes) = (Vec::new(), 0);
         let mut next = Some(self.first_leaf(top));
@@ -79,23 +95,39 @@ impl Target {
                 break;
             }
             paths.push(path);
-            let sibling = || node.and_later_siblings().nth(1).map(|sibling| self.first_leaf(sibling));
-            next = if node.is(top) { None } else { sibling().or_else(|| node.ancestors().next()) };
+            let sibling = || {
+                node.and_later_siblings()
+                    .nth(1)
+                    .map(|sibling| self.first_leaf(sibling))
+            };
+            next = if node.is(top) {
+                None
+            } else {
+                sibling().or_else(|| node.ancestors().next())
+            };
         }
         Ok(paths)
     }
 
     /// Stops early at a node that the user may not list, which then fails the permission check.
     fn first_leaf<'a>(&self, top: Node<'a>) -> Node<'a> {
-        let first_child =
-            |node: &Node<'a>| node.children().nodes().next().filter(|_| self.viewer.may(Perms::READ, *node));
+        let first_child = |node: &Node<'a>| {
+            node.children()
+                .nodes()
+                .next()
+                .filter(|_| self.viewer.may(Perms::READ, *node))
+        };
         successors(Some(top), first_child).last().unwrap_or(top)
     }
 
     /// `None` if this server has no current tree, or the user may no longer read the node.
     fn remaining(&self) -> Option<usize> {
         let state = self.viewer.state().ok()?;
-        let count = |top: Node| self.viewer.may(Perms::READ, top).then(|| top.subtree_nodes());
+        let count = |top: Node| {
+            self.viewer
+                .may(Perms::READ, top)
+                .then(|| top.subtree_nodes())
+        };
         state.tree.node(&self.path).map_or(Some(0), count)
     }
 }
@@ -105,15 +137,24 @@ pub(super) async fn run(console: &Console, viewer: Viewer, query: Query) -> Resu
     let _slot = write::admit(console).await?;
     // Half of the limit leaves room for the headers of the request and of its transaction.
     let batch_bytes = BATCH_BYTES.min(write::request_bytes_max(console) / 2);
-    let target = Target { viewer, path: deletable_path(&query)?, czxid: query.text("czxid"), batch_bytes };
+    let target = Target {
+        viewer,
+        path: deletable_path(&query)?,
+        czxid: query.text("czxid"),
+        batch_bytes,
+    };
     let check = target.clone();
     console.on_worker(move |_| check.next_batch(1)).await?;
 
     let (mut session, mut deleted) = (Session::open(console, &target.viewer).await?, 0);
-    let error = delete_batches(console, &mut session, &target, &mut deleted).await.err();
+    let error = delete_batches(console, &mut session, &target, &mut deleted)
+        .await
+        .err();
     session.close().await;
     let remaining = console.on_worker(move |_| target.remaining()).await;
-    Ok(json!({ "deleted": deleted, "remaining": remaining, "error": error.map(|failure| failure.reason) }))
+    Ok(
+        json!({ "deleted": deleted, "remaining": remaining, "error": error.map(|failure| failure.reason) }),
+    )
 }
 
 async fn delete_batches(
@@ -126,7 +167,9 @@ async fn delete_batches(
     // Even on a slow disk, a request goes on until its batches are small enough to succeed.
     while start.elapsed() < REQUEST_TIME || (*deleted == 0 && nodes_max > 0) {
         let target = target.clone();
-        let paths = console.on_worker(move |_| target.next_batch(nodes_max.max(1))).await?;
+        let paths = console
+            .on_worker(move |_| target.next_batch(nodes_max.max(1)))
+            .await?;
         if paths.is_empty() {
             break;
         }
@@ -148,11 +191,20 @@ async fn delete_batches(
 fn encode(paths: &[String]) -> (OpCode, Vec<u8>) {
     let mut request = Vec::new();
     let mut writer = Writer::new(&mut request);
-    let deletes: Vec<_> = paths.iter().map(|path| DeleteRequest { path: path.into(), version: -1 }).collect();
+    let deletes: Vec<_> = paths
+        .iter()
+        .map(|path| DeleteRequest {
+            path: path.into(),
+            version: -1,
+        })
+        .collect();
     if let [only] = &deletes[..] {
         only.write(&mut writer);
         return (OpCode::Delete, request);
     }
-    write_multi(&deletes.into_iter().map(MultiOp::Delete).collect::<Vec<_>>(), &mut writer);
+    write_multi(
+        &deletes.into_iter().map(MultiOp::Delete).collect::<Vec<_>>(),
+        &mut writer,
+    );
     (OpCode::Multi, request)
 }

@@ -26,21 +26,41 @@ pub(super) async fn status(console: &Console) -> Result {
         queries.dirs.responses(console),
         queries.console.responses(console)
     );
-    console.on_worker(move |app| report(app, own, [&srvr, &dirs, &consoles])).await
+    console
+        .on_worker(move |app| report(app, own, [&srvr, &dirs, &consoles]))
+        .await
 }
 
 fn report(app: &App, own: Value, [srvr, dirs, consoles]: [&Responses; 3]) -> Result {
     let Backend { reporter, info, .. } = &app.backend;
-    let zab = reporter.core().ok_or_else(|| unavailable("the server is shutting down or stalled"))?.zab;
+    let zab = reporter
+        .core()
+        .ok_or_else(|| unavailable("the server is shutting down or stalled"))?
+        .zab;
     let mut members = vec![own];
     if let Some((zab, ensemble)) = zab.as_ref().zip(info.ensemble.as_ref()) {
         members[0]["voter"] = zab.voters.contains(&zab.me).into();
-        for (id, addresses) in ensemble.directory.get().members.iter().filter(|(id, _)| **id != zab.me) {
-            let text =
-                |responses: &Responses| responses.get(id).and_then(|response| response.text.as_ref().ok().cloned());
-            let client_address = app.backend.incidents.client_address(*id).map(|(place, _)| place.to_string());
+        for (id, addresses) in ensemble
+            .directory
+            .get()
+            .members
+            .iter()
+            .filter(|(id, _)| **id != zab.me)
+        {
+            let text = |responses: &Responses| {
+                responses
+                    .get(id)
+                    .and_then(|response| response.text.as_ref().ok().cloned())
+            };
+            let client_address = app
+                .backend
+                .incidents
+                .client_address(*id)
+                .map(|(place, _)| place.to_string());
             let mut member = other_status(*id, zab, srvr);
-            member["address"] = client_address.unwrap_or_else(|| addresses[0].host.clone()).into();
+            member["address"] = client_address
+                .unwrap_or_else(|| addresses[0].host.clone())
+                .into();
             member["diskBytes"] = text(dirs).and_then(|dirs| disk_bytes(&dirs)).into();
             member["console"] = text(consoles).filter(|url| !url.is_empty()).into();
             members.push(member);
@@ -50,12 +70,19 @@ fn report(app: &App, own: Value, [srvr, dirs, consoles]: [&Responses; 3]) -> Res
     members.sort_by_key(|member| member["id"].as_i64());
     let (sessions, ephemerals, data_bytes, digest_mismatches) = {
         let tree = &reporter.serving.handover.read().tree;
-        (tree.sessions().len(), tree.ephemerals_count(), tree.approximate_data_size(), tree.digest_mismatches())
+        (
+            tree.sessions().len(),
+            tree.ephemerals_count(),
+            tree.approximate_data_size(),
+            tree.digest_mismatches(),
+        )
     };
     let watches = reporter.watches().count();
     let metrics = &reporter.metrics;
     let ops = OpCode::ALL.iter().filter(|op| **op != OpCode::Ping);
-    let requests = HistogramView::of(ops.flat_map(|op| metrics.io.iter().map(|io| io.requests.duration.of(*op))));
+    let requests = HistogramView::of(
+        ops.flat_map(|op| metrics.io.iter().map(|io| io.requests.duration.of(*op))),
+    );
     Ok(json!({
         "me": app.backend.incidents.own_id(),
         "time": Clock::wall().0,
@@ -77,9 +104,17 @@ fn report(app: &App, own: Value, [srvr, dirs, consoles]: [&Responses; 3]) -> Res
 fn own_status(app: &App) -> Value {
     let Backend { reporter, info, .. } = &app.backend;
     let status = reporter.status();
-    let host = info.ensemble.as_ref().map(|ensemble| ensemble.directory.get().own[0].host.clone());
-    let host =
-        host.or(app.options.client_address.as_ref().map(|address| address.host().to_owned())).unwrap_or_default();
+    let host = info
+        .ensemble
+        .as_ref()
+        .map(|ensemble| ensemble.directory.get().own[0].host.clone());
+    let host = host
+        .or(app
+            .options
+            .client_address
+            .as_ref()
+            .map(|address| address.host().to_owned()))
+        .unwrap_or_default();
     json!({
         "id": app.backend.incidents.own_id(),
         "address": app.backend.incidents.own_port().map_or(host.clone(), |(port, _)| Place { host, port }.to_string()),
@@ -98,13 +133,16 @@ fn own_status(app: &App) -> Value {
 fn other_status(id: ServerId, zab: &ZabReport, srvr: &Responses) -> Value {
     let response = srvr.get(&id);
     let known = role_in_consensus(zab, id);
-    let own_connections = response.is_some_and(|response| response.is_four_letter_word).into();
+    let own_connections = response
+        .is_some_and(|response| response.is_four_letter_word)
+        .into();
     let mut member = match response.map(|response| &response.text) {
         // A leader with `leaderServes=no` responds like a server in an election.
-        Some(Ok(text)) => {
-            parse_srvr(text, own_connections).unwrap_or_else(|| json!({ "role": known.unwrap_or("looking") }))
+        Some(Ok(text)) => parse_srvr(text, own_connections)
+            .unwrap_or_else(|| json!({ "role": known.unwrap_or("looking") })),
+        Some(Err(error)) => {
+            json!({ "role": known.unwrap_or("unreachable"), "error": error.to_string() })
         }
-        Some(Err(error)) => json!({ "role": known.unwrap_or("unreachable"), "error": error.to_string() }),
         None => {
             json!({ "role": known.unwrap_or(if zab.is_established_leader() && zab.voters.contains(&id) { "unreachable" } else { "unknown" }) })
         }
@@ -117,7 +155,10 @@ fn other_status(id: ServerId, zab: &ZabReport, srvr: &Responses) -> Value {
 
 /// What this server's own quorum connections show of another member.
 fn role_in_consensus(zab: &ZabReport, id: ServerId) -> Option<&'static str> {
-    let follows = matches!(zab.standing, Standing::Following(Phase::Broadcast) | Standing::Observing(Phase::Broadcast));
+    let follows = matches!(
+        zab.standing,
+        Standing::Following(Phase::Broadcast) | Standing::Observing(Phase::Broadcast)
+    );
     if follows && zab.leader == Some(id) {
         return Some("leader");
     }
@@ -130,7 +171,8 @@ fn role_in_consensus(zab: &ZabReport, id: ServerId) -> Option<&'static str> {
 }
 
 fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
-    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+    text.lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
 }
 
 fn number(text: &str, name: &str) -> Option<u64> {
@@ -153,19 +195,35 @@ fn parse_srvr(text: &str, own_connections: u64) -> Option<Value> {
 /// `dirs` reports a shared directory twice.
 fn disk_bytes(dirs: &str) -> Option<u64> {
     let (data, log) = (number(dirs, "datadir_size")?, number(dirs, "logdir_size")?);
-    Some(if data == log { data } else { data.saturating_add(log) })
+    Some(if data == log {
+        data
+    } else {
+        data.saturating_add(log)
+    })
 }
 
 /// The leader knows its followers' lag exactly. Elsewhere it is estimated from zxids sampled a moment apart.
 fn add_lag(app: &App, zab: &ZabReport, members: &mut [Value]) {
     let zxid = |member: &Value| member["zxid"].as_str().and_then(parse_hex).map(Zxid);
-    let newest = members.iter().filter(|member| member["role"] == "leader").filter_map(zxid).max();
+    let newest = members
+        .iter()
+        .filter(|member| member["role"] == "leader")
+        .filter_map(zxid)
+        .max();
     let learners = lock(&app.backend.reporter.metrics.quorum.learners);
-    for member in members.iter_mut().filter(|member| member["role"] == "follower" || member["role"] == "observer") {
+    for member in members
+        .iter_mut()
+        .filter(|member| member["role"] == "follower" || member["role"] == "observer")
+    {
         let learner = member["id"].as_i64().and_then(|id| learners.get(&id));
         let exact = learner.filter(|learner| learner.is_follower && zab.is_established_leader());
-        let estimate = newest.zip(zxid(member)).map(|(leader, own)| lag(leader, own));
-        member["lag"] = exact.map(|learner| learner.lag_transactions).or(estimate).into();
+        let estimate = newest
+            .zip(zxid(member))
+            .map(|(leader, own)| lag(leader, own));
+        member["lag"] = exact
+            .map(|learner| learner.lag_transactions)
+            .or(estimate)
+            .into();
     }
 }
 
@@ -175,7 +233,10 @@ fn lag(leader: Zxid, member: Zxid) -> u64 {
 }
 
 fn directories(app: &App) -> impl Iterator<Item = &Path> {
-    let (data, log) = (app.backend.info.data_dir.as_path(), app.backend.info.data_log_dir.as_path());
+    let (data, log) = (
+        app.backend.info.data_dir.as_path(),
+        app.backend.info.data_log_dir.as_path(),
+    );
     [data].into_iter().chain((log != data).then_some(log))
 }
 
@@ -183,7 +244,9 @@ fn disk(directory: &Path) -> Option<Value> {
     let volume = rustix::fs::statvfs(directory).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(volume.f_frsize);
     let used = bytes(volume.f_blocks.saturating_sub(volume.f_bfree));
-    Some(json!({ "path": directory.parent()?.to_string_lossy(), "used": used, "free": bytes(volume.f_bavail) }))
+    Some(
+        json!({ "path": directory.parent()?.to_string_lossy(), "used": used, "free": bytes(volume.f_bavail) }),
+    )
 }
 
 fn certificates(app: &App) -> Value {
@@ -191,10 +254,20 @@ fn certificates(app: &App) -> Value {
     let ports = [
         ("Client", reporter.port.options.tls.as_ref()),
         ("Quorum", reporter.metrics.quorum.tls.get()),
-        ("Admin", app.options.admin.as_ref().and_then(|endpoint| endpoint.tls.as_ref())),
+        (
+            "Admin",
+            app.options
+                .admin
+                .as_ref()
+                .and_then(|endpoint| endpoint.tls.as_ref()),
+        ),
     ];
-    let expiries = ports.into_iter().filter_map(|(port, tls)| Some((port, tls?.certificate_expiry()?)));
-    expiries.map(|(port, seconds)| json!({ "port": port, "expires": seconds * 1000 })).collect()
+    let expiries = ports
+        .into_iter()
+        .filter_map(|(port, tls)| Some((port, tls?.certificate_expiry()?)));
+    expiries
+        .map(|(port, seconds)| json!({ "port": port, "expires": seconds * 1000 }))
+        .collect()
 }
 
 #[cfg(test)]
@@ -209,7 +282,13 @@ mod tests {
             "role": "leader", "version": "ZooKeeper 3.8.4", "zxid": "0x200000001", "connections": 2, "received": 9, "nodes": 5,
         });
         assert_eq!(parse_srvr(text, 1), Some(expected));
-        assert_eq!(parse_srvr("This ZooKeeper instance is not currently serving requests\n", 1), None);
+        assert_eq!(
+            parse_srvr(
+                "This ZooKeeper instance is not currently serving requests\n",
+                1
+            ),
+            None
+        );
     }
 
     #[test]

@@ -41,23 +41,39 @@ pub(super) fn export(viewer: &Viewer, query: &Query) -> Result {
         };
         let (data, acl) = (node.data().unwrap_or_default(), viewer.visible_acl(node));
         let path = below(&top, &path).to_owned();
-        bytes +=
-            path.len() + data.len() + acl.iter().map(|entry| entry.id.id.len() + size_of_val(entry)).sum::<usize>();
+        bytes += path.len()
+            + data.len()
+            + acl
+                .iter()
+                .map(|entry| entry.id.id.len() + size_of_val(entry))
+                .sum::<usize>();
         if bytes > BYTES_MAX || nodes.len() == NODES_MAX {
             return Err(too_large());
         }
-        let entry = Entry { path, data: data.to_vec(), acl, kind, has_children: node.num_children() > 0 };
+        let entry = Entry {
+            path,
+            data: data.to_vec(),
+            acl,
+            kind,
+            has_children: node.num_children() > 0,
+        };
         nodes.push((entry, node.stat()));
         Ok(true)
     })?;
     if nodes.is_empty() {
-        return Err(bad_request("an ephemeral node cannot be exported, because only its client can create it"));
+        return Err(bad_request(
+            "an ephemeral node cannot be exported, because only its client can create it",
+        ));
     }
     nodes.sort_by(|(a, _), (b, _)| a.path.split('/').cmp(b.path.split('/')));
     nodes.dedup_by(|(a, _), (b, _)| a.path == b.path);
 
-    let file = String::from_utf8(encode(&top, &nodes).map_err(|_| too_large())?).map_err(Failure::internal)?;
-    let masked = nodes.iter().filter(|(entry, _)| entry.masked_id().is_some()).count();
+    let file = String::from_utf8(encode(&top, &nodes).map_err(|_| too_large())?)
+        .map_err(Failure::internal)?;
+    let masked = nodes
+        .iter()
+        .filter(|(entry, _)| entry.masked_id().is_some())
+        .count();
     let mut response = json!({ "nodes": nodes.len(), "ephemerals": ephemerals, "masked": masked });
     response["file"] = file.into();
     Ok(response)
@@ -68,7 +84,9 @@ fn encode(top: &str, nodes: &[(Entry, Stat)]) -> io::Result<Vec<u8>> {
     let mut file = vec![0; BYTES_MAX];
     let mut unused = &mut file[..];
     let mut writer = Writer::begin(&mut unused, top)?;
-    nodes.iter().try_for_each(|(entry, stat)| writer.write_with_stat(entry, stat))?;
+    nodes
+        .iter()
+        .try_for_each(|(entry, stat)| writer.write_with_stat(entry, stat))?;
     writer.finish()?;
     let length = BYTES_MAX - unused.len();
     file.truncate(length);

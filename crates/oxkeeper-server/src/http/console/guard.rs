@@ -23,7 +23,12 @@ pub(super) fn add_headers(headers: &mut HeaderMap) {
 /// The `Host` header in lower case, without port and brackets.
 fn host(headers: &HeaderMap) -> Option<String> {
     let authority = Authority::try_from(headers.get(header::HOST)?.as_bytes()).ok()?;
-    Some(authority.host().trim_matches(['[', ']']).to_ascii_lowercase())
+    Some(
+        authority
+            .host()
+            .trim_matches(['[', ']'])
+            .to_ascii_lowercase(),
+    )
 }
 
 pub(super) fn check_host(console: &Console, headers: &HeaderMap) -> Result<()> {
@@ -35,30 +40,56 @@ pub(super) fn check_host(console: &Console, headers: &HeaderMap) -> Result<()> {
         || matches("localhost")
         || matches(console.app.options.commands.address.host())
         || console.options.hosts.iter().any(|name| matches(name))
-        || ensemble.is_some_and(|ensemble| ensemble.directory.get().own.iter().any(|own| matches(&own.host)))
+        || ensemble.is_some_and(|ensemble| {
+            ensemble
+                .directory
+                .get()
+                .own
+                .iter()
+                .any(|own| matches(&own.host))
+        })
         || matches(&rustix::system::uname().nodename().to_string_lossy());
-    if is_known { Ok(()) } else { Err(forbidden(format!("unknown host name {host}; add it to admin.console.hosts"))) }
+    if is_known {
+        Ok(())
+    } else {
+        Err(forbidden(format!(
+            "unknown host name {host}; add it to admin.console.hosts"
+        )))
+    }
 }
 
 /// The scheme is not compared, because a proxy may terminate TLS.
 pub(super) fn check_origin(headers: &HeaderMap) -> Result<()> {
     let is_own = |origin: &HeaderValue| {
         let (_, authority) = origin.to_str().ok()?.split_once("://")?;
-        Some(headers.get(header::HOST)?.as_bytes().eq_ignore_ascii_case(authority.as_bytes()))
+        Some(
+            headers
+                .get(header::HOST)?
+                .as_bytes()
+                .eq_ignore_ascii_case(authority.as_bytes()),
+        )
     };
-    if headers.get(header::ORIGIN).is_some_and(|origin| is_own(origin) != Some(true))
-        || headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin" && site != "none")
+    if headers
+        .get(header::ORIGIN)
+        .is_some_and(|origin| is_own(origin) != Some(true))
+        || headers
+            .get("sec-fetch-site")
+            .is_some_and(|site| site != "same-origin" && site != "none")
     {
-        return Err(forbidden("requests from other sites are refused; a proxy must pass the Host header unchanged"));
+        return Err(forbidden(
+            "requests from other sites are refused; a proxy must pass the Host header unchanged",
+        ));
     }
     Ok(())
 }
 
 /// Whether the browser runs on this host, as far as the request shows.
 pub(super) fn is_local(peer: IpAddr, headers: &HeaderMap) -> bool {
-    let is_loopback = |host: String| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    let is_proxied =
-        ["forwarded", "x-forwarded-for", "x-real-ip", "via"].iter().any(|name| headers.contains_key(*name));
+    let is_loopback =
+        |host: String| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let is_proxied = ["forwarded", "x-forwarded-for", "x-real-ip", "via"]
+        .iter()
+        .any(|name| headers.contains_key(*name));
     peer.is_loopback() && host(headers).is_some_and(is_loopback) && !is_proxied
 }
 
@@ -76,7 +107,11 @@ mod tests {
             ("127.0.0.1", "localhost.example.com", false),
         ] {
             let headers = HeaderMap::from_iter([(header::HOST, HeaderValue::from_static(host))]);
-            assert_eq!(is_local(peer.parse().unwrap(), &headers), expected, "{peer} {host}");
+            assert_eq!(
+                is_local(peer.parse().unwrap(), &headers),
+                expected,
+                "{peer} {host}"
+            );
         }
     }
 }

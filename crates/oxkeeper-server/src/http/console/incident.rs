@@ -7,13 +7,24 @@ use crate::http::commands::incident;
 use crate::http::response::Failure;
 use axum::http::StatusCode;
 
-pub(super) async fn run(console: &Console, viewer: Viewer, (method, name): (&str, &str), query: Query) -> Result {
+pub(super) async fn run(
+    console: &Console,
+    viewer: Viewer,
+    (method, name): (&str, &str),
+    query: Query,
+) -> Result {
     match (method, is_change(name)) {
-        ("POST", true) if !console.options.writable => {
-            Err(forbidden("the console is read-only; set admin.console.writable=true to allow changes"))
-        }
+        ("POST", true) if !console.options.writable => Err(forbidden(
+            "the console is read-only; set admin.console.writable=true to allow changes",
+        )),
         ("POST", true) | ("GET", false) => {
-            incident::call(&console.app, &viewer.ids, name, query.0.query().unwrap_or_default()).await
+            incident::call(
+                &console.app,
+                &viewer.ids,
+                name,
+                query.0.query().unwrap_or_default(),
+            )
+            .await
         }
         _ => Err(Failure::new(
             StatusCode::METHOD_NOT_ALLOWED,

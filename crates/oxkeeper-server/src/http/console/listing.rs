@@ -21,21 +21,33 @@ pub(super) fn children(viewer: &Viewer, query: &Query) -> Result {
         _ => return Err(bad_request("order must be name or newest")),
     };
     // Without READ permission a child's czxid is secret, so it sorts last.
-    let created =
-        |child: Node| if is_newest_first && viewer.may(Perms::READ, child) { child.stat().czxid } else { Zxid::ZERO };
+    let created = |child: Node| {
+        if is_newest_first && viewer.may(Perms::READ, child) {
+            child.stat().czxid
+        } else {
+            Zxid::ZERO
+        }
+    };
     let compare = |a: (Zxid, &str), b: (Zxid, &str)| {
         let ordering = a.0.cmp(&b.0).then_with(|| natural_order(a.1, b.1));
-        if is_newest_first { ordering.reverse() } else { ordering }
+        if is_newest_first {
+            ordering.reverse()
+        } else {
+            ordering
+        }
     };
 
     let state = viewer.state()?;
     let parent = viewer.readable(&state.tree, &path)?;
     let total = parent.num_children();
     let start = match from.split_once('/') {
-        Some((czxid, name)) => {
-            Some((Zxid(parse_hex(czxid).ok_or_else(|| bad_request("from must be the name of a child"))?), name))
-        }
-        None if is_newest_first => parent.child(&from).map(|child| (created(child), from.as_str())),
+        Some((czxid, name)) => Some((
+            Zxid(parse_hex(czxid).ok_or_else(|| bad_request("from must be the name of a child"))?),
+            name,
+        )),
+        None if is_newest_first => parent
+            .child(&from)
+            .map(|child| (created(child), from.as_str())),
         None => Some((Zxid::ZERO, from.as_str())),
     };
     drop(state);
@@ -56,10 +68,15 @@ pub(super) fn children(viewer: &Viewer, query: &Query) -> Result {
 
     let mut rows = Vec::new();
     scan::for_each(viewer, page.iter().take(PAGE), |tree, (czxid, name)| {
-        let child = tree.node(&path).and_then(|parent| parent.child(name)).filter(|child| created(*child) == *czxid);
+        let child = tree
+            .node(&path)
+            .and_then(|parent| parent.child(name))
+            .filter(|child| created(*child) == *czxid);
         rows.extend(child.map(|child| json!({ "name": name, "stat": summary(viewer, child) })));
     })?;
-    let next = page.get(PAGE).map(|(czxid, name)| format!("{czxid}/{name}"));
+    let next = page
+        .get(PAGE)
+        .map(|(czxid, name)| format!("{czxid}/{name}"));
     Ok(json!({ "rows": rows, "total": total, "next": next }))
 }
 
@@ -83,7 +100,8 @@ fn natural_order(a: &str, b: &str) -> Ordering {
 
 /// Removes the leading digits, and returns them without leading zeros.
 fn take_number<'a>(text: &mut &'a [u8]) -> &'a [u8] {
-    let (digits, rest) = text.split_at(text.iter().take_while(|byte| byte.is_ascii_digit()).count());
+    let (digits, rest) =
+        text.split_at(text.iter().take_while(|byte| byte.is_ascii_digit()).count());
     *text = rest;
     &digits[digits.iter().take_while(|digit| **digit == b'0').count()..]
 }
@@ -95,7 +113,10 @@ mod tests {
     #[test]
     fn names_sort_by_their_numbers_in_a_total_order() {
         let huge = "99999999999999999999999";
-        let names = ["", "-1", "0", "00", "02", "2", "2a", "10", huge, "a", "a-9", "a01", "a1", "a1b2", "a01b10", "é"];
+        let names = [
+            "", "-1", "0", "00", "02", "2", "2a", "10", huge, "a", "a-9", "a01", "a1", "a1b2",
+            "a01b10", "é",
+        ];
         for (i, a) in names.iter().enumerate() {
             for (j, b) in names.iter().enumerate() {
                 assert_eq!(natural_order(a, b), i.cmp(&j), "{a} {b}");

@@ -37,7 +37,11 @@ pub(super) struct Cached {
 
 impl Default for Queries {
     fn default() -> Queries {
-        let cached = |query, millis| Cached { query, age_max: Duration::from_millis(millis), last: None.into() };
+        let cached = |query, millis| Cached {
+            query,
+            age_max: Duration::from_millis(millis),
+            last: None.into(),
+        };
         Queries {
             srvr: cached(Query::Srvr, 500),
             dirs: cached(Query::Dirs, 10_000),
@@ -53,10 +57,15 @@ impl Cached {
             return responses.clone();
         }
         // A silent member must not occupy the HTTP workers.
-        let (app, query, (sender, received)) = (console.app.clone(), self.query.clone(), oneshot::channel());
+        let (app, query, (sender, received)) =
+            (console.app.clone(), self.query.clone(), oneshot::channel());
         let supervisor = &console.app.backend.reporter.core.supervisor;
         let started = supervisor.spawn("query", move || drop(sender.send(run(&app, &query))));
-        let responses = Arc::new(if started.is_ok() { received.await.unwrap_or_default() } else { Responses::new() });
+        let responses = Arc::new(if started.is_ok() {
+            received.await.unwrap_or_default()
+        } else {
+            Responses::new()
+        });
         *last = Some((Instant::now(), responses.clone()));
         responses
     }
@@ -70,7 +79,19 @@ fn run(app: &App, query: &Query) -> Responses {
             MemberResponse::Unsupported(text) => (text?, true),
             MemberResponse::Unreachable(error) => (Err(error), false),
         };
-        Some((id, Response { text, at, is_four_letter_word }))
+        Some((
+            id,
+            Response {
+                text,
+                at,
+                is_four_letter_word,
+            },
+        ))
     };
-    app.backend.incidents.query_others(query, || {}).into_iter().filter_map(convert).collect()
+    app.backend
+        .incidents
+        .query_others(query, || {})
+        .into_iter()
+        .filter_map(convert)
+        .collect()
 }

@@ -49,7 +49,9 @@ struct Console {
 }
 
 pub(super) fn routes(app: &Arc<App>) -> Router<Arc<App>> {
-    let Some(options) = app.options.console.clone() else { return Router::new() };
+    let Some(options) = app.options.console.clone() else {
+        return Router::new();
+    };
     let console = Arc::new(Console {
         app: app.clone(),
         options,
@@ -59,12 +61,18 @@ pub(super) fn routes(app: &Arc<App>) -> Router<Arc<App>> {
         writes: write::Writes::default(),
     });
     let handler = any(move |request: Request| respond(console.clone(), request));
-    Router::new().route("/ui", handler.clone()).route("/ui/", handler.clone()).route("/ui/{*rest}", handler)
+    Router::new()
+        .route("/ui", handler.clone())
+        .route("/ui/", handler.clone())
+        .route("/ui/{*rest}", handler)
 }
 
 async fn respond(console: Arc<Console>, request: Request) -> Response {
     let (head, body) = request.into_parts();
-    let mut response = match (guard::check_host(&console, &head.headers), head.uri.path().strip_prefix("/ui/api/")) {
+    let mut response = match (
+        guard::check_host(&console, &head.headers),
+        head.uri.path().strip_prefix("/ui/api/"),
+    ) {
         (Err(failure), _) => (failure.status, failure.reason).into_response(),
         (Ok(()), None) => assets::respond(&head),
         (Ok(()), Some(name)) => {
@@ -72,7 +80,12 @@ async fn respond(console: Arc<Console>, request: Request) -> Response {
                 Ok(value) => (StatusCode::OK, value),
                 Err(failure) => (failure.status, json!({ "error": failure.reason })),
             };
-            (status, [(header::CONTENT_TYPE, "application/json")], value.to_string()).into_response()
+            (
+                status,
+                [(header::CONTENT_TYPE, "application/json")],
+                value.to_string(),
+            )
+                .into_response()
         }
     };
     guard::add_headers(response.headers_mut());
@@ -89,12 +102,17 @@ async fn api(console: &Arc<Console>, name: &str, head: &Parts, body: Body) -> Re
     }
     let (viewer, query) = (login::identify(console, head)?, Query(head.uri.clone()));
     let read = match route {
-        ("GET", "login") => return Ok(json!({ "user": viewer.name, "writable": console.options.writable })),
+        ("GET", "login") => {
+            return Ok(json!({ "user": viewer.name, "writable": console.options.writable }));
+        }
         ("GET", "ensemble") => return ensemble::status(console).await,
         (method, _) if name.starts_with("incident/") => {
-            return incident::run(console, viewer, (method, &name["incident/".len()..]), query).await;
+            return incident::run(console, viewer, (method, &name["incident/".len()..]), query)
+                .await;
         }
-        ("PUT" | "POST" | "DELETE", "node") => return write::run(console, viewer, &head.method, query, body).await,
+        ("PUT" | "POST" | "DELETE", "node") => {
+            return write::run(console, viewer, &head.method, query, body).await;
+        }
         ("GET", "node") => nodes::node,
         ("PUT", "acl") => return acl::set(console, viewer, query, body).await,
         ("DELETE", "subtree") => return delete::run(console, viewer, query).await,
@@ -103,7 +121,12 @@ async fn api(console: &Arc<Console>, name: &str, head: &Parts, body: Body) -> Re
         ("GET", "children") => listing::children,
         ("GET", "search") => search::search,
         ("GET", "top") => search::top,
-        _ => return Err(Failure::new(StatusCode::NOT_FOUND, "unknown console request; reload the page")),
+        _ => {
+            return Err(Failure::new(
+                StatusCode::NOT_FOUND,
+                "unknown console request; reload the page",
+            ));
+        }
     };
     console.on_worker(move |_| read(&viewer, &query)).await
 }
@@ -113,22 +136,36 @@ impl Console {
         &self.app.backend.reporter.serving
     }
 
-    async fn on_worker<T: Send + 'static>(&self, work: impl FnOnce(&App) -> T + Send + 'static) -> T {
+    async fn on_worker<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&App) -> T + Send + 'static,
+    ) -> T {
         let _permit = self.workers.acquire().await;
         self.app.on_worker(work).await
     }
 
     async fn read_body(&self, body: Body, bytes_max: usize) -> Result<Bytes> {
-        let too_large = || Failure::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the data exceeds {bytes_max} bytes"));
+        let too_large = || {
+            Failure::new(
+                StatusCode::PAYLOAD_TOO_LARGE,
+                format!("the data exceeds {bytes_max} bytes"),
+            )
+        };
         if body.size_hint().lower() > bytes_max as u64 {
             return Err(too_large());
         }
-        match timeout(self.app.options.idle_timeout, axum::body::to_bytes(body, bytes_max)).await {
+        match timeout(
+            self.app.options.idle_timeout,
+            axum::body::to_bytes(body, bytes_max),
+        )
+        .await
+        {
             // After any other error the client is gone.
             Ok(read) => read.map_err(|_| too_large()),
-            Err(_) => {
-                Err(Failure::new(StatusCode::REQUEST_TIMEOUT, "the body did not arrive within admin.idleTimeout"))
-            }
+            Err(_) => Err(Failure::new(
+                StatusCode::REQUEST_TIMEOUT,
+                "the body did not arrive within admin.idleTimeout",
+            )),
         }
     }
 }
@@ -143,7 +180,10 @@ impl Query {
     }
 
     fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>> {
-        let parse = |text: String| text.parse().map_err(|_| bad_request(format!("{name} must be a whole number")));
+        let parse = |text: String| {
+            text.parse()
+                .map_err(|_| bad_request(format!("{name} must be a whole number")))
+        };
         parameter(&self.0, name).next().map(parse).transpose()
     }
 

@@ -16,8 +16,12 @@ pub(super) fn node(viewer: &Viewer, query: &Query) -> Result {
     // The server rewrites quota statistics and the membership without a new mzxid.
     let is_known = query.text("known") == stat.mzxid.to_string() && !path.starts_with(path::SYSTEM);
     let data = (!is_known).then(|| node.data().map(<[u8]>::to_vec));
-    let may_delete = node.ancestors().next().is_some_and(|parent| viewer.may(Perms::DELETE, parent));
-    let [may_write, may_create, is_admin] = [Perms::WRITE, Perms::CREATE, Perms::ADMIN].map(|p| viewer.may(p, node));
+    let may_delete = node
+        .ancestors()
+        .next()
+        .is_some_and(|parent| viewer.may(Perms::DELETE, parent));
+    let [may_write, may_create, is_admin] =
+        [Perms::WRITE, Perms::CREATE, Perms::ADMIN].map(|p| viewer.may(p, node));
     let quota = quota(viewer, &state.tree, &path);
     drop(state);
 
@@ -61,9 +65,15 @@ fn kind(owner: Owner) -> &'static str {
 }
 
 fn quota(viewer: &Viewer, tree: &Tree, path: &str) -> Option<Value> {
-    let QuotaUsage { prefix, limits, usage } = tree.quota_for(path)?;
+    let QuotaUsage {
+        prefix,
+        limits,
+        usage,
+    } = tree.quota_for(path)?;
     for name in [path::QUOTA_LIMITS_NODE, path::QUOTA_STATS_NODE] {
-        viewer.readable(tree, &format!("{}{prefix}/{name}", path::QUOTA)).ok()?;
+        viewer
+            .readable(tree, &format!("{}{prefix}/{name}", path::QUOTA))
+            .ok()?;
     }
     let (limits, usage) = (limits?, usage?);
     Some(json!({

@@ -12,7 +12,11 @@ const PAUSE: Duration = Duration::from_micros(50);
 
 /// Calls `step` until it returns false or `limit` has passed. The tree may change between any two calls.
 /// Returns the longest hold of the lock.
-pub(super) fn scan(viewer: &Viewer, limit: Duration, mut step: impl FnMut(&Tree) -> bool) -> Result<Duration> {
+pub(super) fn scan(
+    viewer: &Viewer,
+    limit: Duration,
+    mut step: impl FnMut(&Tree) -> bool,
+) -> Result<Duration> {
     let (start, mut longest) = (Instant::now(), Duration::ZERO);
     loop {
         let state = viewer.state()?;
@@ -36,7 +40,10 @@ pub(super) fn for_each<T>(
     mut visit: impl FnMut(&Tree, T),
 ) -> Result<()> {
     let mut items = items.into_iter();
-    scan(viewer, Duration::MAX, |tree| items.next().map(|item| visit(tree, item)).is_some()).map(drop)
+    scan(viewer, Duration::MAX, |tree| {
+        items.next().map(|item| visit(tree, item)).is_some()
+    })
+    .map(drop)
 }
 
 #[cfg(test)]
@@ -52,10 +59,22 @@ mod tests {
 
     #[test]
     fn a_writer_gets_the_lock_during_a_scan() {
-        let state = Arc::new(SharedState::new(State { tree: Tree::new(TreeOptions::default()) }));
-        let server =
-            ServerState::new(state.clone(), Arc::default(), Options::default(), Clock::default(), Mode::Standalone);
-        let viewer = Viewer { server: Arc::new(server), name: None, address: [127, 0, 0, 1].into(), ids: Vec::new() };
+        let state = Arc::new(SharedState::new(State {
+            tree: Tree::new(TreeOptions::default()),
+        }));
+        let server = ServerState::new(
+            state.clone(),
+            Arc::default(),
+            Options::default(),
+            Clock::default(),
+            Mode::Standalone,
+        );
+        let viewer = Viewer {
+            server: Arc::new(server),
+            name: None,
+            address: [127, 0, 0, 1].into(),
+            ids: Vec::new(),
+        };
         let written = AtomicBool::new(false);
         let write = || {
             let _lock = state.write();

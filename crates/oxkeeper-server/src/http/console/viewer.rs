@@ -40,18 +40,29 @@ impl Viewer {
         if self.may(Perms::READ, node) {
             Ok(())
         } else {
-            Err(forbidden(format!("you lack READ permission on {}", node.path())))
+            Err(forbidden(format!(
+                "you lack READ permission on {}",
+                node.path()
+            )))
         }
     }
 
     /// What `getAcl` would return: digests are masked without ADMIN permission.
     pub fn visible_acl(&self, node: Node) -> Vec<Acl> {
-        if self.may(Perms::ADMIN, node) { node.acl().to_vec() } else { auth::masked_acl(node.acl()) }
+        if self.may(Perms::ADMIN, node) {
+            node.acl().to_vec()
+        } else {
+            auth::masked_acl(node.acl())
+        }
     }
 
     /// Whether a recursive listing of `top` would show this user the node.
     pub fn can_reach(&self, node: Node, top: Node) -> bool {
-        node.is(top) || node.ancestors().take_while(|above| self.may(Perms::READ, *above)).any(|above| above.is(top))
+        node.is(top)
+            || node
+                .ancestors()
+                .take_while(|above| self.may(Perms::READ, *above))
+                .any(|above| above.is(top))
     }
 
     /// Whether the user may list every existing ancestor of `path`, which itself need not exist.
@@ -69,5 +80,6 @@ impl Viewer {
 }
 
 pub(super) fn existing<'a>(tree: &'a Tree, path: &str) -> Result<Node<'a>> {
-    tree.node(path).ok_or_else(|| Failure::new(StatusCode::NOT_FOUND, format!("{path} does not exist")))
+    tree.node(path)
+        .ok_or_else(|| Failure::new(StatusCode::NOT_FOUND, format!("{path} does not exist")))
 }

@@ -25,13 +25,18 @@ impl Cursor {
     fn step(&mut self, parent: Node, mut visit: impl FnMut(Node) -> Result<()>) -> Result<bool> {
         let start = match self.marks.last() {
             None => parent.children().nodes().next(),
-            Some((name, czxid)) => parent.child(name).filter(|child| child.stat().czxid == *czxid),
+            Some((name, czxid)) => parent
+                .child(name)
+                .filter(|child| child.stat().czxid == *czxid),
         };
-        let Some(start) = start else { return Ok(self.marks.pop().is_some()) };
+        let Some(start) = start else {
+            return Ok(self.marks.pop().is_some());
+        };
         let mut bytes = 0;
         for (visited, child) in start.and_later_siblings().enumerate() {
             if visited == STEP_NODES || bytes >= STEP_BYTES {
-                self.marks.push((child.name().to_owned(), child.stat().czxid));
+                self.marks
+                    .push((child.name().to_owned(), child.stat().czxid));
                 return Ok(true);
             }
             bytes += child.data().map_or(0, <[u8]>::len);
@@ -50,13 +55,23 @@ fn until_done(viewer: &Viewer, mut step: impl FnMut(&Tree) -> Result<bool>) -> R
     last.map(drop)
 }
 
-pub(super) fn children(viewer: &Viewer, path: &str, mut visit: impl FnMut(Node) -> Result<()>) -> Result<()> {
+pub(super) fn children(
+    viewer: &Viewer,
+    path: &str,
+    mut visit: impl FnMut(Node) -> Result<()>,
+) -> Result<()> {
     let mut cursor = Cursor::default();
-    until_done(viewer, |tree| cursor.step(viewer.readable(tree, path)?, &mut visit))
+    until_done(viewer, |tree| {
+        cursor.step(viewer.readable(tree, path)?, &mut visit)
+    })
 }
 
 /// Visits `top` and its descendants, parents first. `visit` returns whether to descend, which needs READ permission.
-pub(super) fn subtree(viewer: &Viewer, top: &str, mut visit: impl FnMut(Node) -> Result<bool>) -> Result<()> {
+pub(super) fn subtree(
+    viewer: &Viewer,
+    top: &str,
+    mut visit: impl FnMut(Node) -> Result<bool>,
+) -> Result<()> {
     if !visit(viewer.readable(&viewer.state()?.tree, top)?)? {
         return Ok(());
     }
@@ -71,7 +86,9 @@ pub(super) fn subtree(viewer: &Viewer, top: &str, mut visit: impl FnMut(Node) ->
         if tree.contains(&path) && cursor.step(viewer.readable(tree, &path)?, visit_child)? {
             return Ok(true);
         }
-        let Some(next) = pending.pop() else { return Ok(false) };
+        let Some(next) = pending.pop() else {
+            return Ok(false);
+        };
         (path, cursor) = (next, Cursor::default());
         Ok(true)
     })
@@ -87,13 +104,39 @@ mod tests {
     use std::collections::BTreeSet;
 
     fn apply(tree: &mut Tree, txn: Txn) {
-        let header = TxnHeader { session: SessionId(7), cxid: 0, zxid: Zxid(tree.last_processed().0 + 1), time: 0 };
-        assert!(!tree.apply(&TxnEntry { header, txn, digest: None }, &mut Vec::new()).is_refused());
+        let header = TxnHeader {
+            session: SessionId(7),
+            cxid: 0,
+            zxid: Zxid(tree.last_processed().0 + 1),
+            time: 0,
+        };
+        assert!(
+            !tree
+                .apply(
+                    &TxnEntry {
+                        header,
+                        txn,
+                        digest: None
+                    },
+                    &mut Vec::new()
+                )
+                .is_refused()
+        );
     }
 
     fn create(tree: &mut Tree, path: String) {
         let (op, acl) = (OpCode::Create2, open_acl());
-        apply(tree, Txn::Create { op, path, data: None, acl, ephemeral: false, parent_cversion: -1 });
+        apply(
+            tree,
+            Txn::Create {
+                op,
+                path,
+                data: None,
+                acl,
+                ephemeral: false,
+                parent_cversion: -1,
+            },
+        );
     }
 
     #[test]
@@ -113,7 +156,13 @@ mod tests {
             // `/zookeeper` is the first child.
             for path in replaced.iter().map(|n| format!("/{}", n - 1)) {
                 assert!(cursor.marks.iter().any(|(name, _)| *name == path[1..]));
-                apply(&mut tree, Txn::Delete { op: OpCode::Delete, path: path.clone() });
+                apply(
+                    &mut tree,
+                    Txn::Delete {
+                        op: OpCode::Delete,
+                        path: path.clone(),
+                    },
+                );
                 create(&mut tree, path);
             }
             while step(&mut cursor, &tree) {}

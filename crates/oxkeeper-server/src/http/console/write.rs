@@ -37,36 +37,62 @@ pub(super) struct Writes {
 
 impl Default for Writes {
     fn default() -> Writes {
-        Writes { slots: Semaphore::new(CONCURRENT_MAX), next_connection: AtomicU64::new(FIRST_CONNECTION) }
+        Writes {
+            slots: Semaphore::new(CONCURRENT_MAX),
+            next_connection: AtomicU64::new(FIRST_CONNECTION),
+        }
     }
 }
 
 /// Every write starts here, and holds the permit until it ends.
 pub(super) async fn admit(console: &Console) -> Result<SemaphorePermit<'_>> {
     if !console.options.writable {
-        return Err(forbidden("the console is read-only; set admin.console.writable=true to allow changes"));
+        return Err(forbidden(
+            "the console is read-only; set admin.console.writable=true to allow changes",
+        ));
     }
-    console.writes.slots.acquire().await.map_err(Failure::internal)
+    console
+        .writes
+        .slots
+        .acquire()
+        .await
+        .map_err(Failure::internal)
 }
 
 pub(super) fn request_bytes_max(console: &Console) -> usize {
     console.app.backend.reporter.port.options.frame_bytes_max
 }
 
-pub(super) async fn run(console: &Console, viewer: Viewer, method: &Method, query: Query, body: Body) -> Result {
+pub(super) async fn run(
+    console: &Console,
+    viewer: Viewer,
+    method: &Method,
+    query: Query,
+    body: Body,
+) -> Result {
     let _slot = admit(console).await?;
     let op = match *method {
         Method::PUT => OpCode::SetData,
         Method::POST => OpCode::Create,
         _ => OpCode::Delete,
     };
-    let (data, user) = (console.read_body(body, request_bytes_max(console)).await?, viewer.clone());
-    let request = console.on_worker(move |_| encode(&user, op, &query, &data)).await?;
+    let (data, user) = (
+        console.read_body(body, request_bytes_max(console)).await?,
+        viewer.clone(),
+    );
+    let request = console
+        .on_worker(move |_| encode(&user, op, &query, &data))
+        .await?;
     once(console, &viewer, op, request).await
 }
 
 /// Sends one request in a session of its own.
-pub(super) async fn once(console: &Console, viewer: &Viewer, op: OpCode, request: Vec<u8>) -> Result {
+pub(super) async fn once(
+    console: &Console,
+    viewer: &Viewer,
+    op: OpCode,
+    request: Vec<u8>,
+) -> Result {
     let mut session = Session::open(console, viewer).await?;
     let code = session.submit(op, request).await;
     session.close().await;
@@ -94,7 +120,10 @@ fn encode(viewer: &Viewer, op: OpCode, query: &Query, data: &[u8]) -> Result<Vec
     } else {
         writer.int(version(query)?);
         // A node that was deleted and created again can have the same version.
-        if viewer.readable(tree, &path).is_ok_and(|node| node.stat().czxid.to_string() != query.text("czxid")) {
+        if viewer
+            .readable(tree, &path)
+            .is_ok_and(|node| node.stat().czxid.to_string() != query.text("czxid"))
+        {
             outcome(ErrorCode::BadVersion)?;
         }
     }
@@ -104,20 +133,35 @@ fn encode(viewer: &Viewer, op: OpCode, query: &Query, data: &[u8]) -> Result<Vec
 pub(super) fn outcome(code: ErrorCode) -> Result {
     let (status, reason) = match code {
         ErrorCode::Ok => return Ok(json!({})),
-        ErrorCode::BadVersion => (StatusCode::CONFLICT, "the node has changed since you opened it"),
+        ErrorCode::BadVersion => (
+            StatusCode::CONFLICT,
+            "the node has changed since you opened it",
+        ),
         ErrorCode::NodeExists => (StatusCode::CONFLICT, "a node with this name already exists"),
-        ErrorCode::NotEmpty => (StatusCode::CONFLICT, "the node has children; delete them first"),
+        ErrorCode::NotEmpty => (
+            StatusCode::CONFLICT,
+            "the node has children; delete them first",
+        ),
         ErrorCode::NoNode => (StatusCode::NOT_FOUND, "the node no longer exists"),
-        ErrorCode::NoAuth => (StatusCode::FORBIDDEN, "the ACL does not allow you this change"),
+        ErrorCode::NoAuth => (
+            StatusCode::FORBIDDEN,
+            "the ACL does not allow you this change",
+        ),
         ErrorCode::QuotaExceeded => (StatusCode::FORBIDDEN, "the change exceeds a hard quota"),
-        other => return Err(bad_request(format!("the server refused the change: {other}"))),
+        other => {
+            return Err(bad_request(format!(
+                "the server refused the change: {other}"
+            )));
+        }
     };
     Err(Failure::new(status, reason))
 }
 
 fn check_backlog(viewer: &Viewer) -> Result<()> {
     if viewer.server.history.backlog.is_full() {
-        return Err(unavailable("the server's disk is overloaded; the change was not made"));
+        return Err(unavailable(
+            "the server's disk is overloaded; the change was not made",
+        ));
     }
     Ok(())
 }
@@ -137,9 +181,20 @@ impl<'a> Session<'a> {
     pub async fn open(console: &'a Console, viewer: &'a Viewer) -> Result<Session<'a>> {
         check_backlog(viewer)?;
         let conn = ConnId(console.writes.next_connection.fetch_add(1, Relaxed));
-        let link = Arc::new(ConnectionHandle::new(conn, 0, (viewer.address, 0).into(), Clock::wall()));
-        let mut session =
-            Session { console, viewer, link, id: SessionId::NONE, xid: CONSOLE_XIDS.start, is_usable: true };
+        let link = Arc::new(ConnectionHandle::new(
+            conn,
+            0,
+            (viewer.address, 0).into(),
+            Clock::wall(),
+        ));
+        let mut session = Session {
+            console,
+            viewer,
+            link,
+            id: SessionId::NONE,
+            xid: CONSOLE_XIDS.start,
+            is_usable: true,
+        };
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid::ZERO,
@@ -167,7 +222,9 @@ impl<'a> Session<'a> {
                 _ => break,
             }
         }
-        Err(unavailable("the server cannot reach a quorum; the change was not made"))
+        Err(unavailable(
+            "the server cannot reach a quorum; the change was not made",
+        ))
     }
 
     /// For a multi, returns the code of the operation that failed.
@@ -180,7 +237,9 @@ impl<'a> Session<'a> {
         check_backlog(self.viewer)?;
         let code = self.call(op, request).await;
         self.is_usable = code.is_some();
-        code.ok_or_else(|| unavailable("the leader did not respond; check whether the change was applied"))
+        code.ok_or_else(|| {
+            unavailable("the leader did not respond; check whether the change was applied")
+        })
     }
 
     pub async fn close(mut self) {
@@ -212,20 +271,35 @@ impl<'a> Session<'a> {
         let mut reader = Reader::unbounded(response);
         let mut error = ReplyHeader::read(&mut reader).ok()?.error;
         if op == OpCode::Multi && error == 0 {
-            let failure = |result| if let MultiResult::Error(code @ ..0) = result { Some(code) } else { None };
-            error = read_multi_results(&mut reader).ok()?.into_iter().find_map(failure).unwrap_or(0);
+            let failure = |result| {
+                if let MultiResult::Error(code @ ..0) = result {
+                    Some(code)
+                } else {
+                    None
+                }
+            };
+            error = read_multi_results(&mut reader)
+                .ok()?
+                .into_iter()
+                .find_map(failure)
+                .unwrap_or(0);
         }
         ErrorCode::from_number(error)
     }
 
     fn send(&self, event: CoreEvent) {
-        self.link.figures.arrival.note(self.viewer.server.clock.micros());
+        self.link
+            .figures
+            .arrival
+            .note(self.viewer.server.clock.micros());
         self.console.app.backend.reporter.core.put_one(event);
     }
 }
 
 impl Drop for Session<'_> {
     fn drop(&mut self) {
-        self.send(CoreEvent::Input(Input::Disconnected { conn: self.link.conn }));
+        self.send(CoreEvent::Input(Input::Disconnected {
+            conn: self.link.conn,
+        }));
     }
 }

@@ -3,8 +3,16 @@
 use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use oxkeeper_replica::{DisconnectReason, FailoverEvent};
 
-const RESULTS: [&str; 8] =
-    ["kept", "disabled", "unsupported", "timeout", "overflow", "snapshot", "uncertain", "not_serving"];
+const RESULTS: [&str; 8] = [
+    "kept",
+    "disabled",
+    "unsupported",
+    "timeout",
+    "overflow",
+    "snapshot",
+    "uncertain",
+    "not_serving",
+];
 
 /// One counter for each of [`RESULTS`].
 #[derive(Debug, Default)]
@@ -14,7 +22,10 @@ impl FailoverMetrics {
     pub fn record(&self, event: FailoverEvent) {
         let result = match event {
             FailoverEvent::Kept { held, timed_out: 0 } => {
-                tracing::info!("leader change: resumed after {} ms; clients stayed connected", held.0);
+                tracing::info!(
+                    "leader change: resumed after {} ms; clients stayed connected",
+                    held.0
+                );
                 "kept"
             }
             FailoverEvent::Kept { held, timed_out } => {
@@ -27,7 +38,10 @@ impl FailoverMetrics {
             }
             FailoverEvent::Closed { held, reason } => {
                 let (result, why) = describe(reason);
-                tracing::warn!("leader change: closed the client connections after {} ms: {why}", held.0);
+                tracing::warn!(
+                    "leader change: closed the client connections after {} ms: {why}",
+                    held.0
+                );
                 result
             }
             FailoverEvent::LeaseEnded => {
@@ -45,14 +59,24 @@ impl FailoverMetrics {
             FailoverEvent::LeaseRenewed => {
                 return tracing::info!("a quorum has confirmed the leader; serving clients again");
             }
-            _ => return tracing::info!("leader change: holding the client connections until there is a leader"),
+            _ => {
+                return tracing::info!(
+                    "leader change: holding the client connections until there is a leader"
+                );
+            }
         };
-        let index = RESULTS.iter().position(|known| *known == result).expect("every result is listed");
+        let index = RESULTS
+            .iter()
+            .position(|known| *known == result)
+            .expect("every result is listed");
         self.0[index].fetch_add(1, Relaxed);
     }
 
     pub fn by_result(&self, emit: &mut dyn FnMut(&str, u64)) {
-        RESULTS.iter().zip(&self.0).for_each(|(result, count)| emit(result, count.load(Relaxed)));
+        RESULTS
+            .iter()
+            .zip(&self.0)
+            .for_each(|(result, count)| emit(result, count.load(Relaxed)));
     }
 }
 
@@ -64,12 +88,25 @@ fn describe(reason: DisconnectReason) -> (&'static str, &'static str) {
             "unsupported",
             "a leader or observer master runs ZooKeeper or an older release, or has keepConnectionsOnLeaderLoss=false",
         ),
-        DisconnectReason::Timeout => ("timeout", "this server cannot find or reach a leader in time"),
-        DisconnectReason::Overflow => ("overflow", "the waiting requests and missed transactions exceed 64 MiB"),
-        DisconnectReason::Snapshot => ("snapshot", "this server's data is being replaced by a snapshot"),
-        DisconnectReason::Uncertain => {
-            ("uncertain", "sessions, requests or the membership may have changed without this server's knowledge")
-        }
-        _ => ("not_serving", "this server is stopping, or leads with leaderServes=no"),
+        DisconnectReason::Timeout => (
+            "timeout",
+            "this server cannot find or reach a leader in time",
+        ),
+        DisconnectReason::Overflow => (
+            "overflow",
+            "the waiting requests and missed transactions exceed 64 MiB",
+        ),
+        DisconnectReason::Snapshot => (
+            "snapshot",
+            "this server's data is being replaced by a snapshot",
+        ),
+        DisconnectReason::Uncertain => (
+            "uncertain",
+            "sessions, requests or the membership may have changed without this server's knowledge",
+        ),
+        _ => (
+            "not_serving",
+            "this server is stopping, or leads with leaderServes=no",
+        ),
     }
 }

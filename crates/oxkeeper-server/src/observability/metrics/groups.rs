@@ -91,7 +91,9 @@ pub struct QuorumMetrics {
 impl QuorumMetrics {
     /// Where an observer master records the time that it spends on `input`.
     pub(crate) fn relay_summary(&self, input: &Input) -> Option<&Summary> {
-        let Input::Peer(oxkeeper_zab::Input::Packet { packet, .. }) = input else { return None };
+        let Input::Peer(oxkeeper_zab::Input::Packet { packet, .. }) = input else {
+            return None;
+        };
         match packet {
             Packet::Proposal { .. } => Some(&self.relay_proposal_ms),
             Packet::Commit { .. } => Some(&self.relay_commit_ms),

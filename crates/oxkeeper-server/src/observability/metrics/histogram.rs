@@ -6,8 +6,8 @@ use oxkeeper_types::OpCode;
 
 /// Inclusive upper bounds in microseconds. One more bucket holds everything above.
 pub(crate) const BOUNDS: [u64; 16] = [
-    100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000,
-    5_000_000, 10_000_000,
+    100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
+    1_000_000, 2_500_000, 5_000_000, 10_000_000,
 ];
 
 #[derive(Debug, Default)]
@@ -26,7 +26,10 @@ pub(crate) struct HistogramView {
 impl Histogram {
     pub fn add(&self, micros: u64, times: u64) {
         bump(&self.sum, micros.wrapping_mul(times));
-        bump(&self.buckets[BOUNDS.iter().take_while(|bound| micros > **bound).count()], times);
+        bump(
+            &self.buckets[BOUNDS.iter().take_while(|bound| micros > **bound).count()],
+            times,
+        );
     }
 }
 
@@ -35,7 +38,10 @@ impl HistogramView {
         let mut view = HistogramView::default();
         for histogram in histograms {
             view.sum_micros = view.sum_micros.wrapping_add(histogram.sum.load(Relaxed));
-            view.buckets.iter_mut().zip(&histogram.buckets).for_each(|(sum, count)| *sum += count.load(Relaxed));
+            view.buckets
+                .iter_mut()
+                .zip(&histogram.buckets)
+                .for_each(|(sum, count)| *sum += count.load(Relaxed));
         }
         view
     }
@@ -78,7 +84,10 @@ impl Default for OpHistograms {
 
 impl Default for OpCounts {
     fn default() -> OpCounts {
-        OpCounts { used_slots: 0, counts: [0; OPS] }
+        OpCounts {
+            used_slots: 0,
+            counts: [0; OPS],
+        }
     }
 }
 
@@ -117,7 +126,11 @@ mod tests {
         histograms.add_batch(250, &batch);
         for (count, op) in (0..).zip(OpCode::ALL) {
             let view = HistogramView::of([histograms.of(*op)]);
-            assert_eq!((view.count(), view.buckets[1], view.sum_micros), (count, count, 250 * count), "{op:?}");
+            assert_eq!(
+                (view.count(), view.buckets[1], view.sum_micros),
+                (count, count, 250 * count),
+                "{op:?}"
+            );
         }
     }
 }

@@ -45,12 +45,17 @@ pub struct Metrics {
 
 impl Metrics {
     pub fn new(io_threads: usize) -> Metrics {
-        Metrics { io: (0..=io_threads).map(|_| IoMetrics::default()).collect(), ..Metrics::default() }
+        Metrics {
+            io: (0..=io_threads).map(|_| IoMetrics::default()).collect(),
+            ..Metrics::default()
+        }
     }
     /// Records the start-up's recovery, of which `replay` went into `transactions` from the log.
     pub(crate) fn recovered(&self, total: Duration, replay: Duration, transactions: u64) {
         self.core.startup_ms.add(total.as_millis() as u64);
-        self.disk.snapshot_load_ms.add(total.saturating_sub(replay).as_millis() as u64);
+        self.disk
+            .snapshot_load_ms
+            .add(total.saturating_sub(replay).as_millis() as u64);
         self.disk.replay_ms.add(replay.as_millis() as u64);
         self.disk.replayed.add(transactions);
     }
@@ -63,9 +68,10 @@ impl Metrics {
     }
     /// Latency of all requests in milliseconds.
     pub fn latency(&self) -> SummaryView {
-        self.io
-            .iter()
-            .fold(SummaryView::empty(), |sum, io| sum.merge(&io.read_latency.view()).merge(&io.update_latency.view()))
+        self.io.iter().fold(SummaryView::empty(), |sum, io| {
+            sum.merge(&io.read_latency.view())
+                .merge(&io.update_latency.view())
+        })
     }
     /// TLS handshakes in progress.
     pub fn tls_handshakes(&self) -> u64 {
@@ -75,7 +81,10 @@ impl Metrics {
     }
     /// Sums over the I/O threads.
     pub fn total(&self, field: impl Fn(&IoMetrics) -> &AtomicU64) -> u64 {
-        self.io.iter().map(|io| field(io).load(Relaxed)).fold(0, u64::wrapping_add)
+        self.io
+            .iter()
+            .map(|io| field(io).load(Relaxed))
+            .fold(0, u64::wrapping_add)
     }
 }
 
@@ -177,7 +186,11 @@ pub struct Sizes {
 
 impl Default for Sizes {
     fn default() -> Sizes {
-        Sizes { last: AtomicI64::new(-1), min: AtomicI64::new(-1), max: AtomicI64::new(-1) }
+        Sizes {
+            last: AtomicI64::new(-1),
+            min: AtomicI64::new(-1),
+            max: AtomicI64::new(-1),
+        }
     }
 }
 
@@ -194,7 +207,9 @@ impl Sizes {
         }
     }
     pub fn reset(&self) {
-        [&self.last, &self.min, &self.max].into_iter().for_each(|size| size.store(-1, Relaxed));
+        [&self.last, &self.min, &self.max]
+            .into_iter()
+            .for_each(|size| size.store(-1, Relaxed));
     }
     pub fn last(&self) -> i64 {
         self.last.load(Relaxed)

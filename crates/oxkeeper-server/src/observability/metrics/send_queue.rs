@@ -32,12 +32,15 @@ impl SendQueueMetrics {
     pub fn deferred(&mut self, bytes: usize) {
         self.size.add(self.packets_added - self.packets_sent);
         self.bytes_deferred += bytes as u64;
-        self.batches.push_back((self.bytes_deferred, self.packets_added, Instant::now()));
+        self.batches
+            .push_back((self.bytes_deferred, self.packets_added, Instant::now()));
     }
 
     pub fn written(&mut self, bytes: usize) {
         self.bytes_written += bytes as u64;
-        let done = self.batches.partition_point(|(end, ..)| *end <= self.bytes_written);
+        let done = self
+            .batches
+            .partition_point(|(end, ..)| *end <= self.bytes_written);
         let now = Instant::now();
         for (_, packets, since) in self.batches.drain(..done) {
             self.packets_sent = packets;
@@ -70,6 +73,9 @@ mod tests {
         queue.written(10);
         queue.packet_added();
         queue.sent_directly();
-        assert_eq!((queue.view().0.sum, queue.view().1.count), (1 + 2 + 3 + 1, 4));
+        assert_eq!(
+            (queue.view().0.sum, queue.view().1.count),
+            (1 + 2 + 3 + 1, 4)
+        );
     }
 }

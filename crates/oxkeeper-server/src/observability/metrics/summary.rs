@@ -38,7 +38,11 @@ impl Default for Summary {
 impl std::fmt::Debug for Summary {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let view = self.view();
-        write!(f, "Summary {{ count: {}, sum: {}, min: {}, max: {} }}", view.count, view.sum, view.min, view.max)
+        write!(
+            f,
+            "Summary {{ count: {}, sum: {}, min: {}, max: {} }}",
+            view.count, view.sum, view.min, view.max
+        )
     }
 }
 
@@ -53,7 +57,9 @@ impl Summary {
         if times == 0 {
             return;
         }
-        let bump = |figure: &AtomicU64, by: u64| figure.store(figure.load(Relaxed).wrapping_add(by), Relaxed);
+        let bump = |figure: &AtomicU64, by: u64| {
+            figure.store(figure.load(Relaxed).wrapping_add(by), Relaxed)
+        };
         bump(&self.count, times);
         bump(&self.sum, value.wrapping_mul(times));
         bump(&self.buckets[bucket(value)], times);
@@ -67,13 +73,18 @@ impl Summary {
 
     /// Divides a batch's `total` evenly among its `count` items, keeping the sum exact.
     pub(crate) fn add_shared(&self, total: u64, count: u64) {
-        let Some(each) = total.checked_div(count) else { return };
+        let Some(each) = total.checked_div(count) else {
+            return;
+        };
         self.add_many(each, count - total % count);
         self.add_many(each + 1, total % count);
     }
 
     pub fn reset(&self) {
-        for figure in [&self.count, &self.sum, &self.max].into_iter().chain(self.buckets.iter()) {
+        for figure in [&self.count, &self.sum, &self.max]
+            .into_iter()
+            .chain(self.buckets.iter())
+        {
             figure.store(0, Relaxed);
         }
         self.min.store(u64::MAX, Relaxed);
@@ -94,19 +105,45 @@ impl Summary {
 
 impl SummaryView {
     pub fn empty() -> SummaryView {
-        SummaryView { count: 0, sum: 0, min: 0, max: 0, buckets: vec![0; BUCKETS] }
+        SummaryView {
+            count: 0,
+            sum: 0,
+            min: 0,
+            max: 0,
+            buckets: vec![0; BUCKETS],
+        }
     }
 
     /// For measurements that the replica takes.
-    pub(crate) fn from_parts(count: u64, sum: u64, min: u64, max: u64, values: &Distribution) -> SummaryView {
-        SummaryView { count, sum, min, max, buckets: values.buckets() }
+    pub(crate) fn from_parts(
+        count: u64,
+        sum: u64,
+        min: u64,
+        max: u64,
+        values: &Distribution,
+    ) -> SummaryView {
+        SummaryView {
+            count,
+            sum,
+            min,
+            max,
+            buckets: values.buckets(),
+        }
     }
 
     /// The values added after `earlier` was taken. The minimum and maximum remain those of all values.
     pub(crate) fn since(&self, earlier: &SummaryView) -> SummaryView {
         let mut buckets = self.buckets.clone();
-        buckets.iter_mut().zip(&earlier.buckets).for_each(|(now, then)| *now = now.saturating_sub(*then));
-        SummaryView { count: buckets.iter().sum(), sum: self.sum.saturating_sub(earlier.sum), buckets, ..*self }
+        buckets
+            .iter_mut()
+            .zip(&earlier.buckets)
+            .for_each(|(now, then)| *now = now.saturating_sub(*then));
+        SummaryView {
+            count: buckets.iter().sum(),
+            sum: self.sum.saturating_sub(earlier.sum),
+            buckets,
+            ..*self
+        }
     }
 
     pub fn merge(mut self, other: &SummaryView) -> SummaryView {
@@ -126,7 +163,11 @@ impl SummaryView {
     }
 
     pub fn average(&self) -> f64 {
-        if self.count == 0 { 0.0 } else { self.sum as f64 / self.count as f64 }
+        if self.count == 0 {
+            0.0
+        } else {
+            self.sum as f64 / self.count as f64
+        }
     }
 
     /// The quantile for a fraction between 0 and 1, accurate to an eighth of its value.
@@ -151,7 +192,10 @@ mod tests {
     fn buckets_are_an_eighth_wide() {
         for value in (0..10_000u64).chain([1 << 20, (1 << 30) + 12_345]) {
             let floor = bucket_floor(bucket(value));
-            assert!(floor <= value && value - floor <= value / 8, "{value} in the bucket from {floor}");
+            assert!(
+                floor <= value && value - floor <= value / 8,
+                "{value} in the bucket from {floor}"
+            );
         }
     }
 
@@ -160,9 +204,16 @@ mod tests {
         let summary = Summary::default();
         (1..=100).for_each(|v| summary.add(v));
         let view = summary.view();
-        assert_eq!((view.count, view.sum, view.min, view.max), (100, 5050, 1, 100));
+        assert_eq!(
+            (view.count, view.sum, view.min, view.max),
+            (100, 5050, 1, 100)
+        );
         assert_eq!(view.average(), 50.5);
-        assert!((44..=50).contains(&view.quantile(0.5)), "{}", view.quantile(0.5));
+        assert!(
+            (44..=50).contains(&view.quantile(0.5)),
+            "{}",
+            view.quantile(0.5)
+        );
         summary.reset();
         assert_eq!(summary.view(), SummaryView::empty());
     }
@@ -178,7 +229,9 @@ mod tests {
     #[test]
     fn a_shared_total_keeps_its_sum() {
         let summary = Summary::default();
-        [(7, 3), (6, 2), (9, 0)].into_iter().for_each(|(total, count)| summary.add_shared(total, count));
+        [(7, 3), (6, 2), (9, 0)]
+            .into_iter()
+            .for_each(|(total, count)| summary.add_shared(total, count));
         let view = summary.view();
         assert_eq!((view.count, view.sum, view.min, view.max), (5, 13, 2, 3));
     }

@@ -14,7 +14,9 @@ use oxkeeper_zab::Input;
 
 /// The status is added at the last moment, because a notification may wait for a connection or be sent again.
 pub(super) fn with_status(shared: &PeerShared, to: ServerId, frame: &[u8]) -> Vec<u8> {
-    let Some(status) = shared.server.history.member.status_for(to) else { return frame.to_vec() };
+    let Some(status) = shared.server.history.member.status_for(to) else {
+        return frame.to_vec();
+    };
     let mut extended = Vec::new();
     status::add_to_frame(frame, &status, &mut extended);
     extended
@@ -26,12 +28,23 @@ impl Mesh {
         let (statuses, exchange) = (std::mem::take(&mut link.statuses), link.exchange.take());
         link.reports_status |= exchange.is_some() || statuses.iter().any(Option::is_some);
         for (notification, status) in votes.into_iter().zip(statuses) {
-            let status = status.map(|status| AdmissionEvent::VoteStatus { peer, status: status.into() });
-            self.out.extend(status.map(|event| Event::Admission(event).into()));
-            self.out.push(to_core(Input::Notification { from: peer, notification }));
+            let status = status.map(|status| AdmissionEvent::VoteStatus {
+                peer,
+                status: status.into(),
+            });
+            self.out
+                .extend(status.map(|event| Event::Admission(event).into()));
+            self.out.push(to_core(Input::Notification {
+                from: peer,
+                notification,
+            }));
         }
         if let Some((status, wants_response)) = exchange {
-            let event = AdmissionEvent::Status { peer, status: status.into(), wants_response };
+            let event = AdmissionEvent::Status {
+                peer,
+                status: status.into(),
+                wants_response,
+            };
             self.out.push(Event::Admission(event).into());
         }
     }
@@ -41,15 +54,25 @@ impl Mesh {
         for (server, request) in requests {
             match (request, self.peers.get(&server).and_then(|peer| peer.link)) {
                 // Dropped if the peer is not reading: a later status replaces it.
-                (StatusRequest::Send { wants_response }, Some(slot)) if self.links[slot].is_flushed() => {
+                (StatusRequest::Send { wants_response }, Some(slot))
+                    if self.links[slot].is_flushed() =>
+                {
                     let mut frame = Vec::new();
                     let own = self.shared.server.history.member.status_for(server);
-                    own.iter().for_each(|status| status::write_frame(status, wants_response, &mut frame));
+                    own.iter()
+                        .for_each(|status| status::write_frame(status, wants_response, &mut frame));
                     self.links[slot].put(&frame);
                     self.flush(registry, slot);
                 }
-                (StatusRequest::Send { wants_response: true }, None) => self.dial(registry, server),
-                (StatusRequest::Disconnect, Some(slot)) => self.close(registry, slot, "it holds another history"),
+                (
+                    StatusRequest::Send {
+                        wants_response: true,
+                    },
+                    None,
+                ) => self.dial(registry, server),
+                (StatusRequest::Disconnect, Some(slot)) => {
+                    self.close(registry, slot, "it holds another history")
+                }
                 (StatusRequest::Redial, Some(slot)) => {
                     self.peers.entry(server).and_modify(|peer| peer.link = None);
                     self.forget(registry, slot);

@@ -5,7 +5,9 @@ use super::sender::Sender;
 use crate::observability::traffic::Client;
 use crate::shared::memory::Buffered;
 use crate::shared::state::{Lent, Outbox};
-use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
+use oxkeeper_machine::sync::atomic::{
+    AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed,
+};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_replica::CloseReason;
 use oxkeeper_replica::lease_io::UNLIMITED;
@@ -154,8 +156,12 @@ impl ConnectionStats {
     pub fn answered_many(&self, count: u64, latency: i64, wall: Millis) {
         self.last_response.store(wall.0, Relaxed);
         self.last_latency.store(latency, Relaxed);
-        self.latency_count.store(self.latency_count.load(Relaxed) + count as i64, Relaxed);
-        self.latency_sum.store(self.latency_sum.load(Relaxed) + latency * count as i64, Relaxed);
+        self.latency_count
+            .store(self.latency_count.load(Relaxed) + count as i64, Relaxed);
+        self.latency_sum.store(
+            self.latency_sum.load(Relaxed) + latency * count as i64,
+            Relaxed,
+        );
         if latency < self.latency_min.load(Relaxed) {
             self.latency_min.store(latency, Relaxed);
         }
@@ -170,9 +176,13 @@ impl ConnectionStats {
             counter.store(0, Relaxed);
         }
         self.latency_min.store(i64::MAX, Relaxed);
-        for value in
-            [&self.latency_max, &self.latency_sum, &self.latency_count, &self.last_response, &self.last_latency]
-        {
+        for value in [
+            &self.latency_max,
+            &self.latency_sum,
+            &self.latency_count,
+            &self.last_response,
+            &self.last_latency,
+        ] {
             value.store(0, Relaxed);
         }
         self.last_op.store(0, Relaxed);

@@ -62,7 +62,9 @@ impl Order {
             Class::Here => self.in_core.is_empty(),
             Class::Core if self.in_core.is_empty() => true,
             Class::Core => {
-                !saturated && self.in_core.len() < CONNECTION_REQUESTS_MAX && self.bytes < CONNECTION_BYTES_MAX
+                !saturated
+                    && self.in_core.len() < CONNECTION_REQUESTS_MAX
+                    && self.bytes < CONNECTION_BYTES_MAX
             }
         }
     }
@@ -71,8 +73,15 @@ impl Order {
         self.submitted_with_size(request, 0);
     }
     pub(crate) fn submitted_with_size(&mut self, request: InCore, bytes: usize) {
-        assert!(self.in_core.len() < CONNECTION_REQUESTS_MAX, "{} requests in the core", self.in_core.len());
-        self.in_core.push_back((request, u32::try_from(bytes).expect("frames are below 2 GiB")));
+        assert!(
+            self.in_core.len() < CONNECTION_REQUESTS_MAX,
+            "{} requests in the core",
+            self.in_core.len()
+        );
+        self.in_core.push_back((
+            request,
+            u32::try_from(bytes).expect("frames are below 2 GiB"),
+        ));
         self.bytes += bytes;
         if request.is_read() {
             self.reads += 1;
@@ -84,7 +93,10 @@ impl Order {
     }
     /// Removes the oldest request, to which the core has responded.
     pub fn answered(&mut self) -> InCore {
-        let (request, bytes) = self.in_core.pop_front().expect("a response has a request in flight");
+        let (request, bytes) = self
+            .in_core
+            .pop_front()
+            .expect("a response has a request in flight");
         self.bytes -= bytes as usize;
         self.reads -= usize::from(request.is_read());
         if self.in_core.is_empty() && self.in_core.capacity() > KEPT_REQUESTS_MAX {
@@ -112,7 +124,10 @@ impl Order {
     }
     /// Removes all requests, when the connection closes.
     pub fn abandon(&mut self) -> impl Iterator<Item = InCore> {
-        std::mem::take(self).in_core.into_iter().map(|(request, _)| request)
+        std::mem::take(self)
+            .in_core
+            .into_iter()
+            .map(|(request, _)| request)
     }
 }
 
@@ -121,7 +136,12 @@ mod tests {
     use super::*;
 
     fn request(xid: i32) -> InCore {
-        InCore { xid: Xid(xid), op: 1, since: Millis(0), large_bytes: 0 }
+        InCore {
+            xid: Xid(xid),
+            op: 1,
+            since: Millis(0),
+            large_bytes: 0,
+        }
     }
 
     #[test]
@@ -143,7 +163,10 @@ mod tests {
         }
         assert_eq!(order.outstanding(), 3);
         for xid in 1..=3 {
-            assert!(!order.may_take(Class::Here, false), "before the response to {xid}");
+            assert!(
+                !order.may_take(Class::Here, false),
+                "before the response to {xid}"
+            );
             assert_eq!(order.answered().xid, Xid(xid));
         }
         assert!(order.may_take(Class::Here, false));

@@ -40,6 +40,13 @@ impl AtomicRestriction {
 
     /// Returns false if the restriction has been raised meanwhile.
     pub fn end_pause(&self) -> bool {
-        self.0.compare_exchange(Restriction::Paused as u8, Restriction::None as u8, Relaxed, Relaxed).is_ok()
+        self.0
+            .compare_exchange(
+                Restriction::Paused as u8,
+                Restriction::None as u8,
+                Relaxed,
+                Relaxed,
+            )
+            .is_ok()
     }
 }

@@ -51,7 +51,10 @@ impl Sender {
 
     /// Moves the state into a new sender for lending, and leaves this one empty.
     pub fn lend(&mut self) -> Sender {
-        assert!(self.unsent.is_empty() && self.failed.is_none(), "cannot lend a sender with unsent output");
+        assert!(
+            self.unsent.is_empty() && self.failed.is_none(),
+            "cannot lend a sender with unsent output"
+        );
         Sender::with_order(self.socket.clone(), std::mem::take(&mut self.order))
     }
 
@@ -62,7 +65,11 @@ impl Sender {
     /// Enters the unsent shared buffers in `held`, and measures all unsent output.
     #[inline]
     pub(crate) fn count_memory(&mut self, held: &Arc<HeldBuffers>, conn: ConnId) -> UnsentMemory {
-        if self.unsent.is_empty() { UnsentMemory::default() } else { self.unsent.count(held, conn) }
+        if self.unsent.is_empty() {
+            UnsentMemory::default()
+        } else {
+            self.unsent.count(held, conn)
+        }
     }
     /// Whether there is unsent output for which no event will come.
     pub(crate) fn can_send_more(&self) -> bool {
@@ -77,7 +84,8 @@ impl Sender {
     pub fn send(&mut self, out: &mut Vec<u8>) -> io::Result<()> {
         if !self.splices.is_empty() {
             let is_first = self.unsent.is_empty();
-            self.unsent.push_spliced(out, std::mem::take(&mut self.splices));
+            self.unsent
+                .push_spliced(out, std::mem::take(&mut self.splices));
             return if is_first { self.send_unsent() } else { Ok(()) };
         }
 
@@ -98,7 +106,11 @@ impl Sender {
 
     /// Adds output for [`Sender::send_unsent`].
     pub(crate) fn queue(&mut self, bytes: Vec<u8>, splices: Splices) {
-        if splices.is_empty() { self.unsent.push(bytes) } else { self.unsent.push_spliced(&bytes, splices) }
+        if splices.is_empty() {
+            self.unsent.push(bytes)
+        } else {
+            self.unsent.push_spliced(&bytes, splices)
+        }
     }
 
     pub fn send_unsent(&mut self) -> io::Result<()> {

@@ -57,7 +57,9 @@ impl Unsent {
     pub fn push(&mut self, bytes: Vec<u8>) {
         self.len += bytes.len();
         match self.parts.back_mut() {
-            Some(Part::Private(last)) if last.len() + bytes.len() <= COPIED_BYTES_MAX => last.extend_from_slice(&bytes),
+            Some(Part::Private(last)) if last.len() + bytes.len() <= COPIED_BYTES_MAX => {
+                last.extend_from_slice(&bytes)
+            }
             _ if bytes.is_empty() => {}
             _ => self.parts.push_back(Part::Private(bytes)),
         }
@@ -99,7 +101,10 @@ impl Unsent {
 
     /// Enters the shared buffers in `held`, and measures the queue.
     pub fn count(&mut self, held: &Arc<HeldBuffers>, conn: ConnId) -> UnsentMemory {
-        let mut memory = UnsentMemory { private: self.parts.capacity() * size_of::<Part>(), newly_shared: 0 };
+        let mut memory = UnsentMemory {
+            private: self.parts.capacity() * size_of::<Part>(),
+            newly_shared: 0,
+        };
         for part in &mut self.parts {
             match part {
                 Part::Private(bytes) => memory.private += bytes.capacity(),
@@ -134,13 +139,26 @@ mod tests {
             unsent.push(b"a".to_vec());
             unsent.push_spliced(b"bcde", splices);
             unsent.push(b"f".to_vec());
-            assert_eq!((unsent.count(&held, ConnId(1)).newly_shared, held.bytes()), (9, 0));
+            assert_eq!(
+                (unsent.count(&held, ConnId(1)).newly_shared, held.bytes()),
+                (9, 0)
+            );
 
             for expected in EXPECTED.chunks(step) {
-                assert_eq!(Vec::from_iter(unsent.front(step).iter().flat_map(|slice| slice.to_vec())), expected);
+                assert_eq!(
+                    Vec::from_iter(unsent.front(step).iter().flat_map(|slice| slice.to_vec())),
+                    expected
+                );
                 unsent.advance(expected.len());
             }
-            assert_eq!((unsent.len(), held.bytes(), SharedBytes::strong_count(&value)), (0, 0, 1));
+            assert_eq!(
+                (
+                    unsent.len(),
+                    held.bytes(),
+                    SharedBytes::strong_count(&value)
+                ),
+                (0, 0, 1)
+            );
         }
     }
 }

@@ -19,7 +19,9 @@ pub(super) fn stall_us(options: &RunOptions) -> u64 {
 /// TCP's backoff may block the quorum link for as long again, which must not reach `syncLimit`.
 pub(super) fn outage_us(options: &RunOptions) -> u64 {
     let link_us = (sync_us(options) / 2).saturating_sub(options.tick_ms * 1000 + POLL_US);
-    (options.session_timeout_ms * 500).saturating_sub(REDIAL_US).min(link_us)
+    (options.session_timeout_ms * 500)
+        .saturating_sub(REDIAL_US)
+        .min(link_us)
 }
 
 impl World {
@@ -29,29 +31,50 @@ impl World {
         let sides = if r.chance(50) { 0..2 } else { 1..2 };
 
         for key in self.connections(|kind, _| kind == Kind::Quorum) {
-            sides.clone().for_each(|side| self.net.stall(key, side, self.now + us));
+            sides
+                .clone()
+                .for_each(|side| self.net.stall(key, side, self.now + us));
         }
-        self.expect_undisturbed("clients through congestion", self.connected_clients(), |world| {
-            world.run_with_load(r, us)
-        });
+        self.expect_undisturbed(
+            "clients through congestion",
+            self.connected_clients(),
+            |world| world.run_with_load(r, us),
+        );
     }
 
     pub(super) fn drill_slow_disks(&mut self, r: &mut Random) {
-        self.expect_undisturbed("clients through a disk stall", self.connected_clients(), |world| {
-            world.hosts.iter().for_each(|host| host.pace.hangs.store(true, Relaxed));
-            world.run_with_load(r, stall_us(&world.options));
-            world.hosts.iter().for_each(|host| host.pace.hangs.store(false, Relaxed));
-        });
+        self.expect_undisturbed(
+            "clients through a disk stall",
+            self.connected_clients(),
+            |world| {
+                world
+                    .hosts
+                    .iter()
+                    .for_each(|host| host.pace.hangs.store(true, Relaxed));
+                world.run_with_load(r, stall_us(&world.options));
+                world
+                    .hosts
+                    .iter()
+                    .for_each(|host| host.pace.hangs.store(false, Relaxed));
+            },
+        );
     }
 
     pub(super) fn drill_outage(&mut self, r: &mut Random) {
-        let Some((_, (_, server))) = self.clients_of_followers().first().copied() else { return };
+        let Some((_, (_, server))) = self.clients_of_followers().first().copied() else {
+            return;
+        };
         let us = outage_us(&self.options);
 
         // The lease covers the next ping only if that is on time.
-        let idle_us_max = self.options.session_timeout_ms * 1000 / 3 + self.check.grace().0 as u64 * 500;
+        let idle_us_max =
+            self.options.session_timeout_ms * 1000 / 3 + self.check.grace().0 as u64 * 500;
         let mut clients = self.connected_clients();
-        clients.retain(|(c, _)| self.clients[*c].contact.has_requested_since(self.now.saturating_sub(idle_us_max)));
+        clients.retain(|(c, _)| {
+            self.clients[*c]
+                .contact
+                .has_requested_since(self.now.saturating_sub(idle_us_max))
+        });
 
         self.expect_undisturbed("clients through an outage", clients, |world| {
             world.isolate_from_peers(server);
@@ -62,7 +85,9 @@ impl World {
     }
 
     pub(super) fn drill_isolated_follower(&mut self) {
-        let Some((c, (_, server))) = self.clients_of_followers().first().copied() else { return };
+        let Some((c, (_, server))) = self.clients_of_followers().first().copied() else {
+            return;
+        };
         let session = self.clients[c].session.id();
 
         self.clients[c].hasty = true;
@@ -71,7 +96,10 @@ impl World {
 
         self.check.count("clients of an isolated follower");
         if self.check.has_expired(session) {
-            let text = format!("session {session} has expired, and only server {} was cut off", server + 1);
+            let text = format!(
+                "session {session} has expired, and only server {} was cut off",
+                server + 1
+            );
             self.check.fail("KeepsSessions", text);
         }
     }
@@ -102,7 +130,9 @@ impl World {
         let until = self.now + us;
 
         while self.now < until {
-            self.connected_clients().into_iter().for_each(|(c, _)| self.submit_read(c, r));
+            self.connected_clients()
+                .into_iter()
+                .for_each(|(c, _)| self.submit_read(c, r));
             self.run_for((self.options.session_timeout_ms * 250).min(until - self.now));
         }
     }
@@ -114,7 +144,11 @@ impl World {
         mut clients: Vec<(usize, (ConnKey, usize))>,
         fault: impl FnOnce(&mut World),
     ) {
-        let is_open = |key: &ConnKey| self.net.conn(*key).is_some_and(|conn| conn.closed == [false; 2]);
+        let is_open = |key: &ConnKey| {
+            self.net
+                .conn(*key)
+                .is_some_and(|conn| conn.closed == [false; 2])
+        };
         let lacks_lease_connection = self.links_without_status.iter().any(is_open);
 
         // An idle client may not have noticed that an earlier fault has broken its connection.
@@ -128,12 +162,19 @@ impl World {
         }
 
         if self.check.counts.leaders != leaders || !self.all_serve() {
-            self.check.fail("Undisturbed", format!("a server has left its role ({counter})"));
+            self.check.fail(
+                "Undisturbed",
+                format!("a server has left its role ({counter})"),
+            );
         }
         for (c, conn) in clients {
             self.check.count(counter);
             if self.clients[c].conn != Some(conn) {
-                let text = format!("client {} has lost its connection to server {} ({counter})", c + 1, conn.1 + 1);
+                let text = format!(
+                    "client {} has lost its connection to server {} ({counter})",
+                    c + 1,
+                    conn.1 + 1
+                );
                 self.check.fail("Undisturbed", text);
             }
         }

@@ -35,9 +35,13 @@ impl Leader {
         let mut queue = Vec::new();
         let committed = core.history.log.partition_point(|(zxid, _)| *zxid <= max);
         let begins = core.history.log.partition_point(|(zxid, _)| *zxid < last);
-        let from_log =
-            core.settings.release != Release::V34 && core.history.log.get(begins).is_some_and(|l| l.0 == last);
-        let known = if last >= min { window } else { &core.history.log[begins.min(committed)..committed] };
+        let from_log = core.settings.release != Release::V34
+            && core.history.log.get(begins).is_some_and(|l| l.0 == last);
+        let known = if last >= min {
+            window
+        } else {
+            &core.history.log[begins.min(committed)..committed]
+        };
         let found = if processed == last {
             queue.push(Packet::Diff { zxid: last });
             true
@@ -67,15 +71,28 @@ impl Leader {
 
     /// `startForwarding`: queues the outstanding proposals, except for observers.
     fn forward(&self, link: LinkId, queue: &mut Vec<Packet>) {
-        let outstanding = self.outstanding.iter().filter(|_| !self.handlers[&link].observer);
-        queue.extend(outstanding.map(|(zxid, p)| Packet::Proposal { zxid: *zxid, txn: p.txn.clone() }));
+        let outstanding = self
+            .outstanding
+            .iter()
+            .filter(|_| !self.handlers[&link].observer);
+        queue.extend(outstanding.map(|(zxid, p)| Packet::Proposal {
+            zxid: *zxid,
+            txn: p.txn.clone(),
+        }));
     }
 
     /// Appends NEWLEADER and sends the queue.
     fn start_sending(&mut self, core: &mut Core, link: LinkId) {
-        let config = (core.settings.release != Release::V34).then(|| core.votes.config().to_string());
-        let packet = Packet::NewLeader { epoch: self.epoch, config };
-        let handler = self.handlers.get_mut(&link).expect("it is being synchronised");
+        let config =
+            (core.settings.release != Release::V34).then(|| core.votes.config().to_string());
+        let packet = Packet::NewLeader {
+            epoch: self.epoch,
+            config,
+        };
+        let handler = self
+            .handlers
+            .get_mut(&link)
+            .expect("it is being synchronised");
         handler.sends = true;
         handler.stage = Stage::Syncing;
         handler.last_received = core.now.monotonic;
@@ -96,7 +113,10 @@ impl Leader {
                     core.report(PeerEvent::SendsState { zxid });
                     core.send(*link, Packet::Snap { zxid });
                     let due = now + Millis(core.random.below(STREAM_MS_MAX) as i64);
-                    handler.stage = Stage::Streaming { stream: Stream::begin(&self.tree), due };
+                    handler.stage = Stage::Streaming {
+                        stream: Stream::begin(&self.tree),
+                        due,
+                    };
                 }
                 Stage::Streaming { due, .. } if now >= *due => written.push_back(*link),
                 _ => {}
@@ -104,10 +124,15 @@ impl Leader {
         }
         for link in written {
             let handler = self.handlers.get_mut(&link).expect("found above");
-            let Stage::Streaming { stream, .. } = std::mem::replace(&mut handler.stage, Stage::Syncing) else {
+            let Stage::Streaming { stream, .. } =
+                std::mem::replace(&mut handler.stage, Stage::Syncing)
+            else {
                 unreachable!("it is being written")
             };
-            core.out.push(Output::SendImage { link, image: stream.finish(&self.tree) });
+            core.out.push(Output::SendImage {
+                link,
+                image: stream.finish(&self.tree),
+            });
             self.start_sending(core, link);
         }
     }
@@ -115,7 +140,12 @@ impl Leader {
 
 /// `queueCommittedProposals`: DIFF if the learner's last transaction is known, otherwise TRUNC to the previous one within the same epoch.
 /// Returns false if a snapshot is needed.
-fn queue_committed(known: &[(Zxid, Bytes)], last: Zxid, max: Zxid, queue: &mut Vec<Packet>) -> bool {
+fn queue_committed(
+    known: &[(Zxid, Bytes)],
+    last: Zxid,
+    max: Zxid,
+    queue: &mut Vec<Packet>,
+) -> bool {
     let is_epoch_start = last.counter() == 0;
     let mut before = None;
     for (zxid, txn) in known {
@@ -130,11 +160,16 @@ fn queue_committed(known: &[(Zxid, Bytes)], last: Zxid, max: Zxid, queue: &mut V
             }
             match before {
                 _ if is_epoch_start => queue.push(Packet::Diff { zxid: max }),
-                Some(before) if zxid.epoch() == last.epoch() => queue.push(Packet::Trunc { zxid: before }),
+                Some(before) if zxid.epoch() == last.epoch() => {
+                    queue.push(Packet::Trunc { zxid: before })
+                }
                 _ => return false,
             }
         }
-        queue.push(Packet::Proposal { zxid: *zxid, txn: txn.clone() });
+        queue.push(Packet::Proposal {
+            zxid: *zxid,
+            txn: txn.clone(),
+        });
         queue.push(Packet::Commit { zxid: *zxid });
     }
     if queue.is_empty() && is_epoch_start {

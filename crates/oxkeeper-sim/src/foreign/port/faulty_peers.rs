@@ -26,7 +26,13 @@ pub(super) struct FaultyLink {
 impl ForeignPeers {
     /// A learner has connected to a faulty leader.
     pub(super) fn add_faulty_leader(&mut self, seed: u64, of: usize, name: u64, key: ConnKey) {
-        let link = FaultyLink { peer: FaultyPeer::leader(seed), of, key, side: 1, received: Link::default() };
+        let link = FaultyLink {
+            peer: FaultyPeer::leader(seed),
+            of,
+            key,
+            side: 1,
+            received: Link::default(),
+        };
         self.faulty_peers.insert(name, link);
     }
 }
@@ -49,17 +55,29 @@ impl World {
                 if self.is_foreign(h) {
                     return;
                 }
-                let observers: Vec<ServerId> = self.hosts[self.options.voters..].iter().map(|host| host.id).collect();
+                let observers: Vec<ServerId> = self.hosts[self.options.voters..]
+                    .iter()
+                    .map(|host| host.id)
+                    .collect();
                 let machine = (h + 1) % self.hosts.len();
                 if !self.reachable(machine, h) {
                     return;
                 }
-                let Some((name, key)) = self.open_from(Kind::Quorum, [machine, h], h) else { return };
+                let Some((name, key)) = self.open_from(Kind::Quorum, [machine, h], h) else {
+                    return;
+                };
                 let mut peer = FaultyPeer::learner(seed, &observers);
                 let outputs = peer.begin();
-                self.foreign_peers
-                    .faulty_peers
-                    .insert(name, FaultyLink { peer, of: h, key, side: 0, received: Link::default() });
+                self.foreign_peers.faulty_peers.insert(
+                    name,
+                    FaultyLink {
+                        peer,
+                        of: h,
+                        key,
+                        side: 0,
+                        received: Link::default(),
+                    },
+                );
                 self.send_faulty(name, outputs);
             }
         }
@@ -71,20 +89,36 @@ impl World {
             return;
         }
         let of_it = |(to, _): &mut (usize, u64)| *to == h;
-        let seeds: Vec<u64> = self.foreign_peers.forged_votes.extract_if(.., of_it).map(|(_, seed)| seed).collect();
+        let seeds: Vec<u64> = self
+            .foreign_peers
+            .forged_votes
+            .extract_if(.., of_it)
+            .map(|(_, seed)| seed)
+            .collect();
         let members: Vec<ServerId> = self.hosts.iter().map(|host| host.id).collect();
         // The server accepts election connections only from higher IDs.
         let me = self.hosts[h].id;
-        let above: Vec<ServerId> =
-            members.iter().copied().filter(|id| *id > me && id.0 as usize <= self.options.voters).collect();
+        let above: Vec<ServerId> = members
+            .iter()
+            .copied()
+            .filter(|id| *id > me && id.0 as usize <= self.options.voters)
+            .collect();
         for seed in seeds.into_iter().filter(|_| !above.is_empty()) {
             let r = &mut Random::new(seed, "false vote");
             let from = *r.pick(&above);
             let notification = forged_vote(r, &members);
-            self.trace.note(self.now, Actor::Server(h), "false vote", &[], || format!("{from:?} {notification:?}"));
+            self.trace
+                .note(self.now, Actor::Server(h), "false vote", &[], || {
+                    format!("{from:?} {notification:?}")
+                });
             let machine = from.0 as usize - 1;
-            let Some((_, key)) = self.open_from(Kind::Election, [machine, h], h) else { continue };
-            for bytes in [wire::greeting(from, Release::V395), wire::notification(&notification)] {
+            let Some((_, key)) = self.open_from(Kind::Election, [machine, h], h) else {
+                continue;
+            };
+            for bytes in [
+                wire::greeting(from, Release::V395),
+                wire::notification(&notification),
+            ] {
                 self.net.send(self.now, key, 0, Message::Bytes(bytes));
             }
             self.net.close(self.now, key, 0);
@@ -92,7 +126,11 @@ impl World {
     }
 
     pub(super) fn deliver_to_faulty_peer(&mut self, name: u64, message: Message) {
-        let link = self.foreign_peers.faulty_peers.get_mut(&name).expect("looked up by the caller");
+        let link = self
+            .foreign_peers
+            .faulty_peers
+            .get_mut(&name)
+            .expect("looked up by the caller");
         let mut outputs = Vec::new();
         match message {
             Message::Bytes(bytes) => {
@@ -112,16 +150,33 @@ impl World {
     }
 
     fn send_faulty(&mut self, name: u64, outputs: Vec<WireOutput>) {
-        let Some(FaultyLink { peer, of, key, side, .. }) = self.foreign_peers.faulty_peers.get(&name) else { return };
+        let Some(FaultyLink {
+            peer,
+            of,
+            key,
+            side,
+            ..
+        }) = self.foreign_peers.faulty_peers.get(&name)
+        else {
+            return;
+        };
         let (h, key, side, expects_close) = (*of, *key, *side, peer.expects_close());
         if outputs.is_empty() {
             return;
         }
-        self.trace.note(self.now, Actor::Server(h), "is lied to", &[], || format!("{outputs:?}"));
+        self.trace
+            .note(self.now, Actor::Server(h), "is lied to", &[], || {
+                format!("{outputs:?}")
+            });
         for outputs in outputs {
             match outputs {
-                WireOutput::Packet(packet) => self.net.send(self.now, key, side, Message::Bytes(wire::packet(&packet))),
-                WireOutput::Bytes(bytes) => self.net.send(self.now, key, side, Message::Bytes(bytes)),
+                WireOutput::Packet(packet) => {
+                    self.net
+                        .send(self.now, key, side, Message::Bytes(wire::packet(&packet)))
+                }
+                WireOutput::Bytes(bytes) => {
+                    self.net.send(self.now, key, side, Message::Bytes(bytes))
+                }
                 WireOutput::Cut => {
                     self.net.close(self.now, key, side);
                     self.check.counts.lies_refused += 1;
@@ -132,25 +187,45 @@ impl World {
         }
         if expects_close {
             let life = self.hosts[h].life;
-            self.at(self.now + CLOSE_WITHIN_US, Event::Foreign(h, 0, PortEvent::Judge { liar: name, life }));
+            self.at(
+                self.now + CLOSE_WITHIN_US,
+                Event::Foreign(h, 0, PortEvent::Judge { liar: name, life }),
+            );
         }
     }
 
     /// The link must be closed by now, unless the server was paused, unreachable or not leading.
     pub(super) fn check_faulty_link(&mut self, h: usize, name: u64, life: u64) {
-        let Some(FaultyLink { of, key, side, .. }) = self.foreign_peers.faulty_peers.get(&name) else { return };
+        let Some(FaultyLink { of, key, side, .. }) = self.foreign_peers.faulty_peers.get(&name)
+        else {
+            return;
+        };
         assert_eq!(*of, h, "the link belongs to this server");
         let is_reachable = |[from, to]: [usize; 2]| self.reachable(from, to);
-        let is_open = self.net.conn(*key).is_some_and(|conn| !conn.closed[1 - *side] && is_reachable(conn.ends));
+        let is_open = self
+            .net
+            .conn(*key)
+            .is_some_and(|conn| !conn.closed[1 - *side] && is_reachable(conn.ends));
         let host = &self.hosts[h];
-        let Some(running) = host.running.as_ref().filter(|_| host.life == life && !host.paused) else { return };
+        let Some(running) = host
+            .running
+            .as_ref()
+            .filter(|_| host.life == life && !host.paused)
+        else {
+            return;
+        };
         // After a pause, the time counts from the resumption.
         if host.resumed_at + CLOSE_WITHIN_US > self.now {
-            return self
-                .at(host.resumed_at + CLOSE_WITHIN_US, Event::Foreign(h, 0, PortEvent::Judge { liar: name, life }));
+            return self.at(
+                host.resumed_at + CLOSE_WITHIN_US,
+                Event::Foreign(h, 0, PortEvent::Judge { liar: name, life }),
+            );
         }
         if is_open && running.mode == Mode::Leader {
-            self.check.fail("LiarBelieved", format!("server {} keeps the link of a faulty peer", h + 1));
+            self.check.fail(
+                "LiarBelieved",
+                format!("server {} keeps the link of a faulty peer", h + 1),
+            );
         }
     }
 }

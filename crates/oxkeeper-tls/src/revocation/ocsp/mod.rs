@@ -40,14 +40,25 @@ pub(super) enum Verdict {
 
 /// The first HTTP responder in the Authority Information Access extension.
 pub(super) fn responder_url(certificate: &X509Certificate<'_>) -> Option<String> {
-    let all = certificate.extensions().iter().flat_map(|extension| match extension.parsed_extension() {
-        ParsedExtension::AuthorityInfoAccess(access) => access.accessdescs.as_slice(),
-        _ => &[],
-    });
-    all.filter(|access| access.access_method == OID_PKIX_ACCESS_DESCRIPTOR_OCSP).find_map(|access| {
-        let GeneralName::URI(uri) = access.access_location else { return None };
-        if let Location::Http(url) = Location::parse(uri)? { Some(url) } else { None }
-    })
+    let all =
+        certificate
+            .extensions()
+            .iter()
+            .flat_map(|extension| match extension.parsed_extension() {
+                ParsedExtension::AuthorityInfoAccess(access) => access.accessdescs.as_slice(),
+                _ => &[],
+            });
+    all.filter(|access| access.access_method == OID_PKIX_ACCESS_DESCRIPTOR_OCSP)
+        .find_map(|access| {
+            let GeneralName::URI(uri) = access.access_location else {
+                return None;
+            };
+            if let Location::Http(url) = Location::parse(uri)? {
+                Some(url)
+            } else {
+                None
+            }
+        })
 }
 
 /// Dropping it aborts its queries and joins its threads.
@@ -87,7 +98,10 @@ struct Entry {
 
 impl Responder {
     pub fn new(url: String) -> Responder {
-        Responder(Arc::new(Shared { url, ..Shared::default() }))
+        Responder(Arc::new(Shared {
+            url,
+            ..Shared::default()
+        }))
     }
 
     pub fn url(&self) -> &str {
@@ -102,7 +116,10 @@ impl Responder {
         }
         if cache.threads.len() < cache.entries.len().min(THREADS_MAX) {
             let shared = self.0.clone();
-            match std::thread::Builder::new().name("ocsp".into()).spawn(move || shared.run()) {
+            match std::thread::Builder::new()
+                .name("ocsp".into())
+                .spawn(move || shared.run())
+            {
                 Ok(thread) => cache.threads.push(thread),
                 Err(error) if cache.threads.is_empty() => {
                     return Verdict::Failed(format!("cannot start a thread: {error}"));
@@ -113,7 +130,13 @@ impl Responder {
         if may_block {
             cache = self.0.wait_for_new_entries(cache);
         }
-        match (cache.entries.get(&id).map_or(Verdict::Pending, |entry| entry.verdict(now)), &cache.outage) {
+        match (
+            cache
+                .entries
+                .get(&id)
+                .map_or(Verdict::Pending, |entry| entry.verdict(now)),
+            &cache.outage,
+        ) {
             // Otherwise each new certificate would queue for its own timeout before a CRL could clear it.
             (Verdict::Pending, Some(outage)) => Verdict::Failed(outage.clone()),
             (verdict, _) => verdict,
@@ -142,21 +165,37 @@ impl Shared {
     }
 
     fn wait_for_new_entries<'a>(&self, cache: MutexGuard<'a, Cache>) -> MutexGuard<'a, Cache> {
-        let is_pending = |cache: &mut Cache| cache.entries.values().any(|entry| entry.queried.is_none());
-        let waited = self.finished.wait_timeout_while(cache, 2 * download::TIMEOUT, is_pending);
+        let is_pending =
+            |cache: &mut Cache| cache.entries.values().any(|entry| entry.queried.is_none());
+        let waited = self
+            .finished
+            .wait_timeout_while(cache, 2 * download::TIMEOUT, is_pending);
         waited.unwrap_or_else(PoisonError::into_inner).0
     }
 
     fn run(&self) {
         while let Some(query) = self.next_query() {
-            let response = download::fetch(&self.url, Some(&query.request), RESPONSE_BYTES_MAX, &self.cancellation);
+            let response = download::fetch(
+                &self.url,
+                Some(&query.request),
+                RESPONSE_BYTES_MAX,
+                &self.cancellation,
+            );
             if self.cancellation.is_cancelled() {
                 return;
             }
             let is_outage = matches!(response, Err(download::Error::NoResponse(_)));
-            let response = response.map_err(|error| format!("cannot query the OCSP responder: {error}"));
-            let (outage, now) = (response.as_ref().err().filter(|_| is_outage).cloned(), UnixTime::now());
-            let result = response.and_then(|bytes| query.validate(&bytes, now).map_err(|error| error.to_string()));
+            let response =
+                response.map_err(|error| format!("cannot query the OCSP responder: {error}"));
+            let (outage, now) = (
+                response.as_ref().err().filter(|_| is_outage).cloned(),
+                UnixTime::now(),
+            );
+            let result = response.and_then(|bytes| {
+                query
+                    .validate(&bytes, now)
+                    .map_err(|error| error.to_string())
+            });
 
             let mut cache = self.lock();
             let is_known_outage = cache.outage.is_some() && outage.is_some();
@@ -165,13 +204,17 @@ impl Shared {
                 cache.entries.remove(&query.id);
             }
             let entry = cache.entries.get_mut(&query.id);
-            let has_recovered = result.is_ok() && entry.as_ref().is_some_and(|entry| entry.error.is_some());
+            let has_recovered =
+                result.is_ok() && entry.as_ref().is_some_and(|entry| entry.error.is_some());
             let new_error = entry.and_then(|entry| entry.record(result));
             cache.retry_failures(has_recovered);
             drop(cache);
             self.finished.notify_all();
             if let Some(error) = new_error.filter(|_| !is_known_outage) {
-                tracing::warn!("{}: {error}; using earlier responses and CRLs while they are valid", self.url);
+                tracing::warn!(
+                    "{}: {error}; using earlier responses and CRLs while they are valid",
+                    self.url
+                );
             }
         }
     }
@@ -180,7 +223,10 @@ impl Shared {
     fn next_query(&self) -> Option<Arc<Query>> {
         let mut cache = self.lock();
         while !self.cancellation.is_cancelled() {
-            let idle = cache.entries.values_mut().filter_map(|entry| Some((entry.due?, entry)));
+            let idle = cache
+                .entries
+                .values_mut()
+                .filter_map(|entry| Some((entry.due?, entry)));
             let pause = match idle.min_by_key(|(due, entry)| (entry.queried.is_some(), *due)) {
                 Some((due, entry)) if due <= Instant::now() => {
                     entry.due = None;
@@ -191,7 +237,11 @@ impl Shared {
                 Some((due, _)) => due.saturating_duration_since(Instant::now()),
                 None => REFRESH_INTERVAL,
             };
-            cache = self.due.wait_timeout(cache, pause).unwrap_or_else(PoisonError::into_inner).0;
+            cache = self
+                .due
+                .wait_timeout(cache, pause)
+                .unwrap_or_else(PoisonError::into_inner)
+                .0;
         }
         None
     }
@@ -202,7 +252,11 @@ impl Cache {
     /// They are retried in turn, which spares a struggling responder, and all at once when it has recovered.
     fn retry_failures(&mut self, has_recovered: bool) {
         let now = Instant::now();
-        let mut failed = self.entries.values_mut().filter(|entry| entry.error.is_some()).peekable();
+        let mut failed = self
+            .entries
+            .values_mut()
+            .filter(|entry| entry.error.is_some())
+            .peekable();
         if failed.peek().is_none() {
             self.outage = None;
         }
@@ -219,17 +273,29 @@ impl Cache {
         let now = Instant::now();
         if let Some(entry) = self.entries.get_mut(&query.id) {
             entry.used = now;
-            let (Some(due), Some(queried)) = (&mut entry.due, entry.queried) else { return false };
+            let (Some(due), Some(queried)) = (&mut entry.due, entry.queried) else {
+                return false;
+            };
             let soon = queried + REFRESH_INTERVAL_MIN;
             return std::mem::replace(due, soon) > soon;
         }
         if self.entries.len() >= ENTRIES_MAX
-            && let Some(oldest) = self.entries.values().min_by_key(|entry| entry.used).map(|entry| entry.query.clone())
+            && let Some(oldest) = self
+                .entries
+                .values()
+                .min_by_key(|entry| entry.used)
+                .map(|entry| entry.query.clone())
         {
             self.entries.remove(&oldest.id);
         }
-        let entry =
-            Entry { query: query.into(), statement: None, error: None, used: now, queried: None, due: Some(now) };
+        let entry = Entry {
+            query: query.into(),
+            statement: None,
+            error: None,
+            used: now,
+            queried: None,
+            due: Some(now),
+        };
         self.entries.insert(entry.query.id.clone(), entry);
         true
     }
@@ -242,13 +308,17 @@ impl Entry {
         (self.queried, self.due) = (Some(now), Some(now + REFRESH_INTERVAL));
         // A replayed response cannot undo a revocation. A revocation counts even from a replica with an earlier date.
         if let Ok(mut new) = result
-            && self.statement.is_none_or(|old| match (old.status, new.status) {
-                (_, Status::Revoked) => true,
-                (Status::Revoked, _) => new.this_update > old.this_update,
-                _ => new.this_update >= old.this_update,
-            })
+            && self
+                .statement
+                .is_none_or(|old| match (old.status, new.status) {
+                    (_, Status::Revoked) => true,
+                    (Status::Revoked, _) => new.this_update > old.this_update,
+                    _ => new.this_update >= old.this_update,
+                })
         {
-            new.this_update = self.statement.map_or(new.this_update, |old| old.this_update.max(new.this_update));
+            new.this_update = self
+                .statement
+                .map_or(new.this_update, |old| old.this_update.max(new.this_update));
             self.statement = Some(new);
         }
         let previous = std::mem::replace(&mut self.error, result.err());
@@ -286,11 +356,17 @@ mod tests {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let start = Instant::now();
         let responder = Responder::new(format!("http://{}/ocsp", silent.local_addr().unwrap()));
-        assert_eq!(responder.verdict(query, false, UnixTime::now()), Verdict::Pending);
+        assert_eq!(
+            responder.verdict(query, false, UnixTime::now()),
+            Verdict::Pending
+        );
         let _connection = silent.accept().unwrap();
         let shared = Arc::downgrade(&responder.0);
         drop(responder);
         assert_eq!(shared.strong_count(), 0, "a thread still holds the cache");
-        assert!(start.elapsed() < download::TIMEOUT, "the drop waited for the query's timeout");
+        assert!(
+            start.elapsed() < download::TIMEOUT,
+            "the drop waited for the query's timeout"
+        );
     }
 }

@@ -48,10 +48,16 @@ pub struct Statement {
 impl Statement {
     pub fn check_dates(&self, now: UnixTime) -> Result<(), Error> {
         if self.this_update.as_secs() > now.as_secs() + CLOCK_SKEW_SECONDS {
-            return Err(Error::Invalid(format!("is not valid before {}; check the clocks", date(self.this_update))));
+            return Err(Error::Invalid(format!(
+                "is not valid before {}; check the clocks",
+                date(self.this_update)
+            )));
         }
         if self.next_update.as_secs() + CLOCK_SKEW_SECONDS < now.as_secs() {
-            return Err(Error::Invalid(format!("expired on {}", date(self.next_update))));
+            return Err(Error::Invalid(format!(
+                "expired on {}",
+                date(self.next_update)
+            )));
         }
         Ok(())
     }
@@ -76,7 +82,10 @@ impl Query {
     ) -> der::Result<Query> {
         let hash = |bytes: &[u8]| OctetString::new(Sha1::digest(bytes).to_vec());
         let id = CertId {
-            hash_algorithm: Algorithm { oid: SHA1, parameters: Some(AnyRef::NULL) },
+            hash_algorithm: Algorithm {
+                oid: SHA1,
+                parameters: Some(AnyRef::NULL),
+            },
             issuer_name_hash: hash(certificate.issuer().as_raw())?,
             issuer_key_hash: hash(&issuer.public_key().subject_public_key.data)?,
             serial: AnyRef::new(Tag::Integer, certificate.raw_serial())?,
@@ -113,26 +122,50 @@ impl Query {
     fn statement(&self, data: &ResponseData<'_>, now: UnixTime) -> Result<Statement, Error> {
         let id = CertId::from_der(&self.id)?;
         let mut statements = Vec::new();
-        for single in data.responses.iter().filter(|single| single.id.matches(&id)) {
+        for single in data
+            .responses
+            .iter()
+            .filter(|single| single.id.matches(&id))
+        {
             let mut extensions = data.extensions.iter().chain(&single.extensions).flatten();
             if let Some(extension) = extensions.find(|extension| extension.critical == Some(true)) {
-                return Err(Error::Invalid(format!("has an unsupported critical extension ({})", extension.oid)));
+                return Err(Error::Invalid(format!(
+                    "has an unsupported critical extension ({})",
+                    extension.oid
+                )));
             }
             let status = match single.status.tag() {
-                Tag::ContextSpecific { number: TagNumber(0), .. } => Status::Good,
-                Tag::ContextSpecific { number: TagNumber(1), .. } => Status::Revoked,
+                Tag::ContextSpecific {
+                    number: TagNumber(0),
+                    ..
+                } => Status::Good,
+                Tag::ContextSpecific {
+                    number: TagNumber(1),
+                    ..
+                } => Status::Revoked,
                 _ => Status::Unknown,
             };
             let next_update = time(single.next_update.unwrap_or(single.this_update))?;
-            statements.push(Statement { status, this_update: time(single.this_update)?, next_update });
+            statements.push(Statement {
+                status,
+                this_update: time(single.this_update)?,
+                next_update,
+            });
         }
-        let worst = statements.into_iter().max_by_key(|statement| statement.status);
+        let worst = statements
+            .into_iter()
+            .max_by_key(|statement| statement.status);
         let statement = worst.ok_or_else(|| Error::Invalid("is for another certificate".into()))?;
         statement.check_dates(now).map(|()| statement)
     }
 
     /// The responder ID is only a hint for finding the key, so each candidate is tried instead.
-    fn check_signer(&self, der: &[u8], basic: &BasicResponse<'_>, now: UnixTime) -> Result<(), Error> {
+    fn check_signer(
+        &self,
+        der: &[u8],
+        basic: &BasicResponse<'_>,
+        now: UnixTime,
+    ) -> Result<(), Error> {
         let issuer = rules::parse(&self.issuer).expect("it was parsed before");
         let is_signer = |signer: &X509Certificate<'_>| {
             signature::is_signed_by(der, signer, &self.algorithms).ok_or_else(|| {
@@ -148,7 +181,9 @@ impl Query {
             if let Ok(signer) = rules::parse(&certificate)
                 && is_signer(&signer)?
             {
-                let Err(error) = self.check_delegation(&signer, &issuer, now) else { return Ok(()) };
+                let Err(error) = self.check_delegation(&signer, &issuer, now) else {
+                    return Ok(());
+                };
                 problem = format!("has an unauthorised signer: {}", describe(&error, ""));
             }
         }
@@ -166,7 +201,10 @@ impl Query {
             return Err(rules::refusal(signer, "is from another CA"));
         }
         signature::check_certificate(signer, issuer, &self.algorithms)?;
-        if !signer.extended_key_usage().is_ok_and(|usage| usage.is_some_and(|usage| usage.value.ocsp_signing)) {
+        if !signer
+            .extended_key_usage()
+            .is_ok_and(|usage| usage.is_some_and(|usage| usage.value.ocsp_signing))
+        {
             return Err(rules::refusal(signer, "lacks extendedKeyUsage OCSPSigning"));
         }
         rules::check_dates(signer, now)

@@ -5,7 +5,11 @@ use super::*;
 
 /// The leaders that the servers which are up have settled on, or 0.
 fn leaders(world: &World) -> Vec<i64> {
-    world.leaders().into_iter().map(|leader| leader.unwrap_or(0)).collect()
+    world
+        .leaders()
+        .into_iter()
+        .map(|leader| leader.unwrap_or(0))
+        .collect()
 }
 
 fn start_in_order(world: &mut World, ids: impl IntoIterator<Item = i64>) {
@@ -33,7 +37,10 @@ fn of_five_fresh_servers_started_in_order_the_third_leads() {
     assert_eq!(leaders(&world), [3, 3, 3, 3]);
     start_in_order(&mut world, [5]);
     assert_eq!(leaders(&world), [3, 3, 3, 3, 3]);
-    assert_eq!(world.now, began, "with links known no election waits for a timer");
+    assert_eq!(
+        world.now, began,
+        "with links known no election waits for a timer"
+    );
 }
 
 #[test]
@@ -70,7 +77,11 @@ fn the_death_of_a_leader_costs_no_wait_when_its_link_is_known_down() {
     world.kill(2);
     world.look(1);
     world.flow();
-    assert_eq!(leaders(&world), [0, 2], "3 still follows, as far as it knows");
+    assert_eq!(
+        leaders(&world),
+        [0, 2],
+        "3 still follows, as far as it knows"
+    );
     world.look(3);
     world.flow();
     assert_eq!((leaders(&world), world.now), (vec![3, 3], began));
@@ -92,7 +103,10 @@ fn unreported_leader_crash_costs_one_wait() {
     world.flow();
     assert_eq!(leaders(&world), [0, 0]);
     world.pass();
-    assert_eq!((leaders(&world), world.now - began), (vec![3, 3], Millis(200)));
+    assert_eq!(
+        (leaders(&world), world.now - began),
+        (vec![3, 3], Millis(200))
+    );
 }
 
 #[test]
@@ -107,7 +121,12 @@ fn rounds_that_differ_become_the_largest() {
     world.start(3);
     world.flow();
     assert_eq!(leaders(&world), [3, 3, 3]);
-    assert!(world.servers.values().all(|server| server.elector.round() == 6));
+    assert!(
+        world
+            .servers
+            .values()
+            .all(|server| server.elector.round() == 6)
+    );
 }
 
 #[test]
@@ -157,7 +176,8 @@ fn observers_follow_but_do_not_elect() {
 
 #[test]
 fn a_server_without_weight_never_leads_but_follows() {
-    let mut world = World::new(members(3, 3, "group.1=1:2:3\nweight.3=0\n")).with_history(3, 9, zxid(9, 9));
+    let mut world =
+        World::new(members(3, 3, "group.1=1:2:3\nweight.3=0\n")).with_history(3, 9, zxid(9, 9));
     start_in_order(&mut world, [3, 1]);
     assert_eq!(leaders(&world), [0, 0]);
     start_in_order(&mut world, [2]);
@@ -182,7 +202,15 @@ fn a_majority_of_groups_elects() {
     let groups = "group.1=1:2:3\ngroup.2=4:5:6\ngroup.3=7:8:9\n";
     let mut world = World::new(members(9, 9, groups));
     start_in_order(&mut world, [1, 2, 3, 7, 4]);
-    assert_eq!(leaders(&world), [0; 5], "five of nine, but of one group only");
+    assert_eq!(
+        leaders(&world),
+        [0; 5],
+        "five of nine, but of one group only"
+    );
     start_in_order(&mut world, [5]);
-    assert_eq!(leaders(&world), [7; 6], "two of three in two groups of three");
+    assert_eq!(
+        leaders(&world),
+        [7; 6],
+        "two of three in two groups of three"
+    );
 }

@@ -21,8 +21,16 @@ pub(super) fn ensemble(text: &str) -> Ensemble {
 
 /// Voters 1 to `voters`, then observers up to `members`, then `more` lines.
 pub(super) fn members(voters: i64, members: i64, more: &str) -> Ensemble {
-    let role = |id| if id <= voters { "participant" } else { "observer" };
-    let lines: String = (1..=members).map(|id| format!("server.{id}=h{id}:1:2:{}\n", role(id))).collect();
+    let role = |id| {
+        if id <= voters {
+            "participant"
+        } else {
+            "observer"
+        }
+    };
+    let lines: String = (1..=members)
+        .map(|id| format!("server.{id}=h{id}:1:2:{}\n", role(id)))
+        .collect();
     ensemble(&(lines + more))
 }
 
@@ -31,8 +39,22 @@ pub(super) fn zxid(epoch: i64, counter: u32) -> Zxid {
 }
 
 /// A notification of format 2 without a configuration.
-pub(super) fn note(state: PeerState, leader: i64, zxid: Zxid, round: i64, epoch: i64) -> Notification {
-    Notification { state, leader: ServerId(leader), zxid, round, peer_epoch: Epoch(epoch), version: 2, config: None }
+pub(super) fn note(
+    state: PeerState,
+    leader: i64,
+    zxid: Zxid,
+    round: i64,
+    epoch: i64,
+) -> Notification {
+    Notification {
+        state,
+        leader: ServerId(leader),
+        zxid,
+        round,
+        peer_epoch: Epoch(epoch),
+        version: 2,
+        config: None,
+    }
 }
 
 /// One election and the messages that it wants to send.
@@ -45,7 +67,11 @@ pub(super) struct One {
 impl One {
     /// Has begun to look.
     pub fn new(options: ZabOptions, last: Zxid, epoch: i64) -> One {
-        let mut one = One { election: Election::new(&options), now: Millis(1000), sent: Vec::new() };
+        let mut one = One {
+            election: Election::new(&options),
+            now: Millis(1000),
+            sent: Vec::new(),
+        };
         one.look(last, epoch);
         one
     }
@@ -63,14 +89,18 @@ impl One {
 
     pub fn hear(&mut self, from: i64, n: Notification) -> Option<Elected> {
         let mut out = Vec::new();
-        let elected = self.election.on_notification(self.now, ServerId(from), n, &mut out);
+        let elected = self
+            .election
+            .on_notification(self.now, ServerId(from), n, &mut out);
         self.take(out);
         elected
     }
 
     pub fn link(&mut self, peer: i64, up: bool) -> Option<Elected> {
         let mut out = Vec::new();
-        let elected = self.election.on_link(self.now, ServerId(peer), up, &mut out);
+        let elected = self
+            .election
+            .on_link(self.now, ServerId(peer), up, &mut out);
         self.take(out);
         elected
     }
@@ -86,15 +116,24 @@ impl One {
     /// The recipients since the last call, and the vote in the last notification.
     pub fn told(&mut self) -> (Vec<i64>, Option<(PeerState, i64, i64)>) {
         let to = self.sent.iter().map(|(to, _)| *to).collect();
-        let last = self.sent.last().map(|(_, n)| (n.state, n.leader.0, n.round));
+        let last = self
+            .sent
+            .last()
+            .map(|(_, n)| (n.state, n.leader.0, n.round));
         self.sent.clear();
         (to, last)
     }
 
     fn take(&mut self, out: Vec<Output>) {
         for output in out {
-            let Output::Notify { to, notification } = output else { panic!("not of an election: {output:?}") };
-            assert_ne!(to.0, self.election.electorate.me().0, "a server never notifies itself");
+            let Output::Notify { to, notification } = output else {
+                panic!("not of an election: {output:?}")
+            };
+            assert_ne!(
+                to.0,
+                self.election.electorate.me().0,
+                "a server never notifies itself"
+            );
             self.sent.push((to.0, notification));
         }
     }

@@ -63,7 +63,14 @@ impl Run {
             }
         }
         let kills = random.chance(3);
-        Run { seed, random, world, quorums, kills, leader_of_round: BTreeMap::new() }
+        Run {
+            seed,
+            random,
+            world,
+            quorums,
+            kills,
+            leader_of_round: BTreeMap::new(),
+        }
     }
 
     /// All decide and agree, with whatever happens on the way.
@@ -89,7 +96,11 @@ impl Run {
                 return;
             }
         }
-        panic!("seed {}: no agreement: {:?}", self.seed, self.world.leaders());
+        panic!(
+            "seed {}: no agreement: {:?}",
+            self.seed,
+            self.world.leaders()
+        );
     }
 
     fn restart_random_election(&mut self) {
@@ -129,9 +140,15 @@ impl Run {
         let up = self.world.up();
         let due = |world: &World, id: i64| {
             let server = &world.servers[&id];
-            server.elector.next_deadline().unwrap_or(server.settled_at + ROLE_TRIED).max(world.now)
+            server
+                .elector
+                .next_deadline()
+                .unwrap_or(server.settled_at + ROLE_TRIED)
+                .max(world.now)
         };
-        let Some(id) = up.into_iter().min_by_key(|id| due(&self.world, *id)) else { return };
+        let Some(id) = up.into_iter().min_by_key(|id| due(&self.world, *id)) else {
+            return;
+        };
         self.world.now = due(&self.world, id);
         let Some(leader) = self.world.leader_of(id) else {
             self.world.tick(id);
@@ -166,10 +183,29 @@ impl Run {
             }
             // Servers keep their histories in this test, so this holds however often they start anew.
             let known = *self.leader_of_round.entry(round).or_insert(leader);
-            assert!(known == leader || self.kills, "seed {}: {known} and {leader} lead in round {round}", self.seed);
-            let rank = |id: i64| (self.world.servers[&id].epoch, self.world.servers[&id].last, id);
-            let not_ahead = self.world.servers.keys().filter(|id| rank(**id) <= rank(leader)).map(|id| ServerId(*id));
-            assert!(self.quorums.contains(&not_ahead.collect()), "seed {}: {leader} is behind a quorum", self.seed);
+            assert!(
+                known == leader || self.kills,
+                "seed {}: {known} and {leader} lead in round {round}",
+                self.seed
+            );
+            let rank = |id: i64| {
+                (
+                    self.world.servers[&id].epoch,
+                    self.world.servers[&id].last,
+                    id,
+                )
+            };
+            let not_ahead = self
+                .world
+                .servers
+                .keys()
+                .filter(|id| rank(**id) <= rank(leader))
+                .map(|id| ServerId(*id));
+            assert!(
+                self.quorums.contains(&not_ahead.collect()),
+                "seed {}: {leader} is behind a quorum",
+                self.seed
+            );
         }
     }
 }

@@ -9,7 +9,13 @@ use super::*;
 /// What a server of the world can do: [`Election`], or ZooKeeper's way of it.
 pub(super) trait Elector {
     fn look(&mut self, now: Millis, last: Zxid, epoch: Epoch, out: &mut Vec<Output>);
-    fn on_notification(&mut self, now: Millis, from: ServerId, n: Notification, out: &mut Vec<Output>);
+    fn on_notification(
+        &mut self,
+        now: Millis,
+        from: ServerId,
+        n: Notification,
+        out: &mut Vec<Output>,
+    );
     fn on_link(&mut self, now: Millis, peer: ServerId, up: bool, out: &mut Vec<Output>);
     fn on_tick(&mut self, now: Millis, out: &mut Vec<Output>);
     fn next_deadline(&self) -> Option<Millis>;
@@ -22,7 +28,13 @@ impl Elector for Election {
     fn look(&mut self, now: Millis, last: Zxid, epoch: Epoch, out: &mut Vec<Output>) {
         Election::look(self, now, last, epoch, out);
     }
-    fn on_notification(&mut self, now: Millis, from: ServerId, n: Notification, out: &mut Vec<Output>) {
+    fn on_notification(
+        &mut self,
+        now: Millis,
+        from: ServerId,
+        n: Notification,
+        out: &mut Vec<Output>,
+    ) {
         let elected = Election::on_notification(self, now, from, n, out);
         self.check(elected);
     }
@@ -52,7 +64,10 @@ impl Election {
     /// A decision and the end of looking come together.
     fn check(&self, elected: Option<Elected>) {
         if let Some(elected) = elected {
-            assert_eq!((elected.leader, elected.round), (self.vote().leader, self.round()));
+            assert_eq!(
+                (elected.leader, elected.round),
+                (self.vote().leader, self.round())
+            );
             assert!(!self.is_looking() && self.next_deadline().is_none());
         }
     }
@@ -97,10 +112,23 @@ impl World {
             newest: BTreeMap::new(),
             ensemble,
         };
-        for id in world.ensemble.members().keys().map(|id| id.0).collect::<Vec<_>>() {
+        for id in world
+            .ensemble
+            .members()
+            .keys()
+            .map(|id| id.0)
+            .collect::<Vec<_>>()
+        {
             let elector = world.elector(id, false);
             let (last, settled_at) = (zxid(1, 5), world.now);
-            let server = Server { elector, last, epoch: 1, up: false, settled_at, as_zookeeper: false };
+            let server = Server {
+                elector,
+                last,
+                epoch: 1,
+                up: false,
+                settled_at,
+                as_zookeeper: false,
+            };
             world.servers.insert(id, server);
         }
         world
@@ -126,7 +154,10 @@ impl World {
             self.report(other, id, true);
             self.report(id, other, true);
             if let Some(note) = self.newest.get(&(other, id)).cloned() {
-                self.channels.entry((other, id)).or_default().push_back(Item::Note(note));
+                self.channels
+                    .entry((other, id))
+                    .or_default()
+                    .push_back(Item::Note(note));
             }
         }
         self.look(id);
@@ -152,14 +183,26 @@ impl World {
 
     /// Connections with something in them.
     pub fn busy(&self) -> Vec<(i64, i64)> {
-        self.channels.iter().filter(|(_, items)| !items.is_empty()).map(|(pair, _)| *pair).collect()
+        self.channels
+            .iter()
+            .filter(|(_, items)| !items.is_empty())
+            .map(|(pair, _)| *pair)
+            .collect()
     }
 
     pub fn deliver(&mut self, (from, to): (i64, i64)) {
-        let item = self.channels.get_mut(&(from, to)).and_then(VecDeque::pop_front).expect("something to deliver");
+        let item = self
+            .channels
+            .get_mut(&(from, to))
+            .and_then(VecDeque::pop_front)
+            .expect("something to deliver");
         match item {
-            Item::Note(n) => self.act(to, |elector, now, out| elector.on_notification(now, ServerId(from), n, out)),
-            Item::Link(up) => self.act(to, |elector, now, out| elector.on_link(now, ServerId(from), up, out)),
+            Item::Note(n) => self.act(to, |elector, now, out| {
+                elector.on_notification(now, ServerId(from), n, out)
+            }),
+            Item::Link(up) => self.act(to, |elector, now, out| {
+                elector.on_link(now, ServerId(from), up, out)
+            }),
         }
     }
 
@@ -174,7 +217,10 @@ impl World {
     /// The newest message comes once more.
     pub fn repeat(&mut self, (from, to): (i64, i64)) {
         if let (Some(note), true) = (self.newest.get(&(from, to)).cloned(), self.servers[&to].up) {
-            self.channels.entry((from, to)).or_default().push_back(Item::Note(note));
+            self.channels
+                .entry((from, to))
+                .or_default()
+                .push_back(Item::Note(note));
         }
     }
 
@@ -189,17 +235,29 @@ impl World {
 
     /// Time goes to the next deadline of an election.
     pub fn pass(&mut self) {
-        let due = self.up().iter().filter_map(|id| self.servers[id].elector.next_deadline()).min();
+        let due = self
+            .up()
+            .iter()
+            .filter_map(|id| self.servers[id].elector.next_deadline())
+            .min();
         self.now = due.expect("somebody waits").max(self.now);
         for id in self.up() {
-            if self.servers[&id].elector.next_deadline().is_some_and(|due| due <= self.now) {
+            if self.servers[&id]
+                .elector
+                .next_deadline()
+                .is_some_and(|due| due <= self.now)
+            {
                 self.tick(id);
             }
         }
     }
 
     pub fn up(&self) -> Vec<i64> {
-        self.servers.iter().filter(|(_, server)| server.up).map(|(id, _)| *id).collect()
+        self.servers
+            .iter()
+            .filter(|(_, server)| server.up)
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// Whom each server that is up has settled on; `None` while it looks.
@@ -214,7 +272,11 @@ impl World {
 
     /// The servers that are up and have settled on `leader`.
     pub fn behind(&self, leader: i64) -> BTreeSet<ServerId> {
-        self.up().into_iter().filter(|id| self.leader_of(*id) == Some(leader)).map(ServerId).collect()
+        self.up()
+            .into_iter()
+            .filter(|id| self.leader_of(*id) == Some(leader))
+            .map(ServerId)
+            .collect()
     }
 
     fn others_up(&self, id: i64) -> Vec<i64> {
@@ -223,14 +285,23 @@ impl World {
 
     fn elector(&self, id: i64, as_zookeeper: bool) -> Box<dyn Elector> {
         if as_zookeeper {
-            return Box::new(ZooKeeperModel::new(ServerId(id), self.ensemble.voters().map(|m| m.id).collect()));
+            return Box::new(ZooKeeperModel::new(
+                ServerId(id),
+                self.ensemble.voters().map(|m| m.id).collect(),
+            ));
         }
-        Box::new(Election::new(&ZabOptions::new(ServerId(id), self.ensemble.clone())))
+        Box::new(Election::new(&ZabOptions::new(
+            ServerId(id),
+            self.ensemble.clone(),
+        )))
     }
 
     fn report(&mut self, peer: i64, to: i64, up: bool) {
         if self.reports_links {
-            self.channels.entry((peer, to)).or_default().push_back(Item::Link(up));
+            self.channels
+                .entry((peer, to))
+                .or_default()
+                .push_back(Item::Link(up));
         }
     }
 
@@ -244,11 +315,20 @@ impl World {
             server.settled_at = self.now;
         }
         for output in out {
-            let Output::Notify { to: ServerId(to), notification } = output else { panic!("{output:?}") };
+            let Output::Notify {
+                to: ServerId(to),
+                notification,
+            } = output
+            else {
+                panic!("{output:?}")
+            };
             assert_ne!(to, id, "a server never notifies itself");
             self.newest.insert((id, to), notification.clone());
             if self.servers[&to].up {
-                self.channels.entry((id, to)).or_default().push_back(Item::Note(notification));
+                self.channels
+                    .entry((id, to))
+                    .or_default()
+                    .push_back(Item::Note(notification));
             } else {
                 self.report(to, id, false);
             }

@@ -47,14 +47,24 @@ impl ZooKeeperModel {
     }
 
     fn message(&self) -> Notification {
-        let vote = if self.state == Looking { self.proposal } else { self.elected };
-        Notification { peer_epoch: vote.peer_epoch, ..note(self.state, vote.leader.0, vote.zxid, self.clock, 0) }
+        let vote = if self.state == Looking {
+            self.proposal
+        } else {
+            self.elected
+        };
+        Notification {
+            peer_epoch: vote.peer_epoch,
+            ..note(self.state, vote.leader.0, vote.zxid, self.clock, 0)
+        }
     }
 
     fn notify_all(&mut self, out: &mut Vec<Output>) {
         let notification = self.message();
         for &to in self.voters.iter().filter(|voter| **voter != self.me) {
-            out.push(Output::Notify { to, notification: notification.clone() });
+            out.push(Output::Notify {
+                to,
+                notification: notification.clone(),
+            });
         }
         self.own_queue.push(notification);
     }
@@ -83,14 +93,25 @@ impl ZooKeeperModel {
         }
     }
 
-    fn process_vote(&mut self, now: Millis, from: ServerId, n: Notification, vote: Vote, out: &mut Vec<Output>) {
+    fn process_vote(
+        &mut self,
+        now: Millis,
+        from: ServerId,
+        n: Notification,
+        vote: Vote,
+        out: &mut Vec<Output>,
+    ) {
         if n.round < self.clock {
             return;
         }
         if n.round > self.clock {
             self.clock = n.round;
             self.received.clear();
-            self.proposal = if vote.is_above(&self.own) { vote } else { self.own };
+            self.proposal = if vote.is_above(&self.own) {
+                vote
+            } else {
+                self.own
+            };
             self.notify_all(out);
         } else if vote.is_above(&self.proposal) {
             self.proposal = vote;
@@ -107,31 +128,50 @@ impl ZooKeeperModel {
     fn process_settled(&mut self, from: ServerId, n: &Notification) {
         let ballot = Ballot::of(n);
         if n.round == self.clock {
-            self.received.insert(from, Ballot { version: 0, ..ballot });
+            self.received.insert(
+                from,
+                Ballot {
+                    version: 0,
+                    ..ballot
+                },
+            );
             if self.is_quorum(&self.received, &ballot) && self.leads(&self.received, &ballot) {
                 return self.settle(ballot.vote);
             }
         }
         self.out_of_election.insert(from, ballot);
-        if self.is_quorum(&self.out_of_election, &ballot) && self.leads(&self.out_of_election, &ballot) {
+        if self.is_quorum(&self.out_of_election, &ballot)
+            && self.leads(&self.out_of_election, &ballot)
+        {
             self.clock = n.round;
             self.settle(ballot.vote);
         }
     }
 
     fn is_quorum(&self, ballots: &BTreeMap<ServerId, Ballot>, ballot: &Ballot) -> bool {
-        ballots.values().filter(|other| ballot.agrees_with(other)).count() * 2 > self.voters.len()
+        ballots
+            .values()
+            .filter(|other| ballot.agrees_with(other))
+            .count()
+            * 2
+            > self.voters.len()
     }
 
     fn leads(&self, ballots: &BTreeMap<ServerId, Ballot>, ballot: &Ballot) -> bool {
         if ballot.vote.leader == self.me {
             return ballot.round == self.clock;
         }
-        ballots.get(&ballot.vote.leader).is_some_and(|b| b.state == Leading)
+        ballots
+            .get(&ballot.vote.leader)
+            .is_some_and(|b| b.state == Leading)
     }
 
     fn settle(&mut self, vote: Vote) {
-        self.state = if vote.leader == self.me { Leading } else { Following };
+        self.state = if vote.leader == self.me {
+            Leading
+        } else {
+            Following
+        };
         self.elected = vote;
         self.waiting = false;
         self.own_queue.clear();
@@ -142,7 +182,11 @@ impl Elector for ZooKeeperModel {
     fn look(&mut self, now: Millis, last: Zxid, epoch: Epoch, out: &mut Vec<Output>) {
         self.clock += 1;
         self.state = Looking;
-        self.own = Vote { leader: self.me, zxid: last, peer_epoch: epoch };
+        self.own = Vote {
+            leader: self.me,
+            zxid: last,
+            peer_epoch: epoch,
+        };
         self.proposal = self.own;
         self.received.clear();
         self.out_of_election.clear();
@@ -153,10 +197,19 @@ impl Elector for ZooKeeperModel {
         self.process_all(now, self.me, own, out);
     }
 
-    fn on_notification(&mut self, now: Millis, from: ServerId, n: Notification, out: &mut Vec<Output>) {
+    fn on_notification(
+        &mut self,
+        now: Millis,
+        from: ServerId,
+        n: Notification,
+        out: &mut Vec<Output>,
+    ) {
         let asks = n.state == Looking && (self.state != Looking || n.round < self.clock);
         if asks {
-            out.push(Output::Notify { to: from, notification: self.message() });
+            out.push(Output::Notify {
+                to: from,
+                notification: self.message(),
+            });
         }
         if self.state == Looking && self.voters.contains(&n.leader) {
             self.process_all(now, from, n, out);
@@ -186,7 +239,11 @@ impl Elector for ZooKeeperModel {
         self.clock
     }
     fn vote(&self) -> Vote {
-        if self.state == Looking { self.proposal } else { self.elected }
+        if self.state == Looking {
+            self.proposal
+        } else {
+            self.elected
+        }
     }
     fn is_looking(&self) -> bool {
         self.state == Looking

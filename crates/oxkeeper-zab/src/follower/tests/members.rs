@@ -1,6 +1,8 @@
 //! A new membership, as learners hear of it.
 
-use crate::testing::{Bench, ensemble, members, members_txn, new_leader, proposal, txn, up_to_date, z};
+use crate::testing::{
+    Bench, ensemble, members, members_txn, new_leader, proposal, txn, up_to_date, z,
+};
 use crate::{LinkId, Standing, ZabOptions};
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::ensemble::Ensemble;
@@ -27,10 +29,25 @@ fn reconfigure(f: &mut Bench, list: &Ensemble, leader: i64) -> Vec<String> {
 fn proposed_membership_joins_quorum() {
     let mut f = learner(1);
     let list = members(&[1, 2, 5], &[], z(2, 1));
-    let lines = f.packet(9, Packet::Proposal { zxid: z(2, 1), txn: members_txn(&list) });
-    assert!(lines.contains(&"members 0.0, proposed 2.1".to_string()), "{lines:?}");
+    let lines = f.packet(
+        9,
+        Packet::Proposal {
+            zxid: z(2, 1),
+            txn: members_txn(&list),
+        },
+    );
+    assert!(
+        lines.contains(&"members 0.0, proposed 2.1".to_string()),
+        "{lines:?}"
+    );
     assert_eq!(f.zab.report().voters, [1, 2, 3, 5].map(ServerId).into());
-    let lines = f.packet(9, Packet::CommitAndActivate { zxid: z(2, 1), leader: ServerId(3) });
+    let lines = f.packet(
+        9,
+        Packet::CommitAndActivate {
+            zxid: z(2, 1),
+            leader: ServerId(3),
+        },
+    );
     assert_eq!(lines, ["commit 2.1", "members 2.1"]);
     assert!(f.pass(20).is_empty(), "nothing has changed for this server");
 }
@@ -41,7 +58,11 @@ fn designated_leader_needs_no_election() {
     let mut f = learner(1);
     assert_eq!(reconfigure(&mut f, &list, 1), ["commit 2.1", "members 2.1"]);
     let lines = f.pass(1);
-    assert_eq!(lines, ["close 9: RoleOver", "looking", "preparing"], "what was committed is answered before");
+    assert_eq!(
+        lines,
+        ["close 9: RoleOver", "looking", "preparing"],
+        "what was committed is answered before"
+    );
     // It leads where a quorum by the new list comes.
     f.join(2, 2, 2);
     f.disk();
@@ -51,7 +72,15 @@ fn designated_leader_needs_no_election() {
     let mut f = learner(1);
     reconfigure(&mut f, &list, 2);
     assert!(f.pass(1).is_empty(), "it may not have heard yet");
-    assert_eq!(f.pass(19), ["close 9: RoleOver", "looking", "following 2 false", "dial 2"]);
+    assert_eq!(
+        f.pass(19),
+        [
+            "close 9: RoleOver",
+            "looking",
+            "following 2 false",
+            "dial 2"
+        ]
+    );
 }
 
 #[test]
@@ -72,14 +101,23 @@ fn removed_server_follows_without_vote() {
     assert_eq!(f.zab.report().voters, [2, 3].map(ServerId).into());
     f.closed(9);
     f.find_leader(3);
-    assert_eq!(f.zab.report().standing, Standing::Following(crate::Phase::Discovery));
+    assert_eq!(
+        f.zab.report().standing,
+        Standing::Following(crate::Phase::Discovery)
+    );
 }
 
 #[test]
 fn newleader_discards_unknown_membership() {
     let mut f = learner(1);
     let list = members(&[1, 6, 7], &[], z(2, 1));
-    f.packet(9, Packet::Proposal { zxid: z(2, 1), txn: members_txn(&list) });
+    f.packet(
+        9,
+        Packet::Proposal {
+            zxid: z(2, 1),
+            txn: members_txn(&list),
+        },
+    );
     f.disk();
     f.closed(9);
     assert_eq!(f.zab.report().voters.len(), 5);
@@ -90,7 +128,13 @@ fn newleader_discards_unknown_membership() {
     f.disk();
     f.packet(9, Packet::Trunc { zxid: z(1, 3) });
     f.disk();
-    f.packet(9, Packet::NewLeader { epoch: Epoch(3), config: Some(ensemble().to_string()) });
+    f.packet(
+        9,
+        Packet::NewLeader {
+            epoch: Epoch(3),
+            config: Some(ensemble().to_string()),
+        },
+    );
     assert_eq!(f.zab.report().voters.len(), 3);
 }
 
@@ -104,10 +148,28 @@ fn reconfig_during_sync_activates_at_uptodate() {
     f.disk();
     f.packet(9, proposal(2, 1));
     let list = members(&[1, 2, 5], &[], z(2, 2));
-    f.packet(9, Packet::Proposal { zxid: z(2, 2), txn: members_txn(&list) });
-    f.packet(9, Packet::Proposal { zxid: z(2, 3), txn: txn() });
+    f.packet(
+        9,
+        Packet::Proposal {
+            zxid: z(2, 2),
+            txn: members_txn(&list),
+        },
+    );
+    f.packet(
+        9,
+        Packet::Proposal {
+            zxid: z(2, 3),
+            txn: txn(),
+        },
+    );
     f.packet(9, Packet::Commit { zxid: z(2, 1) });
-    f.packet(9, Packet::CommitAndActivate { zxid: z(2, 2), leader: ServerId(5) });
+    f.packet(
+        9,
+        Packet::CommitAndActivate {
+            zxid: z(2, 2),
+            leader: ServerId(5),
+        },
+    );
     let lines = f.packet(9, up_to_date());
     assert!(lines.contains(&"members 2.2".to_string()), "{lines:?}");
     assert!(f.pass(20).contains(&"following 5 false".to_string()));

@@ -79,7 +79,10 @@ fn newer_connection_replaces_older() {
     // ZOOKEEPER-3240 (BG026, a connection that is left over keeps its learner out)
     let mut l = Bench::established(3);
     assert_eq!(l.join(7, 2, 2), ["close 2: Replaced", "7 LEADERINFO 2"]);
-    assert!(l.packet(2, Packet::Ack { zxid: z(2, 1) }).is_empty(), "what still comes from the old one is dropped");
+    assert!(
+        l.packet(2, Packet::Ack { zxid: z(2, 1) }).is_empty(),
+        "what still comes from the old one is dropped"
+    );
 }
 
 #[test]
@@ -110,14 +113,24 @@ fn a_commit_of_a_later_proposal_confirms_before_it_is_applied() {
     l.propose();
     l.disk();
     l.step(Input::ConfirmLeadership);
-    assert_eq!(l.ack(2, z(2, 1)), ["2 COMMIT 2.1", "commit 2.1"], "proposed before the request");
+    assert_eq!(
+        l.ack(2, z(2, 1)),
+        ["2 COMMIT 2.1", "commit 2.1"],
+        "proposed before the request"
+    );
     l.propose();
     l.step(Input::ConfirmLeadership);
     l.propose();
     l.disk();
     // The first round is confirmed by 2.2, the second one by 2.3.
-    assert_eq!(l.ack(2, z(2, 2)), ["confirmed 1", "2 COMMIT 2.2", "commit 2.2", "2 PING 2.3"]);
-    assert_eq!(l.ack(2, z(2, 3)), ["confirmed 2", "2 COMMIT 2.3", "commit 2.3"]);
+    assert_eq!(
+        l.ack(2, z(2, 2)),
+        ["confirmed 1", "2 COMMIT 2.2", "commit 2.2", "2 PING 2.3"]
+    );
+    assert_eq!(
+        l.ack(2, z(2, 3)),
+        ["confirmed 2", "2 COMMIT 2.3", "commit 2.3"]
+    );
 }
 
 #[test]
@@ -125,5 +138,9 @@ fn a_follower_s_ack_confirms_though_our_own_disk_is_slow() {
     let mut l = Bench::established(3);
     l.step(Input::ConfirmLeadership);
     l.propose();
-    assert_eq!(l.ack(2, z(2, 1)), ["confirmed 1"], "it was proposed after the request");
+    assert_eq!(
+        l.ack(2, z(2, 1)),
+        ["confirmed 1"],
+        "it was proposed after the request"
+    );
 }

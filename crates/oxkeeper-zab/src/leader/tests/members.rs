@@ -15,9 +15,24 @@ fn leader() -> Bench {
     l.sync(3, 3, z(1, 3));
     l.sync(4, 4, z(1, 3));
     l.step(Input::LearnerConnected { link: LinkId(5) });
-    let Packet::FollowerInfo { accepted_epoch, info } = hello(3, 1) else { panic!("server 3 votes") };
-    let info = LearnerInfo { server: Some(ServerId(5)), ..info };
-    l.packet(5, Packet::FollowerInfo { accepted_epoch, info });
+    let Packet::FollowerInfo {
+        accepted_epoch,
+        info,
+    } = hello(3, 1)
+    else {
+        panic!("server 3 votes")
+    };
+    let info = LearnerInfo {
+        server: Some(ServerId(5)),
+        ..info
+    };
+    l.packet(
+        5,
+        Packet::FollowerInfo {
+            accepted_epoch,
+            info,
+        },
+    );
     l.ack_epoch(5, Some(1), z(1, 3));
     l.ack(5, z(2, 0));
     l
@@ -25,7 +40,10 @@ fn leader() -> Bench {
 
 fn propose(l: &mut Bench, list: &Ensemble) -> Vec<String> {
     assert_eq!(l.zab.next_zxid(), Some(list.version()));
-    l.step(Input::Propose { zxid: list.version(), txn: members_txn(list) })
+    l.step(Input::Propose {
+        zxid: list.version(),
+        txn: members_txn(list),
+    })
 }
 
 #[test]
@@ -36,10 +54,19 @@ fn reconfig_needs_old_and_new_quorum() {
     let lines = propose(&mut l, &list);
     assert_eq!(
         lines,
-        ["append 2.1", "2 PROPOSAL 2.1", "3 PROPOSAL 2.1", "5 PROPOSAL 2.1", "members 2.0, proposed 2.1"]
+        [
+            "append 2.1",
+            "2 PROPOSAL 2.1",
+            "3 PROPOSAL 2.1",
+            "5 PROPOSAL 2.1",
+            "members 2.0, proposed 2.1"
+        ]
     );
     assert_eq!(l.disk(), [""; 0]);
-    assert!(l.ack(3, z(2, 1)).is_empty(), "with 3 the old ones are two of three, the new ones one of three");
+    assert!(
+        l.ack(3, z(2, 1)).is_empty(),
+        "with 3 the old ones are two of three, the new ones one of three"
+    );
     let lines = l.ack(2, z(2, 1));
     assert_eq!(
         lines,
@@ -74,8 +101,14 @@ fn reconfig_commits_before_later_proposals() {
 fn only_followers_in_sync_make_a_quorum_of_new_members() {
     let l = leader();
     let has = |voters: &[i64]| l.zab.has_synced(&members(voters, &[], z(2, 1)));
-    assert!(has(&[1, 2, 5]) && has(&[2, 3, 5]), "a non-voting follower may be promoted");
-    assert!(has(&[1, 2, 4]) && !has(&[1, 4]), "an observer may, too, where the others are a quorum");
+    assert!(
+        has(&[1, 2, 5]) && has(&[2, 3, 5]),
+        "a non-voting follower may be promoted"
+    );
+    assert!(
+        has(&[1, 2, 4]) && !has(&[1, 4]),
+        "an observer may, too, where the others are a quorum"
+    );
     assert!(!has(&[1, 6, 7]) && has(&[1, 2, 6]));
 }
 
@@ -87,10 +120,25 @@ fn removed_leader_designates_most_advanced_voter() {
     l.disk();
     l.ack(2, z(2, 1));
     let lines = l.ack(5, z(2, 2));
-    assert!(lines.contains(&"2 COMMITANDACTIVATE 2.1 5".to_string()), "{lines:?}");
-    assert!(l.ack(3, z(2, 2)).is_empty(), "what comes behind is for the next leader to commit");
+    assert!(
+        lines.contains(&"2 COMMITANDACTIVATE 2.1 5".to_string()),
+        "{lines:?}"
+    );
+    assert!(
+        l.ack(3, z(2, 2)).is_empty(),
+        "what comes behind is for the next leader to commit"
+    );
     assert!(l.closed(5).is_empty(), "2 and 3 are a quorum");
-    assert_eq!(l.closed(3), ["close 2: RoleOver", "close 4: RoleOver", "looking", "following 5 false", "dial 5"]);
+    assert_eq!(
+        l.closed(3),
+        [
+            "close 2: RoleOver",
+            "close 4: RoleOver",
+            "looking",
+            "following 5 false",
+            "dial 5"
+        ]
+    );
 }
 
 #[test]
@@ -100,8 +148,15 @@ fn replaced_leader_steps_down_on_timer() {
     l.disk();
     l.ack(2, z(2, 1));
     l.ack(3, z(2, 1));
-    assert!(!l.pass(1000).contains(&"looking".to_string()), "its COMMIT may be on the way");
-    assert!(l.pass(1000).ends_with(&["looking".into(), "following 3 false".into(), "dial 3".into()]));
+    assert!(
+        !l.pass(1000).contains(&"looking".to_string()),
+        "its COMMIT may be on the way"
+    );
+    assert!(l.pass(1000).ends_with(&[
+        "looking".into(),
+        "following 3 false".into(),
+        "dial 3".into()
+    ]));
 }
 
 #[test]
@@ -111,7 +166,10 @@ fn leader_with_new_address_is_replaced() {
     list.member_mut(ServerId(1)).expect("a member").addresses[0].quorum_port = 7;
     propose(&mut l, &list);
     l.disk();
-    assert!(l.ack(3, z(2, 1)).contains(&"3 COMMITANDACTIVATE 2.1 3".to_string()));
+    assert!(
+        l.ack(3, z(2, 1))
+            .contains(&"3 COMMITANDACTIVATE 2.1 3".to_string())
+    );
 }
 
 /// Data directories were erased, and the files with the list were kept.
@@ -132,12 +190,27 @@ fn an_observer_that_the_proposed_membership_promotes_counts_for_a_new_epoch() {
     (options.reconfig_enabled, options.last_seen) = (true, Some(members(&[1, 4], &[], z(1, 3))));
     let mut l = Bench::with(options, durable(3));
     let (state, leader, peer_epoch) = (PeerState::Looking, ServerId(1), Epoch(1));
-    let notification = Notification { state, leader, zxid: z(1, 3), round: 1, peer_epoch, version: 2, config: None };
-    l.step(Input::Notification { from: ServerId(4), notification });
+    let notification = Notification {
+        state,
+        leader,
+        zxid: z(1, 3),
+        round: 1,
+        peer_epoch,
+        version: 2,
+        config: None,
+    };
+    l.step(Input::Notification {
+        from: ServerId(4),
+        notification,
+    });
     l.elect(1);
     l.join(2, 2, 1);
     l.disk();
-    assert_eq!(l.zab.report().epoch, None, "the proposed membership has no quorum");
+    assert_eq!(
+        l.zab.report().epoch,
+        None,
+        "the proposed membership has no quorum"
+    );
     l.join(4, 4, 1);
     l.disk();
     assert_eq!(l.zab.report().epoch, Some(Epoch(2)));

@@ -10,12 +10,19 @@ fn newleader_needs_a_quorum_with_the_leader_s_own_epoch_on_disk() {
     l.disk();
     let lines = l.ack_epoch(2, Some(1), z(1, 2));
     assert_eq!(lines[..3], ["current 2", "preparing 2", "2 DIFF 1.3"]);
-    assert_eq!(lines[3..], ["2 PROPOSAL 1.3", "2 COMMIT 1.3", "2 NEWLEADER 2"]);
+    assert_eq!(
+        lines[3..],
+        ["2 PROPOSAL 1.3", "2 COMMIT 1.3", "2 NEWLEADER 2"]
+    );
     // QP049: the follower's ACK is there before our own epoch is on disk.
     assert!(l.ack(2, z(2, 0)).is_empty());
     assert_eq!(l.zab.next_zxid(), None);
     assert_eq!(l.disk(), ["leading 2", "commit 1.3", "2 UPTODATE"]);
-    assert_eq!(l.zab.next_zxid(), Some(z(2, 1)), "QP043, the first of the epoch");
+    assert_eq!(
+        l.zab.next_zxid(),
+        Some(z(2, 1)),
+        "QP043, the first of the epoch"
+    );
 }
 
 #[test]
@@ -38,20 +45,32 @@ fn a_follower_of_3_8_may_acknowledge_proposals_before_newleader() {
     let lines = l.ack_epoch(3, Some(1), z(1, 3));
     assert_eq!(lines, ["3 DIFF 1.3", "3 PROPOSAL 2.1", "3 NEWLEADER 2"]);
     l.disk();
-    assert!(l.ack(3, z(2, 1)).is_empty(), "no vote of a server that has not accepted the epoch");
+    assert!(
+        l.ack(3, z(2, 1)).is_empty(),
+        "no vote of a server that has not accepted the epoch"
+    );
     // The ACK is not repeated.
-    assert_eq!(l.ack(3, z(2, 0)), ["3 UPTODATE", "2 COMMIT 2.1", "3 COMMIT 2.1", "commit 2.1"]);
+    assert_eq!(
+        l.ack(3, z(2, 0)),
+        ["3 UPTODATE", "2 COMMIT 2.1", "3 COMMIT 2.1", "commit 2.1"]
+    );
 }
 
 #[test]
 fn an_acknowledgement_from_before_newleader_confirms_leadership_like_a_later_one() {
     // Of five, so that neither a commit nor the first follower's answer is enough.
-    let five: Vec<(String, String)> = (1..=5).map(|id| (format!("server.{id}"), format!("h{id}:1:2"))).collect();
+    let five: Vec<(String, String)> = (1..=5)
+        .map(|id| (format!("server.{id}"), format!("h{id}:1:2")))
+        .collect();
     let five = five.iter().map(|(k, v)| (k.as_str(), v.as_str()));
     let five = Ensemble::from_entries(five, MemberRules::default()).expect("five");
     let voter = |id: i64| Packet::FollowerInfo {
         accepted_epoch: Epoch(1),
-        info: LearnerInfo { server: Some(ServerId(id)), protocol_version: 0x1_0000, config_version: Zxid::ZERO },
+        info: LearnerInfo {
+            server: Some(ServerId(id)),
+            protocol_version: 0x1_0000,
+            config_version: Zxid::ZERO,
+        },
     };
     let mut l = Bench::with(ZabOptions::new(ServerId(1), five), durable(3));
     l.elect(1);
@@ -88,16 +107,33 @@ fn late_learners_get_what_they_lack_and_then_everything_live() {
     // A follower: committed pairs, then outstanding proposals (QP074).
     l.join(3, 3, 1);
     let lines = l.ack_epoch(3, Some(1), z(1, 2));
-    let pairs = ["3 DIFF 2.1", "3 PROPOSAL 1.3", "3 COMMIT 1.3", "3 PROPOSAL 2.1", "3 COMMIT 2.1"];
+    let pairs = [
+        "3 DIFF 2.1",
+        "3 PROPOSAL 1.3",
+        "3 COMMIT 1.3",
+        "3 PROPOSAL 2.1",
+        "3 COMMIT 2.1",
+    ];
     assert_eq!(lines[..5], pairs);
     assert_eq!(lines[5..], ["3 PROPOSAL 2.2", "3 NEWLEADER 2"]);
     // An observer: pairs only (QP073), INFORM from then on.
     l.join(4, 4, 1);
     let lines = l.ack_epoch(4, Some(1), z(2, 0));
-    assert_eq!(lines, ["4 DIFF 2.1", "4 PROPOSAL 2.1", "4 COMMIT 2.1", "4 NEWLEADER 2"]);
+    assert_eq!(
+        lines,
+        [
+            "4 DIFF 2.1",
+            "4 PROPOSAL 2.1",
+            "4 COMMIT 2.1",
+            "4 NEWLEADER 2"
+        ]
+    );
     l.disk();
     let lines = l.ack(2, z(2, 2));
-    assert_eq!(lines, ["2 COMMIT 2.2", "3 COMMIT 2.2", "4 INFORM 2.2", "commit 2.2"]);
+    assert_eq!(
+        lines,
+        ["2 COMMIT 2.2", "3 COMMIT 2.2", "4 INFORM 2.2", "commit 2.2"]
+    );
     assert_eq!(l.ack(4, z(2, 0)), ["4 UPTODATE"]);
 }
 
@@ -114,7 +150,9 @@ fn uncommitted_tail_is_truncated() {
 #[test]
 fn learner_in_log_gap_gets_trunc_and_diff() {
     // QP070, the learner's last zxid is absent and of the epoch of what comes next: epoch 2 began behind 2.2 with us.
-    let recent = [z(1, 3), z(2, 3), z(2, 4)].map(|zxid| (zxid, txn())).to_vec();
+    let recent = [z(1, 3), z(2, 3), z(2, 4)]
+        .map(|zxid| (zxid, txn()))
+        .to_vec();
     let durable = Durable {
         accepted_epoch: Epoch(2),
         current_epoch: Epoch(2),
@@ -128,7 +166,14 @@ fn learner_in_log_gap_gets_trunc_and_diff() {
     l.join(2, 2, 2);
     l.disk();
     let lines = l.ack_epoch(2, Some(2), z(2, 2));
-    let cut = ["2 TRUNC 1.3", "2 PROPOSAL 2.3", "2 COMMIT 2.3", "2 PROPOSAL 2.4", "2 COMMIT 2.4", "2 NEWLEADER 3"];
+    let cut = [
+        "2 TRUNC 1.3",
+        "2 PROPOSAL 2.3",
+        "2 COMMIT 2.3",
+        "2 PROPOSAL 2.4",
+        "2 COMMIT 2.4",
+        "2 NEWLEADER 3",
+    ];
     assert_eq!(lines[lines.len() - cut.len()..], cut);
 }
 
@@ -141,9 +186,24 @@ fn a_snapshot_is_followed_by_what_was_committed_since_it_was_frozen() {
     l.propose();
     l.propose();
     l.disk();
-    assert_eq!(l.ack(2, z(2, 1)), ["2 COMMIT 2.1", "commit 2.1"], "link 3 hears nothing yet");
-    let lines = l.step(Input::ImageFrozen { link: LinkId(3), zxid: z(1, 3) });
-    assert_eq!(lines, ["3 PROPOSAL 2.1", "3 COMMIT 2.1", "3 PROPOSAL 2.2", "3 NEWLEADER 2"]);
+    assert_eq!(
+        l.ack(2, z(2, 1)),
+        ["2 COMMIT 2.1", "commit 2.1"],
+        "link 3 hears nothing yet"
+    );
+    let lines = l.step(Input::ImageFrozen {
+        link: LinkId(3),
+        zxid: z(1, 3),
+    });
+    assert_eq!(
+        lines,
+        [
+            "3 PROPOSAL 2.1",
+            "3 COMMIT 2.1",
+            "3 PROPOSAL 2.2",
+            "3 NEWLEADER 2"
+        ]
+    );
 }
 
 #[test]
@@ -152,7 +212,10 @@ fn init_limit_starts_after_snapshot_is_sent() {
     let mut l = Bench::established(3);
     l.join(3, 3, 1);
     l.ack_epoch(3, Some(1), Zxid::ZERO);
-    l.step(Input::ImageFrozen { link: LinkId(3), zxid: z(1, 3) });
+    l.step(Input::ImageFrozen {
+        link: LinkId(3),
+        zxid: z(1, 3),
+    });
     let mut lines = Vec::new();
     let mut pass = |l: &mut Bench, seconds| {
         for _ in 0..seconds {
@@ -182,10 +245,26 @@ fn diff_from_disk_has_only_commits() {
     assert_eq!(lines[2..], ["read behind 1.2 for 2"]);
     let mut txns = log(3, 6);
     txns.push((z(1, 7), txn()));
-    let lines = l.step(Input::HistoryRead { link: LinkId(2), after: z(1, 2), txns: Some(txns) });
-    let sent: Vec<&str> = lines.iter().map(String::as_str).filter(|l| l.contains("PROPOSAL")).collect();
+    let lines = l.step(Input::HistoryRead {
+        link: LinkId(2),
+        after: z(1, 2),
+        txns: Some(txns),
+    });
+    let sent: Vec<&str> = lines
+        .iter()
+        .map(String::as_str)
+        .filter(|l| l.contains("PROPOSAL"))
+        .collect();
     assert_eq!(lines[0], "2 DIFF 1.6");
-    assert_eq!(sent, ["2 PROPOSAL 1.3", "2 PROPOSAL 1.4", "2 PROPOSAL 1.5", "2 PROPOSAL 1.6"]);
+    assert_eq!(
+        sent,
+        [
+            "2 PROPOSAL 1.3",
+            "2 PROPOSAL 1.4",
+            "2 PROPOSAL 1.5",
+            "2 PROPOSAL 1.6"
+        ]
+    );
     assert_eq!(lines.last().map(String::as_str), Some("2 NEWLEADER 2"));
 }
 
@@ -199,7 +278,11 @@ fn a_log_that_is_not_available_leads_to_a_snapshot() {
     l.join(2, 2, 1);
     l.disk();
     l.ack_epoch(2, Some(1), z(1, 2));
-    let lines = l.step(Input::HistoryRead { link: LinkId(2), after: z(1, 2), txns: None });
+    let lines = l.step(Input::HistoryRead {
+        link: LinkId(2),
+        after: z(1, 2),
+        txns: None,
+    });
     assert_eq!(lines, ["freeze for 2"]);
 }
 
@@ -208,7 +291,13 @@ fn an_observer_that_waits_for_a_snapshot_slot_does_not_reread_the_log() {
     let mut found = durable(6);
     found.recent.clear();
     found.recent_after = z(1, 6);
-    let mut l = Bench::with(ZabOptions { snapshot_syncs_max: 1, ..options() }, found);
+    let mut l = Bench::with(
+        ZabOptions {
+            snapshot_syncs_max: 1,
+            ..options()
+        },
+        found,
+    );
     l.elect(1);
     l.join(2, 2, 1);
     l.disk();
@@ -216,8 +305,18 @@ fn an_observer_that_waits_for_a_snapshot_slot_does_not_reread_the_log() {
     for (link, expected) in [(4, &["freeze for 4"][..]), (5, &[])] {
         l.step(Input::LearnerConnected { link: LinkId(link) });
         l.packet(link, hello(link as i64, 1));
-        assert_eq!(l.ack_epoch(link, Some(1), z(1, 2)), [format!("read behind 1.2 for {link}")]);
-        assert_eq!(l.step(Input::HistoryRead { link: LinkId(link), after: z(1, 2), txns: None }), expected);
+        assert_eq!(
+            l.ack_epoch(link, Some(1), z(1, 2)),
+            [format!("read behind 1.2 for {link}")]
+        );
+        assert_eq!(
+            l.step(Input::HistoryRead {
+                link: LinkId(link),
+                after: z(1, 2),
+                txns: None
+            }),
+            expected
+        );
     }
     assert_eq!(l.closed(4), ["freeze for 5"]);
 }
@@ -225,17 +324,33 @@ fn an_observer_that_waits_for_a_snapshot_slot_does_not_reread_the_log() {
 #[test]
 fn only_observers_wait_for_sync_slot() {
     // QP080, so many observers are brought up to date at a time.
-    let mut l = Bench::established_with(ZabOptions { snapshot_syncs_max: 1, diff_syncs_max: 1, ..options() }, 3);
+    let mut l = Bench::established_with(
+        ZabOptions {
+            snapshot_syncs_max: 1,
+            diff_syncs_max: 1,
+            ..options()
+        },
+        3,
+    );
     for link in [4, 5] {
         l.step(Input::LearnerConnected { link: LinkId(link) });
         l.packet(link, hello(link as i64, 1));
     }
-    assert_eq!(l.ack_epoch(4, Some(1), z(1, 3)), ["4 DIFF 1.3", "4 NEWLEADER 2"]);
+    assert_eq!(
+        l.ack_epoch(4, Some(1), z(1, 3)),
+        ["4 DIFF 1.3", "4 NEWLEADER 2"]
+    );
     assert!(l.ack_epoch(5, Some(1), z(1, 3)).is_empty());
     l.join(3, 3, 1);
-    assert_eq!(l.ack_epoch(3, Some(1), z(1, 3)), ["3 DIFF 1.3", "3 NEWLEADER 2"]);
+    assert_eq!(
+        l.ack_epoch(3, Some(1), z(1, 3)),
+        ["3 DIFF 1.3", "3 NEWLEADER 2"]
+    );
     l.ack(3, z(2, 0));
-    assert_eq!(l.ack(4, z(2, 0)), ["4 UPTODATE", "5 DIFF 1.3", "5 NEWLEADER 2"]);
+    assert_eq!(
+        l.ack(4, z(2, 0)),
+        ["4 UPTODATE", "5 DIFF 1.3", "5 NEWLEADER 2"]
+    );
     // A slot is also freed when its observer disconnects.
     l.step(Input::LearnerConnected { link: LinkId(6) });
     l.packet(6, hello(6, 1));
@@ -249,11 +364,21 @@ fn newleader_config(options: ZabOptions) -> String {
     l.elect(1);
     l.join(2, 2, 0);
     l.disk();
-    let ack = oxkeeper_proto::quorum::AckEpoch { current_epoch: Some(Epoch(0)), last_zxid: Zxid::ZERO, kept: None };
-    let input = Input::Packet { link: LinkId(2), packet: Packet::AckEpoch(ack) };
+    let ack = oxkeeper_proto::quorum::AckEpoch {
+        current_epoch: Some(Epoch(0)),
+        last_zxid: Zxid::ZERO,
+        kept: None,
+    };
+    let input = Input::Packet {
+        link: LinkId(2),
+        packet: Packet::AckEpoch(ack),
+    };
     let out = l.outputs(input);
     let config = out.iter().find_map(|output| match output {
-        crate::Output::Send { packet: Packet::NewLeader { config, .. }, .. } => config.clone(),
+        crate::Output::Send {
+            packet: Packet::NewLeader { config, .. },
+            ..
+        } => config.clone(),
         _ => None,
     });
     config.expect("NEWLEADER has one")
@@ -262,7 +387,10 @@ fn newleader_config(options: ZabOptions) -> String {
 #[test]
 fn the_first_configuration_is_named_after_the_first_epoch() {
     // QP044, the first list gets the epoch for a version (ZOOKEEPER-1783).
-    let options = ZabOptions { reconfig_enabled: true, ..ZabOptions::new(ServerId(1), ensemble()) };
+    let options = ZabOptions {
+        reconfig_enabled: true,
+        ..ZabOptions::new(ServerId(1), ensemble())
+    };
     assert!(newleader_config(options).ends_with("version=100000000"));
 }
 

@@ -83,7 +83,11 @@ fn simple_step() -> impl Strategy<Value = Step> {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let write = OpCode::ALL.iter().copied().filter(|op| op.is_write()).collect::<Vec<_>>();
+    let write = OpCode::ALL
+        .iter()
+        .copied()
+        .filter(|op| op.is_write())
+        .collect::<Vec<_>>();
     prop_oneof![
         16 => simple_step().prop_filter("check is valid only in a multi", |s| !matches!(s, Step::Check { .. })),
         5 => prop::collection::vec(simple_step(), 0..6).prop_map(Step::Multi),
@@ -110,45 +114,106 @@ fn list(choice: u8) -> Option<Vec<Acl>> {
 
 fn multi_op(step: &Step) -> MultiOp<'_> {
     match step {
-        Step::Create { op: OpCode::CreateTtl, path, flags, ttl_ms, data, acl } => {
-            MultiOp::CreateTtl(CreateTtlRequest {
+        Step::Create {
+            op: OpCode::CreateTtl,
+            path,
+            flags,
+            ttl_ms,
+            data,
+            acl,
+        } => MultiOp::CreateTtl(CreateTtlRequest {
+            path: path.into(),
+            data: Some(data),
+            acl: list(*acl),
+            flags: *flags,
+            ttl_ms: *ttl_ms,
+        }),
+        Step::Create {
+            op,
+            path,
+            flags,
+            data,
+            acl,
+            ..
+        } => MultiOp::Create {
+            op: *op,
+            // An unknown flag fails the whole multi, so use only valid ones.
+            request: CreateRequest {
                 path: path.into(),
                 data: Some(data),
                 acl: list(*acl),
-                flags: *flags,
-                ttl_ms: *ttl_ms,
-            })
-        }
-        Step::Create { op, path, flags, data, acl, .. } => MultiOp::Create {
-            op: *op,
-            // An unknown flag fails the whole multi, so use only valid ones.
-            request: CreateRequest { path: path.into(), data: Some(data), acl: list(*acl), flags: *flags % 5 },
+                flags: *flags % 5,
+            },
         },
-        Step::Delete { path, version } => MultiOp::Delete(DeleteRequest { path: path.into(), version: *version }),
-        Step::SetData { path, data, version } => {
-            MultiOp::SetData(SetDataRequest { path: path.into(), data: data.as_deref(), version: *version })
-        }
-        Step::Check { path, version } => MultiOp::Check(CheckVersionRequest { path: path.into(), version: *version }),
-        other => MultiOp::Check(CheckVersionRequest { path: format!("{other:?}").into(), version: -1 }),
+        Step::Delete { path, version } => MultiOp::Delete(DeleteRequest {
+            path: path.into(),
+            version: *version,
+        }),
+        Step::SetData {
+            path,
+            data,
+            version,
+        } => MultiOp::SetData(SetDataRequest {
+            path: path.into(),
+            data: data.as_deref(),
+            version: *version,
+        }),
+        Step::Check { path, version } => MultiOp::Check(CheckVersionRequest {
+            path: path.into(),
+            version: *version,
+        }),
+        other => MultiOp::Check(CheckVersionRequest {
+            path: format!("{other:?}").into(),
+            version: -1,
+        }),
     }
 }
 
 fn run(server: &mut Server, step: &Step) {
     match step {
-        Step::Create { op: OpCode::CreateTtl, .. } => {
-            let MultiOp::CreateTtl(request) = multi_op(step) else { unreachable!("made above") };
+        Step::Create {
+            op: OpCode::CreateTtl,
+            ..
+        } => {
+            let MultiOp::CreateTtl(request) = multi_op(step) else {
+                unreachable!("made above")
+            };
             server.prepare(OpCode::CreateTtl, |w| request.write(w));
         }
-        Step::Create { op, path, flags, data, acl, .. } => {
-            let request = CreateRequest { path: path.into(), data: Some(data), acl: list(*acl), flags: *flags };
+        Step::Create {
+            op,
+            path,
+            flags,
+            data,
+            acl,
+            ..
+        } => {
+            let request = CreateRequest {
+                path: path.into(),
+                data: Some(data),
+                acl: list(*acl),
+                flags: *flags,
+            };
             server.prepare(*op, |w| request.write(w));
         }
-        Step::Delete { path, version } => drop(server.prepare(OpCode::Delete, delete(path, *version))),
-        Step::DeleteContainer { path } => {
-            server.prepare(OpCode::DeleteContainer, |w| PathRequest { path: path.into() }.write(w));
+        Step::Delete { path, version } => {
+            drop(server.prepare(OpCode::Delete, delete(path, *version)))
         }
-        Step::SetData { path, data, version } => {
-            let request = SetDataRequest { path: path.into(), data: data.as_deref(), version: *version };
+        Step::DeleteContainer { path } => {
+            server.prepare(OpCode::DeleteContainer, |w| {
+                PathRequest { path: path.into() }.write(w)
+            });
+        }
+        Step::SetData {
+            path,
+            data,
+            version,
+        } => {
+            let request = SetDataRequest {
+                path: path.into(),
+                data: data.as_deref(),
+                version: *version,
+            };
             server.prepare(OpCode::SetData, |w| request.write(w));
         }
         Step::SetAcl { path, acl, version } => {
@@ -156,10 +221,19 @@ fn run(server: &mut Server, step: &Step) {
         }
         Step::Multi(steps) => {
             let ops: Vec<MultiOp> = steps.iter().map(multi_op).collect();
-            let before = (server.prep.pending(), server.prep.overlay.digest(&server.tree));
+            let before = (
+                server.prep.pending(),
+                server.prep.overlay.digest(&server.tree),
+            );
             let prepared = server.prepare(OpCode::Multi, |w| write_multi(&ops, w));
             if prepared.refused.is_some() {
-                assert_eq!((server.prep.pending(), server.prep.overlay.digest(&server.tree)), before);
+                assert_eq!(
+                    (
+                        server.prep.pending(),
+                        server.prep.overlay.digest(&server.tree)
+                    ),
+                    before
+                );
             }
         }
         Step::Check { .. } => {}
