@@ -1,6 +1,6 @@
-//! A server that sends anything to a client, in every session state: garbage, split frames, and responses that are out
-//! of order or unsolicited. The client may close the connection, but completes each request once and sends only whole
-//! frames.
+//! A server that sends anything to a client, in every session state: garbage, split frames, and
+//! responses that are out of order or unsolicited. The client may close the connection, but
+//! completes each request once and sends only whole frames.
 #![no_main]
 
 use arbitrary::Arbitrary;
@@ -63,6 +63,7 @@ impl Sasl for StepSasl {
         self.0 = 0;
         Ok(Vec::new())
     }
+
     fn answer(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, String> {
         self.0 += 1;
         match challenge.first() {

@@ -1,5 +1,5 @@
-//! Whole conversations with an ensemble member, as its leader, as its followers and on the election port. Neither
-//! correct nor misbehaving peers may crash it.
+//! Whole conversations with an ensemble member, as its leader, as its followers and on the election
+//! port. Neither correct nor misbehaving peers may crash it.
 #![no_main]
 
 #[path = "../../crates/oxkeeper-replica/tests/conversation/mod.rs"]

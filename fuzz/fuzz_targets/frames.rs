@@ -1,5 +1,5 @@
-//! Any bytes on a fresh client connection: cut into frames, decoded as handshake and requests. What decodes is written and
-//! read again, and must come out the same.
+//! Any bytes on a fresh client connection: cut into frames, decoded as handshake and requests. What
+//! decodes is written and read again, and must come out the same.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -24,7 +24,8 @@ macro_rules! again {
     };
 }
 
-/// Characters beyond the basic plane are written as two surrogates, which no reader takes for the character (BG052).
+/// Characters beyond the basic plane are written as two surrogates, which no reader takes for the
+/// character (BG052).
 fn has_surrogates(bytes: &[u8]) -> bool {
     bytes.windows(2).any(|two| two[0] == 0xed && two[1] >= 0xa0)
 }

@@ -1,4 +1,5 @@
-//! Any text as a JAAS file or as `auth_to_local` rules: no panic, and a syntax error is one line that names its place.
+//! Any text as a JAAS file or as `auth_to_local` rules: no panic, and a syntax error is one line
+//! that names its place.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,5 +1,5 @@
-//! ClickHouse Keeper's requests with any body, on a small tree. Each gets one response, a read gives the same bytes whole
-//! and in slices, and a write's digest is the tree's.
+//! ClickHouse Keeper's requests with any body, on a small tree. Each gets one response, a read
+//! gives the same bytes whole and in slices, and a write's digest is the tree's.
 #![no_main]
 
 #[path = "../../crates/oxkeeper-replica/tests/common/mod.rs"]

@@ -1,5 +1,5 @@
-//! Any bytes as a log file. Reading never panics, records round-trip, a tail is truncated only once, and the reader for
-//! learners accepts whatever recovery accepts.
+//! Any bytes as a log file. Reading never panics, records round-trip, a tail is truncated only
+//! once, and the reader for learners accepts whatever recovery accepts.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -12,8 +12,8 @@ use oxkeeper_types::Zxid;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Records with valid checksums and ordered zxids, then raw bytes, since random input never forms a record. The first
-/// byte is their number.
+/// Records with valid checksums and ordered zxids, then raw bytes, since random input never forms a
+/// record. The first byte is their number.
 fn log_of(data: &[u8]) -> Vec<u8> {
     let mut file = format::header().to_vec();
     let (records, mut rest) = data
@@ -79,7 +79,8 @@ fuzz_target!(|data: &[u8]| {
         );
         let mut reader = LogReader::open(Arc::new(disk), &dirs.logs, Zxid::ZERO).expect("opens");
         for record in &records {
-            // Recovery lets a log begin with any zxid above 0. After that, both readers require consecutive ones.
+            // Recovery lets a log begin with any zxid above 0. After that, both readers require
+            // consecutive ones.
             assert_eq!(
                 reader.read_next().expect("read before").as_ref(),
                 Some(record)

@@ -1,4 +1,5 @@
-//! Any bytes as a backup manifest, or as its content under a valid checksum: no panic, and an error names the file.
+//! Any bytes as a backup manifest, or as its content under a valid checksum: no panic, and an error
+//! names the file.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,5 +1,6 @@
-//! A list of well-formed operations over a few paths and sessions. After each one: the digest of the tree is what a walk
-//! over all nodes gives, ephemerals belong to live sessions, and an image of the tree loads to the same digest.
+//! A list of well-formed operations over a few paths and sessions. After each one: the digest of
+//! the tree is what a walk over all nodes gives, ephemerals belong to live sessions, and an image
+//! of the tree loads to the same digest.
 #![no_main]
 
 #[path = "../../crates/oxkeeper-replica/tests/common/mod.rs"]
@@ -74,6 +75,7 @@ const PATHS: [&str; 8] = [
     "/zookeeper/quota/a",
     "/a/s-",
 ];
+
 const CLIENTS: usize = 3;
 
 fn path(n: u8) -> std::borrow::Cow<'static, str> {

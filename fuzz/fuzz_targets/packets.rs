@@ -25,7 +25,8 @@ fuzz_target!(|data: &[u8]| {
     if let Ok(entry) = TxnEntry::read(&Bytes::copy_from_slice(data)) {
         let mut out = Vec::new();
         entry.write(&mut out);
-        // Characters beyond the basic plane are written as two surrogates, which no reader takes for the character (BG052).
+        // Characters beyond the basic plane are written as two surrogates, which no reader takes
+        // for the character (BG052).
         let has_surrogates = out.windows(2).any(|two| two[0] == 0xed && two[1] >= 0xa0);
         let second = TxnEntry::read(&Bytes::from(out)).expect("what we write can be read");
         assert!(

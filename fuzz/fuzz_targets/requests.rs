@@ -1,5 +1,5 @@
-//! Any op with any body, from a session that has an ephemeral, on a small tree: reads and writes alike are answered, and
-//! the server's invariants (asserted inside) hold.
+//! Any op with any body, from a session that has an ephemeral, on a small tree: reads and writes
+//! alike are answered, and the server's invariants (asserted inside) hold.
 #![no_main]
 
 #[path = "../../crates/oxkeeper-replica/tests/common/mod.rs"]

@@ -1,4 +1,5 @@
-//! Any bytes as DIGEST-MD5 tokens, alone or spliced into a response: nothing authenticates without the password.
+//! Any bytes as DIGEST-MD5 tokens, alone or spliced into a response: nothing authenticates without
+//! the password.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

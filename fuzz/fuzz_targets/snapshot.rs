@@ -1,5 +1,5 @@
-//! Any bytes as a snapshot file, compressed or not, and as a body with valid seals. Loading returns a tree or an error,
-//! and a loaded tree round-trips.
+//! Any bytes as a snapshot file, compressed or not, and as a body with valid seals. Loading returns
+//! a tree or an error, and a loaded tree round-trips.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

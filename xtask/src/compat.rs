@@ -1,7 +1,9 @@
-//! Checks the matrix in `tests/compat`: every ID has one row, every named test exists, and the README's counts match.
+//! Checks the matrix in `tests/compat`: every ID has one row, every named test exists, and the
+//! README's counts match.
 //!
-//! A row is `| CW001 | same | behaviour | file::test[, file::test …] |`. The verdict is `same`, `differs`,
-//! `half` or `absent`. All but `absent` need a test: a file of the repository, `::`, and the name of a test in it (see `evidence`).
+//! A row is `| CW001 | same | behaviour | file::test[, file::test …] |`. The verdict is `same`,
+//! `differs`, `half` or `absent`. All but `absent` need a test: a file of the repository, `::`, and
+//! the name of a test in it (see `evidence`).
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,6 +25,7 @@ const IDS: &[(&str, u32)] = &[
     ("TL", 93),
     ("TS", 44),
 ];
+
 const VERDICTS: &[&str] = &["same", "differs", "half", "absent"];
 
 pub fn check(root: &Path) -> Vec<String> {
@@ -148,7 +151,8 @@ fn check_row(root: &Path, place: &str, cells: &[&str], findings: &mut Vec<String
     }
 }
 
-/// The table of counts: a row ends with the chapter and how many ids it has, and then the number of each verdict.
+/// The table of counts: a row ends with the chapter and how many ids it has, and then the number of
+/// each verdict.
 fn check_counts(root: &Path, verdicts: &BTreeMap<String, [u32; 4]>, findings: &mut Vec<String>) {
     let text = fs::read_to_string(root.join("tests/compat/README.md")).unwrap_or_default();
     let mut all = [0; 4];

@@ -1,5 +1,6 @@
-//! The evidence that a row of `tests/compat` may name: a test function, a check of a suite under `tests/`, a step of
-//! the differential test, or a stage of the ensemble tests. A word that merely occurs in a file is none of these.
+//! The evidence that a row of `tests/compat` may name: a test function, a check of a suite under
+//! `tests/`, a step of the differential test, or a stage of the ensemble tests. A word that merely
+//! occurs in a file is none of these.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,13 +8,13 @@ use std::path::Path;
 
 use crate::tidy;
 
-/// The prefix for the differential test: `differential::Create` is a random request of that kind, sent to ZooKeeper and
-/// Oxkeeper.
+/// The prefix for the differential test: `differential::Create` is a random request of that kind,
+/// sent to ZooKeeper and Oxkeeper.
 pub const DIFFERENTIAL: &str = "differential";
 const DIFFERENTIAL_SOURCES: &str = "crates/oxkeeper-compat/src";
 
-/// The stages of the ensemble tests and the checks on their client histories: functions in these files that can fail
-/// the run.
+/// The stages of the ensemble tests and the checks on their client histories: functions in these
+/// files that can fail the run.
 const STAGES: &[(&str, &[&str])] = &[
     ("ensemble/faults.rs", &["run_faults"]),
     ("ensemble/load.rs", &["agree"]),
@@ -115,8 +116,8 @@ fn is_stage(file: &str, text: &str, name: &str) -> bool {
     })
 }
 
-/// The names of a suite's checks: ZooKeeper's test classes, the sections of a transcript, and the first item in a table
-/// of checks or a call of `check`.
+/// The names of a suite's checks: ZooKeeper's test classes, the sections of a transcript, and the
+/// first item in a table of checks or a call of `check`.
 fn checks(text: &str) -> BTreeSet<&str> {
     let openings = ["@check(\"", "check(\"", "checks.put(\"", "{\"", "(\""];
     let mut names = BTreeSet::new();
@@ -139,8 +140,8 @@ fn checks(text: &str) -> BTreeSet<&str> {
     names
 }
 
-/// The steps of the differential test: request kinds, program steps, known differences, four-letter words, and the ping
-/// after each step.
+/// The steps of the differential test: request kinds, program steps, known differences, four-letter
+/// words, and the ping after each step.
 fn steps(root: &Path) -> BTreeSet<String> {
     let mut steps = BTreeSet::from(["barrier".to_owned()]);
     for file in tidy::rust_files(&root.join(DIFFERENTIAL_SOURCES)) {
@@ -193,7 +194,12 @@ mod tests {
 
     #[test]
     fn a_helper_function_is_not_a_test() {
-        let text = "fn helper() {\n}\n#[test]\n#[should_panic]\nfn it_holds() {\n    helper();\n}\nfn another() {\n}\n";
+        let text = "fn helper() {\n}\n\
+                    #[test]\n\
+                    #[should_panic]\n\
+                    fn it_holds() {\n    helper();\n\
+                    }\n\
+                    fn another() {\n}\n";
         assert!(is_test(text, "it_holds"));
         assert!(!is_test(text, "helper"));
         assert!(!is_test(text, "another"));
@@ -202,7 +208,10 @@ mod tests {
 
     #[test]
     fn checks_are_identified_by_name_only() {
-        let text = "@check(\"bad version\")\ndef f():\n    demand(\"imok\")\n= quotas\n> setquota\n    {\"lock\", lock},\n";
+        let text = "@check(\"bad version\")\n\
+                    def f():\n    demand(\"imok\")\n\
+                    = quotas\n\
+                    > setquota\n    {\"lock\", lock},\n";
         assert_eq!(
             checks(text),
             BTreeSet::from(["bad version", "= quotas", "lock"])

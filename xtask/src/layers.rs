@@ -1,4 +1,5 @@
-//! Checks that imports between the top-level modules of `oxkeeper-server` and `oxkeeper-replica` run one way.
+//! Checks that imports between the top-level modules of `oxkeeper-server` and `oxkeeper-replica`
+//! run one way.
 
 use crate::tidy::rust_files;
 use std::fs;
@@ -137,7 +138,8 @@ fn check_file(order: &Order, file: &str, text: &str) -> Vec<String> {
         for (name, users) in confined {
             if !users.contains(&module) && code.split(is_separator).any(|word| word == *name) {
                 findings.push(format!(
-                    "{source}/{file}:{number}: only {} may use {name}; take the parts that {module} needs",
+                    "{source}/{file}:{number}: only {} may use {name}; take the parts that \
+                     {module} needs",
                     users.join(", ")
                 ));
             }
@@ -147,7 +149,8 @@ fn check_file(order: &Order, file: &str, text: &str) -> Vec<String> {
             // `crate::legacy` has a check of its own.
             if target != "legacy" && !allowed.contains(&target) {
                 findings.push(format!(
-                    "{source}/{file}:{number}: imports crate::{target}, but {module} may only import from {}",
+                    "{source}/{file}:{number}: imports crate::{target}, but {module} may only \
+                     import from {}",
                     allowed.join(", ")
                 ));
             }
@@ -166,7 +169,12 @@ mod tests {
 
     #[test]
     fn downward_imports_comments_and_tests_pass() {
-        let text = "//! See [`crate::admin`].\nuse crate::util::lock;\nuse super::state;\n#[cfg(test)]\nmod tests {\nuse crate::core;";
+        let text = "//! See [`crate::admin`].\n\
+                    use crate::util::lock;\n\
+                    use super::state;\n\
+                    #[cfg(test)]\n\
+                    mod tests {\n\
+                    use crate::core;";
         assert_eq!(check_file(&SERVER, "shared/queue.rs", text), [""; 0]);
     }
 

@@ -1,7 +1,8 @@
 //! Checks that no code uses the adapters in a `legacy` module.
 //!
-//! Clippy rejects the use of a deprecated item, so this check forbids silencing that lint. The compiler ignores
-//! `#[deprecated]` on a re-export, so it also looks for the server's old module paths.
+//! Clippy rejects the use of a deprecated item, so this check forbids silencing that lint. The
+//! compiler ignores `#[deprecated]` on a re-export, so it also looks for the server's old module
+//! paths.
 
 use crate::tidy::{crate_dirs, rust_files};
 use std::fs;
@@ -12,9 +13,12 @@ const EXEMPT: &[&str] = &[
     "crates/oxkeeper-tls/src/key_exchange.rs",
     "crates/oxkeeper-tls/src/provider.rs",
 ];
+
 /// The top-level modules that the server's `legacy` module re-exports.
-const OLD_SERVER_MODULES: &str = "audit_log clock core_loop core_queue disk_thread driven duty handover history lock \
-    log_text metrics options panics rate_log recovery report rotating_file rounds run seed serving snapshot_thread";
+const OLD_SERVER_MODULES: &str = "audit_log clock core_loop core_queue disk_thread driven duty \
+                                  handover history lock log_text metrics options panics rate_log \
+                                  recovery report rotating_file rounds run seed serving \
+                                  snapshot_thread";
 
 pub fn check(root: &Path) -> Vec<String> {
     let mut findings = Vec::new();
@@ -95,7 +99,11 @@ mod tests {
 
     #[test]
     fn re_exports_and_current_paths_pass() {
-        let text = "mod legacy;\n#[allow(deprecated)]\n#[doc(hidden)]\npub use legacy::*;\nuse oxkeeper_server::util::lock;";
+        let text = "mod legacy;\n\
+                    #[allow(deprecated)]\n\
+                    #[doc(hidden)]\n\
+                    pub use legacy::*;\n\
+                    use oxkeeper_server::util::lock;";
         assert_eq!(check_file("crates/a/src/lib.rs", text), [""; 0]);
     }
 

@@ -109,8 +109,10 @@ fn anchors(text: &str) -> Vec<String> {
 mod tests {
     #[test]
     fn only_missing_targets_are_reported() {
-        let text = "[a](../README.md#oxkeeper) [b](https://example.org) `bench/compare --list` `tests/*/run`\n\
-                    [c](../README.md#gone) ![d](gone.svg)\n`crates/gone`";
+        let text = "[a](../README.md#oxkeeper) [b](https://example.org) `bench/compare --list` \
+                    `tests/*/run`\n\
+                    [c](../README.md#gone) ![d](gone.svg)\n\
+                    `crates/gone`";
         assert_eq!(
             super::check_page(&crate::root(), "docs/page.md", text),
             [

@@ -1,5 +1,5 @@
-//! Project tasks. `cargo xtask tidy` checks the rules of the code base, and runs in the tests. `cargo xtask mutants`
-//! injects bugs into a copy of the product, which the tests must find.
+//! Project tasks. `cargo xtask tidy` checks the rules of the code base, and runs in the tests.
+//! `cargo xtask mutants` injects bugs into a copy of the product, which the tests must find.
 
 #![forbid(unsafe_code)]
 

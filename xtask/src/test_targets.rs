@@ -1,4 +1,5 @@
-//! Finds tests that never run. To save build time, manifests turn off test discovery and the passes that have no tests.
+//! Finds tests that never run. To save build time, manifests turn off test discovery and the passes
+//! that have no tests.
 
 use crate::tidy::rust_files;
 use std::fs;

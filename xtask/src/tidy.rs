@@ -1,14 +1,17 @@
-//! Code rules: dependencies between crates, module docs, file length, and calls that pure crates must not make.
+//! Code rules: dependencies between crates, module docs, file length, and calls that pure crates
+//! must not make.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The limit on a file's lines, excluding tests, unless it gives a reason.
 const FILE_LINES_MAX: usize = 900;
+
 /// The marker of that reason, in the file's first comment.
 const LONG_FILE_EXCUSE: &str = "Longer than most:";
 
-/// Crate to the workspace crates it may depend on (tests and benches included). An edge not listed is a finding.
+/// Crate to the workspace crates it may depend on (tests and benches included). An edge not listed
+/// is a finding.
 const EDGES: &[(&str, &[&str])] = &[
     ("oxkeeper-types", &[]),
     ("oxkeeper-proto", &["types"]),
@@ -133,7 +136,8 @@ const BANNED_IN_PURE: &[(&str, &str)] = &[
     ("tokio", "the core is driven by step"),
 ];
 
-/// What the server must not use outside tests: waiting, clocks and I/O that bypass `oxkeeper-machine`.
+/// What the server must not use outside tests: waiting, clocks and I/O that bypass
+/// `oxkeeper-machine`.
 const BANNED_IN_SERVER: &[&str] = &[
     "std::thread::spawn",
     "std::thread::sleep",
@@ -226,7 +230,8 @@ fn check_edges(name: &str, dir: &Path, findings: &mut Vec<String>) {
             .starts_with(['.', '=', ' ']);
         if is_name && !allowed.contains(&dependency.as_str()) {
             findings.push(format!(
-                "{name}: depends on oxkeeper-{dependency}, which the table of crate edges does not allow"
+                "{name}: depends on oxkeeper-{dependency}, which the table of crate edges does \
+                 not allow"
             ));
         }
     }
@@ -242,7 +247,8 @@ fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<Stri
     let lines = production.lines().count();
     if !is_test && lines > FILE_LINES_MAX && !text.contains(LONG_FILE_EXCUSE) {
         findings.push(format!(
-            "{shown}: {lines} lines (at most {FILE_LINES_MAX}); split it, or say why after '{LONG_FILE_EXCUSE}'"
+            "{shown}: {lines} lines (at most {FILE_LINES_MAX}); split it, or say why after \
+             '{LONG_FILE_EXCUSE}'"
         ));
     }
     if matches!(crate_name, "oxkeeper-server" | "oxkeeper-peer") && !is_test {
@@ -254,7 +260,8 @@ fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<Stri
             {
                 let place = at + 1;
                 findings.push(format!(
-                    "{shown}:{place}: {banned}: take oxkeeper_machine's, which a simulator can stand for"
+                    "{shown}:{place}: {banned}: take oxkeeper_machine's, which a simulator can \
+                     stand for"
                 ));
             }
         }

@@ -1,11 +1,12 @@
-//! Compares oxkeeper-client with the zookeeper-client crate: they take turns sending the same requests to the same
-//! server.
+//! Compares oxkeeper-client with the zookeeper-client crate: they take turns sending the same
+//! requests to the same server.
 //!
 //! ```text
 //! cargo build --release -p oxkeeper && cargo run --release --manifest-path bench/clients/Cargo.toml -- [WORKLOAD...]
 //! ```
 //!
-//! Only this process is measured. The server, and the writer whose changes are watched, are separate processes.
+//! Only this process is measured. The server, and the writer whose changes are watched, are
+//! separate processes.
 
 mod server;
 mod subject;
@@ -56,7 +57,8 @@ fn main() {
     }
     writer::prepare(&servers);
     println!(
-        "{} rounds, {} threads; medians. us is CPU of the client's process for one operation or event.",
+        "{} rounds, {} threads; medians. us is CPU of the client's process for one operation or \
+         event.",
         options.rounds, options.threads
     );
     println!(

@@ -11,14 +11,19 @@ use std::time::{Duration, Instant};
 
 /// A node's data.
 const DATA: [u8; 100] = [b'x'; 100];
+
 /// The warm-up lasts the turn's duration divided by this.
 const WARM_UP: u32 = 5;
+
 /// How often all nodes are watched and changed in one turn.
 const ROUNDS_OF_ONCE: u32 = 5;
+
 /// How often all nodes are changed under one watch that stays.
 const ROUNDS_OF_STREAM: u32 = 30;
+
 /// Rounds requested at a time. Their events fit in a stream's buffer if the reader stalls.
 const ROUNDS_UNDER_WAY: u32 = 2;
+
 /// Watching reads in flight.
 const WATCHES_UNDER_WAY: usize = 256;
 
@@ -166,6 +171,7 @@ impl Clock {
             cpu: cpu(),
         }
     }
+
     fn stop(self, done: u64) -> Figure {
         let (time, cpu) = (self.since.elapsed(), cpu() - self.cpu);
         Figure {

@@ -1,4 +1,5 @@
-//! The writer that changes the watched nodes. It is a separate process, so that its CPU time is not counted.
+//! The writer that changes the watched nodes. It is a separate process, so that its CPU time is not
+//! counted.
 
 use oxkeeper_client::{Client, CreateMode, ErrorCode};
 use std::collections::VecDeque;
@@ -8,10 +9,13 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 
 /// The parent of all nodes.
 pub const DIR: &str = "/client-bench";
+
 /// Nodes below [`DIR`].
 pub const NODES: usize = 20_000;
+
 /// Writes per multi, so that the watcher is the bottleneck.
 const WRITES_AT_ONCE: usize = 500;
+
 /// Multis in flight.
 const DEPTH: usize = 8;
 

@@ -16,10 +16,12 @@ use std::net::SocketAddr;
 use std::time::Instant;
 
 const SESSION_TIMEOUT_MS: i32 = 30_000;
-/// The initial size of the input buffer, and the size that it grows to if reads fill it. Ten thousand connections must
-/// not cost the load generator more than the server.
+
+/// The initial size of the input buffer, and the size that it grows to if reads fill it. Ten
+/// thousand connections must not cost the load generator more than the server.
 const READ_BYTES_MIN: usize = 1 << 10;
 const READ_BYTES: usize = 64 << 10;
+
 /// Larger than any reply of a workload.
 const FRAME_BYTES_MAX: usize = 64 << 20;
 
@@ -93,6 +95,7 @@ impl Conn {
         });
         self.waiting.push_back(due);
     }
+
     pub fn get(&mut self, path: &str, due: Instant) {
         self.request(OpCode::GetData, due, |w| {
             PathWatchRequest {
@@ -102,6 +105,7 @@ impl Conn {
             .write(w)
         });
     }
+
     pub fn exists(&mut self, path: &str, watch: bool, due: Instant) {
         self.request(OpCode::Exists, due, |w| {
             PathWatchRequest {
@@ -111,6 +115,7 @@ impl Conn {
             .write(w)
         });
     }
+
     pub fn list(&mut self, path: &str, due: Instant) {
         self.request(OpCode::GetChildren, due, |w| {
             PathWatchRequest {
@@ -120,6 +125,7 @@ impl Conn {
             .write(w)
         });
     }
+
     pub fn set(&mut self, path: &str, data: &[u8], due: Instant) {
         self.request(OpCode::SetData, due, |w| {
             SetDataRequest {
@@ -130,6 +136,7 @@ impl Conn {
             .write(w);
         });
     }
+
     pub fn create(&mut self, path: &str, data: &[u8], flags: i32, due: Instant) {
         self.request(OpCode::Create, due, |w| {
             CreateRequest {
@@ -141,6 +148,7 @@ impl Conn {
             .write(w);
         });
     }
+
     pub fn delete(&mut self, path: &str, due: Instant) {
         self.request(OpCode::Delete, due, |w| {
             DeleteRequest {
@@ -171,7 +179,8 @@ impl Conn {
         Ok(())
     }
 
-    /// Reads the available input, and calls `answered` with the error code and due time of each completed request.
+    /// Reads the available input, and calls `answered` with the error code and due time of each
+    /// completed request.
     pub fn pump(&mut self, mut answered: impl FnMut(&mut Conn, i32, Instant)) -> io::Result<()> {
         loop {
             if self.filled == self.buffer.len() {

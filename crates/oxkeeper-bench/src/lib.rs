@@ -1,7 +1,8 @@
-//! Generates load on servers that speak the ZooKeeper client protocol, and measures rates, latencies, and the servers'
-//! CPU time and memory.
+//! Generates load on servers that speak the ZooKeeper client protocol, and measures rates,
+//! latencies, and the servers' CPU time and memory.
 //!
-//! One thread runs an epoll loop ([`swarm`]) over many connections ([`conn`]), which send a [`workload`].
+//! One thread runs an epoll loop ([`swarm`]) over many connections ([`conn`]), which send a
+//! [`workload`].
 
 #![forbid(unsafe_code)]
 

@@ -76,8 +76,8 @@ impl Swarm {
         Ok(())
     }
 
-    /// Polls for at most `timeout`, and calls `answered` with the connection, its index, the error code and the due
-    /// time.
+    /// Polls for at most `timeout`, and calls `answered` with the connection, its index, the error
+    /// code and the due time.
     pub fn step(
         &mut self,
         timeout: Duration,

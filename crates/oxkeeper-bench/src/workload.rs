@@ -6,7 +6,8 @@ use std::time::Instant;
 /// The steady workloads: each connection always has something to send next.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Kind {
-    /// Reads and writes over a fixed set of keys; `reads_percent` of them getData, the rest setData.
+    /// Reads and writes over a fixed set of keys; `reads_percent` of them getData, the rest
+    /// setData.
     Mix {
         reads_percent: u64,
     },
@@ -41,6 +42,7 @@ impl Workload {
     pub fn prepare(&self, key: usize, conn: &mut Conn, now: Instant) {
         conn.create(&self.keys[key], &self.data, 0, now);
     }
+
     pub fn keys(&self) -> usize {
         self.keys.len()
     }

@@ -3,7 +3,8 @@
 use crate::failure::Failure;
 use oxkeeper_config::commons_cli::{self, Spec};
 
-/// An option of a command: the text after the first hyphen, so a long option's name starts with the second.
+/// An option of a command: the text after the first hyphen, so a long option's name starts with the
+/// second.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CommandOption {
     pub name: &'static str,
@@ -24,6 +25,7 @@ impl CommandOption {
             is_ours: false,
         }
     }
+
     pub const fn value(name: &'static str, about: &'static str) -> CommandOption {
         CommandOption {
             name,
@@ -32,6 +34,7 @@ impl CommandOption {
             is_ours: false,
         }
     }
+
     /// Marks an option that Oxkeeper adds to a ZooKeeper command.
     pub const fn ours(self) -> CommandOption {
         CommandOption {
@@ -118,12 +121,15 @@ impl Arguments {
     pub fn len(&self) -> usize {
         self.words.len()
     }
+
     pub fn get(&self, at: usize) -> Option<&str> {
         self.words.get(at).map(String::as_str)
     }
+
     pub fn has(&self, option: &str) -> bool {
         self.options.iter().any(|(name, _)| *name == option)
     }
+
     /// Its first value, where it was given several times.
     pub fn value(&self, option: &str) -> Option<&str> {
         self.options
@@ -132,12 +138,14 @@ impl Arguments {
             .1
             .as_deref()
     }
+
     /// Keeps `max` arguments, and returns the first of the others.
     pub fn leave_out(&mut self, max: usize) -> Option<String> {
         let first = self.words.get(max).cloned();
         self.words.truncate(max);
         first
     }
+
     /// Treats the argument at this position as a flag, for deprecated syntax.
     pub fn turn_into_flag(&mut self, at: usize, option: &'static str) {
         self.words.remove(at);

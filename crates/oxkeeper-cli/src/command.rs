@@ -35,7 +35,8 @@ pub struct Command {
     /// The usage after the name, exactly as ZooKeeper prints it.
     pub usage: &'static str,
     pub takes: Takes,
-    /// The minimum and maximum number of positional arguments. Fewer print the usage; more are ignored with a warning.
+    /// The minimum and maximum number of positional arguments. Fewer print the usage; more are
+    /// ignored with a warning.
     pub words: (usize, usize),
     /// Usage lists the options below itself.
     pub lists_options: bool,
@@ -132,7 +133,8 @@ pub fn option_list(options: &[CommandOption]) -> String {
         .collect()
 }
 
-/// A list of commands. It is passed to each command, so that `help` and `redo` need not import the list that contains them.
+/// A list of commands. It is passed to each command, so that `help` and `redo` need not import the
+/// list that contains them.
 #[derive(Clone, Copy)]
 pub struct Table(pub &'static [&'static Command]);
 

@@ -1,4 +1,5 @@
-//! A command's failure: one line and an exit status. Server errors use ZooKeeper's texts (`CliWrapperException`).
+//! A command's failure: one line and an exit status. Server errors use ZooKeeper's texts
+//! (`CliWrapperException`).
 
 use oxkeeper_client::{Client, ClientError, ErrorCode};
 use oxkeeper_types::path::{self, PathError};
@@ -7,10 +8,13 @@ use std::fmt;
 
 /// The default for a failed command.
 const EXIT_FAILURE: u8 = 1;
+
 /// For invalid start options.
 pub const EXIT_USAGE: u8 = 2;
+
 /// The answer was printed, but is incomplete.
 pub const EXIT_PARTIAL: u8 = 3;
+
 /// For an unknown command.
 pub const EXIT_NOT_FOUND: u8 = 127;
 
@@ -131,11 +135,14 @@ fn of_code(number: i32, path: &str) -> String {
         ErrorCode::BadVersion => "version No is not valid : ",
         ErrorCode::QuotaExceeded => "Quota has exceeded : ",
         ErrorCode::ReconfigInProgress => {
-            return "Another reconfiguration is in progress -- concurrent reconfigs not supported (yet)".to_string();
+            return "Another reconfiguration is in progress -- concurrent reconfigs not supported \
+                    (yet)"
+                .to_string();
         }
         ErrorCode::NewConfigNoQuorum => {
-            return "No quorum of new config is connected and up-to-date with the leader of last commmitted config - try invoking \
-                    reconfiguration after new servers are connected and synced"
+            return "No quorum of new config is connected and up-to-date with the leader of last \
+                    commmitted config - try invoking reconfiguration after new servers are \
+                    connected and synced"
                 .to_string();
         }
         _ => return keeper_error(code, path),
@@ -217,7 +224,8 @@ mod tests {
             ),
             (
                 ErrorCode::ReconfigInProgress,
-                "Another reconfiguration is in progress -- concurrent reconfigs not supported (yet)",
+                "Another reconfiguration is in progress -- concurrent reconfigs not supported \
+                 (yet)",
             ),
         ] {
             assert_eq!(said(code, "/a"), text);

@@ -1,4 +1,5 @@
-//! The files that commands read and write, atomically and byte for byte. `-` is standard input or output.
+//! The files that commands read and write, atomically and byte for byte. `-` is standard input or
+//! output.
 
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;

@@ -1,7 +1,8 @@
 //! The program that `lock` and `elect` run, and the watchdog that stops it if the shell dies.
 //!
-//! The watchdog is a second process of this binary that reads a pipe: first the program's pid, then one byte if the program has
-//! exited. If the pipe closes without that byte, the shell was killed and the lock is about to expire.
+//! The watchdog is a second process of this binary that reads a pipe: first the program's pid, then
+//! one byte if the program has exited. If the pipe closes without that byte, the shell was killed
+//! and the lock is about to expire.
 
 use rustix::process::{self, Pid, Signal};
 use std::io::{self, IsTerminal, PipeWriter, Read, Write};
@@ -43,7 +44,8 @@ impl Watchdog {
         })
     }
 
-    /// Call this on the main thread: Linux sends the parent-death signal when the spawning thread exits.
+    /// Call this on the main thread: Linux sends the parent-death signal when the spawning thread
+    /// exits.
     pub fn spawn(&self, mut command: Command) -> io::Result<Job> {
         // On a terminal, the program must stay in the foreground process group to read input.
         let has_group = !io::stdin().is_terminal();
@@ -52,13 +54,15 @@ impl Watchdog {
         }
         let mut pipe = self.pipe.try_clone()?;
         let register = move || {
-            // Covers a watchdog that is killed along with the shell. Without a group, it would orphan the descendants too early.
+            // Covers a watchdog that is killed along with the shell. Without a group, it would
+            // orphan the descendants too early.
             #[cfg(target_os = "linux")]
             process::set_parent_process_death_signal(has_group.then_some(Signal::TERM))?;
             // The child reports its own pid, so it never runs unwatched.
             pipe.write_all(&std::process::id().to_ne_bytes())
         };
-        // SAFETY: between fork and exec the closure only makes system calls. It neither allocates nor locks.
+        // SAFETY: between fork and exec the closure only makes system calls. It neither allocates
+        // nor locks.
         let child = unsafe { command.pre_exec(register) }.spawn()?;
         let pid = child
             .id()
@@ -122,7 +126,8 @@ impl Job {
     }
 }
 
-/// Sends SIGTERM to a program, its descendants and its process group, and SIGKILL to those that outlast `grace`.
+/// Sends SIGTERM to a program, its descendants and its process group, and SIGKILL to those that
+/// outlast `grace`.
 fn terminate(program: Pid, grace: Duration) {
     let mut processes = family(vec![program]);
     send(program, &processes, Signal::TERM);
@@ -148,7 +153,8 @@ fn send(group: Pid, processes: &[Pid], signal: Signal) {
     let _ = process::kill_process_group(group, signal);
 }
 
-/// Adds all descendants. A system without Linux's /proc shows none, which leaves the process group to reach them.
+/// Adds all descendants. A system without Linux's /proc shows none, which leaves the process group
+/// to reach them.
 fn family(mut members: Vec<Pid>) -> Vec<Pid> {
     let pid = |text: &str| Pid::from_raw(text.parse().ok()?);
     let with_parent = |entry: fs::DirEntry| {

@@ -1,7 +1,8 @@
 //! The shell: every `zkCli.sh` command with ZooKeeper's output and exit codes, plus extensions.
 //!
-//! Imports run one way: `repl` and `line` (input) use `table` (the list of commands), which uses `commands`, which use `command` (the
-//! type), `shell` (session state), `subtree` (recursive operations) and `printer` (output).
+//! Imports run one way: `repl` and `line` (input) use `table` (the list of commands), which uses
+//! `commands`, which use `command` (the type), `shell` (session state), `subtree` (recursive
+//! operations) and `printer` (output).
 //!
 //! The shell reaches servers over the network only. It never reads a server's files.
 
@@ -56,12 +57,14 @@ use std::process::ExitCode;
 
 /// Runs the shell with its arguments: options, and optionally one command.
 ///
-/// Call it before the process starts other threads: it may set `KRB5_CONFIG` (see [`std::env::set_var`]).
+/// Call it before the process starts other threads: it may set `KRB5_CONFIG` (see
+/// [`std::env::set_var`]).
 pub fn run(words: Vec<String>) -> ExitCode {
     start(words, false)
 }
 
-/// Like [`run`], under the name `zkCli.sh`: where an extension would change the meaning of a ZooKeeper command, ZooKeeper's applies.
+/// Like [`run`], under the name `zkCli.sh`: where an extension would change the meaning of a
+/// ZooKeeper command, ZooKeeper's applies.
 pub fn run_zkcli(words: Vec<String>) -> ExitCode {
     start(words, true)
 }
@@ -139,7 +142,8 @@ fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
         Ok(properties) => properties,
         Err(failure) => return report(failure).into(),
     };
-    // The session runs on its own thread, so that events and pings continue while this one waits at a prompt.
+    // The session runs on its own thread, so that events and pings continue while this one waits at
+    // a prompt.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()

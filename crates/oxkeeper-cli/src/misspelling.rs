@@ -1,6 +1,7 @@
 //! Catches misspelt client properties, which Java ignores silently.
 //!
-//! Only near misses are reported: `JVMFLAGS` also carries the properties of the server and of other libraries.
+//! Only near misses are reported: `JVMFLAGS` also carries the properties of the server and of other
+//! libraries.
 
 use crate::failure::{Failure, Outcome};
 use crate::terminal;

@@ -98,7 +98,8 @@ impl Default for StartOptions {
 }
 
 impl StartOptions {
-    /// Everything from the first word without a hyphen on is the command. `Err` is a line for the user.
+    /// Everything from the first word without a hyphen on is the command. `Err` is a line for the
+    /// user.
     pub fn read(words: Vec<String>) -> Result<Start, String> {
         let mut options = StartOptions::default();
         let mut words = words.into_iter();

@@ -11,6 +11,7 @@ use std::borrow::Cow;
 
 /// Rows that a table collects before it is printed: a million of them take several tables.
 const TABLE_ROWS_MAX: usize = 1000;
+
 /// If a column would be narrower than this, each row is printed as a separate table.
 const COLUMN_WIDTH_MIN: usize = 12;
 
@@ -44,10 +45,12 @@ impl Fields {
     pub fn new() -> Fields {
         Fields::default()
     }
+
     pub fn with(mut self, name: &'static str, value: impl Into<Value>) -> Fields {
         self.0.push((name.into(), value.into()));
         self
     }
+
     /// The members of a JSON object.
     pub fn of_object(object: &Value) -> Fields {
         let members = object.as_object().into_iter().flatten();
@@ -57,6 +60,7 @@ impl Fields {
                 .collect(),
         )
     }
+
     /// Bytes as `name` where they are text, otherwise as base64.
     pub fn bytes(self, data: &[u8]) -> Fields {
         use base64::{Engine, prelude::BASE64_STANDARD};
@@ -65,6 +69,7 @@ impl Fields {
             Err(_) => self.with("data_base64", BASE64_STANDARD.encode(data)),
         }
     }
+
     pub fn stat(stat: &Stat) -> Fields {
         Fields::new()
             .with("czxid", format!("0x{:x}", stat.czxid.0))
@@ -79,12 +84,14 @@ impl Fields {
             .with("data_length", stat.data_length)
             .with("num_children", stat.num_children)
     }
+
     pub fn event(event: &WatchEvent) -> Fields {
         Fields::new()
             .with("event", format!("{:?}", event.kind))
             .with("path", event.path.as_str())
             .with("zxid", format!("0x{:x}", event.zxid.0))
     }
+
     pub fn json(&self) -> String {
         let json =
             serde_json::to_string(self).expect("texts, numbers and lists always have a form");
@@ -130,16 +137,20 @@ impl Answer {
             ..Answer::default()
         }
     }
+
     /// Discards earlier output at the start of a command.
     pub fn begin(&mut self) {
         *self = Answer::new(self.output);
     }
+
     pub fn line(&mut self, text: &str) {
         self.lines.push(text.to_owned());
     }
+
     pub fn fields(&mut self, fields: Fields) {
         self.fields.0.extend(fields.0);
     }
+
     /// What is to be printed now.
     pub fn row(&mut self, fields: Fields) -> Option<String> {
         if self.output == Output::Json {
@@ -148,6 +159,7 @@ impl Answer {
         self.rows.push(fields);
         (self.rows.len() == TABLE_ROWS_MAX).then(|| rows(&std::mem::take(&mut self.rows)))
     }
+
     /// The remaining output at the end of a command.
     pub fn end(&mut self) -> Option<String> {
         if !self.lines.is_empty() {

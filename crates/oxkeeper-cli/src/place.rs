@@ -5,7 +5,8 @@ use crate::path::resolve;
 use crate::shell::Shell;
 use crate::subtree::location::Place;
 
-/// The connect string and the path of `HOST:PORT[,HOST:PORT..]/PATH`; `None` for a path of this ensemble.
+/// The connect string and the path of `HOST:PORT[,HOST:PORT..]/PATH`; `None` for a path of this
+/// ensemble.
 fn elsewhere(word: &str) -> Option<(&str, &str)> {
     let (servers, _) = word.split_once('/')?;
     let has_port = |server: &str| {

@@ -1,4 +1,5 @@
-//! Formats values in the texts that scripts parse (ZooKeeper's `StatPrinter`, `WatchedEvent`, `ZKUtil`).
+//! Formats values in the texts that scripts parse (ZooKeeper's `StatPrinter`, `WatchedEvent`,
+//! `ZKUtil`).
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -67,8 +68,8 @@ fn perms(perms: Perms) -> String {
         .collect()
 }
 
-/// Rows of sixteen bytes, as in Netty's `ByteBufUtil.prettyHexDump`, which ZooKeeper uses. Empty for no data. A
-/// narrower terminal gets rows of eight or four.
+/// Rows of sixteen bytes, as in Netty's `ByteBufUtil.prettyHexDump`, which ZooKeeper uses. Empty
+/// for no data. A narrower terminal gets rows of eight or four.
 pub fn hex_dump(data: &[u8], columns: Option<usize>) -> String {
     if data.is_empty() {
         return String::new();
@@ -178,8 +179,11 @@ mod tests {
                 "{columns:?}\n{text}"
             );
         }
-        let due = "         +-------------+\n         |  0  1  2  3 |\n+--------+-------------+----+\n\
-                   |00000000| 61 62 63 00 |abc.|\n|00000004| 64          |d   |\n+--------+-------------+----+";
+        let due = "         +-------------+\n         |  0  1  2  3 |\n\
+                   +--------+-------------+----+\n\
+                   |00000000| 61 62 63 00 |abc.|\n\
+                   |00000004| 64          |d   |\n\
+                   +--------+-------------+----+";
         assert_eq!(hex_dump(b"abc\0d", Some(30)), due);
     }
 }

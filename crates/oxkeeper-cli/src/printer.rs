@@ -1,7 +1,7 @@
 //! Writes results and events to standard output, and messages to standard error, each in order.
 //!
-//! An event that the server sent before a response is printed before that result, even during a command. So the output
-//! keeps the connection's order.
+//! An event that the server sent before a response is printed before that result, even during a
+//! command. So the output keeps the connection's order.
 
 use crate::failure::{Failure, Outcome};
 use crate::output::{Answer, Fields, Output};
@@ -112,6 +112,7 @@ impl Printer {
             _ => inner.answer.fields(fields()),
         }
     }
+
     /// As [`Printer::fields`], for one of many.
     pub fn row(&self, text: &str, fields: impl FnOnce() -> Fields) {
         let mut inner = self.lock();
@@ -125,7 +126,9 @@ impl Printer {
             }
         }
     }
-    /// A result that ZooKeeper prints to standard error. The other formats treat it as an ordinary result.
+
+    /// A result that ZooKeeper prints to standard error. The other formats treat it as an ordinary
+    /// result.
     pub fn note(&self, text: &str, fields: impl FnOnce() -> Fields) {
         if self.output() == Output::Simple {
             self.err(text);
@@ -133,12 +136,15 @@ impl Printer {
             self.fields(text, fields);
         }
     }
+
     pub fn stat(&self, stat: &Stat) {
         self.fields(&print::stat(stat), || Fields::stat(stat));
     }
+
     pub fn begin_answer(&self) {
         self.lock().answer.begin();
     }
+
     pub fn end_answer(&self) {
         let mut inner = self.lock();
         if let Some(text) = inner.answer.end() {
@@ -149,21 +155,26 @@ impl Printer {
     pub fn output(&self) -> Output {
         self.lock().answer.output
     }
+
     pub fn set_output(&self, output: Output) {
         self.lock().answer.output = output;
     }
+
     /// Whether the output's reader has gone (`| head`), so that long commands can stop.
     pub fn is_closed(&self) -> bool {
         self.lock().is_closed
     }
+
     /// Switches to interactive output, which prints only watch events, one line each.
     pub fn set_terminal(&self) {
         self.lock().is_terminal = true;
     }
+
     /// Events go this way, above the line that is being typed.
     pub fn tell_above(&self, above: Above) {
         self.lock().above = Some(above);
     }
+
     /// A name as it is shown: at a terminal so that it can be pasted into a line.
     pub fn name<'a>(&self, name: &'a str) -> Cow<'a, str> {
         if terminal::is_interactive() {
@@ -226,6 +237,7 @@ impl Printer {
     pub fn prints_events(&self) -> bool {
         self.lock().prints_events
     }
+
     pub fn set_prints_events(&self, on: bool) {
         self.lock().prints_events = on;
     }
@@ -343,10 +355,12 @@ impl Inner {
         };
         self.record(result);
     }
+
     fn write(&mut self, bytes: &[u8]) {
         let result = self.out.write_all(bytes);
         self.record(result);
     }
+
     fn flush(&mut self) {
         let result = self.out.flush();
         self.record(result);

@@ -2,7 +2,8 @@
 
 use indicatif::{HumanCount, ProgressBar, ProgressFinish, ProgressStyle, WeakProgressBar};
 
-/// A bar on standard error, drawn only if that is a terminal. It is erased when the last clone is dropped.
+/// A bar on standard error, drawn only if that is a terminal. It is erased when the last clone is
+/// dropped.
 #[derive(Clone)]
 pub struct Progress(ProgressBar);
 

@@ -1,5 +1,6 @@
-//! Quotas as the server stores them: one node below `/zookeeper/quota` each, with its limits and usage. Paths here have
-//! no chroot, because a quota below another root, where ZooKeeper's shell puts it, has no effect.
+//! Quotas as the server stores them: one node below `/zookeeper/quota` each, with its limits and
+//! usage. Paths here have no chroot, because a quota below another root, where ZooKeeper's shell
+//! puts it, has no effect.
 
 use crate::failure::Failure;
 use oxkeeper_client::{Client, ErrorCode};
@@ -17,12 +18,15 @@ pub fn node(path: &str) -> String {
         format!("{QUOTA}{path}")
     }
 }
+
 pub fn limits(path: &str) -> String {
     format!("{QUOTA}{path}/{QUOTA_LIMITS_NODE}")
 }
+
 pub fn stats(path: &str) -> String {
     format!("{QUOTA}{path}/{QUOTA_STATS_NODE}")
 }
+
 /// The path that a node below `/zookeeper/quota` refers to.
 pub fn subject(node: &str) -> &str {
     node.strip_prefix(QUOTA).unwrap_or(node)
@@ -34,7 +38,8 @@ pub async fn read(root: &Client, node: &str) -> Result<Option<StatsTrack>, Failu
         Ok((text, _)) => match StatsTrack::parse_strictly(&text) {
             Some(track) => Ok(Some(track)),
             None => Err(Failure::new(format!(
-                "{node} holds '{}', expected count=N,bytes=N; delete it with delquota and set the quota again",
+                "{node} holds '{}', expected count=N,bytes=N; delete it with delquota and set the \
+                 quota again",
                 String::from_utf8_lossy(&text)
             ))),
         },

@@ -1,4 +1,5 @@
-//! The main loop: runs the command of the command line, or reads commands from a terminal or a pipe.
+//! The main loop: runs the command of the command line, or reads commands from a terminal or a
+//! pipe.
 
 use crate::output::Output;
 use crate::shell::Shell;

@@ -1,5 +1,5 @@
-//! Full-screen mode for a command: the alternate screen, which is restored when the command ends, and the key that ends
-//! it.
+//! Full-screen mode for a command: the alternate screen, which is restored when the command ends,
+//! and the key that ends it.
 
 use crate::printer::Printer;
 use crate::terminal;
@@ -12,9 +12,11 @@ use std::io::{stdin, stdout};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Enables the alternate screen, hides the cursor and turns off line wrapping. The next constant undoes that.
+/// Enables the alternate screen, hides the cursor and turns off line wrapping. The next constant
+/// undoes that.
 const OPEN: &str = "\x1b[?1049h\x1b[?25l\x1b[?7l";
 const CLOSE: &str = "\x1b[?7h\x1b[?25h\x1b[?1049l";
+
 /// How long a key waits at most.
 const KEY_TIMEOUT: Duration = Duration::from_millis(50);
 const CTRL_C: u8 = 3;
@@ -32,7 +34,8 @@ impl Screen {
         }
         let before = tcgetattr(stdin()).ok()?;
         let mut keys = before.clone();
-        // Keys arrive at once and without echo. That includes Ctrl-C, so that the terminal is restored before exiting.
+        // Keys arrive at once and without echo. That includes Ctrl-C, so that the terminal is
+        // restored before exiting.
         keys.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;
         keys.special_codes[SpecialCodeIndex::VMIN] = 0;
         keys.special_codes[SpecialCodeIndex::VTIME] = 0;
@@ -50,7 +53,8 @@ impl Screen {
         let rows = tcgetwinsize(stdout()).map_or(0, |size| usize::from(size.ws_row));
         let rows = if rows == 0 { usize::MAX } else { rows };
         let lines: Vec<&str> = text.lines().take(rows).collect();
-        // Each line clears the rest of its row, and the last one everything below, which avoids flicker.
+        // Each line clears the rest of its row, and the last one everything below, which avoids
+        // flicker.
         self.printer
             .prompt(&format!("\x1b[H{}\x1b[K\x1b[J", lines.join("\x1b[K\n")));
     }

@@ -1,7 +1,8 @@
 //! Finds the ID of the ensemble member at a client address.
 //!
-//! `srvr`, the only four-letter word that servers allow by default, omits the ID, and the membership often lacks client
-//! addresses. But every server puts the low byte of its ID into the top byte of the session IDs that it issues.
+//! `srvr`, the only four-letter word that servers allow by default, omits the ID, and the
+//! membership often lacks client addresses. But every server puts the low byte of its ID into the
+//! top byte of the session IDs that it issues.
 
 use crate::shell::Shell;
 use oxkeeper_client::SessionId;
@@ -10,8 +11,8 @@ use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Opens a short session on `server`, and returns its ID and those of all members. `None` if that fails, or if the client may
-/// not read the membership.
+/// Opens a short session on `server`, and returns its ID and those of all members. `None` if that
+/// fails, or if the client may not read the membership.
 pub async fn query(shell: &Shell, server: &str) -> Option<(Option<i64>, Vec<i64>)> {
     let client = shell.connect_beside(server, false).await.ok()?;
     let membership = client.config().timeout(TIMEOUT).await;

@@ -148,8 +148,15 @@ mod tests {
 
     #[test]
     fn parses_srvr_output_and_rejects_other_text() {
-        let text = "Zookeeper version: 3.9.5-abc, built on 2026-01-01 00:00 UTC\nLatency min/avg/max: 0/0.5/12\nReceived: 10\n\
-                    Sent: 9\nConnections: 2\nOutstanding: 0\nZxid: 0x10000000a\nMode: follower\nNode count: 7\n";
+        let text = "Zookeeper version: 3.9.5-abc, built on 2026-01-01 00:00 UTC\n\
+                    Latency min/avg/max: 0/0.5/12\n\
+                    Received: 10\n\
+                    Sent: 9\n\
+                    Connections: 2\n\
+                    Outstanding: 0\n\
+                    Zxid: 0x10000000a\n\
+                    Mode: follower\n\
+                    Node count: 7\n";
         let due = Answer {
             members: Vec::new(),
             mode: "follower".into(),

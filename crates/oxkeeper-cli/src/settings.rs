@@ -1,5 +1,5 @@
-//! Client properties. They come from the JVM's variables and `-D` options, in Java's order of precedence, and from the
-//! `-client-configuration` file, which overrides both.
+//! Client properties. They come from the JVM's variables and `-D` options, in Java's order of
+//! precedence, and from the `-client-configuration` file, which overrides both.
 
 use crate::failure::Failure;
 use crate::options::StartOptions;
@@ -71,7 +71,8 @@ impl Properties {
             |login: Option<Login>| login.as_ref().map_or(Ok(()), Login::check).map(|()| login);
         match Login::from_properties(&self.values).and_then(checked) {
             Ok(login) => self.login = login,
-            // As in ZooKeeper: JVMFLAGS often names a file that only the server may read, or the user has no ticket.
+            // As in ZooKeeper: JVMFLAGS often names a file that only the server may read, or the
+            // user has no ticket.
             Err(error) => {
                 self.login_warning = Some(format!("warning: connecting without SASL: {error}"))
             }
@@ -87,7 +88,8 @@ impl Properties {
             let line = format!("{key}={value}").to_lowercase();
             if line.contains("zookeeper.client.secure") || line.starts_with("client.secure=") {
                 return Err(Failure::usage(format!(
-                    "the property {key:?} does not enable TLS; write {secure}=true or {secure}=false"
+                    "the property {key:?} does not enable TLS; write {secure}=true or \
+                     {secure}=false"
                 )));
             }
         }

@@ -93,8 +93,8 @@ impl Shell {
         )
     }
 
-    /// A session with ephemeral nodes is left to expire, as ZooKeeper does with every session, so that a script's
-    /// `create -e` lasts for a while. Any other is closed, to spare the server.
+    /// A session with ephemeral nodes is left to expire, as ZooKeeper does with every session, so
+    /// that a script's `create -e` lasts for a while. Any other is closed, to spare the server.
     pub async fn leave(&mut self) {
         self.printer.forget_session();
         if self.has_ephemerals {
@@ -117,7 +117,8 @@ impl Shell {
         words::split_with(line, self.is_interactive || !self.options.is_zkcli)
     }
 
-    /// Whether the command came as arguments of `oxkeeper cli`, rather than from a script or through `zkCli.sh`.
+    /// Whether the command came as arguments of `oxkeeper cli`, rather than from a script or
+    /// through `zkCli.sh`.
     pub fn is_native_command(&self) -> bool {
         !self.options.is_zkcli && !self.options.command.is_empty()
     }
@@ -157,8 +158,8 @@ impl Shell {
             }))
     }
 
-    /// Opens an additional session with the same credentials. If `is_patient`, its requests wait for a server;
-    /// otherwise they fail when none is reachable.
+    /// Opens an additional session with the same credentials. If `is_patient`, its requests wait
+    /// for a server; otherwise they fail when none is reachable.
     pub async fn connect_beside(&self, server: &str, is_patient: bool) -> Result<Client, Failure> {
         let builder = self.builder()?;
         let client = match is_patient {
@@ -184,10 +185,12 @@ impl Shell {
         started.map_err(|error| Failure::new(error.to_string()))
     }
 
-    /// Whether to ask before an irreversible action. Never in a script, or for a command given as arguments.
+    /// Whether to ask before an irreversible action. Never in a script, or for a command given as
+    /// arguments.
     pub fn asks(&self) -> bool {
         self.is_interactive
     }
+
     /// True without asking if the shell is not interactive.
     pub fn confirm(&self, what: &str) -> bool {
         if !self.asks() {
@@ -206,7 +209,8 @@ impl Shell {
         terminal::confirm_on_stderr(&format!("{what} Continue? [y/N] "))
     }
 
-    /// Sends a request for a user's path. The path is validated, and messages show it as it was typed.
+    /// Sends a request for a user's path. The path is validated, and messages show it as it was
+    /// typed.
     pub async fn ask<T>(
         &self,
         path: &str,

@@ -1,6 +1,7 @@
 //! Lets a command clean up before SIGINT, SIGTERM or SIGHUP ends the shell.
 //!
-//! tokio never removes a handler, so the default action is emulated while no command catches signals.
+//! tokio never removes a handler, so the default action is emulated while no command catches
+//! signals.
 
 use crate::failure::Failure;
 use rustix::process::Signal;
@@ -58,7 +59,8 @@ pub fn must_exit() -> bool {
     MUST_EXIT.load(SeqCst)
 }
 
-/// For the interactive shell: resolves at the first Ctrl-C that the running command does not catch itself.
+/// For the interactive shell: resolves at the first Ctrl-C that the running command does not catch
+/// itself.
 pub fn uncaught_interrupt() -> io::Result<impl Future<Output = ()>> {
     let mut stream = unix::signal(unix::SignalKind::interrupt())?;
     SURVIVES_INTERRUPT.store(true, SeqCst);
@@ -66,7 +68,8 @@ pub fn uncaught_interrupt() -> io::Result<impl Future<Output = ()>> {
 }
 
 fn handler(signal: Signal) -> libc::sighandler_t {
-    // SAFETY: all zeros is a valid `sigaction`, and with a null new action the call only writes the current one to it.
+    // SAFETY: all zeros is a valid `sigaction`, and with a null new action the call only writes the
+    // current one to it.
     unsafe {
         let mut action: libc::sigaction = mem::zeroed();
         libc::sigaction(signal.as_raw(), ptr::null(), &mut action);

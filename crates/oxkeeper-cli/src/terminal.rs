@@ -3,7 +3,8 @@
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::{IsTerminal, Write, stderr, stdin, stdout};
 
-/// Whether input and output are a terminal. Otherwise the shell behaves as scripts expect from ZooKeeper.
+/// Whether input and output are a terminal. Otherwise the shell behaves as scripts expect from
+/// ZooKeeper.
 pub fn is_interactive() -> bool {
     stdin().is_terminal() && stdout().is_terminal()
 }
@@ -59,7 +60,8 @@ pub enum Colour {
     Grey = 90,
 }
 
-/// Whether a stream shows colours: it is a terminal that knows them, and NO_COLOR is unset or empty.
+/// Whether a stream shows colours: it is a terminal that knows them, and NO_COLOR is unset or
+/// empty.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Colours(bool);
 
@@ -67,9 +69,11 @@ impl Colours {
     pub fn of_output() -> Colours {
         Colours(stdout().is_terminal() && are_wanted())
     }
+
     pub fn of_errors() -> Colours {
         Colours(stderr().is_terminal() && are_wanted())
     }
+
     pub fn paint(self, colour: Colour, text: &str) -> String {
         if self.0 && !text.is_empty() {
             format!("\x1b[{}m{text}\x1b[0m", colour as u8)
@@ -90,7 +94,8 @@ pub fn report(text: &str) {
     let _ = writeln!(stderr(), "{text}");
 }
 
-/// Shows control characters as `\xNN`, so that data cannot drive the terminal. Tabs and line endings stay.
+/// Shows control characters as `\xNN`, so that data cannot drive the terminal. Tabs and line
+/// endings stay.
 pub fn escaped(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for (at, c) in text.char_indices() {

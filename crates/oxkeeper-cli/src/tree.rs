@@ -1,5 +1,5 @@
-//! Visits a subtree in ZooKeeper's order (`ZKUtil.visitSubTreeDFS`): a node's children by name, then the descendants of
-//! the first.
+//! Visits a subtree in ZooKeeper's order (`ZKUtil.visitSubTreeDFS`): a node's children by name,
+//! then the descendants of the first.
 
 use crate::failure::{Failure, Outcome};
 use crate::shell::server_path;
@@ -9,8 +9,8 @@ use oxkeeper_types::path::join;
 /// The limit on child lists that are requested ahead.
 const AHEAD_MAX: usize = 1000;
 
-/// Calls `found` with each path, skipping nodes that are deleted meanwhile. `watch` sets a watch on each node's
-/// children, and on the first node's data.
+/// Calls `found` with each path, skipping nodes that are deleted meanwhile. `watch` sets a watch on
+/// each node's children, and on the first node's data.
 pub async fn visit(
     client: &Client,
     path: &str,

@@ -1,6 +1,6 @@
-//! Splits a line into words as ZooKeeper does (`ZooKeeperMain.MyCommandOptions.parseCommand`): blanks separate,
-//! matching quotes group, and there are no escapes. One extension, `$'it\'s "so"'`, allows names with blanks and both
-//! quotes.
+//! Splits a line into words as ZooKeeper does (`ZooKeeperMain.MyCommandOptions.parseCommand`):
+//! blanks separate, matching quotes group, and there are no escapes. One extension,
+//! `$'it\'s "so"'`, allows names with blanks and both quotes.
 
 /// What ZooKeeper's patterns take for a blank.
 pub fn is_blank(c: char) -> bool {
@@ -52,7 +52,8 @@ pub fn first(text: &str) -> Option<(String, &str)> {
     Some((word.to_string(), after))
 }
 
-/// The text of `$'...'`. `\x27` is a single quote, and any other backslash protects the next character.
+/// The text of `$'...'`. `\x27` is a single quote, and any other backslash protects the next
+/// character.
 pub fn unescape(text: &str) -> String {
     let (mut plain, mut rest) = (String::new(), text);
     while let Some((before, after)) = rest.split_once('\\') {

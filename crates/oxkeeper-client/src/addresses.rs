@@ -1,7 +1,8 @@
 //! The order in which both clients try the addresses of a host name.
 //!
-//! One name may stand for a whole ensemble (a Kubernetes headless service), so each round tries every address. It may also
-//! stand for one dual-stack server that hangs, so after a slow failure the other names come first.
+//! One name may stand for a whole ensemble (a Kubernetes headless service), so each round tries
+//! every address. It may also stand for one dual-stack server that hangs, so after a slow failure
+//! the other names come first.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -94,8 +95,8 @@ impl Addresses {
         first
     }
 
-    /// Records a failure to connect and returns whether to report it: a closed port on a fallback address must not hide a
-    /// more useful error, such as a bad certificate on the first one.
+    /// Records a failure to connect and returns whether to report it: a closed port on a fallback
+    /// address must not hide a more useful error, such as a bad certificate on the first one.
     pub fn failed(&mut self, target: &Target, error: &io::Error) -> bool {
         use ErrorKind::{AddrNotAvailable, ConnectionRefused, NetworkUnreachable};
         if !matches!(

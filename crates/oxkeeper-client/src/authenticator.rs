@@ -1,4 +1,5 @@
-//! Prepares the SASL exchange of each connection. Kerberos may wait for a KDC, so this happens outside the session's lock.
+//! Prepares the SASL exchange of each connection. Kerberos may wait for a KDC, so this happens
+//! outside the session's lock.
 
 use crate::addresses::Target;
 use crate::core::sasl::Sasl;
@@ -20,9 +21,11 @@ pub(crate) trait Authenticator: Send + Sync {
     fn prepare(&self, target: &Target, done: Box<dyn FnOnce(Prepared) + Send>);
 }
 
-/// Gives the session its next exchange, or returns why this connection is unusable. `None` means that `done` was dropped.
+/// Gives the session its next exchange, or returns why this connection is unusable. `None` means
+/// that `done` was dropped.
 ///
-/// Bad credentials end a new client. An existing session keeps trying, because `kinit` or a new keytab can still save it.
+/// Bad credentials end a new client. An existing session keeps trying, because `kinit` or a new
+/// keytab can still save it.
 pub(crate) fn install(session: &mut Session, prepared: Option<Prepared>) -> Result<(), String> {
     match prepared.ok_or("the Kerberos thread failed; check ulimit -u")? {
         Ok(exchange) => {

@@ -9,7 +9,8 @@ use oxkeeper_types::{ErrorCode, OpCode, SessionId, Zxid};
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum ClientError {
-    /// The server returned an error code. The message starts like that of ZooKeeper's `KeeperException`.
+    /// The server returned an error code. The message starts like that of ZooKeeper's
+    /// `KeeperException`.
     #[error("KeeperErrorCode = {} for {} {path} (code {code})", text(*.code), .op.name())]
     Server {
         code: i32,
@@ -38,12 +39,15 @@ pub enum ClientError {
     },
     /// The session has expired. Writes that were in flight may or may not have been applied.
     #[error(
-        "session {session} has expired: its ephemeral nodes and watches are gone; connect a new client"
+        "session {session} has expired: its ephemeral nodes and watches are gone; connect a new \
+         client"
     )]
     SessionExpired { session: SessionId },
-    /// The server rejected the credentials, or the SASL exchange failed. The client can no longer be used.
+    /// The server rejected the credentials, or the SASL exchange failed. The client can no longer
+    /// be used.
     #[error(
-        "authentication with scheme '{scheme}' failed: check the scheme and credentials, then connect a new client"
+        "authentication with scheme '{scheme}' failed: check the scheme and credentials, then \
+         connect a new client"
     )]
     AuthFailed { scheme: String },
     /// The client was closed, by this clone or another.
@@ -57,21 +61,24 @@ pub enum ClientError {
         last: String,
     },
     #[error(
-        "connect string '{text}': {reason}; expected host:port[,host:port...][/chroot], or dns-srv://NAME[/chroot]"
+        "connect string '{text}': {reason}; expected host:port[,host:port...][/chroot], or \
+         dns-srv://NAME[/chroot]"
     )]
     ConnectString { text: String, reason: String },
     /// The path is invalid. Nothing was sent.
     #[error("path '{path}': {error}; expected an absolute path such as /a/b")]
     Path { path: String, error: PathError },
     /// The server's response could not be decoded.
-    #[error("cannot decode the response to {} {path}: {error}; check that {host} is a ZooKeeper server", .op.name())]
+    #[error("cannot decode the response to {} {path}: {error}; check that {host} is a ZooKeeper \
+             server", .op.name())]
     Malformed {
         op: OpCode,
         path: String,
         host: String,
         error: DecodeError,
     },
-    /// The request exceeds the size limit. It was not sent, because the server would close the connection.
+    /// The request exceeds the size limit. It was not sent, because the server would close the
+    /// connection.
     #[error(
         "{} {path} is {bytes} bytes, over the request limit of {max}; store less data per node, \
          or raise jute.maxbuffer on both servers and clients", .op.name()
@@ -84,7 +91,8 @@ pub enum ClientError {
     },
     /// The operation at index `at` of a transaction failed, so none was applied.
     #[error(
-        "KeeperErrorCode = {} for {} {path}, operation {at} of a transaction (code {code}): no operation was applied",
+        "KeeperErrorCode = {} for {} {path}, operation {at} of a transaction (code {code}): no \
+         operation was applied",
         text(*.code), .op.name()
     )]
     Refused {
@@ -95,12 +103,14 @@ pub enum ClientError {
     },
     /// Too many requests are pending. Nothing was sent.
     #[error(
-        "{waiting} requests are already pending, which is the limit; wait for responses before sending more"
+        "{waiting} requests are already pending, which is the limit; wait for responses before \
+         sending more"
     )]
     TooManyRequests { waiting: usize },
     /// A counter recipe found data that is too short to be its number. The node was not changed.
     #[error(
-        "{path} holds {bytes} bytes, but a counter is a big-endian integer of {expected} bytes; check the path, or reset the node"
+        "{path} holds {bytes} bytes, but a counter is a big-endian integer of {expected} bytes; \
+         check the path, or reset the node"
     )]
     CorruptCounter {
         path: String,
@@ -109,7 +119,8 @@ pub enum ClientError {
     },
     /// The connection was lost, and the client is configured not to restore watches.
     #[error(
-        "the watch on {path} ended with its connection, because watches are not restored; set it again"
+        "the watch on {path} ended with its connection, because watches are not restored; set it \
+         again"
     )]
     WatchLost { path: String },
 }
@@ -128,13 +139,14 @@ impl ClientError {
         }
     }
 
-    /// Whether the failed write may have been applied anyway. If so, read the node before retrying. If not, nothing
-    /// changed.
+    /// Whether the failed write may have been applied anyway. If so, read the node before retrying.
+    /// If not, nothing changed.
     pub fn may_have_happened(&self) -> bool {
         match self {
             ClientError::ConnectionLost { .. } | ClientError::Malformed { .. } => true,
             ClientError::Timeout { sent, .. } => *sent,
-            // These also fail the writes that were in flight when the session ended or the client was closed.
+            // These also fail the writes that were in flight when the session ended or the client
+            // was closed.
             ClientError::SessionExpired { .. }
             | ClientError::Closed
             | ClientError::AuthFailed { .. } => true,
@@ -144,7 +156,8 @@ impl ClientError {
         }
     }
 
-    /// Whether this is a connection loss or a timeout, after which idempotent requests can be retried.
+    /// Whether this is a connection loss or a timeout, after which idempotent requests can be
+    /// retried.
     pub fn is_of_the_connection(&self) -> bool {
         matches!(
             self,

@@ -1,4 +1,5 @@
-//! Sends four-letter words such as `ruok`, `srvr` and `mntr` to a server's client port. No session is needed.
+//! Sends four-letter words such as `ruok`, `srvr` and `mntr` to a server's client port. No session
+//! is needed.
 //!
 //! ```no_run
 //! use oxkeeper_client::{Tcp, four_letter};
@@ -16,7 +17,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 /// Leaves room for `dump` and `wchp` of a large server.
 const RESPONSE_BYTES_MAX: u64 = 256 << 20;
 
-/// Returns the server's whole response, which is empty if the server closed the connection without one.
+/// Returns the server's whole response, which is empty if the server closed the connection without
+/// one.
 ///
 /// `timeout` covers name resolution, connecting and reading. A response over 256 MiB is an error.
 pub async fn query(
@@ -40,7 +42,8 @@ pub async fn query(
             .read_to_end(&mut response)
             .await
         {
-            // Servers may close without a TLS close_notify, or reset the connection because of unread input.
+            // Servers may close without a TLS close_notify, or reset the connection because of
+            // unread input.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => {}
             Err(error) if error.kind() == ErrorKind::ConnectionReset && !response.is_empty() => {}
             Err(error) => return Err(error),

@@ -1,8 +1,8 @@
 //! A client for Apache ZooKeeper and Oxkeeper.
 //!
-//! [`Client`] runs on tokio: clones share one session, requests are futures, and watches are futures or streams.
-//! [`blocking`] has a client for programs without an async runtime. Both are built on [`core`], a protocol state
-//! machine that does no I/O.
+//! [`Client`] runs on tokio: clones share one session, requests are futures, and watches are
+//! futures or streams. [`blocking`] has a client for programs without an async runtime. Both are
+//! built on [`core`], a protocol state machine that does no I/O.
 //!
 //! ```no_run
 //! use oxkeeper_client::{Client, CreateMode, Watched};
@@ -24,18 +24,23 @@
 //!
 //! # Where to look
 //!
-//! * Locks, leader election, caches and queues: the `oxkeeper-recipes` crate, which interoperates with Apache Curator.
-//! * Connecting: [`ConnectString`] for the syntax, [`Builder`] for timeouts, credentials, [`Sasl`] and [`SrvLookup`].
+//! * Locks, leader election, caches and queues: the `oxkeeper-recipes` crate, which interoperates
+//!   with Apache Curator.
+//! * Connecting: [`ConnectString`] for the syntax, [`Builder`] for timeouts, credentials, [`Sasl`]
+//!   and [`SrvLookup`].
 //! * DIGEST-MD5 and Kerberos: `Login`, enabled by the `sasl` feature.
-//! * TLS: the `tls` module, enabled by the `tls` feature, or an `Arc<rustls::ClientConfig>` with `tls-no-provider`.
+//! * TLS: the `tls` module, enabled by the `tls` feature, or an `Arc<rustls::ClientConfig>` with
+//!   `tls-no-provider`.
 //! * Custom connections: [`Transport`].
-//! * Watches: [`Watch`] and [`WatchStream`] for persistent watches, [`OneShotWatch`] for a single event.
+//! * Watches: [`Watch`] and [`WatchStream`] for persistent watches, [`OneShotWatch`] for a single
+//!   event.
 //! * Errors: [`ClientError`]. After a failed write, check [`ClientError::may_have_happened`].
 //!
 //! # Cancellation
 //!
-//! A request is queued when you call its method, not when you await it. Dropping the future discards the response but
-//! does not cancel the request. Methods that wait or send several requests document their own cancellation behaviour.
+//! A request is queued when you call its method, not when you await it. Dropping the future
+//! discards the response but does not cancel the request. Methods that wait or send several
+//! requests document their own cancellation behaviour.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -46,7 +51,8 @@ pub mod blocking;
 mod client;
 #[expect(
     missing_docs,
-    reason = "for those who drive a session themselves: simulators, fuzzers; most names say what they are"
+    reason = "for those who drive a session themselves: simulators, fuzzers; most names say what \
+              they are"
 )]
 pub mod core;
 mod error;

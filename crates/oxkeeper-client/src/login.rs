@@ -27,7 +27,8 @@ impl From<oxkeeper_sasl::Error> for LoginError {
     }
 }
 
-/// SASL credentials. The client logs in with them on every connection, before it sends requests or restores watches.
+/// SASL credentials. The client logs in with them on every connection, before it sends requests or
+/// restores watches.
 ///
 /// ```no_run
 /// use oxkeeper_client::{Client, Login};
@@ -65,12 +66,14 @@ impl Login {
         Ok(Login::new(Initiator::ticket_cache(None, None)?))
     }
 
-    /// Kerberos, with a keytab. Tickets are renewed as needed, and the file may be replaced at any time.
+    /// Kerberos, with a keytab. Tickets are renewed as needed, and the file may be replaced at any
+    /// time.
     pub fn keytab(principal: &str, keytab: impl AsRef<Path>) -> Result<Login, LoginError> {
         Ok(Login::new(Initiator::keytab(principal, keytab.as_ref())?))
     }
 
-    /// Sets the servers' Kerberos principal (default: `zookeeper/_HOST`). `_HOST` is the host in the connect string.
+    /// Sets the servers' Kerberos principal (default: `zookeeper/_HOST`). `_HOST` is the host in
+    /// the connect string.
     #[must_use]
     pub fn server_principal(self, principal: &str) -> Login {
         Login {
@@ -79,8 +82,9 @@ impl Login {
         }
     }
 
-    /// Reads `java.security.auth.login.config` and the other SASL properties of ZooKeeper's Java client. Returns `None` if
-    /// they ask for no login. `java.security.krb5.conf` takes effect only through [`export_krb5_config`].
+    /// Reads `java.security.auth.login.config` and the other SASL properties of ZooKeeper's Java
+    /// client. Returns `None` if they ask for no login. `java.security.krb5.conf` takes effect only
+    /// through [`export_krb5_config`].
     pub fn from_properties(properties: &Properties) -> Result<Option<Login>, LoginError> {
         if !is_on(properties, ENABLED)? {
             return Ok(None);
@@ -101,8 +105,9 @@ impl Login {
         Login::from_jaas(&jaas, properties).map(Some)
     }
 
-    /// Reads the value of a `--login` option: `USER[:PASSWORD]`, `kerberos`, or a JAAS file, whose path contains `/` or ends
-    /// in `.conf`. A missing password comes from the variable `OXKEEPER_PASSWORD`, or else from `prompt`, given the user.
+    /// Reads the value of a `--login` option: `USER[:PASSWORD]`, `kerberos`, or a JAAS file, whose
+    /// path contains `/` or ends in `.conf`. A missing password comes from the variable
+    /// `OXKEEPER_PASSWORD`, or else from `prompt`, given the user.
     pub fn from_option(
         option: &str,
         properties: &Properties,
@@ -131,7 +136,8 @@ impl Login {
         }
     }
 
-    /// [`Login::from_option`] without a prompt if there is an option, otherwise [`Login::from_properties`].
+    /// [`Login::from_option`] without a prompt if there is an option, otherwise
+    /// [`Login::from_properties`].
     pub fn resolve(
         option: Option<&str>,
         properties: &Properties,
@@ -142,7 +148,8 @@ impl Login {
         }
     }
 
-    /// Checks that the credentials are usable. With Kerberos it needs a current ticket, and a keytab login waits for the KDC.
+    /// Checks that the credentials are usable. With Kerberos it needs a current ticket, and a
+    /// keytab login waits for the KDC.
     pub fn check(&self) -> Result<(), LoginError> {
         Ok(self.initiator.login().map(drop)?)
     }
@@ -201,14 +208,16 @@ impl Authenticator for Login {
             return done(self.begin(target));
         }
         let (login, target) = (self.clone(), target.clone());
-        // Detached, so that a silent KDC cannot delay shutdown. A failed spawn drops `done`, which the caller reports.
+        // Detached, so that a silent KDC cannot delay shutdown. A failed spawn drops `done`, which
+        // the caller reports.
         let _ = std::thread::Builder::new()
             .name("client-kerberos".into())
             .spawn(move || done(login.begin(&target)));
     }
 }
 
-/// As Java's `getCanonicalHostName`: the reverse lookup counts only if that name resolves to the address.
+/// As Java's `getCanonicalHostName`: the reverse lookup counts only if that name resolves to the
+/// address.
 fn canonical_name(address: IpAddr) -> Option<String> {
     let name = dns_lookup::lookup_addr(&address).ok()?;
     let is_confirmed = (name.as_str(), 0)

@@ -1,4 +1,5 @@
-//! TLS connections. The async client takes a [`Tls`] as its transport, and the blocking client as its connector.
+//! TLS connections. The async client takes a [`Tls`] as its transport, and the blocking client as
+//! its connector.
 
 use crate::blocking::{Connector, TcpConnector, Wire, connect_tcp};
 use crate::client::{Connecting, Connection, Resolving, Tcp, Transport};
@@ -14,11 +15,13 @@ pub use oxkeeper_tls::{
     Options, Password, Reload, StoreFile, StoreKind, TlsError, client as properties, rustls,
 };
 
-/// A handshake cannot wait for a CRL or OCSP response without blocking the runtime, so it is repeated with doubling pauses.
+/// A handshake cannot wait for a CRL or OCSP response without blocking the runtime, so it is
+/// repeated with doubling pauses.
 const REVOCATION_PAUSE_MIN: Duration = Duration::from_millis(50);
 const REVOCATION_PAUSE_MAX: Duration = Duration::from_secs(8);
 
-/// TLS settings for a client. The server's certificate must be signed by a trusted CA and match the host in the connect string.
+/// TLS settings for a client. The server's certificate must be signed by a trusted CA and match the
+/// host in the connect string.
 ///
 /// ```no_run
 /// use oxkeeper_client::Client;
@@ -48,8 +51,9 @@ const REVOCATION_PAUSE_MAX: Duration = Duration::from_secs(8);
 pub struct Tls(Arc<Context>);
 
 impl Tls {
-    /// Trusts the CAs in `trusted` and presents `own`, which servers require unless `ssl.clientAuth` is `want` or `none`.
-    /// Stores may be PEM, PKCS12, JKS or BCFKS. Changed files are reloaded before the next connection.
+    /// Trusts the CAs in `trusted` and presents `own`, which servers require unless
+    /// `ssl.clientAuth` is `want` or `none`. Stores may be PEM, PKCS12, JKS or BCFKS. Changed files
+    /// are reloaded before the next connection.
     pub fn new(trusted: StoreFile, own: Option<StoreFile>) -> Result<Tls, TlsError> {
         Tls::with_options(Options {
             trust_store: Some(trusted),
@@ -57,11 +61,15 @@ impl Tls {
             ..Options::new("")
         })
     }
-    /// Takes the full set of options. `Options::new("")` has the defaults, `properties::options` reads ZooKeeper's properties.
+
+    /// Takes the full set of options. `Options::new("")` has the defaults, `properties::options`
+    /// reads ZooKeeper's properties.
     pub fn with_options(options: Options) -> Result<Tls, TlsError> {
         Context::for_client(options, Reload::WhenChanged).map(|context| Tls(Arc::new(context)))
     }
-    /// Reads ZooKeeper's client properties, including `zookeeper.ssl.crl` and `.ocsp`. `None` if neither they nor `files` request TLS.
+
+    /// Reads ZooKeeper's client properties, including `zookeeper.ssl.crl` and `.ocsp`. `None` if
+    /// neither they nor `files` request TLS.
     pub fn from_properties(
         find: &properties::Find,
         files: &properties::PemFiles,
@@ -69,11 +77,14 @@ impl Tls {
         Ok(properties::context(find, files, Reload::WhenChanged)?
             .map(|context| Tls(Arc::new(context))))
     }
+
     /// Uses a `rustls` configuration as it is.
     pub fn with_config(config: Arc<rustls::ClientConfig>) -> Tls {
         Tls(Arc::new(Context::of_client(config)))
     }
-    /// Problems that did not prevent loading, such as unsupported cipher suites or an expired certificate.
+
+    /// Problems that did not prevent loading, such as unsupported cipher suites or an expired
+    /// certificate.
     pub fn warnings(&self) -> &[String] {
         &self.0.warnings
     }
@@ -135,8 +146,14 @@ impl Tls {
 fn reason(error: io::Error, prefix: &str) -> io::Error {
     let text = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(cause) => format!("TLS: {}", oxkeeper_tls::describe(cause, prefix)),
-        None if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {
-            "the server closed the connection during the TLS handshake; check that this is its TLS port".to_owned()
+        None if matches!(
+            error.kind(),
+            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset
+        ) =>
+        {
+            "the server closed the connection during the TLS handshake; check that this is its \
+             TLS port"
+                .to_owned()
         }
         None => format!("TLS: {error}"),
     };
@@ -184,10 +201,12 @@ impl Read for Half {
         (&*self.0).read(into)
     }
 }
+
 impl Write for Half {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         (&*self.0).write(bytes)
     }
+
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }

@@ -1,7 +1,8 @@
-//! A workload with every audited operation, both successful and failed, and the normalisation of the audit log.
+//! A workload with every audited operation, both successful and failed, and the normalisation of
+//! the audit log.
 //!
-//! The binary's tests include this file to compare against recorded ZooKeeper output without Java, so it may use only
-//! the client library.
+//! The binary's tests include this file to compare against recorded ZooKeeper output without Java,
+//! so it may use only the client library.
 
 use oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_client::{Acl, ClientError, CreateMode, Id, MultiOp, OpCode, Perms, call};
@@ -13,7 +14,8 @@ use oxkeeper_types::acl::open_acl;
 /// Apache ZooKeeper 3.9.6's audit log for [`play`], normalised by [`neutral`].
 pub const RECORDED: &str = include_str!("../golden/audit-3.9.6.txt");
 
-/// Runs the workload on a fresh server with `extendedTypesEnabled`. Returns the session IDs in creation order.
+/// Runs the workload on a fresh server with `extendedTypesEnabled`. Returns the session IDs in
+/// creation order.
 pub fn play(server: &str) -> Vec<String> {
     let first = Client::connect(server, Options::default()).unwrap_or_else(|e| panic!("{e}"));
     let mut sessions = vec![first.session().to_string()];
@@ -146,8 +148,8 @@ fn multis(client: &Client) {
     assert!(call::multi_failure(&results).is_some(), "{results:?}");
 }
 
-/// Removes timestamps, numbers the sessions and replaces the system user with `OS`. It also sorts a client's identities
-/// and the deletions of a closed session, whose order is unspecified.
+/// Removes timestamps, numbers the sessions and replaces the system user with `OS`. It also sorts a
+/// client's identities and the deletions of a closed session, whose order is unspecified.
 pub fn neutral(log: &str, sessions: &[String], os_user: &str) -> String {
     let mut lines: Vec<String> = Vec::new();
     for line in log.lines() {

@@ -1,5 +1,6 @@
-//! Oxkeeper's intentional differences from ZooKeeper. Each has both behaviours and a script that distinguishes them.
-//! Random programs avoid these requests ([`of`]), and `tests/compat` must list each one. Any other difference is a bug.
+//! Oxkeeper's intentional differences from ZooKeeper. Each has both behaviours and a script that
+//! distinguishes them. Random programs avoid these requests ([`of`]), and `tests/compat` must list
+//! each one. Any other difference is a bug.
 
 use crate::player::Player;
 use crate::requests::{AclArg, Data, Part, Request};
@@ -37,7 +38,8 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "malformed_write_takes_a_zxid_of_its_own",
         ids: "CW275 BG034",
-        why: "ZooKeeper repeats the zxid of the last transaction, which blocks all commits in an ensemble",
+        why: "ZooKeeper repeats the zxid of the last transaction, which blocks all commits in an \
+              ensemble",
         script: malformed_write,
         reference: Expected {
             present: &["reply xid=2 zxid=0x2 err=0"],
@@ -62,9 +64,11 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "create_session_is_refused_from_clients",
         ids: "CW052 CW094 BG035",
-        why: "ZooKeeper responds with a bare connect response and gives the session a timeout beyond the maximum",
+        why: "ZooKeeper responds with a bare connect response and gives the session a timeout \
+              beyond the maximum",
         script: create_session,
-        // The response has no header: the error field overlaps the session ID, so it can have any value.
+        // The response has no header: the error field overlaps the session ID, so it can have any
+        // value.
         reference: Expected {
             present: &["c0 reply"],
             absent: &["c0 closed"],
@@ -74,7 +78,8 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "set_watches_keeps_a_watch_on_an_unreadable_node",
         ids: "CW178 BG036",
-        why: "ZooKeeper drops the watch if the node has changed, so checkWatches reveals the change",
+        why: "ZooKeeper drops the watch if the node has changed, so checkWatches reveals the \
+              change",
         script: set_watches_leak,
         reference: Expected {
             present: &["c1 reply", "err=-121"],
@@ -88,7 +93,8 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "null_acl_in_multi_fails_that_part",
         ids: "CW149 CW187",
-        why: "ZooKeeper treats the multi as undecodable; alone, the same create has always failed with -114",
+        why: "ZooKeeper treats the multi as undecodable; alone, the same create has always failed \
+              with -114",
         script: null_acl_in_multi,
         reference: Expected {
             present: &["reply xid=1", "err=-5"],
@@ -116,7 +122,8 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "create_ttl_without_a_ttl_mode_is_refused_whatever_the_ttl",
         ids: "CW122",
-        why: "with a ttl below 0 ZooKeeper logs a transaction that it can not apply, exits, and cannot start again",
+        why: "with a ttl below 0 ZooKeeper logs a transaction that it can not apply, exits, and \
+              cannot start again",
         script: ttl_without_mode,
         reference: Expected {
             present: &["c0 closed"],
@@ -130,7 +137,8 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "create_container_in_a_pipeline_is_the_container_it_will_be",
         ids: "CW122 CW082",
-        why: "createContainer always makes a container; until it is applied, ZooKeeper validates later requests by its flag",
+        why: "createContainer always makes a container; until it is applied, ZooKeeper validates \
+              later requests by its flag",
         script: container_by_another_flag,
         // ZooKeeper returns -108 or succeeds, depending on a race between its threads.
         reference: Expected {
@@ -158,8 +166,8 @@ pub const ALL: &[Departure] = &[
     },
 ];
 
-/// The departure that a request would trigger, if the request alone shows that. Malformed writes do not count, because
-/// [`Player`] compensates for their missing zxid.
+/// The departure that a request would trigger, if the request alone shows that. Malformed writes do
+/// not count, because [`Player`] compensates for their missing zxid.
 pub fn of(request: &Request) -> Option<&'static str> {
     let null_acl = |part: &Part| matches!(&part.request, Request::Create { acl, .. } | Request::CreateTtl { acl, .. } if acl.0.is_none());
     match request {
@@ -247,6 +255,7 @@ fn open(slot: usize, identity: Identity) -> Step {
         zxid_ahead: false,
     }
 }
+
 fn request(slot: usize, request: Request) -> Step {
     Step::Request {
         slot,
@@ -254,6 +263,7 @@ fn request(slot: usize, request: Request) -> Step {
         request,
     }
 }
+
 fn create(path: &str, acl: AclArg) -> Request {
     Request::Create {
         op: OpCode::Create,
@@ -263,6 +273,7 @@ fn create(path: &str, acl: AclArg) -> Request {
         flags: 0,
     }
 }
+
 fn anyone() -> AclArg {
     AclArg(Some(open_acl()))
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 /// Each server fills this node from its own configuration.
 const CONFIG_PATH: &str = "/zookeeper/config";
+
 /// The maximum number of differences reported.
 const DIFFERENCES_MAX: usize = 12;
 

@@ -1,5 +1,6 @@
-//! File compatibility in both directions. One server is killed under load; then the other opens its files, and the
-//! first a copy. Both must show the same tree and sessions, with every acknowledged write.
+//! File compatibility in both directions. One server is killed under load; then the other opens its
+//! files, and the first a copy. Both must show the same tree and sessions, with every acknowledged
+//! write.
 
 use crate::dump::{self, Tree};
 use crate::ledger::Ledger;
@@ -194,7 +195,8 @@ fn summary(ledger: &Ledger, tree: &Tree, sessions: usize, files: &str) -> String
         null += node.data.is_none() as usize;
     }
     format!(
-        "{} writes acknowledged, {} refused, {} in flight; {} nodes ({ephemeral} ephemeral, {null} null), {sessions} sessions; {files}",
+        "{} writes acknowledged, {} refused, {} in flight; {} nodes ({ephemeral} ephemeral, \
+         {null} null), {sessions} sessions; {files}",
         ledger.done.len(),
         ledger.refused,
         ledger.unsure.len(),

@@ -1,5 +1,5 @@
-//! Compares the four-letter responses of two servers by the lines and keys that monitoring scripts use, ignoring
-//! numbers.
+//! Compares the four-letter responses of two servers by the lines and keys that monitoring scripts
+//! use, ignoring numbers.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -27,7 +27,8 @@ pub struct Difference {
     pub extra: Vec<String>,
 }
 
-/// Sends every word to both servers. Lines are compared as sets, so their order and count may differ.
+/// Sends every word to both servers. Lines are compared as sets, so their order and count may
+/// differ.
 pub fn compare(left: SocketAddr, right: SocketAddr) -> std::io::Result<Vec<Difference>> {
     let mut differences = Vec::new();
     for word in WORDS {

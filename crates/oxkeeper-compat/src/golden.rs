@@ -1,5 +1,5 @@
-//! Records ZooKeeper's bytes for tests that need no Java. ZooKeeper's client talks to its server through a proxy that
-//! records every frame, and then the server's files are copied.
+//! Records ZooKeeper's bytes for tests that need no Java. ZooKeeper's client talks to its server
+//! through a proxy that records every frame, and then the server's files are copied.
 
 use crate::normalise::hex;
 use crate::servers::{Server, ServerConfig, ServerKind};
@@ -93,7 +93,8 @@ fn pass(
     let _ = to.shutdown(Shutdown::Both);
 }
 
-/// The recorded exchanges by name: `create-1` holds a request and its response, each as a label line and a hex line.
+/// The recorded exchanges by name: `create-1` holds a request and its response, each as a label
+/// line and a hex line.
 pub fn exchanges(frames: &[Recorded]) -> BTreeMap<String, String> {
     let mut files = BTreeMap::new();
     let mut counts: HashMap<&'static str, usize> = HashMap::new();

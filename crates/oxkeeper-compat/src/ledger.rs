@@ -1,5 +1,5 @@
-//! Records what a server has acknowledged, and checks a tree against it. A write without a response may or may not have
-//! taken effect.
+//! Records what a server has acknowledged, and checks a tree against it. A write without a response
+//! may or may not have taken effect.
 
 use crate::dump::Tree;
 use oxkeeper_client::{Stat, Zxid};
@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// One change to one node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// `path` includes the sequence number once it is known; for a sequential create without a response, it is the
-    /// prefix.
+    /// `path` includes the sequence number once it is known; for a sequential create without a
+    /// response, it is the prefix.
     Create {
         path: String,
         data: Option<Vec<u8>>,
@@ -215,7 +215,8 @@ impl Ledger {
     }
 }
 
-/// The stat fields that an acknowledgement determines. The child fields change with writes to other nodes.
+/// The stat fields that an acknowledgement determines. The child fields change with writes to other
+/// nodes.
 fn changes_of(stat: &Stat) -> String {
     format!(
         "czxid={} mzxid={} ctime={} mtime={} version={} aversion={} owner={:#x}",
@@ -242,6 +243,7 @@ mod tests {
             ..Stat::default()
         }
     }
+
     fn create(path: &str, zxid: i64, owner: i64) -> Done {
         let stat = Some(stat(zxid, zxid, owner));
         let change = Change::Create {
@@ -255,12 +257,14 @@ mod tests {
             changes: vec![change],
         }
     }
+
     fn delete(path: &str, zxid: i64) -> Done {
         Done {
             zxid: Zxid(zxid),
             changes: vec![Change::Delete { path: path.into() }],
         }
     }
+
     fn tree(nodes: &[(&str, Stat)]) -> Tree {
         let node = |stat: &Stat| Node {
             data: Some(b"x".to_vec()),

@@ -1,19 +1,21 @@
-//! Differential tests: random request programs run in lockstep on ZooKeeper and on a candidate server, and every
-//! response is compared after timestamps and session IDs are normalised.
+//! Differential tests: random request programs run in lockstep on ZooKeeper and on a candidate
+//! server, and every response is compared after timestamps and session IDs are normalised.
 //!
-//! [`program`] generates a [`step::Program`] from a seed, [`lockstep`] runs it on two [`servers`], [`normalise`] turns
-//! responses into comparable text, [`shrink`] minimises a failing program and [`report`] prints it. [`departures`]
-//! lists the intentional differences, which programs avoid and which have their own checks. [`four_letter`] compares
-//! the format of the four-letter words. [`golden`] records ZooKeeper's bytes for tests that need no Java.
+//! [`program`] generates a [`step::Program`] from a seed, [`lockstep`] runs it on two [`servers`],
+//! [`normalise`] turns responses into comparable text, [`shrink`] minimises a failing program and
+//! [`report`] prints it. [`departures`] lists the intentional differences, which programs avoid and
+//! which have their own checks. [`four_letter`] compares the format of the four-letter words.
+//! [`golden`] records ZooKeeper's bytes for tests that need no Java.
 //!
-//! [`files`] makes each server open the data that the other left when it was killed: [`writers`] generate load,
-//! [`ledger`] records what was acknowledged and [`dump`] reads the tree back. [`stories`] are scenarios whose data
-//! directories, written by particular releases, both servers must read.
+//! [`files`] makes each server open the data that the other left when it was killed: [`writers`]
+//! generate load, [`ledger`] records what was acknowledged and [`dump`] reads the tree back.
+//! [`stories`] are scenarios whose data directories, written by particular releases, both servers
+//! must read.
 //!
 //! [`audit_story`] is the workload for comparing audit logs.
 //!
-//! [`ensemble`] runs mixed ensembles, rolling replacements and faults, and [`history`] checks what clients saw. All
-//! tests are black-box: they use only sockets and processes.
+//! [`ensemble`] runs mixed ensembles, rolling replacements and faults, and [`history`] checks what
+//! clients saw. All tests are black-box: they use only sockets and processes.
 
 #![forbid(unsafe_code)]
 

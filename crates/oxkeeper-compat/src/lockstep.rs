@@ -75,8 +75,8 @@ impl Pair {
                 self.restart(&program.config, *swap)?;
             }
             let (l, r) = (self.left.play(step), self.right.play(step));
-            // A program that crashes both servers proves nothing. It has hit a ZooKeeper defect that programs must
-            // avoid.
+            // A program that crashes both servers proves nothing. It has hit a ZooKeeper defect
+            // that programs must avoid.
             if l != r || l.iter().any(|line| line.contains(NO_SERVER)) {
                 return Ok(Some(Mismatch {
                     at,
@@ -115,6 +115,7 @@ impl Pair {
     pub fn addresses(&self) -> (SocketAddr, SocketAddr) {
         (self.left.server.address, self.right.server.address)
     }
+
     /// What the two servers wrote to their standard output.
     pub fn outputs(&self) -> [String; 2] {
         [self.left.server.output(), self.right.server.output()]
@@ -124,8 +125,8 @@ impl Pair {
 impl Side {
     fn play(&mut self, step: &Step) -> Vec<String> {
         let mut lines = self.player.play(step);
-        // ZooKeeper verifies each transaction's digest while it replays a log. Its own logs prove nothing, because it
-        // writes wrong digests for some creates (CW122).
+        // ZooKeeper verifies each transaction's digest while it replays a log. Its own logs prove
+        // nothing, because it writes wrong digests for some creates (CW122).
         if matches!(step, Step::Restart { .. }) && self.kind.is_java() && !self.java_wrote_before {
             let output = self.server.output();
             lines.extend(

@@ -1,5 +1,5 @@
-//! Malformed request bodies: truncated, with missing or null fields, invalid lengths or trailing bytes. They are
-//! derived from any operation's valid body and its record layout.
+//! Malformed request bodies: truncated, with missing or null fields, invalid lengths or trailing
+//! bytes. They are derived from any operation's valid body and its record layout.
 
 use crate::requests::{Data, Request};
 use crate::rng::Rng;
@@ -87,8 +87,8 @@ fn take<'a>(n: usize, body: &'a [u8], at: &mut usize) -> Option<&'a [u8]> {
     Some(taken)
 }
 
-/// Whether this is an undecodable write, which ZooKeeper gives the previous transaction's zxid. A multi still gets its
-/// own, by a special case in release 3.9.4.
+/// Whether this is an undecodable write, which ZooKeeper gives the previous transaction's zxid. A
+/// multi still gets its own, by a special case in release 3.9.4.
 pub fn takes_no_zxid(request: &Request) -> bool {
     let Request::Raw { op, body } = request else {
         return false;

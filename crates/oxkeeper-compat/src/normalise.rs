@@ -1,5 +1,6 @@
-//! Converts responses to comparable text. Wall-clock times, session IDs (numbered in creation order) and lists of
-//! unspecified order are normalised. Every other byte is preserved, including any after the end of a record.
+//! Converts responses to comparable text. Wall-clock times, session IDs (numbered in creation
+//! order) and lists of unspecified order are normalised. Every other byte is preserved, including
+//! any after the end of a record.
 
 use crate::requests::Request;
 use oxkeeper_proto::client::{EventType, PASSWORD_BYTES};
@@ -27,6 +28,7 @@ impl Names {
             .or_insert_with(|| format!("S{next}"))
             .clone()
     }
+
     fn owner(&self, raw: i64) -> String {
         match self.sessions.get(&raw) {
             Some(name) => name.clone(),
@@ -179,15 +181,17 @@ impl Names {
         write_to(
             out,
             format_args!(
-                " stat(c={czxid:#x} m={mzxid:#x} p={pzxid:#x} ctime={ctime} mtime={mtime} v={version} cv={cversion} \
-                 av={aversion} owner={owner} len={length} children={children})"
+                " stat(c={czxid:#x} m={mzxid:#x} p={pzxid:#x} ctime={ctime} mtime={mtime} \
+                 v={version} cv={cversion} av={aversion} owner={owner} len={length} \
+                 children={children})"
             ),
         );
         Ok(())
     }
 }
 
-/// ZooKeeper's session password: 16 bytes from `java.util.Random`, seeded with the session ID (CW039).
+/// ZooKeeper's session password: 16 bytes from `java.util.Random`, seeded with the session ID
+/// (CW039).
 pub fn password_of(id: SessionId) -> [u8; PASSWORD_BYTES] {
     const MASK: u64 = (1 << 48) - 1;
     let mut seed = ((id.0 as u64 ^ 0xb341_5c00) ^ 0x5_deec_e66d) & MASK;
@@ -223,8 +227,8 @@ fn sorted_list(r: &mut Reader, out: &mut String) -> Result<(), DecodeError> {
     Ok(())
 }
 
-/// Keeps an ACL's order, but sorts adjacent entries with equal permissions: an `auth` entry expands to the caller's
-/// identities in hash order (ZooKeeper's `PrepRequestProcessor.fixupACL`).
+/// Keeps an ACL's order, but sorts adjacent entries with equal permissions: an `auth` entry expands
+/// to the caller's identities in hash order (ZooKeeper's `PrepRequestProcessor.fixupACL`).
 fn acl_list(r: &mut Reader, out: &mut String) -> Result<(), DecodeError> {
     let Some(n) = r.count()? else {
         out.push_str("null");

@@ -1,5 +1,6 @@
-//! Runs a program against one server. After each step, a ping on every open connection acts as a barrier: output is
-//! ordered, so any event that the step caused arrives before the ping's response.
+//! Runs a program against one server. After each step, a ping on every open connection acts as a
+//! barrier: output is ordered, so any event that the step caused arrives before the ping's
+//! response.
 
 use crate::malformed;
 use crate::normalise::Names;
@@ -15,10 +16,13 @@ use std::time::{Duration, Instant};
 
 /// The response timeout.
 const TIMEOUT: Duration = Duration::from_secs(8);
+
 /// The first identity for sessions that the program does not name.
 const UNFORESEEN: u32 = 1 << 30;
+
 /// The text reported when the server is unreachable.
 pub(crate) const NO_SERVER: &str = "can not connect";
+
 /// How long the reaper may take to delete a node.
 const REAPER_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -59,7 +63,8 @@ pub struct Player {
     names: Names,
     /// Sessions opened that the program does not name.
     unforeseen: u32,
-    /// Whether to run the steps on which the servers differ intentionally, which random programs skip.
+    /// Whether to run the steps on which the servers differ intentionally, which random programs
+    /// skip.
     pub play_departures: bool,
     /// Whether a malformed write consumes no zxid on this server; see [`Player::fill`].
     repeats_zxids: bool,
@@ -138,8 +143,8 @@ impl Player {
         }
         self.barrier(&mut lines);
         if step.deletes_ephemerals() {
-            // ZooKeeper deletes a session's ephemeral nodes in hash order (`PrepRequestProcessor`, closeSession), so
-            // the order of their events is unspecified.
+            // ZooKeeper deletes a session's ephemeral nodes in hash order (`PrepRequestProcessor`,
+            // closeSession), so the order of their events is unspecified.
             lines.sort();
         }
         lines
@@ -239,7 +244,8 @@ impl Player {
         *self.slot(slot) = Some(open);
     }
 
-    /// Opens a new session if the server has closed the connection, which programs cannot always predict.
+    /// Opens a new session if the server has closed the connection, which programs cannot always
+    /// predict.
     fn open_if_closed(&mut self, slot: usize, lines: &mut Vec<String>) {
         if self.slot(slot).is_none() {
             self.unforeseen += 1;
@@ -281,8 +287,8 @@ impl Player {
         self.repeats_zxids && !self.play_departures && malformed::takes_no_zxid(request)
     }
 
-    /// A malformed write consumes a zxid on Oxkeeper but not on ZooKeeper (a departure). There, a failing write
-    /// consumes one instead, which keeps the two in step.
+    /// A malformed write consumes a zxid on Oxkeeper but not on ZooKeeper (a departure). There, a
+    /// failing write consumes one instead, which keeps the two in step.
     fn fill(&mut self, slot: usize, lines: &mut Vec<String>) {
         let filler = filler();
         let Some(open) = self.slot(slot) else { return };
@@ -361,8 +367,8 @@ impl Player {
         }
     }
 
-    /// Waits for the close that follows a final response. It sends no ping, because ZooKeeper may or may not respond to
-    /// a request that arrives between the two.
+    /// Waits for the close that follows a final response. It sends no ping, because ZooKeeper may
+    /// or may not respond to a request that arrives between the two.
     fn await_close(&mut self, slot: usize, lines: &mut Vec<String>) {
         if let Some(open) = self.slot(slot) {
             let received = open.connection.receive();
@@ -510,8 +516,9 @@ impl Open {
         self.next_xid += 1;
         Xid(self.next_xid - 1)
     }
-    /// Records a response's zxid. Returns true if the server closes the connection after it: for an unknown operation
-    /// or a failed authentication.
+
+    /// Records a response's zxid. Returns true if the server closes the connection after it: for an
+    /// unknown operation or a failed authentication.
     fn note_header(&mut self, frame: &[u8]) -> bool {
         let Ok(header) = ReplyHeader::read(&mut Reader::unbounded(frame)) else {
             return false;

@@ -1,5 +1,5 @@
-//! Generates programs from seeds: first the configuration and the theme, then each step. Programs avoid
-//! [`crate::departures`] and do not depend on responses.
+//! Generates programs from seeds: first the configuration and the theme, then each step. Programs
+//! avoid [`crate::departures`] and do not depend on responses.
 
 use crate::departures;
 use crate::malformed;
@@ -116,10 +116,11 @@ const QUOTA_NODES: [&str; 4] = [
     "/zookeeper/quota/a/zookeeper_stats",
 ];
 
-/// A program with restarts, on each server's own files and on the other's, that ends by dumping the tree.
+/// A program with restarts, on each server's own files and on the other's, that ends by dumping the
+/// tree.
 ///
-/// It does not change quota nodes after creating them. Overwritten usage is corrected only when a snapshot is loaded,
-/// and the two servers take snapshots at different times.
+/// It does not change quota nodes after creating them. Overwritten usage is corrected only when a
+/// snapshot is loaded, and the two servers take snapshots at different times.
 pub fn generate_with_restarts(seed: u64, requests: usize) -> Program {
     let mut program = generate(seed, requests);
     // Two connections, then perhaps the quota.
@@ -286,8 +287,8 @@ impl Generator {
         Step::Request { slot, xid, request }
     }
 
-    /// A pipeline of requests. It excludes auth and sasl, which ZooKeeper serves ahead of queued requests, and anything
-    /// that closes the connection, since queued responses may then be lost.
+    /// A pipeline of requests. It excludes auth and sasl, which ZooKeeper serves ahead of queued
+    /// requests, and anything that closes the connection, since queued responses may then be lost.
     fn burst(&mut self, slot: usize) -> Step {
         let is_deep = self.rng.chance(20);
         let n = 2 + self.rng.below(if is_deep { 120 } else { 6 });
@@ -317,7 +318,8 @@ impl Generator {
             }
         }
 
-        // Both servers read the usage from the applied tree too, so a second write would race with the first.
+        // Both servers read the usage from the applied tree too, so a second write would race with
+        // the first.
         if self.enforces_quota {
             let mut has_write = false;
             requests.retain(|request| {
@@ -425,7 +427,8 @@ impl Generator {
                 i64::MIN,
             ]);
             if !matches!(flags, 5 | 6) {
-                // With a non-TTL flag and a negative TTL, ZooKeeper logs a transaction that it cannot apply, and exits.
+                // With a non-TTL flag and a negative TTL, ZooKeeper logs a transaction that it
+                // cannot apply, and exits.
                 ttl_ms = ttl_ms.max(0);
             }
             return Request::CreateTtl {
@@ -560,7 +563,8 @@ impl Generator {
                     .pick(&[Data::text("token"), Data(Some(Vec::new())), Data(None)])
                     .clone();
                 if token.0.is_none() {
-                    // Without SASL, ZooKeeper responds to any token except null, for which it closes the connection.
+                    // Without SASL, ZooKeeper responds to any token except null, for which it
+                    // closes the connection.
                     self.open[slot] = None;
                 }
                 Request::Sasl { token }
@@ -772,7 +776,8 @@ impl Generator {
     }
 }
 
-/// A program that waits for the reaper to delete containers and TTL nodes, one at a time, since each takes a zxid.
+/// A program that waits for the reaper to delete containers and TTL nodes, one at a time, since
+/// each takes a zxid.
 pub fn reaper_program(seed: u64) -> Program {
     let mut rng = Rng::new(seed);
     let config = ServerConfig {

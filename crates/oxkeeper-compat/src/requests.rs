@@ -14,6 +14,7 @@ impl Data {
         Data(Some(text.as_bytes().to_vec()))
     }
 }
+
 impl fmt::Debug for Data {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
@@ -105,7 +106,8 @@ pub enum Request {
         path: String,
         mode: i32,
     },
-    /// `back` is subtracted from the last zxid that the connection has seen. setWatches has the first three lists.
+    /// `back` is subtracted from the last zxid that the connection has seen. setWatches has the
+    /// first three lists.
     SetWatches {
         op: OpCode,
         back: i64,

@@ -1,4 +1,5 @@
-//! Single servers under test, ZooKeeper or a candidate, each with a fresh directory and a free loopback port.
+//! Single servers under test, ZooKeeper or a candidate, each with a fresh directory and a free
+//! loopback port.
 
 use oxkeeper_client::Tcp;
 use oxkeeper_client::four_letter::query_blocking;
@@ -13,13 +14,16 @@ use std::time::Duration;
 
 /// Environment variable with the path of the script that starts ZooKeeper.
 pub const REFERENCE_SCRIPT_VARIABLE: &str = "OXKEEPER_REFERENCE";
+
 /// Where that script is in a checkout.
 const REFERENCE_SCRIPT_DEFAULT: &str = "tests/reference/zookeeper";
+
 /// The command that runs this checkout's release build.
 pub const DEFAULT_CANDIDATE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../../target/release/oxkeeper server {conf}"
 );
+
 /// The super user of all servers started here, and its `superDigest` value.
 pub const SUPER: &str = "super:secret";
 pub(crate) const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
@@ -33,7 +37,9 @@ pub enum ServerError {
         error: std::io::Error,
     },
     #[error(
-        "server '{command}' did not serve within {seconds} s (its output: {output}); does it run with this zoo.cfg?\n{conf}"
+        "server '{command}' did not serve within {seconds} s (its output: {output}); does it run \
+         with this zoo.cfg?\n\
+         {conf}"
     )]
     NotServing {
         command: String,
@@ -69,6 +75,7 @@ impl ServerKind {
             None => ServerKind::Command(text.to_string()),
         }
     }
+
     pub fn name(&self) -> String {
         match self {
             ServerKind::Java { version, .. } => format!("ZooKeeper {version}"),
@@ -79,6 +86,7 @@ impl ServerKind {
                 .to_string(),
         }
     }
+
     /// One word for each kind.
     pub fn short(&self) -> String {
         match self {
@@ -86,6 +94,7 @@ impl ServerKind {
             ServerKind::Command(_) => "oxkeeper".to_string(),
         }
     }
+
     pub fn is_java(&self) -> bool {
         matches!(self, ServerKind::Java { .. })
     }
@@ -120,7 +129,8 @@ pub struct ServerConfig {
     pub extended_types: bool,
     pub enforce_quota: bool,
     pub reconfig_enabled: bool,
-    /// Milliseconds between runs of the reaper of containers and TTL nodes; `None`: not during a program.
+    /// Milliseconds between runs of the reaper of containers and TTL nodes; `None`: not during a
+    /// program.
     pub reaper_interval_ms: Option<u32>,
     /// `zookeeper_audit.log` is kept beside the data directory.
     pub audited: bool,

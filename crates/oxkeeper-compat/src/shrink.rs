@@ -1,5 +1,5 @@
-//! Minimises a failing program by removing ever smaller runs of steps while it still fails. Attempts and time are
-//! bounded, since each attempt starts two servers.
+//! Minimises a failing program by removing ever smaller runs of steps while it still fails.
+//! Attempts and time are bounded, since each attempt starts two servers.
 
 use crate::lockstep::Mismatch;
 use crate::requests::Request;
@@ -12,8 +12,8 @@ pub struct Bounds {
     pub time_max: Duration,
 }
 
-/// The smallest failing program that was found, with its mismatch. `run` plays a program on fresh servers; `None` from
-/// it means that both sides agree.
+/// The smallest failing program that was found, with its mismatch. `run` plays a program on fresh
+/// servers; `None` from it means that both sides agree.
 pub fn shrink(
     program: &Program,
     mismatch: Mismatch,

@@ -36,7 +36,8 @@ pub enum Step {
     Bytes { slot: usize, bytes: Vec<u8> },
     /// Waits until the server's reaper has taken the node.
     AwaitGone { slot: usize, path: String },
-    /// Stops both servers as a crash would and starts them again; with `swap`, each on the files of the other.
+    /// Stops both servers as a crash would and starts them again; with `swap`, each on the files of
+    /// the other.
     Restart { swap: bool },
     /// Reads the whole tree.
     Dump,

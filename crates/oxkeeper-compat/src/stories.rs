@@ -1,5 +1,6 @@
-//! Scenarios for data directories written by particular releases. Each script runs against a server that is then
-//! killed. Oxkeeper and the ZooKeeper release that it matches must both start on the files and show the same tree.
+//! Scenarios for data directories written by particular releases. Each script runs against a server
+//! that is then killed. Oxkeeper and the ZooKeeper release that it matches must both start on the
+//! files and show the same tree.
 
 use crate::dump;
 use crate::files::{Directories, open};
@@ -19,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);
+
 /// The snapshot from which a hundred creates cross the end of the 32-bit counter.
 const BEFORE_THE_END: Zxid = Zxid(0xffff_ffd0);
 
@@ -312,6 +314,7 @@ impl Runner {
 fn create(path: &str) -> Request {
     create_as(path, Data::text("x"), open_acl(), 0)
 }
+
 fn create_as(path: &str, data: Data, acl: Vec<Acl>, flags: i32) -> Request {
     Request::Create {
         op: OpCode::Create,
@@ -321,6 +324,7 @@ fn create_as(path: &str, data: Data, acl: Vec<Acl>, flags: i32) -> Request {
         flags,
     }
 }
+
 fn set(path: &str, data: Data, version: i32) -> Request {
     Request::SetData {
         path: path.into(),
@@ -414,7 +418,8 @@ fn hundred_creates(runner: &mut Runner) -> ScriptResult {
     (0..100).try_for_each(|n| runner.done(create(&format!("/n{n}"))))
 }
 
-/// Every operation of the release, alone and in multis, successful and failed, before and after a restart.
+/// Every operation of the release, alone and in multis, successful and failed, before and after a
+/// restart.
 fn every_write(runner: &mut Runner) -> ScriptResult {
     for round in 0..2 {
         let top = format!("/top-{round}");
@@ -525,6 +530,7 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
 fn dirs(data: &Path) -> Dirs {
     Dirs::new(data, None)
 }
+
 fn text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }

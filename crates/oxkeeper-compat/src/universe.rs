@@ -1,4 +1,5 @@
-//! Small pools of valid and invalid paths, data, versions and ACLs, so that generated requests conflict.
+//! Small pools of valid and invalid paths, data, versions and ACLs, so that generated requests
+//! conflict.
 
 use crate::requests::{AclArg, Data};
 use crate::rng::Rng;
@@ -8,7 +9,8 @@ use oxkeeper_types::{Acl, Id, Perms};
 /// A program's bias, drawn once per program so that programs differ in character.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Theme {
-    /// Percent of creates and setACLs that restrict access. If nonzero, setWatches is not generated (see `departures`).
+    /// Percent of creates and setACLs that restrict access. If nonzero, setWatches is not generated
+    /// (see `departures`).
     pub acl_percent: u32,
     /// Percent of paths below /zookeeper/quota.
     pub quota_percent: u32,
@@ -81,6 +83,7 @@ const QUOTA_PATHS: &[&str] = &[
     "/zookeeper/quota/c/zookeeper_limits",
     "/zookeeper/quota/c/zookeeper_stats",
 ];
+
 const QUOTA_TEXTS: &[&str] = &[
     "count=3,bytes=-1",
     "count=-1,bytes=10",
@@ -91,7 +94,8 @@ const QUOTA_TEXTS: &[&str] = &[
     "count=1,bytes=1=;byteHardLimit=1;countHardLimit=1",
 ];
 
-/// Malformed limits. Usage is never malformed, because that kills ZooKeeper's request thread on the next write.
+/// Malformed limits. Usage is never malformed, because that kills ZooKeeper's request thread on the
+/// next write.
 const MALFORMED_LIMITS: &[Option<&str>] = &[
     None,
     Some(""),

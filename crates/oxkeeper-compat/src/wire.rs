@@ -1,4 +1,5 @@
-//! The raw client for comparing servers: a closed or silent connection is a result here, not an error.
+//! The raw client for comparing servers: a closed or silent connection is a result here, not an
+//! error.
 
 use oxkeeper_launcher::wire::{self, Handshake};
 use oxkeeper_proto::client::{ConnectResponse, XID_EVENT};

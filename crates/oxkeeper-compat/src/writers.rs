@@ -1,4 +1,5 @@
-//! Sessions that pipeline random writes, syncs and reads until their server stops, and record what it acknowledged.
+//! Sessions that pipeline random writes, syncs and reads until their server stops, and record what
+//! it acknowledged.
 
 use crate::ledger::{Change, Done, Ledger};
 use crate::rng::Rng;
@@ -14,11 +15,15 @@ use std::time::Duration;
 
 /// Requests in flight per session.
 const WINDOW: usize = 12;
+
 /// The response timeout once the server is gone.
 const FINAL_TIMEOUT: Duration = Duration::from_millis(300);
+
 /// The response timeout, generous enough for a busy machine.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
-/// The session timeout of a writer that outlives servers; its ephemeral nodes are checked at the end.
+
+/// The session timeout of a writer that outlives servers; its ephemeral nodes are checked at the
+/// end.
 const LONG_SESSION: Duration = Duration::from_secs(600);
 const TTL_MS: i64 = 3_600_000;
 
@@ -79,7 +84,8 @@ pub struct Plan {
     pub survives: bool,
     /// Drops its connection after every this many requests, and so moves to the next server.
     pub move_after: Option<usize>,
-    /// Whether multis create nodes. They use create2, which ZooKeeper 3.8.0 cannot apply in a multi.
+    /// Whether multis create nodes. They use create2, which ZooKeeper 3.8.0 cannot apply in a
+    /// multi.
     pub multi_creates: bool,
 }
 

@@ -1,5 +1,6 @@
-//! Compares a server's audit log with the recorded one of Apache ZooKeeper 3.9.6. `./test --only live` checks both the
-//! server under test and ZooKeeper; OXKEEPER_CANDIDATE works as in `live.rs`. OXKEEPER_RECORD=yes records the log.
+//! Compares a server's audit log with the recorded one of Apache ZooKeeper 3.9.6.
+//! `./test --only live` checks both the server under test and ZooKeeper; OXKEEPER_CANDIDATE works
+//! as in `live.rs`. OXKEEPER_RECORD=yes records the log.
 
 use oxkeeper_compat::audit_story::{RECORDED, neutral, play};
 use oxkeeper_compat::servers::{Server, ServerConfig, ServerKind, workspace_root};

@@ -1,6 +1,6 @@
-//! Tests the client library against a real server. `./test --only live` runs them on Oxkeeper and on ZooKeeper; to run
-//! them directly: `cargo test -p oxkeeper-compat live:: -- --ignored`. The server is ZooKeeper unless
-//! OXKEEPER_CANDIDATE holds a command with `{conf}` for its zoo.cfg.
+//! Tests the client library against a real server. `./test --only live` runs them on Oxkeeper and
+//! on ZooKeeper; to run them directly: `cargo test -p oxkeeper-compat live:: -- --ignored`. The
+//! server is ZooKeeper unless OXKEEPER_CANDIDATE holds a command with `{conf}` for its zoo.cfg.
 
 use oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_client::{

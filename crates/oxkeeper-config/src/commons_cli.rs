@@ -1,7 +1,9 @@
-//! Parses a command line as Apache Commons CLI 1.5 does (`DefaultParser`), for the shell and the file tools.
+//! Parses a command line as Apache Commons CLI 1.5 does (`DefaultParser`), for the shell and the
+//! file tools.
 //!
-//! Options and words may come in any order. Short options may be combined, long ones abbreviated, a value may be attached
-//! to its option, and `--` ends the options. The error texts are part of ZooKeeper's output.
+//! Options and words may come in any order. Short options may be combined, long ones abbreviated, a
+//! value may be attached to its option, and `--` ends the options. The error texts are part of
+//! ZooKeeper's output.
 
 #[derive(Clone, Copy, Debug)]
 pub struct Spec<'a> {
@@ -135,7 +137,8 @@ impl Parser<'_> {
         ))
     }
 
-    /// Whether `word` cannot be a value. `--s` counts as `-s` here, although it is rejected afterwards.
+    /// Whether `word` cannot be a value. `--s` counts as `-s` here, although it is rejected
+    /// afterwards.
     fn is_option(&self, word: &str) -> bool {
         let Some(rest) = word.strip_prefix('-').filter(|rest| !rest.is_empty()) else {
             return false;
@@ -156,7 +159,8 @@ impl Parser<'_> {
         {
             let (name, first) = (self.specs[at].name, self.specs[*first].name);
             let message = format!(
-                "The option '{name}' was specified but an option from this group has already been selected: '{first}'"
+                "The option '{name}' was specified but an option from this group has already been \
+                 selected: '{first}'"
             );
             return Err(error("AlreadySelected", message));
         }

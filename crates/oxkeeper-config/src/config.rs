@@ -27,7 +27,8 @@ use crate::sources::{Inputs, MainSource, ReadFile, Sources};
 
 pub(crate) const SLOW_REQUEST_MS_DEFAULT: i64 = 1000;
 
-/// A server's complete, validated configuration. It dereferences to the basic settings. New settings go here.
+/// A server's complete, validated configuration. It dereferences to the basic settings. New
+/// settings go here.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ServerConfig {
@@ -40,7 +41,8 @@ pub struct ServerConfig {
     pub move_leader_enabled: bool,
     /// `None` unless `pathStats.enabled` is true.
     pub path_stats: Option<PathStats>,
-    /// Packets to remember per quorum connection and direction; `None` unless `messageTracker.Enabled` is true.
+    /// Packets to remember per quorum connection and direction; `None` unless
+    /// `messageTracker.Enabled` is true.
     pub tracked_messages: Option<usize>,
     /// `slowRequestThresholdMs`; zero turns the slow-request log off.
     pub slow_request_threshold: Duration,
@@ -77,8 +79,9 @@ impl Deref for ServerConfig {
 }
 
 impl ServerConfig {
-    /// Reads and validates all settings. `variable` looks up the environment variables that a JVM reads by itself, such as
-    /// `JAVA_TOOL_OPTIONS`. `read_file` reads the dynamic configuration and `myid`; see [`crate::read_text`].
+    /// Reads and validates all settings. `variable` looks up the environment variables that a JVM
+    /// reads by itself, such as `JAVA_TOOL_OPTIONS`. `read_file` reads the dynamic configuration
+    /// and `myid`; see [`crate::read_text`].
     pub fn load(
         inputs: &Inputs,
         variable: &Variable,
@@ -136,7 +139,8 @@ impl ServerConfig {
     }
 }
 
-/// The basic settings of a [`ServerConfig`]. Programs may construct this struct and its groups, so they cannot gain fields.
+/// The basic settings of a [`ServerConfig`]. Programs may construct this struct and its groups, so
+/// they cannot gain fields.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The configuration file, if there is one; a reconfiguration rewrites it.
@@ -164,7 +168,8 @@ pub struct Config {
     pub log: ServerLog,
     /// In the order of the sources; for the log.
     pub warnings: Vec<Warning>,
-    /// System properties without a setting above, including those that unknown keys of the file become.
+    /// System properties without a setting above, including those that unknown keys of the file
+    /// become.
     pub properties: BTreeMap<String, String>,
 }
 
@@ -207,7 +212,8 @@ impl Config {
                 .is_some_and(|e| e.role == Role::Observer && !e.sync_enabled)
         {
             r.warn_all(
-                "syncEnabled=false is ignored with reconfigEnabled=true: an observer that may become a voter needs its log"
+                "syncEnabled=false is ignored with reconfigEnabled=true: an observer that may \
+                 become a voter needs its log"
                     .to_string(),
             );
         }

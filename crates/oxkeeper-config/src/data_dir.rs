@@ -1,12 +1,13 @@
 //! Finds a data directory whose configured name is not ASCII.
 //!
-//! ZooKeeper reads zoo.cfg as Latin-1, so `données` saved as UTF-8 makes it store its data in `donnÃ©es`. Starting in the
-//! directory as written would serve an empty database.
+//! ZooKeeper reads zoo.cfg as Latin-1, so `données` saved as UTF-8 makes it store its data in
+//! `donnÃ©es`. Starting in the directory as written would serve an empty database.
 
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// Returns the spelling of `configured` that holds data. Fails, naming both, if both do or one cannot be inspected.
+/// Returns the spelling of `configured` that holds data. Fails, naming both, if both do or one
+/// cannot be inspected.
 pub fn resolve_data_dir(configured: &str) -> Result<String, String> {
     let latin1: String = configured.bytes().map(char::from).collect();
     if latin1 == configured {
@@ -15,8 +16,9 @@ pub fn resolve_data_dir(configured: &str) -> Result<String, String> {
     let has_id = |dir: &str| Path::new(dir).join("myid").exists();
     match (holds_data(configured)?, holds_data(&latin1)?) {
         (true, true) => Err(format!(
-            "both {configured} and {latin1} hold data; ZooKeeper uses the second, because it reads this file as Latin-1. \
-             Compare them with `oxkeeper verify DIR`, and move the outdated one away"
+            "both {configured} and {latin1} hold data; ZooKeeper uses the second, because it \
+             reads this file as Latin-1. Compare them with `oxkeeper verify DIR`, and move the \
+             outdated one away"
         )),
         (false, true) => Ok(latin1),
         (false, false) if has_id(&latin1) && !has_id(configured) => Ok(latin1),

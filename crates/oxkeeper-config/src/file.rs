@@ -27,8 +27,9 @@ pub fn read_text(path: &Path) -> io::Result<Option<String>> {
     crate::text::decode(&bytes).map(|(text, _)| Some(text))
 }
 
-/// The digest credentials in the file of an `--auth-file` option. Surrounding spaces may be a slip or part of the password, so
-/// such a line yields both readings; a session can hold both identities.
+/// The digest credentials in the file of an `--auth-file` option. Surrounding spaces may be a slip
+/// or part of the password, so such a line yields both readings; a session can hold both
+/// identities.
 pub fn read_digest_credentials(path: &Path) -> Result<Vec<String>, String> {
     let wrong = |why: &dyn Display| format!("--auth-file {}: {why}", path.display());
     let text = read_text(path)

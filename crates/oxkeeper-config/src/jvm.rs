@@ -1,8 +1,9 @@
-//! Collects the options that a JVM started by ZooKeeper's scripts would see, so that no `-D` property is lost.
+//! Collects the options that a JVM started by ZooKeeper's scripts would see, so that no `-D`
+//! property is lost.
 //!
-//! From lowest to highest precedence: `JAVA_TOOL_OPTIONS`, `JDK_JAVA_OPTIONS`, the scripts' variables, the command line,
-//! `_JAVA_OPTIONS`. `@argfile` and `-XX:VMOptionsFile=` are expanded in place. A JAAS file that Java would find by other means
-//! is added as a last option.
+//! From lowest to highest precedence: `JAVA_TOOL_OPTIONS`, `JDK_JAVA_OPTIONS`, the scripts'
+//! variables, the command line, `_JAVA_OPTIONS`. `@argfile` and `-XX:VMOptionsFile=` are expanded
+//! in place. A JAAS file that Java would find by other means is added as a last option.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,6 +14,7 @@ use crate::sources::ReadFile;
 
 /// The variables that `zkServer.sh` puts on a server's command line, in order.
 pub const SERVER: [&str; 2] = ["SERVER_JVMFLAGS", "JVMFLAGS"];
+
 /// The variables that `zkCli.sh` puts on a client's command line, in order.
 pub const CLIENT: [&str; 2] = ["CLIENT_JVMFLAGS", "JVMFLAGS"];
 
@@ -45,7 +47,8 @@ pub fn process_variable(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| crate::text::utf8_or_latin1(value.as_encoded_bytes()).0)
 }
 
-/// The effective system properties. `script` is [`SERVER`] or [`CLIENT`]. Reads option files from disk.
+/// The effective system properties. `script` is [`SERVER`] or [`CLIENT`]. Reads option files from
+/// disk.
 pub fn properties(
     script: [&str; 2],
     command_line: &[(String, String)],
@@ -59,7 +62,8 @@ pub fn properties(
         .collect())
 }
 
-/// All options; a later one overrides an earlier one. Unmatched quotes and unreadable option files are errors, as in Java.
+/// All options; a later one overrides an earlier one. Unmatched quotes and unreadable option files
+/// are errors, as in Java.
 pub fn options(
     script: [&str; 2],
     command_line: &[(String, String)],
@@ -150,7 +154,8 @@ fn expand(
     Ok(expanded)
 }
 
-/// A shell expands the scripts' variables without interpreting quotes. Java would fail on a word that starts with one.
+/// A shell expands the scripts' variables without interpreting quotes. Java would fail on a word
+/// that starts with one.
 fn split_unquoted(source: &str, text: &str) -> Options {
     if text.contains("-D")
         && text
@@ -183,7 +188,8 @@ fn split_quoted(source: &str, text: &str) -> Options {
     Ok(from(source, words))
 }
 
-/// The launcher's syntax adds comments and, inside quotes, escapes. A line end closes an open quote.
+/// The launcher's syntax adds comments and, inside quotes, escapes. A line end closes an open
+/// quote.
 fn split_argfile(source: &str, text: &str) -> Vec<JvmOption> {
     let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
     let mut chars = text.chars().peekable();
@@ -264,7 +270,11 @@ mod tests {
             ("vm", "-Dv='v w' -Dw=vm\n"),
             (
                 "args",
-                "# c\n-Df=\"a b\\\\c\\t\" -Dg=x#y z\n-Dh=\"one\\\n   two\" #-Di=1\n-Dj=\"open\n-Dk=a\\b\n",
+                "# c\n\
+                 -Df=\"a b\\\\c\\t\" -Dg=x#y z\n\
+                 -Dh=\"one\\\n   two\" #-Di=1\n\
+                 -Dj=\"open\n\
+                 -Dk=a\\b\n",
             ),
         ]);
         assert_eq!(

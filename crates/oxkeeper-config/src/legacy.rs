@@ -1,7 +1,8 @@
 //! Adapters for released items.
 //!
-//! A program that loads a bare [`Config`] expects it to carry every setting. The values that only [`ServerConfig`] has a
-//! field for are therefore copied into [`Config::properties`] and parsed again on demand. A new setting needs no code here.
+//! A program that loads a bare [`Config`] expects it to carry every setting. The values that only
+//! [`ServerConfig`] has a field for are therefore copied into [`Config::properties`] and parsed
+//! again on demand. A new setting needs no code here.
 #![allow(deprecated)]
 
 use crate::config::SLOW_REQUEST_MS_DEFAULT;
@@ -69,7 +70,8 @@ impl Config {
         Config::load(&inputs, &mut |_| Ok(None))
     }
 
-    /// For the adapters of other crates. Fails only if the program has made the loaded values invalid.
+    /// For the adapters of other crates. Fails only if the program has made the loaded values
+    /// invalid.
     #[doc(hidden)]
     #[deprecated(note = "use ServerConfig::load")]
     pub fn upgrade(&self) -> std::io::Result<ServerConfig> {

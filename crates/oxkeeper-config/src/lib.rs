@@ -1,11 +1,14 @@
-//! Parses zoo.cfg, the dynamic configuration and system properties into one validated [`ServerConfig`].
+//! Parses zoo.cfg, the dynamic configuration and system properties into one validated
+//! [`ServerConfig`].
 //!
-//! This crate owns names, syntax, defaults, ranges and the rules between keys; [`options`] lists all keys. It does not know
-//! what the server does with a setting. Parsing is pure: [`ServerConfig::load`] takes texts and a closure that reads a file,
-//! such as [`read_text`]. Only the search for Java's installation looks at the disk by itself.
+//! This crate owns names, syntax, defaults, ranges and the rules between keys; [`options`] lists
+//! all keys. It does not know what the server does with a setting. Parsing is pure:
+//! [`ServerConfig::load`] takes texts and a closure that reads a file, such as [`read_text`]. Only
+//! the search for Java's installation looks at the disk by itself.
 //!
 //! The caller locates zoo.cfg (ZOOCFGDIR, ZOOCFG) and passes in SERVER_JVMFLAGS and JVMFLAGS.
-//! ZOO_DATADIR_AUTOCREATE_DISABLE in the scripts corresponds to the property `zookeeper.datadir.autocreate=false`.
+//! ZOO_DATADIR_AUTOCREATE_DISABLE in the scripts corresponds to the property
+//! `zookeeper.datadir.autocreate=false`.
 
 #![forbid(unsafe_code)]
 

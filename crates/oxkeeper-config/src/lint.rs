@@ -1,6 +1,7 @@
 //! Warnings about input that is valid but probably does not mean what its author intended.
 //!
-//! The meaning stays ZooKeeper's, so that both servers read one file alike. Messages never show a value that may be secret.
+//! The meaning stays ZooKeeper's, so that both servers read one file alike. Messages never show a
+//! value that may be secret.
 
 use std::collections::BTreeMap;
 
@@ -111,7 +112,8 @@ pub(crate) fn syntax_hint(value: &str) -> Option<&'static str> {
     }
 }
 
-/// Warnings are dropped when loading fails, so an error about a missing key has to name the misspelling itself.
+/// Warnings are dropped when loading fails, so an error about a missing key has to name the
+/// misspelling itself.
 pub(crate) fn with_spelling_hint(error: ConfigError, sources: &Sources) -> ConfigError {
     let ConfigError::Missing { key, .. } = error else {
         return error;

@@ -1,7 +1,9 @@
-//! Finds the JAAS file where the JDK's `ConfigFile` would, so that a server that has SASL under Java never starts without it.
+//! Finds the JAAS file where the JDK's `ConfigFile` would, so that a server that has SASL under
+//! Java never starts without it.
 //!
-//! Java merges the file in `java.security.auth.login.config` with those in the security properties `login.config.url.N`, and
-//! falls back to `~/.java.login.config`. One file is honoured wherever it is named; several are refused.
+//! Java merges the file in `java.security.auth.login.config` with those in the security properties
+//! `login.config.url.N`, and falls back to `~/.java.login.config`. One file is honoured wherever it
+//! is named; several are refused.
 
 use crate::jvm::{JvmOption, Variable};
 use crate::properties;
@@ -12,12 +14,14 @@ use std::path::{Path, PathBuf};
 
 const PROPERTY: &str = "java.security.auth.login.config";
 const PROVIDER: &str = "login.configuration.provider";
+
 /// Below the home of Java 9 and later, of a JRE 8 and of a JDK 8.
 const SECURITY_FILES: [&str; 3] = [
     "conf/security/java.security",
     "lib/security/java.security",
     "jre/lib/security/java.security",
 ];
+
 /// Also ends circular includes.
 const INCLUDE_DEPTH_MAX: usize = 8;
 
@@ -63,7 +67,8 @@ pub(crate) fn implied_option(
         .filter(|(class, _)| !class.ends_with(".ConfigFile"))
     {
         let text = format!(
-            "{PROVIDER}={class} cannot be loaded; remove it, and name a JAAS file with -D{PROPERTY}=FILE"
+            "{PROVIDER}={class} cannot be loaded; remove it, and name a JAAS file with \
+             -D{PROPERTY}=FILE"
         );
         return Err(ConfigError::Conflict {
             at: at.clone(),
@@ -105,8 +110,8 @@ pub(crate) fn implied_option(
         }
         (_, [.., (url, at)]) => {
             let text = format!(
-                "Java would merge {url} with another JAAS file, which is not supported. Put all sections into one file, and \
-                 name it with -D{PROPERTY}==FILE (two equals signs)"
+                "Java would merge {url} with another JAAS file, which is not supported. Put all \
+                 sections into one file, and name it with -D{PROPERTY}==FILE (two equals signs)"
             );
             Err(ConfigError::Conflict {
                 at: at.clone(),

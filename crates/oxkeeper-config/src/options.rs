@@ -1,7 +1,8 @@
-//! The table of every key that a ZooKeeper operator may set: where it is read from, its valid values and its meaning.
+//! The table of every key that a ZooKeeper operator may set: where it is read from, its valid
+//! values and its meaning.
 //!
-//! It defines names, sources, types, defaults and ranges. `reader` looks values up, and `settings` stores them. [`all`]
-//! joins the sections.
+//! It defines names, sources, types, defaults and ranges. `reader` looks values up, and `settings`
+//! stores them. [`all`] joins the sections.
 
 pub(crate) mod admin;
 mod basic;
@@ -21,11 +22,13 @@ pub struct OptionDef {
     /// How a number outside its range is handled.
     pub outside: Outside,
     pub status: Status,
-    /// The meaning, for the reference page. A difference from ZooKeeper follows after ` Difference: `.
+    /// The meaning, for the reference page. A difference from ZooKeeper follows after
+    /// ` Difference: `.
     pub doc: &'static str,
 }
 
-/// Where a key is read from. Every key is also accepted in zoo.cfg, even if ZooKeeper reads it only as a property.
+/// Where a key is read from. Every key is also accepted in zoo.cfg, even if ZooKeeper reads it only
+/// as a property.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Place {
     /// Only zoo.cfg.
@@ -54,7 +57,8 @@ pub enum Status {
 /// Type of the value, with its default.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Kind {
-    /// An integer from `min` to `max`. Without a default it depends on other keys, as `unset` explains.
+    /// An integer from `min` to `max`. Without a default it depends on other keys, as `unset`
+    /// explains.
     Int {
         unit: Unit,
         min: i64,
@@ -165,7 +169,8 @@ pub fn find_property(property: &str) -> Option<&'static OptionDef> {
 }
 
 impl OptionDef {
-    /// The system properties that it is read from, by precedence. Empty for a key that only zoo.cfg can set.
+    /// The system properties that it is read from, by precedence. Empty for a key that only zoo.cfg
+    /// can set.
     pub fn properties(&self) -> Vec<String> {
         let main = match self.place {
             Place::Generic => Some(format!("zookeeper.{}", self.name)),
@@ -267,18 +272,22 @@ impl OptionDef {
         self.status = Status::JvmOnly;
         self
     }
+
     pub(crate) const fn client(mut self) -> OptionDef {
         self.status = Status::ClientOnly;
         self
     }
+
     pub(crate) const fn clamped(mut self) -> OptionDef {
         self.outside = Outside::Clamp;
         self
     }
+
     pub(crate) const fn strict(mut self) -> OptionDef {
         self.outside = Outside::Refuse;
         self
     }
+
     pub(crate) const fn also(mut self, names: &'static [&'static str]) -> OptionDef {
         self.also = names;
         self
@@ -309,18 +318,23 @@ const fn row(
         doc,
     }
 }
+
 /// A key that only zoo.cfg can set. An invalid value prevents the start.
 const fn z(name: &'static str, kind: Kind, doc: &'static str) -> OptionDef {
     row(Place::ZooCfg, Outside::Refuse, name, kind, doc)
 }
-/// A generic key. An invalid value means the default, silently in ZooKeeper and with a warning here.
+
+/// A generic key. An invalid value means the default, silently in ZooKeeper and with a warning
+/// here.
 const fn g(name: &'static str, kind: Kind, doc: &'static str) -> OptionDef {
     row(Place::Generic, Outside::Default, name, kind, doc)
 }
+
 /// A system property.
 const fn d(name: &'static str, kind: Kind, doc: &'static str) -> OptionDef {
     row(Place::Property, Outside::Default, name, kind, doc)
 }
+
 /// A membership line.
 const fn m(name: &'static str, doc: &'static str) -> OptionDef {
     row(Place::Members, Outside::Refuse, name, Kind::Member, doc)
@@ -336,6 +350,7 @@ const fn int(unit: Unit, min: i64, default: i64) -> Kind {
         unset: "",
     }
 }
+
 /// A 64-bit number with a default.
 const fn long(unit: Unit, min: i64, default: i64) -> Kind {
     Kind::Int {
@@ -346,6 +361,7 @@ const fn long(unit: Unit, min: i64, default: i64) -> Kind {
         unset: "",
     }
 }
+
 /// A 32-bit number whose default depends on others.
 const fn int_unset(unit: Unit, min: i64, unset: &'static str) -> Kind {
     Kind::Int {
@@ -356,6 +372,7 @@ const fn int_unset(unit: Unit, min: i64, unset: &'static str) -> Kind {
         unset,
     }
 }
+
 const fn port(default: i64) -> Kind {
     Kind::Int {
         unit: Unit::Port,
@@ -365,6 +382,7 @@ const fn port(default: i64) -> Kind {
         unset: "",
     }
 }
+
 const fn port_unset() -> Kind {
     Kind::Int {
         unit: Unit::Port,
@@ -374,17 +392,21 @@ const fn port_unset() -> Kind {
         unset: "unset",
     }
 }
+
 const fn flag(default: bool) -> Kind {
     Kind::Bool { default }
 }
+
 const fn text(default: &'static str) -> Kind {
     Kind::Text {
         default: Some(default),
     }
 }
+
 const fn path() -> Kind {
     Kind::Path { unset: "unset" }
 }
+
 const TEXT: Kind = Kind::Text { default: None };
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The syntax of Java properties files, which zoo.cfg and the dynamic file are written in.
 //!
-//! Handles lines, comments, separators, continuations and escapes as `java.util.Properties.load` does. Knows no keys.
+//! Handles lines, comments, separators, continuations and escapes as `java.util.Properties.load`
+//! does. Knows no keys.
 
 /// A key, its value and its first line, counted from 1.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -36,8 +37,8 @@ pub(crate) fn parse_all(text: &str) -> Result<Vec<Entry>, MalformedEscape> {
         let (key, value) = split(&logical);
         let key = unescape(key).ok_or(MalformedEscape { line })?;
         let value = unescape(value).ok_or(MalformedEscape { line })?;
-        // ZooKeeper trims both (`QuorumPeerConfig.parseProperties`). If two keys are equal only after that, its choice
-        // is arbitrary.
+        // ZooKeeper trims both (`QuorumPeerConfig.parseProperties`). If two keys are equal only
+        // after that, its choice is arbitrary.
         let (key, value) = (key.trim().to_string(), value.trim().to_string());
         entries.push(Entry {
             key,
@@ -49,7 +50,8 @@ pub(crate) fn parse_all(text: &str) -> Result<Vec<Entry>, MalformedEscape> {
     Ok(entries)
 }
 
-/// The properties in JVM flags: `-Dkey=value`, or `-Dkey` for an empty value. Other words are ignored.
+/// The properties in JVM flags: `-Dkey=value`, or `-Dkey` for an empty value. Other words are
+/// ignored.
 pub fn of_flags(flags: &str) -> impl Iterator<Item = (String, String)> {
     flags.split_whitespace().filter_map(|word| {
         let word = word.strip_prefix("-D").filter(|word| !word.is_empty())?;
@@ -103,7 +105,8 @@ pub(crate) fn natural_lines(text: &str) -> Vec<&str> {
     lines
 }
 
-/// The key ends at the first `=`, `:` or blank that no backslash precedes; blanks and one separator are skipped after it.
+/// The key ends at the first `=`, `:` or blank that no backslash precedes; blanks and one separator
+/// are skipped after it.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = line

@@ -1,7 +1,8 @@
 //! Looks up a key in the sources and parses its value.
 //!
-//! Values are parsed as in Java (`Integer.decode`, `Boolean.parseBoolean`). An invalid one is an error for keys of
-//! zoo.cfg. For properties it gives a warning and the default, which ZooKeeper uses silently.
+//! Values are parsed as in Java (`Integer.decode`, `Boolean.parseBoolean`). An invalid one is an
+//! error for keys of zoo.cfg. For properties it gives a warning and the default, which ZooKeeper
+//! uses silently.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -44,6 +45,7 @@ impl Reader {
             text,
         });
     }
+
     pub fn warn_all(&mut self, text: String) {
         self.warnings.push(Warning { at: None, text });
     }
@@ -104,7 +106,8 @@ impl Reader {
         }
     }
 
-    /// A size that counts in `unit_bytes` unless it has a unit of its own. Returns bytes, or the default if it is not set.
+    /// A size that counts in `unit_bytes` unless it has a unit of its own. Returns bytes, or the
+    /// default if it is not set.
     pub fn scaled_size(&mut self, name: &str, unit_bytes: u64) -> Result<Option<u64>> {
         let row = self.row(name);
         let Kind::Int {
@@ -145,7 +148,8 @@ impl Reader {
         }
     }
 
-    /// A duration in milliseconds, written in hours unless it has a unit (3.10's `autopurge.purgeInterval`).
+    /// A duration in milliseconds, written in hours unless it has a unit (3.10's
+    /// `autopurge.purgeInterval`).
     pub fn hours_ms(&mut self, name: &str) -> Result<i64> {
         let row = self.row(name);
         let Kind::Hours { default_ms } = row.kind else {
@@ -175,14 +179,16 @@ impl Reader {
         }
     }
 
-    /// A boolean. Keys of zoo.cfg require true or false; elsewhere only "true" is true, as in ZooKeeper.
+    /// A boolean. Keys of zoo.cfg require true or false; elsewhere only "true" is true, as in
+    /// ZooKeeper.
     pub fn flag(&mut self, name: &str) -> Result<bool> {
         let row = self.row(name);
         let found = self.sources.find(row);
         self.flag_of(row, found)
     }
 
-    /// A switch for a security check. ZooKeeper reads `yes` or `true # note` as false; that is an error here.
+    /// A switch for a security check. ZooKeeper reads `yes` or `true # note` as false; that is an
+    /// error here.
     pub fn security_flag(&mut self, name: &str) -> Result<bool> {
         let row = self.row(name);
         let found = self.sources.find(row);

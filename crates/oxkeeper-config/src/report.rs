@@ -48,7 +48,8 @@ pub enum ConfigError {
     /// Not a properties file.
     #[error("{at}: \\u is not followed by four hexadecimal digits; write a backslash as \\\\")]
     Escape { at: At },
-    /// A value that its key does not allow. `key` is shown as it was written, `value` hidden if it is a secret.
+    /// A value that its key does not allow. `key` is shown as it was written, `value` hidden if it
+    /// is a secret.
     #[error("{at}: {key}={value}: expected {allowed}")]
     Value {
         at: At,

@@ -1,7 +1,8 @@
-//! The files that a reconfiguration writes: the dynamic file, and the configuration file that points to it.
+//! The files that a reconfiguration writes: the dynamic file, and the configuration file that
+//! points to it.
 //!
-//! This module only produces the texts (ZooKeeper's `QuorumPeerConfig.writeDynamicConfig` and `editStaticConfig`). The
-//! caller writes a new file, syncs it and renames it.
+//! This module only produces the texts (ZooKeeper's `QuorumPeerConfig.writeDynamicConfig` and
+//! `editStaticConfig`). The caller writes a new file, syncs it and renames it.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,8 +12,8 @@ use oxkeeper_types::ensemble::Ensemble;
 use crate::properties::{self, MalformedEscape};
 use crate::text::{self, Encoding};
 
-/// The dynamic file's text: lines sorted, no newline at the end. With the version for `<zoo.cfg>.dynamic.next`, without it
-/// for the active file, which has it in its name.
+/// The dynamic file's text: lines sorted, no newline at the end. With the version for
+/// `<zoo.cfg>.dynamic.next`, without it for the active file, which has it in its name.
 pub fn dynamic_file(members: &Ensemble, with_version: bool) -> String {
     let text = members.to_string();
     let mut lines: Vec<&str> = text
@@ -23,7 +24,8 @@ pub fn dynamic_file(members: &Ensemble, with_version: bool) -> String {
     lines.join("\n")
 }
 
-/// The active dynamic file's name for a version: the name of the configuration file, `.dynamic.`, the version in hexadecimal.
+/// The active dynamic file's name for a version: the name of the configuration file, `.dynamic.`,
+/// the version in hexadecimal.
 pub fn dynamic_file_name(config_file: &str, members: &Ensemble) -> String {
     format!("{config_file}.dynamic.{:x}", members.version().0)
 }
@@ -45,9 +47,9 @@ pub fn has_dynamic_file(text: &str) -> Result<bool, MalformedEscape> {
         .any(|entry| entry.key == "dynamicConfigFile"))
 }
 
-/// The configuration file's text without the membership, and with the pointer to the dynamic file at the end.
-/// `erase_client_port`: this server's line now has its client address. All other lines are kept, whereas ZooKeeper
-/// reorders the keys and loses comments.
+/// The configuration file's text without the membership, and with the pointer to the dynamic file
+/// at the end. `erase_client_port`: this server's line now has its client address. All other lines
+/// are kept, whereas ZooKeeper reorders the keys and loses comments.
 pub fn static_file(
     text: &str,
     dynamic_file: &str,
@@ -91,7 +93,8 @@ pub fn static_file(
     })
 }
 
-/// A configuration file held as one `char` per byte, so that a rewrite keeps the bytes of the other lines in any encoding.
+/// A configuration file held as one `char` per byte, so that a rewrite keeps the bytes of the other
+/// lines in any encoding.
 #[derive(Debug)]
 pub struct StaticFile {
     bom: &'static [u8],
@@ -180,7 +183,9 @@ mod tests {
         let text =
             "server.2=b:1:2\nserver.10=c:1:2:observer;2181\nserver.1=a:1:2\nversion=100000004";
         let members = Ensemble::from_text(text, MemberRules::default()).unwrap();
-        let lines = "server.10=c:1:2:observer;0.0.0.0:2181\nserver.1=a:1:2:participant\nserver.2=b:1:2:participant";
+        let lines = "server.10=c:1:2:observer;0.0.0.0:2181\n\
+                     server.1=a:1:2:participant\n\
+                     server.2=b:1:2:participant";
         assert_eq!(dynamic_file(&members, false), lines);
         assert_eq!(
             dynamic_file(&members, true),
@@ -192,7 +197,8 @@ mod tests {
         );
     }
 
-    /// Kubernetes operators compare these lines byte for byte, and would otherwise reconfigure for ever.
+    /// Kubernetes operators compare these lines byte for byte, and would otherwise reconfigure for
+    /// ever.
     #[test]
     fn a_complete_member_line_keeps_its_text() {
         let lines = "server.1=zk-0.zk-nodes.default.svc:2888:3888:participant;127.0.0.1:12181\n\
@@ -204,11 +210,22 @@ mod tests {
 
     #[test]
     fn the_static_file_keeps_everything_but_the_members() {
-        let text = "# ours\ntickTime=2000\nserver.1=a:1:2\nserver.1=\\\n  a:1:3\n\nclientPort=2181\nclientPortListenBacklog=9\n\
-                    weight.1=2\ngroup.1=1\npeerType=observer\ndynamicConfigFile=/old\n\n";
+        let text = "# ours\n\
+                    tickTime=2000\n\
+                    server.1=a:1:2\n\
+                    server.1=\\\n  a:1:3\n\n\
+                    clientPort=2181\n\
+                    clientPortListenBacklog=9\n\
+                    weight.1=2\n\
+                    group.1=1\n\
+                    peerType=observer\n\
+                    dynamicConfigFile=/old\n\n";
         assert_eq!(
             static_file(text, "/c/zoo.cfg.dynamic.1", true).unwrap(),
-            "# ours\ntickTime=2000\n\nclientPortListenBacklog=9\ndynamicConfigFile=/c/zoo.cfg.dynamic.1\n"
+            "# ours\n\
+             tickTime=2000\n\n\
+             clientPortListenBacklog=9\n\
+             dynamicConfigFile=/c/zoo.cfg.dynamic.1\n"
         );
         assert_eq!(
             static_file("clientPort=1", "C:\\x", false).unwrap(),

@@ -1,6 +1,8 @@
-//! The sources of values and their precedence: zoo.cfg, then system properties in the order of [`crate::jvm`].
+//! The sources of values and their precedence: zoo.cfg, then system properties in the order of
+//! [`crate::jvm`].
 //!
-//! This module only merges. It does no I/O: the caller passes in texts, and a closure that reads a file.
+//! This module only merges. It does no I/O: the caller passes in texts, and a closure that reads a
+//! file.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +21,8 @@ pub struct Inputs {
     pub properties: Vec<(String, String)>,
     /// Environment variable SERVER_JVMFLAGS; `-D` words in it are system properties.
     pub server_jvmflags: String,
-    /// Environment variable JVMFLAGS; it comes after SERVER_JVMFLAGS on Java's command line, so it wins.
+    /// Environment variable JVMFLAGS; it comes after SERVER_JVMFLAGS on Java's command line, so it
+    /// wins.
     pub jvmflags: String,
 }
 
@@ -155,7 +158,8 @@ impl Sources {
             .or_else(|| row.properties().iter().find_map(|name| self.property(name)))
     }
 
-    /// All members of a family, by the suffix that matches `*`. zoo.cfg takes precedence over properties.
+    /// All members of a family, by the suffix that matches `*`. zoo.cfg takes precedence over
+    /// properties.
     pub fn family(&self, row: &OptionDef) -> BTreeMap<String, Found> {
         let prefix = row.name.trim_end_matches('*');
         let mut family = BTreeMap::new();
@@ -188,7 +192,8 @@ pub(crate) fn entry(key: &str, value: &str) -> Entry {
 fn of_arguments(arguments: &[String]) -> Result<Vec<Entry>, ConfigError> {
     if !(2..=4).contains(&arguments.len()) {
         let text = format!(
-            "{} arguments; expected a configuration file, or: port dataDir [tickTime] [maxClientCnxns]",
+            "{} arguments; expected a configuration file, or: port dataDir [tickTime] \
+             [maxClientCnxns]",
             arguments.len()
         );
         return Err(ConfigError::Arguments { text });

@@ -1,4 +1,5 @@
-//! Decodes text that people save or pipe: UTF-8 and UTF-16, with or without a byte order mark (BOM), and Latin-1.
+//! Decodes text that people save or pipe: UTF-8 and UTF-16, with or without a byte order mark
+//! (BOM), and Latin-1.
 //!
 //! Input is either decoded without loss or rejected. No byte is ever replaced with U+FFFD.
 
@@ -29,7 +30,8 @@ impl fmt::Display for Encoding {
     }
 }
 
-/// Decodes a whole text and drops its BOM. Malformed UTF-16 and UTF-32 give an `InvalidData` error that names the encoding.
+/// Decodes a whole text and drops its BOM. Malformed UTF-16 and UTF-32 give an `InvalidData` error
+/// that names the encoding.
 pub fn decode(bytes: &[u8]) -> io::Result<(String, Encoding)> {
     match detect(bytes)? {
         Encoding::Utf8 => Ok(utf8_or_latin1(bytes)),
@@ -37,7 +39,8 @@ pub fn decode(bytes: &[u8]) -> io::Result<(String, Encoding)> {
     }
 }
 
-/// Without a BOM, UTF-16 is recognised by the zero byte of its first character, which is ASCII in every format we read.
+/// Without a BOM, UTF-16 is recognised by the zero byte of its first character, which is ASCII in
+/// every format we read.
 fn detect(start: &[u8]) -> io::Result<Encoding> {
     match start {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => {

@@ -30,9 +30,17 @@ fn myid(path: &Path) -> std::io::Result<Option<String>> {
 
 #[test]
 fn config_carries_every_setting() {
-    let lines = "oraclePath=/o\nadmin.console.enabled=true\nadmin.console.hosts=x, y\nadmin.shed.enabled=false\n\
-                 pathStats.enabled=true\nmessageTracker.Enabled=true\nsessionSecretFile=/s\nsessionSecretMode=issue\n\
-                 ssl.crl.location=/crl\nkerberos.canonicalizeHostNames=true\nfips-mode=true";
+    let lines = "oraclePath=/o\n\
+                 admin.console.enabled=true\n\
+                 admin.console.hosts=x, y\n\
+                 admin.shed.enabled=false\n\
+                 pathStats.enabled=true\n\
+                 messageTracker.Enabled=true\n\
+                 sessionSecretFile=/s\n\
+                 sessionSecretMode=issue\n\
+                 ssl.crl.location=/crl\n\
+                 kerberos.canonicalizeHostNames=true\n\
+                 fips-mode=true";
     let inputs = inputs(lines, &[("zookeeper.slowRequestThresholdMs", "0x10")]);
     let config = Config::load(&inputs, &mut myid).unwrap();
     assert_eq!(config.oracle_path(), Some("/o".into()));

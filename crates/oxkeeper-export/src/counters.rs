@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 pub const STEPS_MAX: u32 = 10_000_000;
 const DIGITS: usize = 10;
 
-/// The number of a node's next sequential child. Clients see a `cversion` that counts deletions too.
+/// The number of a node's next sequential child. Clients see a `cversion` that counts deletions
+/// too.
 pub fn counter(stat: &Stat) -> u32 {
     stat.cversion.wrapping_add(stat.num_children) as u32 / 2
 }
@@ -81,7 +82,8 @@ impl Counters {
             .collect()
     }
 
-    /// A restore keeps all counters. A copy pays only for those whose sequential children it takes along.
+    /// A restore keeps all counters. A copy pays only for those whose sequential children it takes
+    /// along.
     pub fn wanted(&self, is_restore: bool) -> impl Iterator<Item = Wanted<'_>> {
         self.0
             .iter()

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// Below the root of what is copied: empty for the root itself, otherwise it begins with a slash.
+    /// Below the root of what is copied: empty for the root itself, otherwise it begins with a
+    /// slash.
     pub path: String,
     pub data: Vec<u8>,
     pub acl: Vec<Acl>,

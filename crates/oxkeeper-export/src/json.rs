@@ -1,8 +1,10 @@
-//! The file of `export -R`: one JSON document with a line for each node, so that it can be read by every program and compared by line.
+//! The file of `export -R`: one JSON document with a line for each node, so that it can be read by
+//! every program and compared by line.
 //!
-//! `{"format":"oxkeeper-subtree-1","path":"/app","nodes":[` and then, for each node, `path` (below the first one), its data as `text` or
-//! `base64`, `acl`, and `container` or `ttl_ms` where it is no plain node. A final `sequences` object maps paths to the
-//! sequence counters that the nodes do not imply.
+//! `{"format":"oxkeeper-subtree-1","path":"/app","nodes":[` and then, for each node, `path` (below
+//! the first one), its data as `text` or `base64`, `acl`, and `container` or `ttl_ms` where it is
+//! no plain node. A final `sequences` object maps paths to the sequence counters that the nodes do
+//! not imply.
 
 use crate::counters::{Counters, counter};
 use crate::entry::{Entry, Kind};
@@ -14,6 +16,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 const FORMAT: &str = "oxkeeper-subtree-1";
+
 const PERMS: [(char, Perms); 5] = [
     ('c', Perms::CREATE),
     ('d', Perms::DELETE),
@@ -80,7 +83,9 @@ impl<W: Write> Writer<W> {
             counters: Counters::default(),
         })
     }
-    /// Writes all data as base64, whose size is predictable. Escapes can make text six times as long.
+
+    /// Writes all data as base64, whose size is predictable. Escapes can make text six times as
+    /// long.
     #[must_use]
     pub fn without_text(self) -> Writer<W> {
         Writer {
@@ -88,11 +93,13 @@ impl<W: Write> Writer<W> {
             ..self
         }
     }
+
     /// Like [`Writer::write`], and keeps the node's sequence counter.
     pub fn write_with_stat(&mut self, entry: &Entry, stat: &Stat) -> io::Result<()> {
         self.counters.add(&entry.path, Some(counter(stat)));
         self.write(entry)
     }
+
     pub fn write(&mut self, entry: &Entry) -> io::Result<()> {
         let text = std::str::from_utf8(&entry.data)
             .ok()
@@ -116,6 +123,7 @@ impl<W: Write> Writer<W> {
         serde_json::to_writer(&mut self.out, &record)?;
         Ok(())
     }
+
     pub fn finish(mut self) -> io::Result<()> {
         self.out.write_all(b"\n]")?;
         let sequences = self.counters.listed();

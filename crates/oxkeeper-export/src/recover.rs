@@ -4,8 +4,8 @@ use oxkeeper_types::Zxid;
 
 /// The command that undoes a change. `option` is empty or ends with a space.
 ///
-/// The Oxkeeper shell and bash read the path as one word. So do other POSIX shells, except for the last form, in which they
-/// find no quote that could end the word early.
+/// The Oxkeeper shell and bash read the path as one word. So do other POSIX shells, except for the
+/// last form, in which they find no quote that could end the word early.
 pub fn recover_command(option: &str, path: &str, before: Zxid) -> String {
     let word = if path
         .chars()

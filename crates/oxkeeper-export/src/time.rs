@@ -1,4 +1,5 @@
-//! The ways to write a time for `--at` and `--since`: whatever Oxkeeper, ZooKeeper and `date` print.
+//! The ways to write a time for `--at` and `--since`: whatever Oxkeeper, ZooKeeper and `date`
+//! print.
 
 use jiff::civil::{DateTime, Time};
 use jiff::tz::{Offset, TimeZone};
@@ -6,8 +7,9 @@ use jiff::{Span, SpanRelativeTo, Timestamp, Zoned};
 use oxkeeper_types::Zxid;
 use std::time::Duration;
 
-const EXPECTED: &str = "expected a zxid such as 0x100000a2f, or a time such as 2026-03-01T09:30:00Z, \
-                        '2026-03-01 10:30 +0100' or '5m ago'. Timestamps from the logs, txnlog and date work too";
+const EXPECTED: &str = "expected a zxid such as 0x100000a2f, or a time such as \
+                        2026-03-01T09:30:00Z, '2026-03-01 10:30 +0100' or '5m ago'. Timestamps \
+                        from the logs, txnlog and date work too";
 
 /// Without the zone, which may be any word.
 const LAYOUTS: [&str; 10] = [
@@ -46,7 +48,8 @@ pub enum Since {
 }
 
 impl Since {
-    /// A zxid, a time, or a duration that ends now. A time without a zone is this machine's local time.
+    /// A zxid, a time, or a duration that ends now. A time without a zone is this machine's local
+    /// time.
     pub fn parse(text: &str) -> Result<Since, String> {
         Since::parse_in(text, None)
     }
@@ -101,8 +104,9 @@ impl Since {
     }
 }
 
-/// The forms that are too vague for a restore: `14:25`, `yesterday 09:00 UTC`, or a date and time without a zone. A time of day
-/// means its latest occurrence, and a local time that occurred twice means the earlier.
+/// The forms that are too vague for a restore: `14:25`, `yesterday 09:00 UTC`, or a date and time
+/// without a zone. A time of day means its latest occurrence, and a local time that occurred twice
+/// means the earlier.
 fn informal(text: &str, now: &Zoned) -> Option<Timestamp> {
     let earliest =
         |time: DateTime, zone: &TimeZone| zone.to_ambiguous_timestamp(time).earlier().ok();
@@ -193,7 +197,8 @@ pub fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     if let Ok(time) = text.parse().or_else(|_| Timestamp::strptime("@%s", &text)) {
         return Ok(time);
     }
-    // The server and audit logs print local time without a zone. The comma tells them from what a person types.
+    // The server and audit logs print local time without a zone. The comma tells them from what a
+    // person types.
     if let Some(time) = civil(&text) {
         let is_from_log = DateTime::strptime("%Y-%m-%d %H:%M:%S,%3f", &text).is_ok();
         return match (
@@ -223,9 +228,15 @@ pub fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
             .unambiguous()
             .ok()
     };
-    local(time, zone, now.time_zone()).or_else(stated).or_else(named).ok_or_else(|| {
-        format!("the time zone {zone} is unknown or ambiguous; use a UTC offset such as +0100, or set TZ")
-    })
+    local(time, zone, now.time_zone())
+        .or_else(stated)
+        .or_else(named)
+        .ok_or_else(|| {
+            format!(
+                "the time zone {zone} is unknown or ambiguous; use a UTC offset such as +0100, or \
+                 set TZ"
+            )
+        })
 }
 
 fn civil(text: &str) -> Option<DateTime> {

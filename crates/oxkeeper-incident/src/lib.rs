@@ -1,4 +1,5 @@
-//! The part of the incident commands that reads files, shared by the server and `oxkeeper changes`. This is an internal crate.
+//! The part of the incident commands that reads files, shared by the server and `oxkeeper changes`.
+//! This is an internal crate.
 
 #![forbid(unsafe_code)]
 

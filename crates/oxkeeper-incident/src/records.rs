@@ -1,8 +1,9 @@
-//! The files in `dataDir/.incidents`: bounded lists of JSON lines. They are not synced, and a line that is unreadable is skipped.
+//! The files in `dataDir/.incidents`: bounded lists of JSON lines. They are not synced, and a line
+//! that is unreadable is skipped.
 //!
-//! `events.jsonl` and `clients.jsonl` each have one older generation. A client has `session`, `address`, `identity` and
-//! `after`. An event has `time_ms`, `kind`, `text` and the optional fields of the server's `journal::Event`. The server
-//! does not need either file to start.
+//! `events.jsonl` and `clients.jsonl` each have one older generation. A client has `session`,
+//! `address`, `identity` and `after`. An event has `time_ms`, `kind`, `text` and the optional
+//! fields of the server's `journal::Event`. The server does not need either file to start.
 
 use oxkeeper_storage::Disk;
 use oxkeeper_storage::disk::read_all;
@@ -41,7 +42,8 @@ impl Clients {
             .for_each(|record| self.0.entry(record.session).or_default().push(record));
     }
 
-    /// The latest record before `zxid`. A later one may describe another connection, and does not count.
+    /// The latest record before `zxid`. A later one may describe another connection, and does not
+    /// count.
     pub fn at(&self, session: i64, zxid: Zxid) -> Option<&ClientRecord> {
         self.0
             .get(&session)?

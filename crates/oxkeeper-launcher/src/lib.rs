@@ -1,4 +1,5 @@
-//! Runs Oxkeeper and ZooKeeper processes for tests and benchmarks: free ports, zoo.cfg, readiness, signals and clean-up.
+//! Runs Oxkeeper and ZooKeeper processes for tests and benchmarks: free ports, zoo.cfg, readiness,
+//! signals and clean-up.
 
 #![forbid(unsafe_code)]
 
@@ -23,8 +24,11 @@ pub use rustix::process::Signal;
 
 /// Bounds every wait; generous enough for a busy machine.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
-/// Below Linux's ephemeral range, so that no outgoing connection takes the port of a server that is down.
+
+/// Below Linux's ephemeral range, so that no outgoing connection takes the port of a server that is
+/// down.
 const PORTS: Range<u32> = 10_000..29_000;
+
 /// More ports than concurrent tests use at once, and well below the usual limit of 1024 open files.
 const RESERVED_PORTS_MAX: usize = 256;
 
@@ -54,12 +58,14 @@ pub fn free_base(offsets: &[u16]) -> io::Result<u16> {
     Err(io::ErrorKind::AddrInUse.into())
 }
 
-/// Checks that a TCP port is free. Holding the UDP port of the same number keeps concurrent tests from picking it.
+/// Checks that a TCP port is free. Holding the UDP port of the same number keeps concurrent tests
+/// from picking it.
 fn reserve(port: u16) -> io::Result<UdpSocket> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let reservation = UdpSocket::bind(address)?;
 
-    // The probe must not listen: a child that another thread is starting holds a copy of it, which would block the port.
+    // The probe must not listen: a child that another thread is starting holds a copy of it, which
+    // would block the port.
     let probe = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     probe.set_reuse_address(true)?;
     probe.bind(&address.into())?;
@@ -77,8 +83,8 @@ pub fn base_config(data_dir: &Path, client: SocketAddr) -> String {
     format!("clientPort={port}\nclientPortAddress={ip}\npreAllocSize=64\ndataDir={data_dir}\n")
 }
 
-/// Whether the server reports a mode. The timeout is short because a starting ZooKeeper may accept a connection and
-/// never respond on it.
+/// Whether the server reports a mode. The timeout is short because a starting ZooKeeper may accept
+/// a connection and never respond on it.
 fn is_serving(address: SocketAddr) -> io::Result<bool> {
     let (mut socket, mut response) = (TcpStream::connect(address)?, String::new());
     socket.set_read_timeout(Some(Duration::from_millis(500)))?;
@@ -107,7 +113,8 @@ pub fn eventually(what: &str, mut check: impl FnMut() -> bool) {
     poll(what, || Ok(check().then_some(()))).unwrap();
 }
 
-/// Reports to `./test` that the calling test cannot run here. The harness would capture `eprintln!`.
+/// Reports to `./test` that the calling test cannot run here. The harness would capture
+/// `eprintln!`.
 pub fn skip(reason: &str) {
     io::stderr()
         .write_all(format!("\nskip rust: {reason}\n").as_bytes())
@@ -127,7 +134,8 @@ pub fn ask(port: u16, word: &str) -> String {
     text
 }
 
-/// Sends a signal. For SIGSTOP it also waits for the stop, because threads keep running until one of them handles it.
+/// Sends a signal. For SIGSTOP it also waits for the stop, because threads keep running until one
+/// of them handles it.
 pub fn signal(child: &Child, signal: Signal) -> io::Result<()> {
     kill_process(Pid::from_child(child), signal)?;
     if signal != Signal::STOP {
@@ -219,6 +227,7 @@ pub fn read_log(path: &Path) -> String {
 
 impl Deref for Process {
     type Target = Child;
+
     fn deref(&self) -> &Child {
         &self.child
     }
@@ -247,6 +256,7 @@ impl Random {
             .wrapping_add(1_442_695_040_888_963_407);
         self.0 >> 24
     }
+
     pub fn bytes(&mut self, length: usize) -> Vec<u8> {
         (0..length).map(|_| self.draw() as u8).collect()
     }

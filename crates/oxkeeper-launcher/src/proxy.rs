@@ -7,11 +7,13 @@ use std::sync::{Arc, Mutex};
 
 /// The operations multiRead and addWatch, which servers before 3.6 do not know.
 const NEWER: [i32; 2] = [22, 106];
+
 /// Unknown to servers before 3.5.
 const REMOVE_WATCHES: i32 = 18;
 const UNIMPLEMENTED: i32 = -6;
 
-/// A proxy between a client and its server. It forwards nothing while it is cut, and no responses while it is muted.
+/// A proxy between a client and its server. It forwards nothing while it is cut, and no responses
+/// while it is muted.
 pub struct Proxy {
     port: u16,
     cut: Arc<AtomicBool>,
@@ -24,22 +26,27 @@ impl Proxy {
     pub fn to(server: u16) -> Proxy {
         Proxy::with(server, forward)
     }
-    /// Simulates a server without addWatch and multiRead, which responds Unimplemented and closes the connection.
+
+    /// Simulates a server without addWatch and multiRead, which responds Unimplemented and closes
+    /// the connection.
     pub fn to_older(server: u16) -> Proxy {
         Proxy::with(server, |client, server| {
             forward_except(&NEWER, client, server)
         })
     }
+
     /// Like [`Proxy::to_older`], and also without removeWatches.
     pub fn to_oldest(server: u16) -> Proxy {
         Proxy::with(server, |client, server| {
             forward_except(&[NEWER[0], NEWER[1], REMOVE_WATCHES], client, server)
         })
     }
+
     /// The number of connections accepted so far.
     pub fn connections(&self) -> usize {
         self.count.load(Ordering::SeqCst)
     }
+
     fn with(server: u16, up: fn(TcpStream, TcpStream)) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -80,6 +87,7 @@ impl Proxy {
         });
         proxy
     }
+
     pub fn cut(&self) {
         self.cut.store(true, Ordering::SeqCst);
         for stream in self.open.lock().unwrap().drain(..) {
@@ -87,17 +95,22 @@ impl Proxy {
             let _ = stream.shutdown(Shutdown::Both);
         }
     }
-    /// Drops responses from now on. Cut the proxy before restoring it, because a response is missing.
+
+    /// Drops responses from now on. Cut the proxy before restoring it, because a response is
+    /// missing.
     pub fn mute(&self) {
         self.mute.store(true, Ordering::SeqCst);
     }
+
     pub fn restore(&self) {
         self.mute.store(false, Ordering::SeqCst);
         self.cut.store(false, Ordering::SeqCst);
     }
+
     pub fn port(&self) -> u16 {
         self.port
     }
+
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }

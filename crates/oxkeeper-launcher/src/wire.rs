@@ -1,5 +1,5 @@
-//! A client that sends raw frames, including invalid ones. It does not use `oxkeeper-proto`, so that it shares no
-//! encoding mistake with the server.
+//! A client that sends raw frames, including invalid ones. It does not use `oxkeeper-proto`, so
+//! that it shares no encoding mistake with the server.
 
 use crate::TIMEOUT;
 use std::io::{self, ErrorKind, Read, Write};

@@ -1,4 +1,5 @@
-//! The process's file descriptors and their limit (`RLIMIT_NOFILE`). A simulated machine has neither.
+//! The process's file descriptors and their limit (`RLIMIT_NOFILE`). A simulated machine has
+//! neither.
 
 use crate::simulation::simulation;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

@@ -1,4 +1,5 @@
-//! Files that another program maintains while the server runs. The server's own files go through `oxkeeper_storage::Disk`.
+//! Files that another program maintains while the server runs. The server's own files go through
+//! `oxkeeper_storage::Disk`.
 
 use crate::simulation::simulation;
 use std::io::{self, Read};

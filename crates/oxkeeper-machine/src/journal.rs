@@ -1,4 +1,5 @@
-//! Priorities for systemd's journal, so that `journalctl -p err` finds errors. See systemd.exec(5) and sd-daemon(3).
+//! Priorities for systemd's journal, so that `journalctl -p err` finds errors. See systemd.exec(5)
+//! and sd-daemon(3).
 
 // The journal removes these prefixes from a line.
 pub const ERROR: &str = "<3>";
@@ -6,7 +7,8 @@ pub const WARNING: &str = "<4>";
 pub const INFO: &str = "<6>";
 pub const DEBUG: &str = "<7>";
 
-/// Child processes inherit the variable even if their output is redirected, so it is compared with the stream.
+/// Child processes inherit the variable even if their output is redirected, so it is compared with
+/// the stream.
 pub fn is_stderr() -> bool {
     let (Ok(journal), Ok(stderr)) = (
         std::env::var("JOURNAL_STREAM"),

@@ -15,7 +15,8 @@ pub fn exit(code: i32) -> ! {
 /// The exit code that reports a [`restart`] to a simulation.
 pub const BEGINS_ANEW: i32 = -1;
 
-/// Re-executes the program with the same arguments and without any cleanup, as if it had crashed and been restarted.
+/// Re-executes the program with the same arguments and without any cleanup, as if it had crashed
+/// and been restarted.
 pub fn restart() -> ! {
     let Some(machine) = simulation() else {
         let mut arguments = std::env::args_os();
@@ -35,7 +36,8 @@ pub fn restart() -> ! {
     machine.exit(BEGINS_ANEW)
 }
 
-/// A number that differs from process to process. The standard library seeds its hashers from the operating system.
+/// A number that differs from process to process. The standard library seeds its hashers from the
+/// operating system.
 pub fn random() -> u64 {
     match simulation() {
         None => RandomState::new().build_hasher().finish(),

@@ -20,9 +20,11 @@ impl Instant {
             Some(machine) => Instant(*ORIGIN.get_or_init(std::time::Instant::now) + machine.now()),
         }
     }
+
     pub fn elapsed(&self) -> Duration {
         Instant::now() - *self
     }
+
     pub fn saturating_duration_since(&self, earlier: Instant) -> Duration {
         self.0.saturating_duration_since(earlier.0)
     }
@@ -30,28 +32,35 @@ impl Instant {
 
 impl Add<Duration> for Instant {
     type Output = Instant;
+
     fn add(self, by: Duration) -> Instant {
         Instant(self.0 + by)
     }
 }
+
 impl AddAssign<Duration> for Instant {
     fn add_assign(&mut self, by: Duration) {
         self.0 += by;
     }
 }
+
 impl Sub<Duration> for Instant {
     type Output = Instant;
+
     fn sub(self, by: Duration) -> Instant {
         Instant(self.0 - by)
     }
 }
+
 impl SubAssign<Duration> for Instant {
     fn sub_assign(&mut self, by: Duration) {
         self.0 -= by;
     }
 }
+
 impl Sub for Instant {
     type Output = Duration;
+
     /// Zero if `earlier` is later.
     fn sub(self, earlier: Instant) -> Duration {
         self.0 - earlier.0
@@ -68,8 +77,8 @@ pub fn wall() -> Duration {
     }
 }
 
-/// The CPU time of the calling thread. Simulated threads take no time, so they count as busy in every other second, which
-/// exercises the code for both kinds of load.
+/// The CPU time of the calling thread. Simulated threads take no time, so they count as busy in
+/// every other second, which exercises the code for both kinds of load.
 pub fn thread_cpu_time() -> Duration {
     match simulation().map(|machine| machine.now()) {
         None => rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime)

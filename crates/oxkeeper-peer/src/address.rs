@@ -73,7 +73,8 @@ impl Place {
     }
 }
 
-/// Parses an IPv6 scope: an interface's index or name. The system resolver accepts names only for link-local addresses.
+/// Parses an IPv6 scope: an interface's index or name. The system resolver accepts names only for
+/// link-local addresses.
 fn scope_number(scope: &str) -> Option<u32> {
     if let Ok(number) = scope.parse() {
         return Some(number);
@@ -120,8 +121,8 @@ impl fmt::Display for Place {
     }
 }
 
-/// Detects a TCP self-connection: nothing listened, and the kernel chose the target port as the source port. Keeping it
-/// would prevent the peer from binding that port.
+/// Detects a TCP self-connection: nothing listened, and the kernel chose the target port as the
+/// source port. Keeping it would prevent the peer from binding that port.
 pub fn is_loop(local: io::Result<SocketAddr>, peer: SocketAddr) -> bool {
     local.is_ok_and(|local| local == peer)
 }

@@ -1,4 +1,5 @@
-//! SASL between servers (`quorum.auth.*`): credentials, when authentication is required, and which principals may join.
+//! SASL between servers (`quorum.auth.*`): credentials, when authentication is required, and which
+//! principals may join.
 //!
 //! The exchanges block, so they run on a connection's own thread and never on the `peers` thread.
 
@@ -68,10 +69,12 @@ impl PeerAuth {
                 "unauthenticated servers can join until quorum.auth.serverRequireSasl=true is set"
             );
         }
-        // ZooKeeper fails this login. Doing so would split ensembles that earlier Oxkeeper releases run.
+        // ZooKeeper fails this login. Doing so would split ensembles that earlier Oxkeeper releases
+        // run.
         if config.requests_fips_mode && sasl.initiator.mechanism() == Mechanism::DigestMd5 {
             tracing::warn!(
-                "fips-mode=true does not disable DIGEST-MD5 between servers, unlike in ZooKeeper; use Kerberos or quorum TLS"
+                "fips-mode=true does not disable DIGEST-MD5 between servers, unlike in ZooKeeper; \
+                 use Kerberos or quorum TLS"
             );
         }
         Ok(PeerAuth(Some(Arc::new(sasl))))
@@ -86,7 +89,8 @@ impl PeerAuth {
         self.0.as_ref().is_some_and(|sasl| sasl.learner_requires)
     }
 
-    /// Authenticates to the member on `host`, if `quorum.auth.learnerRequireSasl` is set. May block on DNS and the KDC.
+    /// Authenticates to the member on `host`, if `quorum.auth.learnerRequireSasl` is set. May block
+    /// on DNS and the KDC.
     pub fn log_in(&self, stream: &mut (impl Read + Write), host: &str) -> io::Result<()> {
         let Some(sasl) = self.0.as_ref().filter(|sasl| sasl.learner_requires) else {
             return Ok(());
@@ -96,7 +100,8 @@ impl PeerAuth {
         quorum::initiate(stream, &sasl.initiator, &principal).map_err(failed)
     }
 
-    /// Sends `greeting` on a new connection to `host`, then authenticates. `members` has the addresses of each member.
+    /// Sends `greeting` on a new connection to `host`, then authenticates. `members` has the
+    /// addresses of each member.
     pub fn initiate(
         &self,
         mut socket: &TcpStream,
@@ -114,14 +119,15 @@ impl PeerAuth {
             .find(|all| all.iter().any(|address| address.host == host))
             .and_then(|all| all.last());
         let mut handshake = Handshake::new(socket, deadline);
-        // Sent together with the first token, so that a slow KDC does not make us look like a peer without SASL.
+        // Sent together with the first token, so that a slow KDC does not make us look like a peer
+        // without SASL.
         handshake.output = greeting.to_vec();
         self.log_in(&mut handshake, last.map_or(host, |address| &address.host))?;
         handshake.finish().map(drop)
     }
 
-    /// Authenticates an accepted connection. While SASL is optional, a peer that sends something else, closes the
-    /// connection or stays silent for `silence` passes without an identity.
+    /// Authenticates an accepted connection. While SASL is optional, a peer that sends something
+    /// else, closes the connection or stays silent for `silence` passes without an identity.
     pub fn accept(
         &self,
         handshake: &mut Handshake,
@@ -142,7 +148,8 @@ impl PeerAuth {
         handshake.deadline = deadline;
         if first != Some(quorum::MAGIC[0]) {
             if sasl.server_requires {
-                let reason = "the peer sent no credentials; a member needs quorum.auth.learnerRequireSasl=true";
+                let reason = "the peer sent no credentials; a member needs \
+                              quorum.auth.learnerRequireSasl=true";
                 return Err(failed(io::Error::other(reason)));
             }
             return Ok(None);
@@ -194,8 +201,9 @@ impl Sasl {
     }
 }
 
-/// Any principal of the realm can get a ticket for a server, so only `NAME/HOST@REALM` with a member's host may join.
-/// A principal without a host must not skip this check (CVE-2023-44981), nor may escaped separators imitate one.
+/// Any principal of the realm can get a ticket for a server, so only `NAME/HOST@REALM` with a
+/// member's host may join. A principal without a host must not skip this check (CVE-2023-44981),
+/// nor may escaped separators imitate one.
 fn authorize(principal: &str, mut members: impl Iterator<Item = String>) -> io::Result<()> {
     let is_well_formed = principal.matches(['/', '@', '\\']).eq(["/", "@"]);
     let host = principal

@@ -10,7 +10,8 @@ use oxkeeper_types::ensemble::MemberAddress;
 use std::io;
 use std::net::SocketAddr;
 
-/// Resolves the host and connects to the first address that accepts, with TLS if `sslQuorum` is set.
+/// Resolves the host and connects to the first address that accepts, with TLS if `sslQuorum` is
+/// set.
 pub fn connect(
     tls: Option<&PeerTls>,
     place: &Place,

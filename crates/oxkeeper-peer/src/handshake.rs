@@ -1,4 +1,5 @@
-//! A blocking socket with one deadline for a whole handshake, which a peer cannot extend by sending byte after byte.
+//! A blocking socket with one deadline for a whole handshake, which a peer cannot extend by sending
+//! byte after byte.
 
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::time::{Duration, Instant};

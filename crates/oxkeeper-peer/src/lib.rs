@@ -1,4 +1,5 @@
-//! Connections between the members of an ensemble: addresses, TLS and SASL. The server and `oxkeeper backup` share it.
+//! Connections between the members of an ensemble: addresses, TLS and SASL. The server and
+//! `oxkeeper backup` share it.
 //!
 //! This is an internal crate. It does not know the protocols that run over these connections.
 

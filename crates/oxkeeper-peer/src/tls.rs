@@ -1,4 +1,5 @@
-//! Builds the TLS context of the peer ports from `ssl.quorum.*`. The server reuses the steps for its other ports.
+//! Builds the TLS context of the peer ports from `ssl.quorum.*`. The server reuses the steps for
+//! its other ports.
 
 use oxkeeper_config::{ClientAuth, EnsembleConfig, ServerConfig, Store, Tls};
 use oxkeeper_machine::sync::Arc;
@@ -24,7 +25,8 @@ pub fn of_peers(config: &ServerConfig, of: &EnsembleConfig) -> io::Result<Option
     }
     if !of.tls && tls.key_store.location.is_none() {
         tracing::warn!(
-            "portUnification=true has no effect without ssl.quorum.keyStore.location: quorum traffic is not encrypted"
+            "portUnification=true has no effect without ssl.quorum.keyStore.location: quorum \
+             traffic is not encrypted"
         );
         return Ok(None);
     }
@@ -129,13 +131,14 @@ pub fn refused(text: String) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, text)
 }
 
-/// Refuses a custom context supplier: ignoring it could trust peers that the operator meant to reject.
+/// Refuses a custom context supplier: ignoring it could trust peers that the operator meant to
+/// reject.
 pub fn check(setting: &str, prefix: &str, of: &Tls) -> io::Result<()> {
     if of.context_supplier.is_none() {
         return Ok(());
     }
     Err(refused(format!(
-        "{setting}: {prefix}context.supplier.class: Java classes cannot be loaded; configure a key store and a trust store \
-         and remove this setting"
+        "{setting}: {prefix}context.supplier.class: Java classes cannot be loaded; configure a \
+         key store and a trust store and remove this setting"
     )))
 }

@@ -1,5 +1,5 @@
-//! Frames of the client port: a four-byte length and the body. A new connection may send a four-letter word instead
-//! (ZooKeeper's `NIOServerCnxn.readLength`, `FourLetterCommands`).
+//! Frames of the client port: a four-byte length and the body. A new connection may send a
+//! four-letter word instead (ZooKeeper's `NIOServerCnxn.readLength`, `FourLetterCommands`).
 
 /// The start of a buffer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -12,7 +12,8 @@ pub enum Frame<'a> {
     BadLength(i32),
 }
 
-/// Parses the start of `buffer`. Lengths above `length_max` (`jute.maxbuffer`) or below 0 are rejected.
+/// Parses the start of `buffer`. Lengths above `length_max` (`jute.maxbuffer`) or below 0 are
+/// rejected.
 pub fn next(buffer: &[u8], length_max: usize) -> Frame<'_> {
     let Some(word) = buffer.first_chunk::<4>() else {
         return Frame::Partial { needed: 4 };

@@ -5,7 +5,8 @@ use std::sync::Arc;
 /// A buffer that the tree and any number of responses hold together.
 pub type SharedBytes = Arc<Vec<u8>>;
 
-/// The shared buffers that belong between the bytes of one output buffer. Frame lengths in that buffer include them.
+/// The shared buffers that belong between the bytes of one output buffer. Frame lengths in that
+/// buffer include them.
 #[derive(Debug, Default)]
 pub struct Splices {
     /// Each with the number of the output buffer's bytes that precede it, in ascending order.
@@ -40,7 +41,8 @@ impl Splices {
             .for_each(|(at, buffer)| self.push(offset + at, buffer));
     }
 
-    /// The buffers of the frames from `frame_start` on, last first. One at exactly that offset ends the previous frame.
+    /// The buffers of the frames from `frame_start` on, last first. One at exactly that offset ends
+    /// the previous frame.
     pub fn since(&self, frame_start: usize) -> impl Iterator<Item = &SharedBytes> {
         self.buffers
             .iter()

@@ -1,7 +1,8 @@
-//! The [`MemberStatus`] trailer of election notifications, FOLLOWERINFO, OBSERVERINFO and LEADERINFO.
+//! The [`MemberStatus`] trailer of election notifications, FOLLOWERINFO, OBSERVERINFO and
+//! LEADERINFO.
 //!
-//! ZooKeeper and older releases ignore bytes after the fields that they know. The trailer's marker is also the capability
-//! flag: only a peer that has sent one gets a frame that holds nothing else.
+//! ZooKeeper and older releases ignore bytes after the fields that they know. The trailer's marker
+//! is also the capability flag: only a peer that has sent one gets a frame that holds nothing else.
 
 use crate::jute::{Reader, Writer};
 use crate::quorum::Packet;
@@ -12,13 +13,18 @@ use oxkeeper_types::history::{
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 
 const MARKER: i32 = i32::from_be_bytes(*b"OXH1");
-/// In the place of a notification's state: a frame with only a status, which asks for one in return or does not.
+
+/// In the place of a notification's state: a frame with only a status, which asks for one in return
+/// or does not.
 const STATUS_REQUEST: i32 = 0x4f58_0001;
 const STATUS_RESPONSE: i32 = 0x4f58_0002;
+
 /// A notification up to the length of its configuration.
 const NOTIFICATION_BYTES: usize = 40;
+
 /// A packet up to the length of its data.
 const PACKET_HEADER_BYTES: usize = 12;
+
 /// The null list of identities that ends a packet.
 const PACKET_END: [u8; 4] = [0xff; 4];
 

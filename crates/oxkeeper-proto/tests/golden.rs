@@ -1,5 +1,6 @@
-//! Bytes that ZooKeeper's own client and server exchanged, and logs that the server wrote: each is read and written
-//! again to the same bytes. Captured by `oxkeeper-golden`; the directories are named after the release.
+//! Bytes that ZooKeeper's own client and server exchanged, and logs that the server wrote: each is
+//! read and written again to the same bytes. Captured by `oxkeeper-golden`; the directories are
+//! named after the release.
 
 use bytes::Bytes;
 use oxkeeper_proto::client::*;

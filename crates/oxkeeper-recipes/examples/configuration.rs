@@ -1,4 +1,5 @@
-//! Configuration: one node holds it, and clients watch that node for changes. See docs/examples/configuration.md.
+//! Configuration: one node holds it, and clients watch that node for changes. See
+//! docs/examples/configuration.md.
 //!
 //! ```text
 //! cargo run --release -p oxkeeper-recipes --example configuration [SERVERS [SECONDS BETWEEN STEPS]]

@@ -1,10 +1,12 @@
-//! Membership: track which members are present, whether they leave cleanly or crash. See docs/examples/membership.md.
+//! Membership: track which members are present, whether they leave cleanly or crash. See
+//! docs/examples/membership.md.
 //!
 //! ```text
 //! cargo run --release -p oxkeeper-recipes --example membership [SERVERS [SECONDS BETWEEN STEPS]]
 //! ```
 //!
-//! The members are processes: this program again, started with three arguments (servers, directory, name).
+//! The members are processes: this program again, started with three arguments (servers, directory,
+//! name).
 
 mod stage;
 

@@ -1,4 +1,5 @@
-//! Naming: programs find each other by stable names while addresses change. See docs/examples/naming.md.
+//! Naming: programs find each other by stable names while addresses change. See
+//! docs/examples/naming.md.
 //!
 //! ```text
 //! cargo run --release -p oxkeeper-recipes --example naming [SERVERS [SECONDS BETWEEN STEPS]]

@@ -4,7 +4,8 @@
 //! cargo run --release -p oxkeeper-recipes --example servers_come_and_go [SERVERS [SECONDS BETWEEN STEPS]]
 //! ```
 //!
-//! The example's servers are ZooKeeper clients too. Each server and each client has its own session.
+//! The example's servers are ZooKeeper clients too. Each server and each client has its own
+//! session.
 
 mod stage;
 
@@ -18,7 +19,8 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 const SERVERS: [&str; 3] = ["172.10.01.11", "172.10.01.12", "172.10.01.13"];
 const CLIENTS: [&str; 3] = ["172.10.02.11", "172.10.02.12", "172.10.02.13"];
 
-/// The parent of the servers' nodes. It is persistent, because ephemeral nodes cannot have children.
+/// The parent of the servers' nodes. It is persistent, because ephemeral nodes cannot have
+/// children.
 const ROOT: &str = "/server";
 
 type Failure = Box<dyn Error + Send + Sync>;

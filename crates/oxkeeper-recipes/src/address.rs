@@ -1,9 +1,10 @@
-//! The default data of a recipe's node: this host's IP address, as in Curator (`CuratorFrameworkFactory.defaultData`).
-//! Operators read it to find a lock's holder.
+//! The default data of a recipe's node: this host's IP address, as in Curator
+//! (`CuratorFrameworkFactory.defaultData`). Operators read it to find a lock's holder.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-/// Documentation addresses (RFC 5737, RFC 3849), which select the default route. Nothing is sent to them.
+/// Documentation addresses (RFC 5737, RFC 3849), which select the default route. Nothing is sent to
+/// them.
 const REMOTE_ADDRESSES: [SocketAddr; 2] = [
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9),
     SocketAddr::new(
@@ -12,8 +13,8 @@ const REMOTE_ADDRESSES: [SocketAddr; 2] = [
     ),
 ];
 
-/// The source address of the default route, or empty if the host has only loopback. It uses an unused socket instead of
-/// a name lookup, which could be slow.
+/// The source address of the default route, or empty if the host has only loopback. It uses an
+/// unused socket instead of a name lookup, which could be slow.
 pub fn local() -> Vec<u8> {
     let towards = |afar: &SocketAddr| {
         let any: SocketAddr = if afar.is_ipv4() {

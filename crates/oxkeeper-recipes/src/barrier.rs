@@ -1,7 +1,7 @@
 //! Barriers: clients wait until the barrier is removed, or until all members have arrived.
 //!
-//! A wait ends only on the result of a read, never on an event alone. So neither a reconnect nor an unrelated event
-//! releases a waiter (see Curator's GH-1290).
+//! A wait ends only on the result of a read, never on an event alone. So neither a reconnect nor an
+//! unrelated event releases a waiter (see Curator's GH-1290).
 
 use crate::address;
 use crate::cleanup;
@@ -43,6 +43,7 @@ impl Barrier {
             path: path.to_string(),
         }
     }
+
     /// Sets the barrier. Idempotent. If cancelled, the barrier may or may not be set.
     pub async fn set(&self) -> Result<(), ClientError> {
         create(
@@ -54,10 +55,12 @@ impl Barrier {
         .await
         .map(drop)
     }
+
     /// Removes the barrier. Idempotent. If cancelled, the barrier may or may not be removed.
     pub async fn remove(&self) -> Result<(), ClientError> {
         delete(&self.client, &self.path).await
     }
+
     /// Waits until the barrier is not set. Fails if the session ends. Cancel safe.
     pub async fn wait(&self) -> Result<(), ClientError> {
         loop {
@@ -71,8 +74,8 @@ impl Barrier {
 
 /// Lets a group start and finish a computation together (Curator's `DistributedDoubleBarrier`).
 ///
-/// A round starts when the required number of members has entered; latecomers enter immediately. Start the next round
-/// only after every member has returned from [`Member::leave`].
+/// A round starts when the required number of members has entered; latecomers enter immediately.
+/// Start the next round only after every member has returned from [`Member::leave`].
 ///
 /// ```no_run
 /// # async fn example(client: oxkeeper_client::Client) -> Result<(), oxkeeper_client::ClientError> {
@@ -90,7 +93,8 @@ pub struct DoubleBarrier {
     members: usize,
 }
 
-/// A member of a [`DoubleBarrier`]. Dropping it leaves in the background, without waiting for the others.
+/// A member of a [`DoubleBarrier`]. Dropping it leaves in the background, without waiting for the
+/// others.
 #[derive(Debug)]
 pub struct Member {
     client: Client,
@@ -101,8 +105,8 @@ pub struct Member {
 }
 
 impl DoubleBarrier {
-    /// Uses `path`, which is created on demand, as the barrier's parent node. All clients must use the same `members`
-    /// count.
+    /// Uses `path`, which is created on demand, as the barrier's parent node. All clients must use
+    /// the same `members` count.
     pub fn new(client: &Client, path: &str, members: usize) -> DoubleBarrier {
         DoubleBarrier {
             client: client.clone(),
@@ -111,8 +115,8 @@ impl DoubleBarrier {
         }
     }
 
-    /// Enters and waits for the other members. Fails if the session ends or the server rejects a request. Cancel safe:
-    /// dropping the future withdraws this member.
+    /// Enters and waits for the other members. Fails if the session ends or the server rejects a
+    /// request. Cancel safe: dropping the future withdraws this member.
     pub async fn enter(&self) -> Result<Member, ClientError> {
         Ok(self
             .enter_until(Deadline::NEVER)
@@ -130,7 +134,8 @@ impl DoubleBarrier {
         };
         let ready = member.path(READY);
         loop {
-            // Set the watch before counting, so that a later arrival of the last member is not missed.
+            // Set the watch before counting, so that a later arrival of the last member is not
+            // missed.
             let (is_ready, changed) =
                 until_answered(|| self.client.exists_and_watch(&ready)).await?;
             create(
@@ -159,8 +164,8 @@ impl DoubleBarrier {
         }
     }
 
-    /// Like [`DoubleBarrier::enter`], but withdraws and returns `None` after `timeout`, which works as in
-    /// [`Lock::try_acquire`](crate::Lock::try_acquire).
+    /// Like [`DoubleBarrier::enter`], but withdraws and returns `None` after `timeout`, which works
+    /// as in [`Lock::try_acquire`](crate::Lock::try_acquire).
     pub async fn try_enter(&self, timeout: Duration) -> Result<Option<Member>, ClientError> {
         let deadline = Deadline::after(timeout);
         deadline
@@ -173,6 +178,7 @@ impl Member {
     fn node(&self) -> String {
         self.path(&self.name)
     }
+
     fn path(&self, name: &str) -> String {
         child(&self.dir, name)
     }
@@ -190,15 +196,17 @@ impl Member {
         }
     }
 
-    /// Whether the session is known to be alive. If not, the others may have continued without this member.
+    /// Whether the session is known to be alive. If not, the others may have continued without this
+    /// member.
     pub fn is_held(&self) -> bool {
         is_certain(Instant::now(), self.client.lives_until())
     }
 
-    /// Leaves and waits until all members have left. Fails if the session ends. If cancelled, this member's node is
-    /// removed in the background.
+    /// Leaves and waits until all members have left. Fails if the session ends. If cancelled, this
+    /// member's node is removed in the background.
     ///
-    /// As in Curator, the member with the lowest name leaves last: it watches the highest, and the others watch it.
+    /// As in Curator, the member with the lowest name leaves last: it watches the highest, and the
+    /// others watch it.
     pub async fn leave(mut self) -> Result<(), ClientError> {
         loop {
             let names = self.all().await?;

@@ -1,7 +1,7 @@
 //! In-memory caches of a node or a subtree.
 //!
-//! This file is the public API. `tree` holds the data, `refresh` is the task that updates it, and `shared` connects the
-//! two.
+//! This file is the public API. `tree` holds the data, `refresh` is the task that updates it, and
+//! `shared` connects the two.
 
 mod refresh;
 mod shared;
@@ -23,8 +23,8 @@ const EVENTS_WAITING_MAX: usize = 1 << 14;
 
 /// A cached node.
 ///
-/// Child and ACL changes do not refresh it, so `cversion`, `num_children`, `pzxid` and `aversion` in its stat may be
-/// stale.
+/// Child and ACL changes do not refresh it, so `cversion`, `num_children`, `pzxid` and `aversion`
+/// in its stat may be stale.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CachedNode {
     /// The path, relative to the client's chroot.
@@ -42,17 +42,19 @@ pub enum CacheState {
     Filling,
     /// The cache is fully loaded and is receiving changes.
     Whole,
-    /// The client has no connection to a server with a quorum, or the cache is catching up after a reconnect.
+    /// The client has no connection to a server with a quorum, or the cache is catching up after a
+    /// reconnect.
     MayBeStale,
-    /// The cache has stopped because the session ended or the server rejected a request. Start a new cache with a new
-    /// client.
+    /// The cache has stopped because the session ended or the server rejected a request. Start a
+    /// new cache with a new client.
     Ended(ClientError),
 }
 
 /// An item of [`CacheEvents`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CacheEvent {
-    /// A full snapshot, sorted by path. It is the first event, and it also replaces events that a slow consumer missed.
+    /// A full snapshot, sorted by path. It is the first event, and it also replaces events that a
+    /// slow consumer missed.
     Everything(Vec<Arc<CachedNode>>),
     /// A node was created.
     Created(Arc<CachedNode>),
@@ -63,8 +65,8 @@ pub enum CacheEvent {
         /// The updated node.
         after: Arc<CachedNode>,
     },
-    /// A node was deleted; this is its last cached value. A recreated node yields `Deleted` and `Created`. A node that
-    /// was created and deleted between two reads yields no event.
+    /// A node was deleted; this is its last cached value. A recreated node yields `Deleted` and
+    /// `Created`. A node that was created and deleted between two reads yields no event.
     Deleted(Arc<CachedNode>),
     /// The cache's state changed.
     State(CacheState),
@@ -94,15 +96,18 @@ impl Handle {
             task: task.abort_handle(),
         })
     }
+
     async fn ready(&self) -> Result<(), ClientError> {
         match poll_fn(|cx| self.shared.poll_filled(cx)).await {
             CacheState::Ended(error) => Err(error),
             _ => Ok(()),
         }
     }
+
     fn state(&self) -> CacheState {
         self.shared.lock().state.clone()
     }
+
     fn events(self: &Arc<Handle>, waiting_max: usize) -> CacheEvents {
         CacheEvents {
             id: self.shared.follow(waiting_max),
@@ -125,8 +130,9 @@ impl fmt::Debug for Handle {
 
 /// An in-memory copy of a subtree that stays up to date (Curator's `TreeCache` and `CuratorCache`).
 ///
-/// Reads are local, and a node never reverts to an older version. Nodes that the client may not read are omitted, and
-/// ACL changes are not detected. Clones share the cache, which stops when the last clone and event stream are dropped.
+/// Reads are local, and a node never reverts to an older version. Nodes that the client may not
+/// read are omitted, and ACL changes are not detected. Clones share the cache, which stops when the
+/// last clone and event stream are dropped.
 ///
 /// With servers before 3.6, [`CacheState::Whole`] may be reported slightly early after an outage.
 ///
@@ -158,51 +164,62 @@ pub struct TreeCache {
 }
 
 impl TreeCache {
-    /// Starts loading the cache. The node need not exist yet. Must be called within a tokio runtime.
+    /// Starts loading the cache. The node need not exist yet. Must be called within a tokio
+    /// runtime.
     pub fn start(client: &Client, path: &str) -> TreeCache {
         TreeCache {
             handle: Handle::start(client, path, Extent::Tree),
         }
     }
+
     /// Waits for the initial load. Fails if the session ends or the path is invalid. Cancel safe.
     pub async fn ready(&self) -> Result<(), ClientError> {
         self.handle.ready().await
     }
+
     /// The cache's current state.
     pub fn state(&self) -> CacheState {
         self.handle.state()
     }
+
     /// Returns the cached node, or `None` if it does not exist.
     pub fn get(&self, path: &str) -> Option<Arc<CachedNode>> {
         self.handle.shared.lock().tree.get(path).cloned()
     }
+
     /// Returns a node's children sorted by name, or `None` if the node does not exist.
     pub fn children(&self, path: &str) -> Option<Vec<Arc<CachedNode>>> {
         self.handle.shared.lock().tree.children(path)
     }
+
     /// Returns all nodes, sorted by path.
     pub fn nodes(&self) -> Vec<Arc<CachedNode>> {
         self.handle.shared.lock().tree.all()
     }
+
     /// The number of nodes, including the root of the subtree.
     pub fn len(&self) -> usize {
         self.handle.shared.lock().tree.len()
     }
+
     /// Whether the cache holds no nodes.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
+
     /// Returns a stream of a snapshot and all later changes. It buffers up to 16,384 events.
     pub fn events(&self) -> CacheEvents {
         self.events_up_to(EVENTS_WAITING_MAX)
     }
+
     /// Like [`TreeCache::events`], with a custom buffer size.
     pub fn events_up_to(&self, waiting_max: usize) -> CacheEvents {
         self.handle.events(waiting_max)
     }
 }
 
-/// An in-memory copy of one node (Curator's `NodeCache`). It behaves like a [`TreeCache`] without descendants.
+/// An in-memory copy of one node (Curator's `NodeCache`). It behaves like a [`TreeCache`] without
+/// descendants.
 ///
 /// ```no_run
 /// # async fn example(client: oxkeeper_client::Client) -> Result<(), oxkeeper_client::ClientError> {
@@ -220,20 +237,24 @@ pub struct NodeCache {
 }
 
 impl NodeCache {
-    /// Starts loading the cache. The node need not exist yet. Must be called within a tokio runtime.
+    /// Starts loading the cache. The node need not exist yet. Must be called within a tokio
+    /// runtime.
     pub fn start(client: &Client, path: &str) -> NodeCache {
         NodeCache {
             handle: Handle::start(client, path, Extent::Node),
         }
     }
+
     /// Waits for the initial load. Fails if the session ends or the path is invalid. Cancel safe.
     pub async fn ready(&self) -> Result<(), ClientError> {
         self.handle.ready().await
     }
+
     /// The cache's current state.
     pub fn state(&self) -> CacheState {
         self.handle.state()
     }
+
     /// Returns the cached node, or `None` if it does not exist.
     pub fn get(&self) -> Option<Arc<CachedNode>> {
         self.handle
@@ -243,6 +264,7 @@ impl NodeCache {
             .get(&self.handle.path)
             .cloned()
     }
+
     /// Returns a stream of a snapshot and all later changes. It buffers up to 16,384 events.
     pub fn events(&self) -> CacheEvents {
         self.handle.events(EVENTS_WAITING_MAX)

@@ -6,8 +6,9 @@ use tokio::time::sleep;
 
 pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Runs `remove` on the client's runtime, from any thread. Retries through outages, like Curator's guaranteed delete: a node
-/// that stayed behind would block other clients for the rest of the session.
+/// Runs `remove` on the client's runtime, from any thread. Retries through outages, like Curator's
+/// guaranteed delete: a node that stayed behind would block other clients for the rest of the
+/// session.
 pub fn spawn<F>(client: &Client, mut remove: impl FnMut(Client) -> F + Send + 'static)
 where
     F: Future<Output = Result<(), ClientError>> + Send,

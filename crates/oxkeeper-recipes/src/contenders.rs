@@ -1,8 +1,8 @@
 //! Orders a lock's contenders by the names of the child nodes. Does no I/O.
 //!
-//! Curator's names are `_c_<uuid>-lock-0000000007`, without the prefix in older versions. Go's UUIDs have no dashes,
-//! and kazoo's names are `<hex>__lock__0000000007`. All end in the parent's sequence number, which alone defines the
-//! order.
+//! Curator's names are `_c_<uuid>-lock-0000000007`, without the prefix in older versions. Go's
+//! UUIDs have no dashes, and kazoo's names are `<hex>__lock__0000000007`. All end in the parent's
+//! sequence number, which alone defines the order.
 
 /// Digits at the end of a sequential node's name.
 const DIGITS: usize = 10;
@@ -14,8 +14,9 @@ pub struct Contender {
     pub sequence: i32,
 }
 
-/// The sequence number at the end of a name, if any. It has ten characters and is negative once the counter has passed
-/// 2,147,483,647. A dash before the digits is a sign only if it follows another separator.
+/// The sequence number at the end of a name, if any. It has ten characters and is negative once the
+/// counter has passed 2,147,483,647. A dash before the digits is a sign only if it follows another
+/// separator.
 pub fn sequence(name: &str) -> Option<i32> {
     let digits = name.bytes().rev().take_while(u8::is_ascii_digit).count();
     let before = &name[..name.len() - digits];
@@ -28,8 +29,8 @@ pub fn sequence(name: &str) -> Option<i32> {
         .filter(|_| digits >= DIGITS)
 }
 
-/// The contenders in order, ignoring children without a sequence number. Numbers that have wrapped sort last, provided
-/// that they are less than half the range apart.
+/// The contenders in order, ignoring children without a sequence number. Numbers that have wrapped
+/// sort last, provided that they are less than half the range apart.
 pub fn in_order(children: Vec<String>) -> Vec<Contender> {
     let contender = |name: String| sequence(&name).map(|sequence| Contender { name, sequence });
     let mut contenders: Vec<Contender> = children.into_iter().filter_map(contender).collect();
@@ -42,6 +43,7 @@ pub fn in_order(children: Vec<String>) -> Vec<Contender> {
 
 /// Marks a reader in Curator's `InterProcessReadWriteLock`.
 pub const READ: &str = "__READ__";
+
 /// Marks a writer, and has the same length.
 pub const WRITE: &str = "__WRIT__";
 
@@ -71,7 +73,8 @@ impl Rule {
     }
 }
 
-/// The name prefix by which a client finds its own node after a connection loss (Curator's `ProtectedUtils`).
+/// The name prefix by which a client finds its own node after a connection loss (Curator's
+/// `ProtectedUtils`).
 pub fn protection(id: &str) -> String {
     format!("_c_{id}-")
 }

@@ -1,5 +1,5 @@
-//! Timeouts of the `try_` methods. As in Curator, they limit the wait for other clients, not the round trips to the server,
-//! so a zero timeout still takes a free lock.
+//! Timeouts of the `try_` methods. As in Curator, they limit the wait for other clients, not the
+//! round trips to the server, so a zero timeout still takes a free lock.
 
 use oxkeeper_client::{Client, ClientError};
 use std::future::pending;
@@ -34,7 +34,8 @@ impl Deadline {
         }
     }
 
-    /// Runs an attempt that uses [`Deadline::wait`]. Cancels it after the deadline if the server is unavailable.
+    /// Runs an attempt that uses [`Deadline::wait`]. Cancels it after the deadline if the server is
+    /// unavailable.
     pub async fn bound<T>(
         self,
         client: &Client,

@@ -1,6 +1,7 @@
 //! Service discovery: each instance is a node that holds its address, in Curator's layout.
 //!
-//! This file registers and queries instances. `instance` is the node format, and `provider` the cached lookup.
+//! This file registers and queries instances. `instance` is the node format, and `provider` the
+//! cached lookup.
 
 mod instance;
 mod provider;
@@ -66,10 +67,11 @@ pub struct Found<T> {
     pub unreadable: Vec<Unreadable>,
 }
 
-/// Registers and finds service instances, stored at `<base>/<service>/<id>` (Curator's `ServiceDiscovery`).
+/// Registers and finds service instances, stored at `<base>/<service>/<id>` (Curator's
+/// `ServiceDiscovery`).
 ///
-/// `T` is the payload: any type that serializes to JSON, or `()` for none. To share payloads with Java, see
-/// [`ServiceDiscovery::payload_class`].
+/// `T` is the payload: any type that serializes to JSON, or `()` for none. To share payloads with
+/// Java, see [`ServiceDiscovery::payload_class`].
 ///
 /// ```no_run
 /// use oxkeeper_client::Client;
@@ -129,21 +131,23 @@ impl<T> ServiceDiscovery<T> {
             payload: PhantomData,
         }
     }
-    /// Sets the payload's Java class name, which Curator writes and requires. Strings, booleans and numbers that fit an
-    /// `int` or a `double` do not need one.
+
+    /// Sets the payload's Java class name, which Curator writes and requires. Strings, booleans and
+    /// numbers that fit an `int` or a `double` do not need one.
     pub fn payload_class(mut self, class: &str) -> ServiceDiscovery<T> {
         self.codec.payload_class = Some(class.to_string());
         self
     }
-    /// Writes the `enabled` field, as Curator does with its compatibility mode off. Older Curator versions reject this
-    /// field.
+
+    /// Writes the `enabled` field, as Curator does with its compatibility mode off. Older Curator
+    /// versions reject this field.
     pub fn writing_enabled(mut self) -> ServiceDiscovery<T> {
         self.codec.writes_enabled = true;
         self
     }
 
-    /// Returns the names of all services. Fails if the session ends, the request times out or the server rejects it.
-    /// Cancel safe.
+    /// Returns the names of all services. Fails if the session ends, the request times out or the
+    /// server rejects it. Cancel safe.
     pub async fn names(&self) -> Result<Vec<String>, ClientError> {
         self.children(&self.base).await
     }
@@ -154,14 +158,16 @@ impl<T> ServiceDiscovery<T> {
             result => result.map(|(names, _)| names),
         }
     }
+
     fn path(&self, name: &str, id: &str) -> String {
         child(&child(&self.base, name), id)
     }
 }
 
 impl<T: DeserializeOwned> ServiceDiscovery<T> {
-    /// Reads all instances of a service from the server. For frequent lookups, use [`ServiceDiscovery::provider`].
-    /// Fails like [`ServiceDiscovery::names`]; unreadable nodes are listed in the result. Cancel safe.
+    /// Reads all instances of a service from the server. For frequent lookups, use
+    /// [`ServiceDiscovery::provider`]. Fails like [`ServiceDiscovery::names`]; unreadable nodes are
+    /// listed in the result. Cancel safe.
     pub async fn instances(&self, name: &str) -> Result<Found<T>, ClientError> {
         let ids = self.children(&child(&self.base, name)).await?;
         let mut found = Found {
@@ -190,8 +196,8 @@ impl<T: DeserializeOwned> ServiceDiscovery<T> {
         Ok(found)
     }
 
-    /// Reads the instance whose node is named `id`, or returns `None`. Fails like [`ServiceDiscovery::names`], or with
-    /// [`DiscoveryError::Unreadable`]. Cancel safe.
+    /// Reads the instance whose node is named `id`, or returns `None`. Fails like
+    /// [`ServiceDiscovery::names`], or with [`DiscoveryError::Unreadable`]. Cancel safe.
     pub async fn instance(
         &self,
         name: &str,
@@ -223,9 +229,9 @@ impl<T: DeserializeOwned> ServiceDiscovery<T> {
 }
 
 impl<T: Serialize> ServiceDiscovery<T> {
-    /// Registers an instance and waits until its node exists. An existing node with the same id is deleted first, so
-    /// that watchers are notified. Fails like [`PersistentNode::created`], or if the payload cannot be serialized. If
-    /// cancelled, a dynamic instance is unregistered.
+    /// Registers an instance and waits until its node exists. An existing node with the same id is
+    /// deleted first, so that watchers are notified. Fails like [`PersistentNode::created`], or if
+    /// the payload cannot be serialized. If cancelled, a dynamic instance is unregistered.
     pub async fn register(
         &self,
         instance: ServiceInstance<T>,
@@ -278,7 +284,8 @@ impl<T: Serialize> ServiceDiscovery<T> {
 
 /// A registered instance. Like a [`PersistentNode`], its node is recreated if it is deleted.
 ///
-/// Dropping it unregisters a dynamic instance in the background. Static and permanent instances stay registered.
+/// Dropping it unregisters a dynamic instance in the background. Static and permanent instances
+/// stay registered.
 ///
 /// ```no_run
 /// # use oxkeeper_recipes::{DiscoveryError, Registration};
@@ -300,20 +307,24 @@ impl<T: Serialize> Registration<T> {
     pub fn instance(&self) -> &ServiceInstance<T> {
         &self.instance
     }
+
     /// The node's path, including any sequence number.
     pub fn path(&self) -> Option<String> {
         self.node.path()
     }
+
     /// The node's current state.
     pub fn state(&self) -> NodeState {
         self.node.state()
     }
+
     /// Returns the node's state changes, starting with the current state.
     pub fn states(&self) -> NodeStates {
         self.node.states()
     }
-    /// Updates the instance; its name and id must not change. If cancelled, the update is still written, but
-    /// [`Registration::instance`] keeps the old value.
+
+    /// Updates the instance; its name and id must not change. If cancelled, the update is still
+    /// written, but [`Registration::instance`] keeps the old value.
     pub async fn update(&mut self, instance: ServiceInstance<T>) -> Result<(), DiscoveryError> {
         let [expected, got] = [&self.instance, &instance]
             .map(|instance| format!("{}/{}", instance.name, instance.id));
@@ -324,8 +335,9 @@ impl<T: Serialize> Registration<T> {
         self.instance = instance;
         Ok(())
     }
-    /// Unregisters the instance. If the session has ended, this succeeds only for a dynamic instance. If cancelled, a
-    /// dynamic instance is still removed.
+
+    /// Unregisters the instance. If the session has ended, this succeeds only for a dynamic
+    /// instance. If cancelled, a dynamic instance is still removed.
     pub async fn unregister(self) -> Result<(), ClientError> {
         let path = self.node.path();
         self.node.close().await?;

@@ -4,7 +4,8 @@ use crate::core::{Answer, Ask, Input, Machine, Step};
 use crate::deadline::Deadline;
 use oxkeeper_client::{Client, ClientError, OneShotWatch};
 
-/// Runs the machine to completion. Cancel safe: the caller keeps the machine, which knows what may be in flight.
+/// Runs the machine to completion. Cancel safe: the caller keeps the machine, which knows what may
+/// be in flight.
 pub async fn drive<M: Machine>(client: &Client, machine: &mut M) -> Result<M::Output, ClientError> {
     Ok(drive_until(client, machine, Deadline::NEVER)
         .await?

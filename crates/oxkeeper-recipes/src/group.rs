@@ -33,11 +33,12 @@ pub struct GroupMember {
 }
 
 impl GroupMember {
-    /// Joins the group at `path`. `id` must be unique in the group and contain no slash. The member's data is this
-    /// host's IP address. Must be called within a tokio runtime.
+    /// Joins the group at `path`. `id` must be unique in the group and contain no slash. The
+    /// member's data is this host's IP address. Must be called within a tokio runtime.
     pub fn start(client: &Client, path: &str, id: &str) -> GroupMember {
         GroupMember::start_with(client, path, id, address::local())
     }
+
     /// Like [`GroupMember::start`], with custom data.
     pub fn start_with(
         client: &Client,
@@ -53,13 +54,16 @@ impl GroupMember {
             cache: TreeCache::start(client, path),
         }
     }
-    /// Waits until this member's node exists and the member list is loaded. Fails if the session ends. Cancel safe.
+
+    /// Waits until this member's node exists and the member list is loaded. Fails if the session
+    /// ends. Cancel safe.
     pub async fn ready(&self) -> Result<(), ClientError> {
         self.node.created().await?;
         self.cache.ready().await
     }
-    /// Returns each member's data by id. This member is always included; [`GroupMember::state`] shows whether others
-    /// can see it.
+
+    /// Returns each member's data by id. This member is always included; [`GroupMember::state`]
+    /// shows whether others can see it.
     pub fn members(&self) -> BTreeMap<String, Vec<u8>> {
         let others = self.cache.children(&self.path).unwrap_or_default();
         let mut members: BTreeMap<_, _> = others
@@ -71,26 +75,32 @@ impl GroupMember {
             .or_insert_with(|| self.node.data());
         members
     }
+
     /// The current state of this member's node.
     pub fn state(&self) -> NodeState {
         self.node.state()
     }
+
     /// Returns the state changes of this member's node, starting with the current state.
     pub fn states(&self) -> NodeStates {
         self.node.states()
     }
+
     /// The state of the cache behind [`GroupMember::members`].
     pub fn view(&self) -> CacheState {
         self.cache.state()
     }
+
     /// Returns a stream of changes to the group's node and its members' nodes.
     pub fn events(&self) -> CacheEvents {
         self.cache.events()
     }
+
     /// Updates this member's data. See [`PersistentNode::set_data`].
     pub async fn set_data(&self, data: impl AsRef<[u8]>) -> Result<(), ClientError> {
         self.node.set_data(data).await
     }
+
     /// Leaves the group and waits until the node is deleted. See [`PersistentNode::close`].
     pub async fn leave(self) -> Result<(), ClientError> {
         self.node.close().await

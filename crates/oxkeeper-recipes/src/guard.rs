@@ -1,5 +1,5 @@
-//! The guard of a place in a queue of ephemeral sequential nodes. [`crate::core`] has the protocol; this module adds
-//! tokio tasks and the clock.
+//! The guard of a place in a queue of ephemeral sequential nodes. [`crate::core`] has the protocol;
+//! this module adds tokio tasks and the clock.
 //!
 //! A guard counts as held only while the session is known to be alive.
 
@@ -33,7 +33,8 @@ struct OwnNode {
     gone: bool,
 }
 
-/// The guard of a lock, a semaphore lease or a leadership. Dropping it, on any thread, releases it in the background.
+/// The guard of a lock, a semaphore lease or a leadership. Dropping it, on any thread, releases it
+/// in the background.
 #[derive(Debug)]
 pub struct Seat {
     ours: OwnNode,
@@ -50,8 +51,8 @@ impl Line {
         }
     }
 
-    /// Waits until `rule` admits this contender. `kind` follows the id in the node's name: `lock-`, `latch-`,
-    /// `__WRIT__`.
+    /// Waits until `rule` admits this contender. `kind` follows the id in the node's name: `lock-`,
+    /// `latch-`, `__WRIT__`.
     ///
     /// Cancel safe: when the future is dropped, the node is removed in the background.
     pub async fn take(&self, kind: &'static str, rule: Rule) -> Result<Seat, ClientError> {
@@ -61,7 +62,8 @@ impl Line {
             .expect("there is no deadline"))
     }
 
-    /// Like [`Line::take`], but removes the node and returns `None` if others are still ahead at the deadline.
+    /// Like [`Line::take`], but removes the node and returns `None` if others are still ahead at
+    /// the deadline.
     pub async fn take_until(
         &self,
         kind: &'static str,
@@ -89,8 +91,8 @@ impl Line {
 }
 
 impl Seat {
-    /// The fencing token: the zxid that created this guard's node. It increases with each holder, so a store that
-    /// rejects tokens below the highest it has seen is safe from stale holders.
+    /// The fencing token: the zxid that created this guard's node. It increases with each holder,
+    /// so a store that rejects tokens below the highest it has seen is safe from stale holders.
     pub fn fence(&self) -> i64 {
         self.placed.fence.0
     }
@@ -100,8 +102,9 @@ impl Seat {
         &self.placed.node
     }
 
-    /// Whether the session is known to be alive and the guard is not known to be lost. Once false, it stays false.
-    /// Deletion of the node by another client is detected only while [`Seat::lost`] is being awaited.
+    /// Whether the session is known to be alive and the guard is not known to be lost. Once false,
+    /// it stays false. Deletion of the node by another client is detected only while [`Seat::lost`]
+    /// is being awaited.
     pub fn is_held(&self) -> bool {
         if !is_certain(Instant::now(), self.ours.client.lives_until()) {
             self.lost.store(true, Ordering::Release);
@@ -109,8 +112,8 @@ impl Seat {
         !self.lost.load(Ordering::Acquire)
     }
 
-    /// Waits until the guard is or may be lost: its node was deleted, the session ended, or no server with a quorum has
-    /// responded for two thirds of the session timeout. Cancel safe.
+    /// Waits until the guard is or may be lost: its node was deleted, the session ended, or no
+    /// server with a quorum has responded for two thirds of the session timeout. Cancel safe.
     pub async fn lost(&self) {
         let mut vigil = Vigil::new(&self.placed.node, self.placed.fence);
         let gone = drive(&self.ours.client, &mut vigil);
@@ -131,8 +134,8 @@ impl Seat {
         self.ours.client.transaction().check(&self.placed.node, -1)
     }
 
-    /// Releases the guard and waits until its node is deleted or the session has ended. Fails if the server rejects a
-    /// request. If cancelled, the node is deleted in the background.
+    /// Releases the guard and waits until its node is deleted or the session has ended. Fails if
+    /// the server rejects a request. If cancelled, the node is deleted in the background.
     pub async fn release(self) -> Result<(), ClientError> {
         self.ours.leave().await
     }
@@ -151,7 +154,8 @@ impl Drop for OwnNode {
         if self.gone {
             return;
         }
-        // Queued now, so that this session's next request finds the lock free. The task below handles a failure.
+        // Queued now, so that this session's next request finds the lock free. The task below
+        // handles a failure.
         if let Some(node) = &self.node {
             drop(self.client.delete(node, -1));
         }

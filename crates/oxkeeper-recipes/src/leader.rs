@@ -5,7 +5,8 @@ use crate::guard::{Line, Seat};
 use crate::paths::child;
 use oxkeeper_client::{Client, ClientError, ErrorCode};
 
-/// The leader's guard. Monitor it with [`Seat::is_held`] or [`Seat::lost`]. Dropping it resigns in the background.
+/// The leader's guard. Monitor it with [`Seat::is_held`] or [`Seat::lost`]. Dropping it resigns in
+/// the background.
 pub type Leadership = Seat;
 
 /// Leader election, compatible with Curator's `LeaderLatch` or `LeaderSelector`.
@@ -55,19 +56,24 @@ impl LeaderElection {
             kind: "latch-",
         }
     }
-    /// An election that interoperates with Curator's `LeaderSelector` and with a [`crate::Lock`] on the same path.
+
+    /// An election that interoperates with Curator's `LeaderSelector` and with a [`crate::Lock`] on
+    /// the same path.
     pub fn selector(client: &Client, path: &str, id: &str) -> LeaderElection {
         LeaderElection {
             kind: "lock-",
             ..LeaderElection::latch(client, path, id)
         }
     }
-    /// Joins the election and waits to become leader. Fails if the session ends or the server rejects a request. Cancel
-    /// safe: dropping the future withdraws from the election.
+
+    /// Joins the election and waits to become leader. Fails if the session ends or the server
+    /// rejects a request. Cancel safe: dropping the future withdraws from the election.
     pub async fn lead(&self) -> Result<Leadership, ClientError> {
         self.line.take(self.kind, Rule::First(1)).await
     }
-    /// Returns all participants, leader first. Fails like an [`oxkeeper_client::Request`]. Cancel safe.
+
+    /// Returns all participants, leader first. Fails like an [`oxkeeper_client::Request`]. Cancel
+    /// safe.
     pub async fn participants(&self) -> Result<Vec<Participant>, ClientError> {
         let names = match self.line.client.children(&self.line.dir).await {
             Err(error) if error.is(ErrorCode::NoNode) => return Ok(Vec::new()),

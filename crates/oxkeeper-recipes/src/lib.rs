@@ -1,12 +1,14 @@
-//! Locks, leader election, counters, barriers, queues, caches and service discovery for Apache ZooKeeper and Oxkeeper.
-//! The node layout and data formats are Apache Curator's, so Rust and Java programs can share a lock or a queue.
+//! Locks, leader election, counters, barriers, queues, caches and service discovery for Apache
+//! ZooKeeper and Oxkeeper. The node layout and data formats are Apache Curator's, so Rust and Java
+//! programs can share a lock or a queue.
 //!
 //! # Lock safety
 //!
-//! [`Seat::is_held`] turns false and [`Seat::lost`] returns once no server with a quorum has responded for two thirds
-//! of the session timeout. That happens before another client can acquire the lock, provided that servers do not pause.
-//! On ZooKeeper the session timeout must also be at least three times `tickTime * (syncLimit + 2)`, the time for which a
-//! partitioned server may keep responding. To be independent of timing, write through [`Seat::transaction`] and pass
+//! [`Seat::is_held`] turns false and [`Seat::lost`] returns once no server with a quorum has
+//! responded for two thirds of the session timeout. That happens before another client can acquire
+//! the lock, provided that servers do not pause. On ZooKeeper the session timeout must also be at
+//! least three times `tickTime * (syncLimit + 2)`, the time for which a partitioned server may keep
+//! responding. To be independent of timing, write through [`Seat::transaction`] and pass
 //! [`Seat::fence`] to external systems.
 //!
 //! # While disconnected
@@ -22,7 +24,8 @@
 //! | Waiting for a lock, barrier or item | Continues, and keeps its position if the session survives |
 //! | Values and counters | Nothing is cached; calls fail like ordinary requests |
 //!
-//! Guards can be dropped on any thread. Their cleanup runs on the client's runtime and is retried through outages.
+//! Guards can be dropped on any thread. Their cleanup runs on the client's runtime and is retried
+//! through outages.
 //!
 //! # Example
 //!

@@ -9,16 +9,19 @@ use std::time::Duration;
 
 /// Follows the id in the name of an exclusive lock's node (Curator's `InterProcessMutex`).
 const LOCK: &str = "lock-";
+
 /// A lease of Curator's `InterProcessSemaphoreV2`.
 const LEASE: &str = "lease-";
-/// A held lock. Dropping it releases the lock in the background; [`Seat::release`] waits for the release.
+
+/// A held lock. Dropping it releases the lock in the background; [`Seat::release`] waits for the
+/// release.
 pub type LockGuard = Seat;
 
-/// A fair, exclusive lock, compatible with Curator's `InterProcessMutex`. Unlike Curator's, it is not reentrant:
-/// acquiring it again while holding it deadlocks.
+/// A fair, exclusive lock, compatible with Curator's `InterProcessMutex`. Unlike Curator's, it is
+/// not reentrant: acquiring it again while holding it deadlocks.
 ///
-/// It also interoperates with go-zookeeper's lock, and with kazoo's given `extra_lock_patterns=["-lock-"]`. Curator and
-/// kazoo cannot share a lock with each other.
+/// It also interoperates with go-zookeeper's lock, and with kazoo's given
+/// `extra_lock_patterns=["-lock-"]`. Curator and kazoo cannot share a lock with each other.
 ///
 /// ```no_run
 /// use oxkeeper_client::Client;
@@ -41,26 +44,30 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Uses `path`, which is created on demand, as the lock's parent node. Store nothing else under it.
+    /// Uses `path`, which is created on demand, as the lock's parent node. Store nothing else under
+    /// it.
     pub fn new(client: &Client, path: &str) -> Lock {
         Lock {
             line: Line::new(client, path),
         }
     }
+
     /// Sets the data of this client's nodes (default: this host's IP address).
     pub fn data(mut self, data: impl AsRef<[u8]>) -> Lock {
         self.line.data = data.as_ref().to_vec();
         self
     }
-    /// Waits for the lock. Fails if the session ends or the server rejects a request. Cancel safe: dropping the future
-    /// withdraws the attempt.
+
+    /// Waits for the lock. Fails if the session ends or the server rejects a request. Cancel safe:
+    /// dropping the future withdraws the attempt.
     pub async fn acquire(&self) -> Result<LockGuard, ClientError> {
         self.line.take(LOCK, Rule::First(1)).await
     }
+
     /// Like [`Lock::acquire`], but withdraws and returns `None` after `timeout`.
     ///
-    /// The timeout limits the wait for other holders or for a connection, so a zero timeout takes a free lock. A
-    /// connected server gets up to 5 s more to complete the attempt's requests.
+    /// The timeout limits the wait for other holders or for a connection, so a zero timeout takes a
+    /// free lock. A connected server gets up to 5 s more to complete the attempt's requests.
     pub async fn try_acquire(&self, timeout: Duration) -> Result<Option<LockGuard>, ClientError> {
         let deadline = Deadline::after(timeout);
         deadline
@@ -72,8 +79,8 @@ impl Lock {
     }
 }
 
-/// A fair read-write lock (Curator's `InterProcessReadWriteLock`): a reader waits for writers that arrived before it.
-/// It is not reentrant and cannot be downgraded.
+/// A fair read-write lock (Curator's `InterProcessReadWriteLock`): a reader waits for writers that
+/// arrived before it. It is not reentrant and cannot be downgraded.
 ///
 /// ```no_run
 /// # async fn example(client: oxkeeper_client::Client) -> Result<(), oxkeeper_client::ClientError> {
@@ -91,28 +98,33 @@ pub struct ReadWriteLock {
 }
 
 impl ReadWriteLock {
-    /// Uses `path`, which is created on demand, as the lock's parent node. Store nothing else under it.
+    /// Uses `path`, which is created on demand, as the lock's parent node. Store nothing else under
+    /// it.
     pub fn new(client: &Client, path: &str) -> ReadWriteLock {
         ReadWriteLock {
             line: Line::new(client, path),
         }
     }
+
     /// Sets the data of this client's nodes (default: this host's IP address).
     pub fn data(mut self, data: impl AsRef<[u8]>) -> ReadWriteLock {
         self.line.data = data.as_ref().to_vec();
         self
     }
+
     /// Acquires the read lock. For errors and cancellation, see [`Lock::acquire`].
     pub async fn read(&self) -> Result<LockGuard, ClientError> {
         self.line.take(READ, Rule::NoWriterBefore).await
     }
+
     /// Acquires the write lock. For errors and cancellation, see [`Lock::acquire`].
     pub async fn write(&self) -> Result<LockGuard, ClientError> {
         self.line.take(WRITE, Rule::First(1)).await
     }
 }
 
-/// A counting semaphore (Curator's `InterProcessSemaphoreV2`). An internal lock serves waiters in arrival order.
+/// A counting semaphore (Curator's `InterProcessSemaphoreV2`). An internal lock serves waiters in
+/// arrival order.
 ///
 /// ```no_run
 /// # async fn example(client: oxkeeper_client::Client) -> Result<(), oxkeeper_client::ClientError> {
@@ -139,11 +151,13 @@ impl Semaphore {
             count,
         }
     }
+
     /// Sets the data of this client's nodes (default: this host's IP address).
     pub fn data(mut self, data: impl AsRef<[u8]>) -> Semaphore {
         self.leases.data = data.as_ref().to_vec();
         self
     }
+
     /// Waits for a lease. For errors and cancellation, see [`Lock::acquire`].
     pub async fn acquire(&self) -> Result<LockGuard, ClientError> {
         let turn = self.turn.acquire().await?;

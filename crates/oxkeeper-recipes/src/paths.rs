@@ -14,7 +14,8 @@ pub fn split(path: &str) -> Option<(&str, &str)> {
     Some(split_prefix(path)).filter(|(_, name)| !name.is_empty())
 }
 
-/// Like [`split`], for a path given to `create`: the name prefix of a sequential node may be empty, as in `/queue/`.
+/// Like [`split`], for a path given to `create`: the name prefix of a sequential node may be empty,
+/// as in `/queue/`.
 pub fn split_prefix(path: &str) -> (&str, &str) {
     let (parent, name) = path.rsplit_once('/').unwrap_or_default();
     (if parent.is_empty() { "/" } else { parent }, name)

@@ -1,4 +1,5 @@
-//! Nodes that are recreated whenever they are deleted, until the session ends or the handle is dropped.
+//! Nodes that are recreated whenever they are deleted, until the session ends or the handle is
+//! dropped.
 //!
 //! This file is the public API. `maintain` is the task that creates and watches the node.
 
@@ -16,8 +17,10 @@ use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::sleep;
 use uuid::Uuid;
 
-/// How often a [`PersistentTtlNode`] is touched per TTL (Curator's `DEFAULT_TOUCH_SCHEDULE_FACTOR`).
+/// How often a [`PersistentTtlNode`] is touched per TTL (Curator's
+/// `DEFAULT_TOUCH_SCHEDULE_FACTOR`).
 const TOUCHES_PER_TTL: u32 = 2;
+
 /// The child that is touched (Curator's `DEFAULT_CHILD_NODE_NAME`).
 const TOUCHED: &str = "touch";
 
@@ -28,20 +31,21 @@ pub enum NodeState {
     Missing,
     /// The node exists and, if ephemeral, belongs to this session.
     There,
-    /// Another session owns the node, often a previous run of the same program. Its data has been overwritten, and this
-    /// session recreates it when it disappears.
+    /// Another session owns the node, often a previous run of the same program. Its data has been
+    /// overwritten, and this session recreates it when it disappears.
     OfAnother,
     /// The client has no connection to a server with a quorum. The node may have been deleted.
     MayBeGone,
-    /// The node is no longer maintained, because the session ended or the server rejected a request. Start again with a
-    /// new client.
+    /// The node is no longer maintained, because the session ended or the server rejected a
+    /// request. Start again with a new client.
     Ended(ClientError),
 }
 
 /// A node that is recreated whenever it is deleted (Curator's `PersistentNode`).
 ///
-/// Missing ancestors are created. An existing node is adopted and its data overwritten, at the start and after each
-/// reconnect. Unlike Curator's, it stops when the session expires. Dropping it deletes the node in the background.
+/// Missing ancestors are created. An existing node is adopted and its data overwritten, at the
+/// start and after each reconnect. Unlike Curator's, it stops when the session expires. Dropping it
+/// deletes the node in the background.
 ///
 /// ```no_run
 /// use oxkeeper_client::{Client, CreateMode};
@@ -66,8 +70,9 @@ pub struct PersistentNode {
 impl PersistentNode {
     /// Starts maintaining the node. Must be called within a tokio runtime.
     ///
-    /// A sequential node keeps its first sequence number when it is recreated. If the response to its creation is lost,
-    /// a duplicate may remain; [`PersistentNode::start_protected`] prevents that.
+    /// A sequential node keeps its first sequence number when it is recreated. If the response to
+    /// its creation is lost, a duplicate may remain; [`PersistentNode::start_protected`] prevents
+    /// that.
     pub fn start(
         client: &Client,
         path: &str,
@@ -77,8 +82,8 @@ impl PersistentNode {
         PersistentNode::begin(Maintainer::new(client, path, options.into()), data.as_ref())
     }
 
-    /// Like [`PersistentNode::start`], but prefixes the name with a UUID so that the node can be found after a lost
-    /// response (Curator's protected mode).
+    /// Like [`PersistentNode::start`], but prefixes the name with a UUID so that the node can be
+    /// found after a lost response (Curator's protected mode).
     ///
     /// ```no_run
     /// # use oxkeeper_client::{Client, CreateMode};
@@ -119,19 +124,22 @@ impl PersistentNode {
         }
     }
 
-    /// Waits until the node has been created or adopted, and returns its path. Fails if maintenance stops first. Cancel
-    /// safe.
+    /// Waits until the node has been created or adopted, and returns its path. Fails if maintenance
+    /// stops first. Cancel safe.
     pub async fn created(&self) -> Result<String, ClientError> {
         self.until(|told| told.path.clone().map(Ok)).await
     }
+
     /// The node's path, including any sequence number, or `None` before it is created.
     pub fn path(&self) -> Option<String> {
         self.told.borrow().path.clone()
     }
+
     /// The node's current state.
     pub fn state(&self) -> NodeState {
         self.told.borrow().state.clone()
     }
+
     /// Returns the node's state changes, starting with the current state.
     pub fn states(&self) -> NodeStates {
         NodeStates {
@@ -139,12 +147,14 @@ impl PersistentNode {
             last: None,
         }
     }
+
     /// The most recently requested data.
     pub fn data(&self) -> Vec<u8> {
         self.wish.borrow().data.clone()
     }
-    /// Sets the data and waits until it, or a later value, is written. Fails if the server rejects the write or
-    /// maintenance has stopped. If cancelled, the data is still written.
+
+    /// Sets the data and waits until it, or a later value, is written. Fails if the server rejects
+    /// the write or maintenance has stopped. If cancelled, the data is still written.
     pub async fn set_data(&self, data: impl AsRef<[u8]>) -> Result<(), ClientError> {
         let mut version = 0;
         self.wish.send_modify(|wish| {
@@ -158,8 +168,9 @@ impl PersistentNode {
         })
         .await
     }
-    /// Deletes the node and waits for the deletion. After an error, the node may still exist. If cancelled, it is
-    /// deleted in the background.
+
+    /// Deletes the node and waits for the deletion. After an error, the node may still exist. If
+    /// cancelled, it is deleted in the background.
     pub async fn close(self) -> Result<(), ClientError> {
         drop(self.wish);
         // The task is cancelled only with its runtime, which ends the session too.
@@ -206,8 +217,8 @@ pub struct NodeStates {
 }
 
 impl NodeStates {
-    /// Returns the current state first, then waits for each change. Returns `None` once maintenance has stopped. Cancel
-    /// safe.
+    /// Returns the current state first, then waits for each change. Returns `None` once maintenance
+    /// has stopped. Cancel safe.
     pub async fn next(&mut self) -> Option<NodeState> {
         loop {
             let state = self.told.borrow_and_update().state.clone();
@@ -222,9 +233,9 @@ impl NodeStates {
 
 /// A node that outlives its owner by a TTL (Curator's `PersistentTtlNode`).
 ///
-/// A child named `touch` is written twice per TTL to keep it alive. Dropping this value deletes nothing; the server
-/// expires both nodes later. The server needs `extendedTypesEnabled`; without it, the state becomes
-/// [`NodeState::Ended`].
+/// A child named `touch` is written twice per TTL to keep it alive. Dropping this value deletes
+/// nothing; the server expires both nodes later. The server needs `extendedTypesEnabled`; without
+/// it, the state becomes [`NodeState::Ended`].
 ///
 /// ```no_run
 /// use oxkeeper_recipes::PersistentTtlNode;
@@ -269,22 +280,28 @@ impl PersistentTtlNode {
             touched,
         }
     }
+
     /// See [`PersistentNode::created`].
     pub async fn created(&self) -> Result<String, ClientError> {
         self.node.created().await
     }
+
     /// The node's current state.
     pub fn state(&self) -> NodeState {
         self.node.state()
     }
+
     /// Returns the node's state changes, starting with the current state.
     pub fn states(&self) -> NodeStates {
         self.node.states()
     }
-    /// The result of the last keep-alive write. After an error the node may expire, although the writes continue.
+
+    /// The result of the last keep-alive write. After an error the node may expire, although the
+    /// writes continue.
     pub fn last_touch(&self) -> Result<(), ClientError> {
         self.touched.borrow().clone()
     }
+
     /// See [`PersistentNode::set_data`].
     pub async fn set_data(&self, data: impl AsRef<[u8]>) -> Result<(), ClientError> {
         self.node.set_data(data).await

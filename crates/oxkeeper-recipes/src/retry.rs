@@ -15,8 +15,8 @@ where
     }
 }
 
-/// Creates a node and its missing ancestors, unless it exists. Returns whether it was created; after a lost response,
-/// our own node counts as existing.
+/// Creates a node and its missing ancestors, unless it exists. Returns whether it was created;
+/// after a lost response, our own node counts as existing.
 pub async fn create(
     client: &Client,
     path: &str,

@@ -31,8 +31,8 @@ impl SharedValue {
         }
     }
 
-    /// Returns the value and its version, creating the node if necessary. Fails like an [`oxkeeper_client::Request`]
-    /// and is safe to retry. Cancel safe.
+    /// Returns the value and its version, creating the node if necessary. Fails like an
+    /// [`oxkeeper_client::Request`] and is safe to retry. Cancel safe.
     pub async fn get(&self) -> Result<(Vec<u8>, i32), ClientError> {
         loop {
             match self.client.get(&self.path).await {
@@ -45,8 +45,9 @@ impl SharedValue {
         }
     }
 
-    /// Sets the value if its version is still `version`. Returns the new version, or `None` on a conflict. After
-    /// cancellation, or an error for which [`ClientError::may_have_happened`] is true, read the value before retrying.
+    /// Sets the value if its version is still `version`. Returns the new version, or `None` on a
+    /// conflict. After cancellation, or an error for which [`ClientError::may_have_happened`] is
+    /// true, read the value before retrying.
     pub async fn set_if(&self, value: &[u8], version: i32) -> Result<Option<i32>, ClientError> {
         match self.client.set(&self.path, value, version).await {
             Ok(stat) => Ok(Some(stat.version)),
@@ -55,8 +56,9 @@ impl SharedValue {
         }
     }
 
-    /// Applies `change` in a compare-and-set loop and returns the old and new values. `change` may run several times;
-    /// returning `None` leaves the value unchanged. For errors and cancellation, see [`SharedValue::set_if`].
+    /// Applies `change` in a compare-and-set loop and returns the old and new values. `change` may
+    /// run several times; returning `None` leaves the value unchanged. For errors and cancellation,
+    /// see [`SharedValue::set_if`].
     pub async fn update(
         &self,
         mut change: impl FnMut(&[u8]) -> Option<Vec<u8>>,
@@ -75,7 +77,8 @@ impl SharedValue {
         }
     }
 
-    /// The bytes of a counter. As in Curator's atomic values, an empty node is zero and trailing bytes are ignored.
+    /// The bytes of a counter. As in Curator's atomic values, an empty node is zero and trailing
+    /// bytes are ignored.
     fn counter<const N: usize>(&self, data: &[u8]) -> Result<[u8; N], ClientError> {
         match data.first_chunk() {
             Some(bytes) => Ok(*bytes),
@@ -113,12 +116,15 @@ impl AtomicLong {
             value: SharedValue::new(client, path, &0i64.to_be_bytes()),
         }
     }
+
     /// Returns the value. For errors and cancellation, see [`SharedValue::get`].
     pub async fn get(&self) -> Result<i64, ClientError> {
         self.number(&self.value.get().await?.0)
     }
-    /// Adds `amount`, wrapping on overflow, and returns the new value. It never adds twice: if the outcome is unknown,
-    /// [`ClientError::may_have_happened`] is true for the error. If cancelled, it may or may not have added.
+
+    /// Adds `amount`, wrapping on overflow, and returns the new value. It never adds twice: if the
+    /// outcome is unknown, [`ClientError::may_have_happened`] is true for the error. If cancelled,
+    /// it may or may not have added.
     pub async fn add(&self, amount: i64) -> Result<i64, ClientError> {
         let sum = |bytes: &[u8]| {
             Some(
@@ -131,8 +137,9 @@ impl AtomicLong {
         };
         self.number(&self.value.update(sum).await?.1)
     }
-    /// Sets the value to `new` if it equals `expected`, and returns whether it did. For errors and cancellation, see
-    /// [`AtomicLong::add`].
+
+    /// Sets the value to `new` if it equals `expected`, and returns whether it did. For errors and
+    /// cancellation, see [`AtomicLong::add`].
     pub async fn compare_and_set(&self, expected: i64, new: i64) -> Result<bool, ClientError> {
         let set =
             |bytes: &[u8]| (self.number(bytes) == Ok(expected)).then(|| new.to_be_bytes().to_vec());
@@ -166,12 +173,15 @@ impl SharedCount {
             value: SharedValue::new(client, path, &seed.to_be_bytes()),
         }
     }
-    /// Returns the count and its version. An empty node counts as 0. Fails like [`SharedValue::get`], or with
-    /// [`ClientError::CorruptCounter`] if the node holds 1 to 3 bytes.
+
+    /// Returns the count and its version. An empty node counts as 0. Fails like
+    /// [`SharedValue::get`], or with [`ClientError::CorruptCounter`] if the node holds 1 to 3
+    /// bytes.
     pub async fn get(&self) -> Result<(i32, i32), ClientError> {
         let (bytes, version) = self.value.get().await?;
         Ok((i32::from_be_bytes(self.value.counter(&bytes)?), version))
     }
+
     /// See [`SharedValue::set_if`].
     pub async fn set_if(&self, count: i32, version: i32) -> Result<Option<i32>, ClientError> {
         self.value.set_if(&count.to_be_bytes(), version).await

@@ -1,4 +1,5 @@
-//! What the I/O layer passes to `admission`, which decides which history wins, and what it carries out for it.
+//! What the I/O layer passes to `admission`, which decides which history wins, and what it carries
+//! out for it.
 
 use oxkeeper_types::history::tail::Tail;
 use oxkeeper_types::history::{Identity, MemberStatus, Term};
@@ -17,7 +18,8 @@ pub struct Record {
     /// The epoch to which `identity` and `terms` belong.
     pub epoch: Epoch,
     pub committed: Zxid,
-    /// Another program may have written the transactions after this zxid, so `terms` proves nothing about them.
+    /// Another program may have written the transactions after this zxid, so `terms` proves nothing
+    /// about them.
     pub unverified_after: Option<Zxid>,
     pub is_trusted: bool,
     pub is_chosen: bool,
@@ -32,7 +34,8 @@ pub struct AdmissionSetup {
     pub record: Record,
     /// There is no log, and no snapshot but the initial one.
     pub has_no_files: bool,
-    /// On a degraded member: the end of files that are consistent, but older than what it had synced.
+    /// On a degraded member: the end of files that are consistent, but older than what it had
+    /// synced.
     pub rolled_back_to: Option<Zxid>,
     /// Those files may win without the operator. Not if a volume may merely be unmounted.
     pub may_resume: bool,
@@ -47,7 +50,8 @@ pub struct AdmissionSetup {
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum AdmissionEvent {
-    /// The status that came with the notification that follows. A notification without one is ZooKeeper's.
+    /// The status that came with the notification that follows. A notification without one is
+    /// ZooKeeper's.
     VoteStatus {
         peer: ServerId,
         status: Box<MemberStatus>,
@@ -69,7 +73,8 @@ pub enum AdmissionEvent {
     EmptySnapshot { link: LinkId },
 }
 
-/// The I/O layer takes these before it passes the same round's requests to the disk, and its packets to the peers.
+/// The I/O layer takes these before it passes the same round's requests to the disk, and its
+/// packets to the peers.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct AdmissionEffects {
@@ -97,7 +102,8 @@ pub enum Action {
         to: ServerId,
         wants_response: bool,
     },
-    /// The peer belongs to another ensemble, and may have displaced the election connection of the real member.
+    /// The peer belongs to another ensemble, and may have displaced the election connection of the
+    /// real member.
     Disconnect(ServerId),
     /// Restart, and accept the files that end at this zxid.
     Resume(Zxid),

@@ -1,7 +1,7 @@
 //! Audit records for applied transactions (ZooKeeper's `AuditHelper` and `DataTree.deleteNodes`).
 //!
-//! Records are plain data, built with the response and only if auditing is enabled. The I/O layer formats and writes
-//! them.
+//! Records are plain data, built with the response and only if auditing is enabled. The I/O layer
+//! formats and writes them.
 
 use crate::auth::joined_user_names;
 use crate::input::Submitted;
@@ -34,6 +34,7 @@ impl AuditRecord {
     pub fn users(&self, options: &AuthOptions) -> Option<String> {
         joined_user_names(options, self.client.as_deref()?)
     }
+
     /// The client's address, from the `ip` identity that every connection has.
     pub fn address(&self) -> Option<&str> {
         self.client
@@ -42,6 +43,7 @@ impl AuditRecord {
             .find(|id| id.scheme == "ip")
             .map(|id| id.id.as_str())
     }
+
     /// Approximate memory use in bytes.
     pub fn size(&self) -> usize {
         let acl = self
@@ -79,7 +81,8 @@ impl Asked {
             .flatten()
     }
 
-    /// Appends the records for the completed request. `refused` is the error that prep returned, if any.
+    /// Appends the records for the completed request. `refused` is the error that prep returned, if
+    /// any.
     pub(crate) fn answered(
         self,
         session: SessionId,
@@ -151,8 +154,8 @@ impl Asked {
         })
     }
 
-    /// Appends a record for each write of a multi. As in ZooKeeper, the node type is given only if the created path
-    /// equals the requested one, and never for a TTL node.
+    /// Appends a record for each write of a multi. As in ZooKeeper, the node type is given only if
+    /// the created path equals the requested one, and never for a TTL node.
     fn parts(self, session: SessionId, applied: Applied, out: &mut Vec<AuditRecord>) {
         let ops = Writes::of_multi(&self.body).unwrap_or_default().parts;
         for (op, part) in ops.into_iter().zip(applied.multi) {
@@ -202,7 +205,8 @@ fn operation(op: OpCode) -> Option<&'static str> {
     })
 }
 
-/// Records the ephemeral nodes deleted with a session. Every server that applies the transaction does so.
+/// Records the ephemeral nodes deleted with a session. Every server that applies the transaction
+/// does so.
 pub(crate) fn session_ended(session: SessionId, deleted: &[String], out: &mut Vec<AuditRecord>) {
     out.extend(deleted.iter().map(|path| AuditRecord {
         session,

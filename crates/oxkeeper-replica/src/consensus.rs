@@ -1,6 +1,7 @@
 //! Zab, together with the last role change that the replica has processed.
 //!
-//! While the outputs of one Zab step are dispatched, Zab itself may already be several role changes ahead.
+//! While the outputs of one Zab step are dispatched, Zab itself may already be several role changes
+//! ahead.
 
 use crate::clients::Upstream;
 use bytes::Bytes;
@@ -65,7 +66,8 @@ impl Consensus {
         )
     }
 
-    /// Whether the server has finished synchronising, so that its tree holds only committed transactions.
+    /// Whether the server has finished synchronising, so that its tree holds only committed
+    /// transactions.
     pub fn is_synced(&self) -> bool {
         match self.role {
             RoleChange::Looking | RoleChange::Preparing { .. } => false,
@@ -84,8 +86,9 @@ impl Consensus {
         })
     }
 
-    /// Sets the capability flags in an outgoing handshake packet. An observer master relays neither leader transfers nor
-    /// disk space reports, and Keeper's writes and leases only if its leader supports them.
+    /// Sets the capability flags in an outgoing handshake packet. An observer master relays neither
+    /// leader transfers nor disk space reports, and Keeper's writes and leases only if its leader
+    /// supports them.
     pub fn advertise_capabilities(&self, packet: &mut Packet) {
         let flags = TRANSFER | FAILOVER | LEASES | SESSION_LEASES | DISK_SPACE | KEEPER_WRITES;
         match packet {
@@ -136,7 +139,8 @@ impl Consensus {
     }
 }
 
-/// Whether this server's leader accepts the envelopes of Keeper's writes, or `None` if it has no leader.
+/// Whether this server's leader accepts the envelopes of Keeper's writes, or `None` if it has no
+/// leader.
 pub(crate) fn leader_accepts_envelopes(consensus: &Consensus) -> Option<bool> {
     match consensus.zab().leader_link() {
         Some(link) => Some(consensus.supports(link, KEEPER_WRITES)),
@@ -144,7 +148,8 @@ pub(crate) fn leader_accepts_envelopes(consensus: &Consensus) -> Option<bool> {
     }
 }
 
-/// A learner without the capability forwards any multi as its client wrote it, and ZooKeeper rejects this one.
+/// A learner without the capability forwards any multi as its client wrote it, and ZooKeeper
+/// rejects this one.
 #[inline]
 pub(crate) fn disarm_imitation(consensus: &Consensus, link: LinkId, packet: &mut Packet) {
     if let Packet::Request { request, .. } = packet

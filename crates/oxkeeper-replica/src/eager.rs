@@ -1,8 +1,9 @@
-//! `enableEagerACLCheck`: an ensemble member checks some writes of its clients against its own tree before forwarding
-//! them. A refused write takes no zxid (ZooKeeper's `ZooKeeperServer.authWriteRequest`).
+//! `enableEagerACLCheck`: an ensemble member checks some writes of its clients against its own tree
+//! before forwarding them. A refused write takes no zxid (ZooKeeper's
+//! `ZooKeeperServer.authWriteRequest`).
 //!
-//! This is only a filter: the leader checks every write that passes. The I/O layer calls it only for a connection with
-//! no request in flight, because the refusal is sent at once.
+//! This is only a filter: the leader checks every write that passes. The I/O layer calls it only
+//! for a connection with no request in flight, because the refusal is sent at once.
 
 use crate::auth;
 use crate::options::Options;
@@ -20,8 +21,9 @@ struct Target<'a> {
 }
 
 impl State {
-    /// The error for a write that is unauthorised or carries an invalid ACL. Malformed requests, unknown nodes and
-    /// operations that ZooKeeper does not check (createTTL, createContainer, multi) pass.
+    /// The error for a write that is unauthorised or carries an invalid ACL. Malformed requests,
+    /// unknown nodes and operations that ZooKeeper does not check (createTTL, createContainer,
+    /// multi) pass.
     pub fn refuses_eagerly(
         &self,
         options: &Options,
@@ -81,7 +83,8 @@ fn target<'a>(op: OpCode, body: &'a [u8]) -> Result<Option<Target<'a>>, DecodeEr
     })
 }
 
-/// `None` for paths without a parent and for reserved nodes, which are refused later for another reason.
+/// `None` for paths without a parent and for reserved nodes, which are refused later for another
+/// reason.
 fn parent(path: Cow<'_, str>) -> Option<Cow<'_, str>> {
     let slash = path.rfind('/')?;
     if path.contains('\0') || path::is_special(&path) {

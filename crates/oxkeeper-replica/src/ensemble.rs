@@ -1,5 +1,5 @@
-//! What an ensemble member has in addition to a standalone server. It drives Zab, dispatches Zab's outputs to the
-//! [`Service`], and handles the quorum packets that are not consensus:
+//! What an ensemble member has in addition to a standalone server. It drives Zab, dispatches Zab's
+//! outputs to the [`Service`], and handles the quorum packets that are not consensus:
 //!
 //! | Packet | From | Meaning | Response |
 //! |---|---|---|---|
@@ -42,7 +42,8 @@ use oxkeeper_zab::{
 use sessions::WaitingHandshake;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The time without a leader after which read-only clients are served, or one tick if that is longer (ZooKeeper's `QuorumPeer`).
+/// The time without a leader after which read-only clients are served, or one tick if that is
+/// longer (ZooKeeper's `QuorumPeer`).
 const READ_ONLY_GRACE: Millis = Millis(2000);
 
 #[derive(Debug)]
@@ -153,8 +154,8 @@ impl Ensemble {
         .fold(self.zab().next_deadline(), Millis::min)
     }
 
-    /// When read-only mode starts, unless a leader is found first. A degraded server has no consistent tree to offer,
-    /// and neither has one whose tree is being replaced.
+    /// When read-only mode starts, unless a leader is found first. A degraded server has no
+    /// consistent tree to offer, and neither has one whose tree is being replaced.
     fn read_only_at(
         &self,
         Service {
@@ -343,7 +344,8 @@ impl Ensemble {
 
     // Ordering requests on the leader
 
-    /// `None` once the epoch's counter is exhausted. The leader then steps down, and clients retry under the next one.
+    /// `None` once the epoch's counter is exhausted. The leader then steps down, and clients retry
+    /// under the next one.
     fn next_zxid(&mut self, cx: &mut Step, service: &mut Service) -> Option<Zxid> {
         let zxid = self.zab().next_zxid();
         if zxid.is_none() {
@@ -383,8 +385,8 @@ impl Ensemble {
         self.propose_error(cx, service, Origin::Elsewhere, (session, xid), code);
     }
 
-    /// Logs that the session has a new connection, so that every later leader's history shows which ones are stale.
-    /// Returns false if the epoch has no zxid left.
+    /// Logs that the session has a new connection, so that every later leader's history shows which
+    /// ones are stale. Returns false if the epoch has no zxid left.
     pub fn record_move(
         &mut self,
         cx: &mut Step,
@@ -441,8 +443,9 @@ impl Ensemble {
         service.on_logged(bytes, cx.tree, cx.out);
     }
 
-    /// Returns the confirmation round that a sync must wait for. Without zxids the sync is dropped: an earlier write may
-    /// have got no transaction, and the sync's response would be taken for that write's.
+    /// Returns the confirmation round that a sync must wait for. Without zxids the sync is dropped:
+    /// an earlier write may have got no transaction, and the sync's response would be taken for
+    /// that write's.
     fn confirm_leadership(&mut self, cx: &mut Step, service: &mut Service) -> Option<u64> {
         self.next_zxid(cx, service)?;
         self.drive(cx, service, Input::ConfirmLeadership);
@@ -498,7 +501,8 @@ impl Ensemble {
                 );
                 OpCode::CreateSession
             }
-            // Only the leader deletes containers (BG035), and a check outside a multi has no transaction (ZOOKEEPER-2623).
+            // Only the leader deletes containers (BG035), and a check outside a multi has no
+            // transaction (ZOOKEEPER-2623).
             Some(op) if op.is_write() && op != OpCode::DeleteContainer => op,
             _ => return self.propose_refusal(cx, service, session, xid, ErrorCode::Unimplemented),
         };
@@ -647,7 +651,8 @@ impl Ensemble {
         false
     }
 
-    /// Decodes a proposed transaction before Zab logs it, so that an invalid one only costs the link.
+    /// Decodes a proposed transaction before Zab logs it, so that an invalid one only costs the
+    /// link.
     fn decode_proposal(
         &mut self,
         cx: &mut Step,
@@ -662,8 +667,8 @@ impl Ensemble {
         };
         let entry = TxnEntry::read(txn).map_err(|fault| {
             format!(
-                "transaction {zxid} cannot be read ({fault}): if the leader is of a newer release, upgrade this server; if not, \
-                 its bytes are damaged"
+                "transaction {zxid} cannot be read ({fault}): if the leader is of a newer \
+                 release, upgrade this server; if not, its bytes are damaged"
             )
         })?;
         if entry.header.zxid != *zxid {
@@ -682,17 +687,20 @@ impl Ensemble {
             .flatten();
         self.proposals.push_back(entry);
         if let Some(observer) = misinformed {
-            let why = "it sent a write of a session that has moved, which this leader cannot report; it will reconnect";
+            let why = "it sent a write of a session that has moved, which this leader cannot \
+                       report; it will reconnect";
             self.reject(cx, service, observer, why.into());
         }
         Ok(())
     }
 
-    /// On an observer master: passes on a packet between an observer and the leader. Returns false if it is for this server.
+    /// On an observer master: passes on a packet between an observer and the leader. Returns false
+    /// if it is for this server.
     fn relay(&self, cx: &mut Step, service: &mut Service, link: LinkId, packet: &Packet) -> bool {
         let zab = self.zab();
         match zab.leader_link() {
-            // The commits that precede a SYNC have already been relayed, so it keeps its place among them.
+            // The commits that precede a SYNC have already been relayed, so it keeps its place
+            // among them.
             Some(leader) if leader == link => {
                 let Some(observer) = service.clients.relay_response(packet, cx.out) else {
                     return false;
@@ -728,7 +736,8 @@ impl Ensemble {
             || self.failover.is_due()
     }
 
-    /// Until the replacement, this server does not serve, vote, log or take snapshots, so nothing needs the nodes.
+    /// Until the replacement, this server does not serve, vote, log or take snapshots, so nothing
+    /// needs the nodes.
     pub fn on_drop_tree(&mut self) {
         assert!(
             self.zab().is_replacing() && !self.is_synced(),
@@ -775,8 +784,9 @@ impl Ensemble {
         }
     }
 
-    /// Drops the tree or freezes images for learners, but only once all commits are applied. The transactions after an image are
-    /// sent from memory, which holds only the last `commitLogCount`.
+    /// Drops the tree or freezes images for learners, but only once all commits are applied. The
+    /// transactions after an image are sent from memory, which holds only the last
+    /// `commitLogCount`.
     pub fn after_apply(
         &mut self,
         tree: &mut Tree,
@@ -811,7 +821,8 @@ impl Ensemble {
     }
 }
 
-/// Sends the SYNCs and REVALIDATEs that are due when learners are notified of the commits through `reached`.
+/// Sends the SYNCs and REVALIDATEs that are due when learners are notified of the commits through
+/// `reached`.
 fn send_syncs(reached: Zxid, flight: &mut Flight, out: &mut Outputs) {
     while let Some((link, packet)) = flight.pop_learner_response(reached) {
         out.send_packet(link, packet);

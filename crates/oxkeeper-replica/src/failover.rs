@@ -1,7 +1,9 @@
-//! Keeps client connections open through a change of leader. `docs/ZAB.md` gives the protocol and why it is correct.
+//! Keeps client connections open through a change of leader. `docs/ZAB.md` gives the protocol and
+//! why it is correct.
 //!
-//! This module decides when a hold begins, whether it is still safe, and when it ends. `clients::suspension` keeps the
-//! requests and responses meanwhile. A planned transfer uses the same hold.
+//! This module decides when a hold begins, whether it is still safe, and when it ends.
+//! `clients::suspension` keeps the requests and responses meanwhile. A planned transfer uses the
+//! same hold.
 
 use crate::clients::Clients;
 use crate::consensus::Consensus;
@@ -16,11 +18,14 @@ use oxkeeper_proto::extension::message::{Message, SESSIONS_PER_MESSAGE};
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use oxkeeper_zab::{LinkId, RoleChange, Zab, ZabOptions};
 
-/// The longest hold, or one tick if that is longer. A connection with a short session timeout is closed earlier.
+/// The longest hold, or one tick if that is longer. A connection with a short session timeout is
+/// closed earlier.
 pub(crate) fn hold_max(options: &Options) -> Millis {
     Millis(2000).max(options.tick)
 }
-/// How long the other voters get to notice that the leader is gone, before a hold checks that it is.
+
+/// How long the other voters get to notice that the leader is gone, before a hold checks that it
+/// is.
 const NOTICE_TIME: Millis = Millis(300);
 
 /// The most bytes of requests and transactions that a hold keeps in memory.
@@ -38,7 +43,8 @@ struct Position {
 struct Hold {
     since: Millis,
     deadline: Millis,
-    /// Where the unanswered requests were sent. The history or the old leader accounts for every move in that epoch.
+    /// Where the unanswered requests were sent. The history or the old leader accounts for every
+    /// move in that epoch.
     left: Position,
     stage: Stage,
     /// The version of the membership that clients have seen.
@@ -50,7 +56,8 @@ struct Hold {
 }
 
 impl Hold {
-    /// Whether this server can neither replace its leader nor reach it, so that its clients are better off elsewhere.
+    /// Whether this server can neither replace its leader nor reach it, so that its clients are
+    /// better off elsewhere.
     fn is_futile(&self, zab: &Zab) -> bool {
         let (Some(former), report) = (self.left.leader, zab.report()) else {
             return false;
@@ -81,11 +88,13 @@ pub(crate) struct Failover {
     is_enabled: bool,
     /// `None` while not synchronised.
     position: Option<Position>,
-    /// Set if the current leader logs session moves. So did the leaders of all established epochs after this one.
+    /// Set if the current leader logs session moves. So did the leaders of all established epochs
+    /// after this one.
     logged_after: Option<Epoch>,
     /// The last `logged_after`, and the epoch of the leader to which it applied.
     last_known: Option<(Epoch, Epoch)>,
-    /// The role is about to end in a transfer that has closed all stale connections and left no request in flight.
+    /// The role is about to end in a transfer that has closed all stale connections and left no
+    /// request in flight.
     is_drained: bool,
     /// The leader's next SYNC responds to the barrier, even if the hold has ended.
     awaits_barrier: bool,
@@ -133,7 +142,8 @@ impl Failover {
         self.is_drained = is_drained;
     }
 
-    /// Sees each role change before the clients do. An error means that the hold must end. None lasts beyond `hold_limit`.
+    /// Sees each role change before the clients do. An error means that the hold must end. None
+    /// lasts beyond `hold_limit`.
     pub fn on_role(
         &mut self,
         cx: &mut Step,
@@ -148,7 +158,8 @@ impl Failover {
                 self.on_leader_lost(cx, consensus, options, clients, flight, hold_limit)
             }
             (RoleChange::Preparing { epoch: None }, _) => {
-                // An established epoch is the currentEpoch of a quorum, so none is newer than a leader's own.
+                // An established epoch is the currentEpoch of a quorum, so none is newer than a
+                // leader's own.
                 let known = self
                     .last_known
                     .filter(|(_, through)| *through >= report.current_epoch);
@@ -200,8 +211,8 @@ impl Failover {
             return;
         }
         let Some(left) = left else { return };
-        // Like ZooKeeper, a server lets its clients go within `syncLimit` of losing the leader, or of the leader losing its
-        // quorum.
+        // Like ZooKeeper, a server lets its clients go within `syncLimit` of losing the leader, or
+        // of the leader losing its quorum.
         let limit = heard_at.map_or(hold_limit, |heard| hold_limit.min(heard + self.silence_max));
         let deadline = limit.min(now + hold_max(options));
         let reason = match () {
@@ -241,7 +252,8 @@ impl Failover {
         }
     }
 
-    /// A quorum has promised `epoch` to the current leader by now, so no other server can lead in it.
+    /// A quorum has promised `epoch` to the current leader by now, so no other server can lead in
+    /// it.
     pub fn on_announcement(&mut self, epoch: Epoch, after: Epoch) {
         (self.logged_after, self.last_known) = (Some(after), Some((after, epoch)));
     }
@@ -273,7 +285,8 @@ impl Failover {
         if now.epoch == hold.left.epoch && (now.is_observer || hold.left.is_observer) {
             return Err(DisconnectReason::Uncertain);
         }
-        // A leader can complete a change from its `.next` file. That fires no watch, and the request would be replayed.
+        // A leader can complete a change from its `.next` file. That fires no watch, and the
+        // request would be replayed.
         let members = consensus.zab().ensemble().version();
         let is_in_flight = flight
             .transactions()
@@ -305,7 +318,8 @@ impl Failover {
             .is_some_and(|hold| matches!(hold.stage, Stage::Synced | Stage::Settled))
     }
 
-    /// Runs when all commits are applied, so stale connections are closed by then. Returns true if the hold is over.
+    /// Runs when all commits are applied, so stale connections are closed by then. Returns true if
+    /// the hold is over.
     pub fn advance(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) -> bool {
         if let Some(hold) = self.hold.take_if(|hold| hold.stage == Stage::Settled) {
             let (held, timed_out) = (cx.now.monotonic - hold.since, clients.timed_out());
@@ -327,7 +341,8 @@ impl Failover {
             } else {
                 Message::Connected
             };
-            // The last reports of activity may have been lost with the link. A new leader renews every session anyway.
+            // The last reports of activity may have been lost with the link. A new leader renews
+            // every session anyway.
             let is_same_epoch = self
                 .position
                 .is_some_and(|now| now.epoch == hold.left.epoch);
@@ -381,7 +396,8 @@ impl Failover {
             reason,
         });
         clients.disconnect_all(cx.out);
-        // The hold can time out between becoming the leader and the next apply. A leader must know every session.
+        // The hold can time out between becoming the leader and the next apply. A leader must know
+        // every session.
         if clients.is_primary() {
             clients
                 .sessions_mut()

@@ -27,30 +27,36 @@ pub enum Event {
     Input(Input),
     /// An ensemble member starts to look for a leader. It must be the first event.
     Start,
-    /// The bytes of transactions that the local disk can still take, if known. Sent before each batch of inputs.
+    /// The bytes of transactions that the local disk can still take, if known. Sent before each
+    /// batch of inputs.
     DiskRoom(Option<u64>),
-    /// The most that the tree may [need](oxkeeper_tree::Memory::needed) from now on, if its memory is limited.
+    /// The most that the tree may [need](oxkeeper_tree::Memory::needed) from now on, if its memory
+    /// is limited.
     MemoryBudget(Option<u64>),
     /// The memory limit has changed. See [`oxkeeper_zab::Zab::limit_history`].
     HistoryLimit {
         bytes: usize,
         observer_master_bytes: Option<usize>,
     },
-    /// The response to [`crate::Signals::query_oracle`]: whether this server may serve without the other voter.
+    /// The response to [`crate::Signals::query_oracle`]: whether this server may serve without the
+    /// other voter.
     Oracle {
         is_granted: bool,
     },
-    /// Leave the role and request a snapshot from the next leader. With `abstain` the server is degraded until then, which
-    /// the caller must have stored. [`crate::Signals::repair_started`] confirms it.
+    /// Leave the role and request a snapshot from the next leader. With `abstain` the server is
+    /// degraded until then, which the caller must have stored. [`crate::Signals::repair_started`]
+    /// confirms it.
     RequestSnapshot {
         abstain: bool,
     },
-    /// Start a leader transfer for an authorised caller. The response is [`crate::Signals::transfer_result`].
+    /// Start a leader transfer for an authorised caller. The response is
+    /// [`crate::Signals::transfer_result`].
     TransferLeadership(TransferGoal),
-    /// End a session for an authorised caller, as if it had expired. It has no effect during a change of leader, so the
-    /// caller repeats it until the session is gone.
+    /// End a session for an authorised caller, as if it had expired. It has no effect during a
+    /// change of leader, so the caller repeats it until the session is gone.
     KillSession(SessionId),
-    /// Reduce the tree to [an outline](Tree::is_outline), to make room for the one in the pending [`Input::StateReplaced`].
+    /// Reduce the tree to [an outline](Tree::is_outline), to make room for the one in the pending
+    /// [`Input::StateReplaced`].
     DropTree,
     /// An image's only cursor has come this far, so the nodes that were saved for it can be freed.
     ImageWritten(ImageMark),
@@ -71,7 +77,8 @@ impl From<Input> for Event {
     }
 }
 
-/// The events that other threads queue for the core. A released exhaustive enum: new kinds belong in [`Event`].
+/// The events that other threads queue for the core. A released exhaustive enum: new kinds belong
+/// in [`Event`].
 #[derive(Debug)]
 pub enum Input {
     /// Due at [`crate::Replica::next_deadline`] at the latest.
@@ -87,15 +94,16 @@ pub enum Input {
     Touched(Vec<SessionId>),
     /// Either side has closed the connection. Its session stays alive until it expires.
     Disconnected { conn: ConnId },
-    /// A completed disk request. After a [`oxkeeper_types::persist::Persist::TruncateLog`] the I/O layer rebuilds the
-    /// tree and sends [`Input::StateReplaced`] instead of `Persisted::Truncated`; `Persisted::CannotTruncate` arrives
-    /// here.
+    /// A completed disk request. After a [`oxkeeper_types::persist::Persist::TruncateLog`] the I/O
+    /// layer rebuilds the tree and sends [`Input::StateReplaced`] instead of
+    /// `Persisted::Truncated`; `Persisted::CannotTruncate` arrives here.
     Persisted(Persisted),
-    /// An event on the election or quorum port. All packets of a link arrive here in order; Zab's `Tick`, `Persisted`,
-    /// `StateReplaced`, `Propose`, `ImageFrozen` and `ConfirmLeadership` never do.
+    /// An event on the election or quorum port. All packets of a link arrive here in order; Zab's
+    /// `Tick`, `Persisted`, `StateReplaced`, `Propose`, `ImageFrozen` and `ConfirmLeadership` never
+    /// do.
     Peer(oxkeeper_zab::Input),
-    /// The tree on disk after `Persist::InstallSnapshot` or `Persist::TruncateLog`, in order with the other disk
-    /// completions.
+    /// The tree on disk after `Persist::InstallSnapshot` or `Persist::TruncateLog`, in order with
+    /// the other disk completions.
     StateReplaced { tree: Box<Tree> },
     /// The image of [`crate::output::PeerOutput::SendImage`] was sent, or its link is gone.
     ImageSent { image: ImageId },

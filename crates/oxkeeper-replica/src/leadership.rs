@@ -13,7 +13,8 @@ pub type TransferResult = Result<ServerId, TransferError>;
 pub enum TransferGoal {
     /// Make this server the leader.
     Server(ServerId),
-    /// The leader is about to stop: choose any follower. On success the old leader stays out of the ensemble.
+    /// The leader is about to stop: choose any follower. On success the old leader stays out of the
+    /// ensemble.
     Shutdown,
 }
 
@@ -21,7 +22,8 @@ pub enum TransferGoal {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum TransferEvent {
-    /// Writes are held. From now on `target` must not turn away learners, which may switch before it does.
+    /// Writes are held. From now on `target` must not turn away learners, which may switch before
+    /// it does.
     Paused { target: ServerId },
     /// This server has joined the new epoch with its connections open. `Resumed` follows.
     Completed,
@@ -51,7 +53,8 @@ pub struct FinishedCommand {
 pub enum FailoverEvent {
     /// The server has lost its leader, and holds its connections.
     Began,
-    /// The connections have resumed, except for `timed_out` ones, whose sessions were too short for the wait.
+    /// The connections have resumed, except for `timed_out` ones, whose sessions were too short for
+    /// the wait.
     Kept {
         held: Millis,
         timed_out: usize,
@@ -61,10 +64,12 @@ pub enum FailoverEvent {
         held: Millis,
         reason: DisconnectReason,
     },
-    /// The server keeps its role, but has no recent evidence of a quorum. It has closed its connections and refuses new ones.
+    /// The server keeps its role, but has no recent evidence of a quorum. It has closed its
+    /// connections and refuses new ones.
     LeaseEnded,
     LeaseRenewed,
-    /// These connections were closed after half of their session timeout without evidence of a quorum.
+    /// These connections were closed after half of their session timeout without evidence of a
+    /// quorum.
     Evicted {
         connections: usize,
     },
@@ -84,8 +89,8 @@ pub enum DisconnectReason {
     Overflow,
     /// This server's data is being replaced.
     Snapshot,
-    /// Sessions or requests may have reached a leader without this server's knowledge, or the membership has changed without
-    /// a transaction.
+    /// Sessions or requests may have reached a leader without this server's knowledge, or the
+    /// membership has changed without a transaction.
     Uncertain,
     /// This server is stopping, or leads with `leaderServes=no`.
     NotServing,

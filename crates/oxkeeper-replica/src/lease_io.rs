@@ -13,7 +13,8 @@ pub const UNLIMITED: Millis = Millis(i64::MAX);
 pub enum LeaseEvent {
     /// A request has met [`Permit::AfterReport`].
     Wanted(SessionId),
-    /// Messages from an accepted lease connection. [`LeaseEffects::responses`] repeats `connection`.
+    /// Messages from an accepted lease connection. [`LeaseEffects::responses`] repeats
+    /// `connection`.
     Request {
         connection: u64,
         messages: Vec<LeaseMessage>,

@@ -1,15 +1,19 @@
-//! A server's deterministic state machine. It holds no clock, socket, file, thread or random number generator.
+//! A server's deterministic state machine. It holds no clock, socket, file, thread or random number
+//! generator.
 //!
-//! [`State`] is what readers see: the tree as of the last applied transaction. [`Replica`] is what only the core touches:
-//! sessions, requests in flight and prepared transactions. Readers add to the [`WatchTable`], and the core triggers it.
+//! [`State`] is what readers see: the tree as of the last applied transaction. [`Replica`] is what
+//! only the core touches: sessions, requests in flight and prepared transactions. Readers add to
+//! the [`WatchTable`], and the core triggers it.
 //!
 //! The I/O layer drives them in three ways:
 //! 1. [`Replica::handle`] takes an [`Event`] under the read lock, and appends to [`Effects`].
-//! 2. [`Replica::apply`] applies committed transactions under the write lock. The I/O layer puts their responses and watch
-//!    events into the outboxes *before* it releases the lock, so a client sees an event before the new data.
+//! 2. [`Replica::apply`] applies committed transactions under the write lock. The I/O layer puts
+//!    their responses and watch events into the outboxes *before* it releases the lock, so a client
+//!    sees an event before the new data.
 //! 3. [`State::read`] serves a read under the read lock, on the thread that received it.
 //!
-//! Each component of the replica owns its state, and calls only those below it in the table of `docs/ARCHITECTURE.md`.
+//! Each component of the replica owns its state, and calls only those below it in the table of
+//! `docs/ARCHITECTURE.md`.
 //!
 //! Read [`input`], [`output`] and [`pipeline`] first.
 

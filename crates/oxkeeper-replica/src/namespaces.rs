@@ -1,4 +1,5 @@
-//! Bytes read and written per top-level node (ZooKeeper's `DataTree.updateReadStat` and `updateWriteStat`).
+//! Bytes read and written per top-level node (ZooKeeper's `DataTree.updateReadStat` and
+//! `updateWriteStat`).
 //!
 //! Each thread that serves requests keeps its own statistics, and the I/O layer merges them.
 
@@ -11,10 +12,12 @@ use oxkeeper_types::path;
 
 /// ZooKeeper adds this to each read for the accompanying stat.
 const STAT_BYTES: usize = 68;
+
 /// Longer names get no metrics, because a name stays in memory after its node is deleted.
 const NAME_BYTES_MAX: usize = 1024;
 
-/// Statistics of one namespace: the number of operations and their total, minimum and maximum size in bytes.
+/// Statistics of one namespace: the number of operations and their total, minimum and maximum size
+/// in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NamespaceFigures {
     pub count: u64,
@@ -39,6 +42,7 @@ impl NamespaceFigures {
             max: value,
         });
     }
+
     pub fn merge(&mut self, other: &NamespaceFigures) {
         self.count += other.count;
         self.sum = self.sum.wrapping_add(other.sum);

@@ -1,4 +1,5 @@
-//! The settings that affect the replica's decisions. The I/O layer derives them from the configuration.
+//! The settings that affect the replica's decisions. The I/O layer derives them from the
+//! configuration.
 
 use crate::admission_io::AdmissionSetup;
 use crate::auth::SessionPasswords;
@@ -7,8 +8,8 @@ use oxkeeper_types::node::OwnerRules;
 use oxkeeper_types::{Millis, ServerId};
 use oxkeeper_zab::{Durable, Features, ZabOptions};
 
-/// Everything that [`crate::Replica::with_setup`] needs besides the state. New settings belong here, because released
-/// programs build [`Options`] with struct literals.
+/// Everything that [`crate::Replica::with_setup`] needs besides the state. New settings belong
+/// here, because released programs build [`Options`] with struct literals.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Setup {
@@ -22,15 +23,18 @@ pub struct Setup {
     pub replayed: u64,
     /// Take a snapshot as soon as possible.
     pub snapshot_wanted: bool,
-    /// A large tree gets a snapshot only once the log has grown in proportion to it, however many transactions that takes.
+    /// A large tree gets a snapshot only once the log has grown in proportion to it, however many
+    /// transactions that takes.
     pub proportional_snapshots: bool,
     /// By default, ZooKeeper's computable passwords.
     pub session_passwords: SessionPasswords,
     /// `localSessionsEnabled`. As in ZooKeeper, a standalone server ignores it.
     pub local_sessions: bool,
-    /// `localSessionsUpgradingEnabled`: an ephemeral create makes its local session global instead of failing.
+    /// `localSessionsUpgradingEnabled`: an ephemeral create makes its local session global instead
+    /// of failing.
     pub local_session_upgrading: bool,
-    /// `keepConnectionsOnLeaderLoss`. The I/O layer must then serve no request while the mode is [`crate::Mode::Looking`].
+    /// `keepConnectionsOnLeaderLoss`. The I/O layer must then serve no request while the mode is
+    /// [`crate::Mode::Looking`].
     pub keep_connections: bool,
     /// `maxSessionEphemerals`
     pub session_ephemerals_max: Option<usize>,
@@ -86,12 +90,14 @@ pub struct Options {
     pub leader_serves: bool,
     /// The largest log record: `jute.maxbuffer` plus `jute.maxbuffer.extrasize`.
     pub record_bytes_max: usize,
-    /// The most transactions applied under one write lock, which bounds the wait of readers. At least 1.
+    /// The most transactions applied under one write lock, which bounds the wait of readers. At
+    /// least 1.
     pub apply_batch_max: usize,
     pub auth: AuthOptions,
     /// `audit.enable`; see [`crate::audit`].
     pub audit: bool,
-    /// Varies snapshot intervals and session IDs between servers. The I/O layer takes it from the system's entropy.
+    /// Varies snapshot intervals and session IDs between servers. The I/O layer takes it from the
+    /// system's entropy.
     pub seed: u64,
 }
 

@@ -16,7 +16,8 @@ use oxkeeper_zab::{LinkEnd, LinkId, Members, Notice, RoleChange};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Everything that the replica produces. It only appends and sets; the I/O layer drains the value and reuses it.
+/// Everything that the replica produces. It only appends and sets; the I/O layer drains the value
+/// and reuses it.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Effects {
@@ -28,30 +29,34 @@ pub struct Effects {
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Signals {
-    /// Read the quorum oracle at the start of the next round, and pass [`crate::Event::Oracle`] before that round's inputs.
+    /// Read the quorum oracle at the start of the next round, and pass [`crate::Event::Oracle`]
+    /// before that round's inputs.
     pub query_oracle: bool,
-    /// [`crate::Event::RequestSnapshot`] took effect. If not, the disk is finishing an earlier repair; retry later.
+    /// [`crate::Event::RequestSnapshot`] took effect. If not, the disk is finishing an earlier
+    /// repair; retry later.
     pub repair_started: bool,
-    /// The result of the last [`crate::Event::TransferLeadership`], or `None` if [`TransferEvent::Finished`] will carry it.
+    /// The result of the last [`crate::Event::TransferLeadership`], or `None` if
+    /// [`TransferEvent::Finished`] will carry it.
     pub transfer_result: Option<TransferResult>,
     /// In order. The I/O layer must process them before it sends the packets of the same round.
     pub transfer_events: Vec<TransferEvent>,
     pub finished_commands: Vec<FinishedCommand>,
     /// For the log and the metrics, in order.
     pub failover_events: Vec<FailoverEvent>,
-    /// Whether the new leader accepts [Keeper's writes](crate::keeper). The I/O layer must store it before it processes
-    /// [`Control::Serve`]. A standalone server always accepts them.
+    /// Whether the new leader accepts [Keeper's writes](crate::keeper). The I/O layer must store it
+    /// before it processes [`Control::Serve`]. A standalone server always accepts them.
     pub keeper_writes: Option<bool>,
-    /// For the log: the session and size of the last multi that was malformed or too large for a transaction.
+    /// For the log: the session and size of the last multi that was malformed or too large for a
+    /// transaction.
     pub unloggable_multi: Option<(SessionId, usize)>,
     /// The number of sessions that this server has expired.
     pub sessions_expired: usize,
-    /// A new monotonic time from which no request may get a response. The I/O layer must store it before it processes
-    /// [`Control::Serve`].
+    /// A new monotonic time from which no request may get a response. The I/O layer must store it
+    /// before it processes [`Control::Serve`].
     pub lease_end: Option<Millis>,
-    /// Set from the commit of a reconfiguration until the end of the role that it supersedes. Meanwhile the I/O layer
-    /// sends responses, but otherwise acts as in [`Mode::Looking`], so that the new membership is never served in the old
-    /// role.
+    /// Set from the commit of a reconfiguration until the end of the role that it supersedes.
+    /// Meanwhile the I/O layer sends responses, but otherwise acts as in [`Mode::Looking`], so that
+    /// the new membership is never served in the old role.
     pub is_role_ending: bool,
     pub admission: AdmissionEffects,
     #[doc(hidden)]
@@ -72,8 +77,8 @@ pub enum Denial {
     Disconnected,
 }
 
-/// Work for the disk, the sockets and the logs. Released programs build it with struct literals: new fields belong in
-/// [`Signals`].
+/// Work for the disk, the sockets and the logs. Released programs build it with struct literals:
+/// new fields belong in [`Signals`].
 #[derive(Debug, Default)]
 pub struct Outputs {
     /// For the disk thread, in order.
@@ -84,11 +89,11 @@ pub struct Outputs {
     pub deliveries: Vec<Delivery>,
     /// Processed in order, after the deliveries.
     pub controls: Vec<Control>,
-    /// For the other servers, in order. Nothing here waits for the disk: such outputs are produced only after
-    /// `Persisted`.
+    /// For the other servers, in order. Nothing here waits for the disk: such outputs are produced
+    /// only after `Persisted`.
     pub peers: Vec<PeerOutput>,
-    /// Learners whose clients wait for the new commits. Their packets are sent last, so that the COMMIT has left for
-    /// all other learners by the time such a client has its response.
+    /// Learners whose clients wait for the new commits. Their packets are sent last, so that the
+    /// COMMIT has left for all other learners by the time such a client has its response.
     pub last: Vec<LinkId>,
     /// A new active or proposed membership, which must be stored for the next start.
     pub members: Option<Box<Members>>,
@@ -126,8 +131,8 @@ pub enum PeerOutput {
         link: LinkId,
         why: LinkEnd,
     },
-    /// Stream the frozen image (sessions, ACLs, nodes, "/", then the signature) at this position among the link's
-    /// packets, then send `Input::ImageSent`.
+    /// Stream the frozen image (sessions, ACLs, nodes, "/", then the signature) at this position
+    /// among the link's packets, then send `Input::ImageSent`.
     SendImage {
         link: LinkId,
         image: ImageId,
@@ -137,8 +142,8 @@ pub enum PeerOutput {
         link: LinkId,
         after: Zxid,
     },
-    /// The server's role has changed. A pending dial is abandoned; the old role's links are closed by separate outputs.
-    /// For `epoch_began`, see `Zab::epoch_began`.
+    /// The server's role has changed. A pending dial is abandoned; the old role's links are closed
+    /// by separate outputs. For `epoch_began`, see `Zab::epoch_began`.
     Role {
         role: RoleChange,
         epoch_began: Option<Zxid>,
@@ -155,7 +160,8 @@ pub enum Mode {
     Follower,
     Observer,
     ReadOnly,
-    /// Clients are not served. Connections that are still open get no response until the mode changes.
+    /// Clients are not served. Connections that are still open get no response until the mode
+    /// changes.
     Looking,
 }
 
@@ -179,8 +185,8 @@ pub enum Control {
     },
     /// Send what is in the outbox, then close.
     Close { conn: ConnId, reason: CloseReason },
-    /// The serving mode has changed. Connections that must end get their own `Close`. A leader reports its role even
-    /// with `leaderServes=no`.
+    /// The serving mode has changed. Connections that must end get their own `Close`. A leader
+    /// reports its role even with `leaderServes=no`.
     Serve { mode: Mode },
     /// Write a snapshot from this frozen image, then send `Input::SnapshotDone`.
     Snapshot { image: ImageId, zxid: Zxid },
@@ -218,8 +224,8 @@ pub enum CloseReason {
 }
 
 impl Outputs {
-    /// Appends a frame whose body `write` encodes. Once a connection is closed in place of a response, all later
-    /// ones are withheld too: clients match responses to requests by order.
+    /// Appends a frame whose body `write` encodes. Once a connection is closed in place of a
+    /// response, all later ones are withheld too: clients match responses to requests by order.
     pub fn send(&mut self, conn: ConnId, is_reply: bool, write: impl FnOnce(&mut Vec<u8>)) {
         if self.withholds(conn) {
             return;
@@ -232,6 +238,7 @@ impl Outputs {
             is_reply,
         });
     }
+
     #[inline]
     pub(crate) fn withholds(&self, conn: ConnId) -> bool {
         self.controls.iter().any(|control| match control {
@@ -242,18 +249,22 @@ impl Outputs {
             _ => false,
         })
     }
+
     pub fn send_packet(&mut self, link: LinkId, packet: Packet) {
         self.peers.push(PeerOutput::Send { link, packet });
     }
+
     pub(crate) fn close(&mut self, conn: ConnId, reason: CloseReason) {
         self.controls.push(Control::Close { conn, reason });
     }
+
     /// Adds a learner to [`Outputs::last`].
     pub(crate) fn send_last_to(&mut self, link: LinkId) {
         if !self.last.contains(&link) {
             self.last.push(link);
         }
     }
+
     pub fn is_empty(&self) -> bool {
         self.persist.is_empty()
             && self.deliveries.is_empty()
@@ -264,6 +275,7 @@ impl Outputs {
             && self.digest_mismatches.is_empty()
             && self.audited.is_empty()
     }
+
     /// Empties it and keeps its memory.
     pub fn clear(&mut self) {
         self.persist.clear();

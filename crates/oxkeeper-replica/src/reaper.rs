@@ -1,5 +1,5 @@
-//! Removes empty containers and expired TTL nodes (ZooKeeper's `ContainerManager`). It scans once per interval, and
-//! releases the deletes at a bounded rate.
+//! Removes empty containers and expired TTL nodes (ZooKeeper's `ContainerManager`). It scans once
+//! per interval, and releases the deletes at a bounded rate.
 
 use crate::options::Options;
 use oxkeeper_tree::Tree;
@@ -55,7 +55,8 @@ impl Reaper {
         now: Millis,
         wall: Millis,
     ) -> Vec<String> {
-        // A scan starts only after the previous one's deletes, as with ZooKeeper's single timer thread.
+        // A scan starts only after the previous one's deletes, as with ZooKeeper's single timer
+        // thread.
         if now >= self.next_check && self.candidates.is_empty() {
             let never_used_max = options.container_never_used_max.unwrap_or_default();
             self.candidates

@@ -1,7 +1,8 @@
 //! Turns a `reconfig` request into the membership to propose, or into an error.
 //!
-//! The checks follow ZooKeeper's `PrepRequestProcessor`, with two differences: the ACL is checked right after the syntax (before it, for
-//! a long request), and members that could not be stored or started are refused ([`validate`]).
+//! The checks follow ZooKeeper's `PrepRequestProcessor`, with two differences: the ACL is checked
+//! right after the syntax (before it, for a long request), and members that could not be stored or
+//! started are refused ([`validate`]).
 
 mod validate;
 
@@ -16,8 +17,11 @@ use oxkeeper_zab::{Zab, ZabOptions};
 
 /// Limit for a request and for the resulting membership, which every election notification carries.
 const MEMBERSHIP_BYTES_MAX: usize = 128 << 10;
-/// An unauthorised request is parsed only up to this size, to report its syntax errors as ZooKeeper does.
+
+/// An unauthorised request is parsed only up to this size, to report its syntax errors as ZooKeeper
+/// does.
 const UNAUTHORISED_BYTES_MAX: usize = 4 << 10;
+
 /// Room for the rest of the transaction: header, path and digest.
 const TXN_OVERHEAD_BYTES: usize = 128;
 
@@ -49,7 +53,8 @@ pub(crate) fn new_members(
         .map_err(|_| ErrorCode::MarshallingError)?;
     let is_expected =
         request.config_version == -1 || Zxid(request.config_version) == active.version();
-    // Versions only grow: a membership that is not newer than the active one would never take effect.
+    // Versions only grow: a membership that is not newer than the active one would never take
+    // effect.
     if !is_expected || zxid <= active.version() {
         return Err(ErrorCode::BadVersion);
     }
@@ -90,11 +95,12 @@ pub(crate) fn new_members(
     Ok(text)
 }
 
-/// Reconciles the configuration files with `/zookeeper/config`. Files left by ZooKeeper or restored from a backup can be older than the
-/// log; a newer membership in the tree then counts as proposed.
+/// Reconciles the configuration files with `/zookeeper/config`. Files left by ZooKeeper or restored
+/// from a backup can be older than the log; a newer membership in the tree then counts as proposed.
 ///
-/// A membership without a version in the files is an operator's override, and wins. Memberships older than the tree's are then rejected
-/// too: a member that was down could bring one back, and its quorum need not intersect that of its successor.
+/// A membership without a version in the files is an operator's override, and wins. Memberships
+/// older than the tree's are then rejected too: a member that was down could bring one back, and
+/// its quorum need not intersect that of its successor.
 pub(crate) fn reconcile_with_tree(zab: ZabOptions, tree: &Tree) -> ZabOptions {
     let text = tree
         .node(path::CONFIG)
@@ -133,13 +139,14 @@ pub(crate) fn reconcile_with_tree(zab: ZabOptions, tree: &Tree) -> ZabOptions {
     }
 }
 
-/// Unless `standaloneEnabled=false`, a single voter would restart without peer ports, and no server could join it again.
+/// Unless `standaloneEnabled=false`, a single voter would restart without peer ports, and no server
+/// could join it again.
 fn voters_min(options: &Options) -> usize {
     if options.standalone_enabled { 2 } else { 1 }
 }
 
-/// Parses a complete membership, separated by newlines or commas. In ZooKeeper, observers without enough voters cause an
-/// unchecked exception, which clients see as a marshalling error.
+/// Parses a complete membership, separated by newlines or commas. In ZooKeeper, observers without
+/// enough voters cause an unchecked exception, which clients see as a marshalling error.
 fn parse_membership(
     list: &str,
     options: &Options,
@@ -155,8 +162,8 @@ fn parse_membership(
     Ok(members)
 }
 
-/// Applies an incremental change. A joining server that is already a member gets its new addresses and role. An ID that is
-/// not a number is a marshalling error, as in ZooKeeper.
+/// Applies an incremental change. A joining server that is already a member gets its new addresses
+/// and role. An ID that is not a number is a marshalling error, as in ZooKeeper.
 fn apply_change(
     active: &Ensemble,
     joining: Option<&str>,

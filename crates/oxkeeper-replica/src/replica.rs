@@ -1,6 +1,8 @@
-//! The replica's entry points. They route each event to the component that owns the state concerned.
+//! The replica's entry points. They route each event to the component that owns the state
+//! concerned.
 //!
-//! On a standalone server a transaction is committed once the disk has synced it. In an ensemble Zab decides.
+//! On a standalone server a transaction is committed once the disk has synced it. In an ensemble
+//! Zab decides.
 
 use crate::clients::{Accepted, Admission, Clients, OwnWrite, Upstream};
 use crate::ensemble::Ensemble;
@@ -30,7 +32,8 @@ use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{ConnId, Millis, OpCode, SessionId, Zxid};
 use oxkeeper_zab::{Event as ZabEvent, ZabReport};
 
-/// The part of a server's state that only the core touches. The crate's documentation describes how to drive it.
+/// The part of a server's state that only the core touches. The crate's documentation describes how
+/// to drive it.
 #[derive(Debug)]
 pub struct Replica {
     pub(crate) service: Service,
@@ -98,8 +101,8 @@ impl Replica {
         }
     }
 
-    /// Handles one event. It needs only the read lock, because it changes nothing that readers see. A standalone server
-    /// ignores the events of an ensemble.
+    /// Handles one event. It needs only the read lock, because it changes nothing that readers see.
+    /// A standalone server ignores the events of an ensemble.
     pub fn handle(
         &mut self,
         state: &State,
@@ -122,8 +125,9 @@ impl Replica {
                 .is_some_and(Ensemble::needs_write_lock)
     }
 
-    /// Applies up to [`Options::apply_batch_max`] committed transactions. The I/O layer must put the deliveries into the
-    /// outboxes before it releases the write lock. In an ensemble there may be effects for the disk and the peers too.
+    /// Applies up to [`Options::apply_batch_max`] committed transactions. The I/O layer must put
+    /// the deliveries into the outboxes before it releases the write lock. In an ensemble there may
+    /// be effects for the disk and the peers too.
     pub fn apply(
         &mut self,
         state: &mut State,
@@ -245,7 +249,8 @@ impl Replica {
         self.service.shortage()
     }
 
-    /// Until the server is synchronised its tree may hold uncommitted transactions, which no snapshot may contain.
+    /// Until the server is synchronised its tree may hold uncommitted transactions, which no
+    /// snapshot may contain.
     fn can_start_snapshot(&self) -> bool {
         self.service.snapshots.can_start() && self.ensemble.as_ref().is_none_or(Ensemble::is_synced)
     }
@@ -401,7 +406,8 @@ impl Replica {
     }
 
     fn on_connect(&mut self, cx: &mut Step, conn: ConnId, request: &ConnectRequest) {
-        // A leader has everything from before its epoch, whatever zxids a server without a quorum may have shown.
+        // A leader has everything from before its epoch, whatever zxids a server without a quorum
+        // may have shown.
         let epoch_began = self
             .ensemble
             .as_ref()
@@ -470,7 +476,8 @@ impl Replica {
     }
 
     fn on_request(&mut self, cx: &mut Step, mut request: Submitted) {
-        // Another leader would take it for a malformed multi. Later writes of the connection must not overtake it.
+        // Another leader would take it for a malformed multi. Later writes of the connection must
+        // not overtake it.
         if is_envelope(request.op, &request.body)
             && self
                 .ensemble

@@ -104,7 +104,8 @@ impl fmt::Display for QuotaExceeded {
     }
 }
 
-/// After a transaction, the tree's digest differs from the one that the transaction carries (DK071).
+/// After a transaction, the tree's digest differs from the one that the transaction carries
+/// (DK071).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DigestMismatch {
     pub zxid: Zxid,

@@ -1,4 +1,5 @@
-//! The components that every server has, standalone or not, and the stages of a write that span several of them.
+//! The components that every server has, standalone or not, and the stages of a write that span
+//! several of them.
 
 mod shortage;
 
@@ -22,7 +23,8 @@ use oxkeeper_types::persist::TxnBytes;
 use oxkeeper_types::{ErrorCode, OpCode, Zxid};
 use oxkeeper_zab::Zab;
 
-/// A batch ends once its data, changes and deliveries have taken about a millisecond. See [`crate::read`] for the unit.
+/// A batch ends once its data, changes and deliveries have taken about a millisecond. See
+/// [`crate::read`] for the unit.
 const APPLY_WORK_MAX: usize = 2 << 20;
 const CHANGE_WORK: usize = 2048;
 const DELIVERY_WORK: usize = 512;
@@ -40,7 +42,8 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    /// Prepares the transaction `zxid` and puts it in flight. The caller logs it and then calls [`Service::on_logged`].
+    /// Prepares the transaction `zxid` and puts it in flight. The caller logs it and then calls
+    /// [`Service::on_logged`].
     #[inline]
     pub fn prepare(
         &mut self,
@@ -94,7 +97,8 @@ impl Service {
         self.snapshots.on_logged(bytes, tree, out);
     }
 
-    /// Applies up to [`Options::apply_batch_max`] committed transactions, and responds to the syncs and reads between them.
+    /// Applies up to [`Options::apply_batch_max`] committed transactions, and responds to the syncs
+    /// and reads between them.
     pub fn apply_batch(
         &mut self,
         state: &mut State,
@@ -196,7 +200,8 @@ impl Service {
         }
     }
 
-    /// Ends a hold: sends the deferred watch events and responses in their usual order, and serves again.
+    /// Ends a hold: sends the deferred watch events and responses in their usual order, and serves
+    /// again.
     pub fn resume(&mut self, cx: &mut Step, state: &State, watches: &mut WatchTable) {
         for deferred in self.clients.take_deferred() {
             let step = &mut ReadStep {

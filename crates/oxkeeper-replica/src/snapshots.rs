@@ -10,9 +10,12 @@ use oxkeeper_types::{Millis, Zxid};
 
 /// Below this size, snapshots follow `snapCount` and `snapSizeLimitInKb` alone.
 const LARGE_TREE_BYTES: u64 = 16 << 20;
-/// The log that a large tree's snapshot waits for, in percent of the snapshot's size. More would save writes and prolong a
-/// restart. Each server picks its own value, so that they do not all take their snapshots at once.
+
+/// The log that a large tree's snapshot waits for, in percent of the snapshot's size. More would
+/// save writes and prolong a restart. Each server picks its own value, so that they do not all take
+/// their snapshots at once.
 const LOG_PERCENT: std::ops::Range<u64> = 51..55;
+
 /// The checksum, length and end marker of a log record.
 const RECORD_OVERHEAD_BYTES: u64 = 13;
 
@@ -21,7 +24,8 @@ pub(crate) struct Snapshots {
     policy: SnapshotPolicy,
     /// 0 unless snapshots are proportional.
     log_percent: u64,
-    /// The log's growth since the last successful snapshot began, and how much of it the one being written covers.
+    /// The log's growth since the last successful snapshot began, and how much of it the one being
+    /// written covers.
     log_bytes: u64,
     covered_bytes: u64,
     /// The log was rolled for a snapshot that has not started yet.
@@ -96,7 +100,8 @@ impl Snapshots {
         {
             self.request(out);
         } else {
-            // Log files stay as small as ever, because catching up a learner reads one from its start.
+            // Log files stay as small as ever, because catching up a learner reads one from its
+            // start.
             out.persist.push(Persist::RollLog);
         }
     }
@@ -215,7 +220,8 @@ mod tests {
         assert!(!snapshots.has_released());
     }
 
-    /// Logs 1 KB transactions until a snapshot is due. Returns their size and how often the log was rolled.
+    /// Logs 1 KB transactions until a snapshot is due. Returns their size and how often the log was
+    /// rolled.
     fn log_until_due((snapshots, tree): &mut (Snapshots, Tree)) -> (usize, usize) {
         let mut out = Outputs::default();
         let is_due = |_: &usize| {

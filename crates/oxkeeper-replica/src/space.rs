@@ -1,9 +1,11 @@
-//! Full disks and full memory: while a quorum is short of either, writes that need more of it are rationed.
+//! Full disks and full memory: while a quorum is short of either, writes that need more of it are
+//! rationed.
 //!
-//! Followers report a shortage to the leader, and the leader notifies its learners when it refuses growth. They then
-//! refuse it themselves, because a refusal by the leader is a transaction, and a client that retries in a loop would
-//! use up the reserve with those. A peer without the capability flag counts as having room. A leader that is shorter than
-//! a quorum of its followers continues from its reserve, and hands over to one of them.
+//! Followers report a shortage to the leader, and the leader notifies its learners when it refuses
+//! growth. They then refuse it themselves, because a refusal by the leader is a transaction, and a
+//! client that retries in a loop would use up the reserve with those. A peer without the capability
+//! flag counts as having room. A leader that is shorter than a quorum of its followers continues
+//! from its reserve, and hands over to one of them.
 
 mod growth;
 mod rationing;
@@ -24,13 +26,18 @@ use std::collections::BTreeMap;
 pub use oxkeeper_proto::extension::message::{Shortage, is_space_packet};
 pub(crate) use rationing::Verdict;
 
-/// Members tend to fill together, so an idle leader waits this long for its followers' reports before it hands over.
+/// Members tend to fill together, so an idle leader waits this long for its followers' reports
+/// before it hands over.
 const TRANSFER_DELAY: Millis = Millis(500);
 const TRANSFER_RETRY: Millis = Millis(5000);
-/// A member that has handed over, leads again and becomes short again within this time keeps the leadership.
+
+/// A member that has handed over, leads again and becomes short again within this time keeps the
+/// leadership.
 const TRANSFER_COOLDOWN: Millis = Millis(300_000);
+
 /// For a member without a memory limit.
 const DEFAULT_MEMORY_RESERVE: u64 = 1 << 20;
+
 /// For this long, a new leader assumes that a voter that has not joined yet has room.
 const JOIN_GRACE: Millis = Millis(1000);
 
@@ -39,7 +46,8 @@ pub const fn memory_ceiling(budget: u64) -> u64 {
     budget.saturating_add(budget / 32)
 }
 
-/// Members with the same limit differ a little in their watches and connections, which is no reason to hand over.
+/// Members with the same limit differ a little in their watches and connections, which is no reason
+/// to hand over.
 const fn handover_threshold(budget: u64) -> u64 {
     budget.saturating_add(budget / 128)
 }
@@ -77,7 +85,8 @@ struct Peer {
 #[derive(Debug)]
 struct Handover {
     due: Millis,
-    /// A follower that acknowledges a later proposal has already reported a shortage that it shares. `None` after an attempt.
+    /// A follower that acknowledges a later proposal has already reported a shortage that it
+    /// shares. `None` after an attempt.
     short_at: Option<Zxid>,
 }
 
@@ -134,7 +143,8 @@ impl Space {
         self.measure(tree);
     }
 
-    /// Call this when the tree has changed. Returns whether its memory has become full, or has room again.
+    /// Call this when the tree has changed. Returns whether its memory has become full, or has room
+    /// again.
     #[inline]
     pub fn measure(&mut self, tree: &Tree) -> bool {
         let Some(budget) = self.memory_budget else {
@@ -187,8 +197,8 @@ impl Space {
         Ok(())
     }
 
-    /// Decides what is refused, and sends the reports that have changed. Returns the followers that could take over, if it is
-    /// time for a short leader to hand over.
+    /// Decides what is refused, and sends the reports that have changed. Returns the followers that
+    /// could take over, if it is time for a short leader to hand over.
     pub fn review(&mut self, cx: &mut Step, consensus: &Consensus) -> Option<Vec<ServerId>> {
         self.decided = Shortage::None;
         let (own, handover) = (self.own(), self.handover.take());
@@ -276,7 +286,8 @@ impl Space {
         is_due.then_some(candidates)
     }
 
-    /// Whether the leadership has come back because the members fill up in turn, so that handing over again would gain nothing.
+    /// Whether the leadership has come back because the members fill up in turn, so that handing
+    /// over again would gain nothing.
     fn is_taking_turns(&self, leading_since: Millis, now: Millis) -> bool {
         let has_come_back = self
             .handed_over_at

@@ -4,7 +4,8 @@ use crate::watch::{WatchKind, WatchTable};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{ConnId, ErrorCode, Id, SessionId};
 
-/// The replicated state as of the last applied transaction. Only [`crate::Replica::apply`] changes it.
+/// The replicated state as of the last applied transaction. Only [`crate::Replica::apply`] changes
+/// it.
 pub struct State {
     pub tree: Tree,
 }
@@ -17,8 +18,8 @@ pub struct Caller<'a> {
     pub auth: &'a [Id],
 }
 
-/// Access to the watch table for reads that register, check or remove watches. They hold the read lock meanwhile, so
-/// reading and registering are atomic with respect to writes.
+/// Access to the watch table for reads that register, check or remove watches. They hold the read
+/// lock meanwhile, so reading and registering are atomic with respect to writes.
 pub trait WatchAccess {
     fn with<R>(&self, f: impl FnOnce(&mut WatchTable) -> R) -> R;
 

@@ -1,6 +1,6 @@
-//! Random conversations on the quorum and election ports, with correct and faulty peers, must not crash the server.
-//! `CONVERSATION_SEED` selects one, and `CONVERSATION_SEEDS` sets their number. The fuzz target `conversations` runs
-//! the same code.
+//! Random conversations on the quorum and election ports, with correct and faulty peers, must not
+//! crash the server. `CONVERSATION_SEED` selects one, and `CONVERSATION_SEEDS` sets their number.
+//! The fuzz target `conversations` runs the same code.
 
 use crate::conversation;
 

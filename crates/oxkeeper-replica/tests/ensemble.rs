@@ -110,8 +110,8 @@ fn follower_write_is_visible_everywhere_after_sync() {
     }
 }
 
-/// By the time its client has the response, all other learners have been sent the COMMIT, so their reads need only wait
-/// for what has arrived.
+/// By the time its client has the response, all other learners have been sent the COMMIT, so their
+/// reads need only wait for what has arrived.
 #[test]
 fn commit_goes_to_the_originating_learner_last() {
     let (mut c, leader) = serving(3, 1);
@@ -171,8 +171,8 @@ fn follower_responds_to_pipelined_requests_in_order() {
     assert_eq!(xids, [(1, 0), (2, -110), (3, 0), (4, 0), (5, 0)]);
 }
 
-/// ZooKeeper's learners keep the writes and syncs of all sessions in one queue and match responses by order. An
-/// overtaken request never gets one.
+/// ZooKeeper's learners keep the writes and syncs of all sessions in one queue and match responses
+/// by order. An overtaken request never gets one.
 #[test]
 fn learner_sync_is_ordered_among_commits() {
     for learner in [0, 2] {
@@ -248,7 +248,8 @@ fn learner_sync_is_ordered_among_commits() {
     }
 }
 
-/// A leader may have been replaced without knowing it, so it sends no SYNC until a quorum has responded.
+/// A leader may have been replaced without knowing it, so it sends no SYNC until a quorum has
+/// responded.
 #[test]
 fn learner_sync_waits_for_confirmation_when_idle() {
     let (mut c, leader) = serving(3, 1);
@@ -287,7 +288,8 @@ fn learner_sync_waits_for_confirmation_when_idle() {
     c.run_until("the answer", |c| c.got(here, conn).len() == 1);
 }
 
-/// A learner trusts a positive REVALIDATE, so none may follow a closeSession, even an uncommitted one.
+/// A learner trusts a positive REVALIDATE, so none may follow a closeSession, even an uncommitted
+/// one.
 #[test]
 fn closing_session_fails_revalidation() {
     let (mut c, leader) = serving(3, 0);
@@ -308,8 +310,8 @@ fn closing_session_fails_revalidation() {
     assert_eq!(valid, Some(false));
 }
 
-/// Every forwarded request gets a response, including errors, failed multis, closes and ops without a transaction. A
-/// ZooKeeper learner's queue waits for each.
+/// Every forwarded request gets a response, including errors, failed multis, closes and ops without
+/// a transaction. A ZooKeeper learner's queue waits for each.
 #[test]
 fn every_forwarded_request_gets_a_transaction() {
     let (mut c, leader) = serving(3, 0);
@@ -320,7 +322,8 @@ fn every_forwarded_request_gets_a_transaction() {
     c.sent.clear();
     let link = c.link(leader, here);
     let nonsense = |n: u8| Bytes::from(vec![n; 3]);
-    // check (13), deleteContainer (20), a read and an unknown op; then a malformed multi and two closes.
+    // check (13), deleteContainer (20), a read and an unknown op; then a malformed multi and two
+    // closes.
     for (xid, op) in [
         (1, 13),
         (2, 20),
@@ -409,8 +412,8 @@ fn a_session_moves_between_servers_and_its_old_connection_is_refused() {
     assert_eq!(exists(&mut c, there, new, "/e", false), 0);
 }
 
-/// Otherwise it would reach the leader after the new connection's revalidation, which makes this server the owner
-/// again, and be applied although the client may have been elsewhere since.
+/// Otherwise it would reach the leader after the new connection's revalidation, which makes this
+/// server the owner again, and be applied although the client may have been elsewhere since.
 #[test]
 fn old_connection_is_not_forwarded_after_reconnect() {
     let (mut c, leader) = serving(3, 0);
@@ -606,8 +609,8 @@ fn idle_new_leader_reports_last_zxid_of_previous_epoch() {
 
 #[test]
 fn idle_new_leader_accepts_any_zxid_of_earlier_epochs() {
-    // Simulator seed 83812: the only client had seen an uncommitted zxid on a read-only server, and no server would
-    // accept it.
+    // Simulator seed 83812: the only client had seen an uncommitted zxid on a read-only server, and
+    // no server would accept it.
     let (mut c, leader) = serving(3, 0);
     for (seen, is_taken) in [(Zxid(0x1_0000_0001), false), (Zxid(9), true)] {
         c.last_zxid_seen = seen;
@@ -652,7 +655,8 @@ fn learner_snapshot_waits_for_the_apply_backlog() {
     let leader = c.leader().expect("one leads");
     let conn = c.client(leader);
     c.behind = Some(leader);
-    // Far more than a leader keeps in memory for learners (`commitLogCount`, 500), and than it applies at once.
+    // Far more than a leader keeps in memory for learners (`commitLogCount`, 500), and than it
+    // applies at once.
     for n in 0..2000 {
         let path = format!("/n{n}");
         let request = CreateRequest {

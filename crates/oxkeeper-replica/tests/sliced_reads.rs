@@ -1,4 +1,5 @@
-//! A sliced read sends the same bytes as an atomic one at its beginning, whatever is written between its slices.
+//! A sliced read sends the same bytes as an atomic one at its beginning, whatever is written
+//! between its slices.
 
 use crate::common::Server;
 use oxkeeper_proto::client::{
@@ -98,7 +99,8 @@ fn with_context<T>(
     )
 }
 
-/// Compares both forms for several slice sizes, and returns the number of watches that the request sets.
+/// Compares both forms for several slice sizes, and returns the number of watches that the request
+/// sets.
 fn compare(op: OpCode, churns: bool, write: impl FnOnce(&mut Writer)) -> usize {
     let (mut body, mut expected) = (Vec::new(), Vec::new());
     write(&mut Writer::new(&mut body));
@@ -237,7 +239,8 @@ fn joined(mut bytes: Vec<u8>, splices: Splices) -> Vec<u8> {
     bytes
 }
 
-/// Compares the whole and the sliced response with a copied one, and returns the number of shared bytes.
+/// Compares the whole and the sliced response with a copied one, and returns the number of shared
+/// bytes.
 fn compare_shared(op: OpCode, write: impl FnOnce(&mut Writer)) -> usize {
     let (mut server, conn) = populated();
     (0..600).for_each(|n| create(&mut server, conn, &format!("/dir/{n:040}"), 0));

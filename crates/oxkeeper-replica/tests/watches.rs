@@ -1,5 +1,5 @@
-//! Memory use and speed with a million watches of each shape, in a process of their own. To print the measurements:
-//! `cargo test --release -p oxkeeper-replica --test watches -- --nocapture`
+//! Memory use and speed with a million watches of each shape, in a process of their own. To print
+//! the measurements: `cargo test --release -p oxkeeper-replica --test watches -- --nocapture`
 
 use oxkeeper_replica::watch::WatchKind::{Data, Persistent, PersistentRecursive};
 use oxkeeper_replica::{Options, Outputs, WatchTable};
@@ -88,7 +88,8 @@ fn fire(name: &str, table: &mut WatchTable, changes: &[Change]) {
     let rate = events as f64 / elapsed.as_secs_f64() / 1e6;
     let per_change = nanos(elapsed, changes.len());
     println!(
-        "{name}: {events} events of {} changes, {rate:.1} M events/s, {per_change:.0} ns per change",
+        "{name}: {events} events of {} changes, {rate:.1} M events/s, {per_change:.0} ns per \
+         change",
         changes.len()
     );
 }

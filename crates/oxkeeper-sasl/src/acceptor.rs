@@ -20,8 +20,9 @@ enum Credentials {
 }
 
 impl Acceptor {
-    /// Takes the `user_NAME` options, or `principal` and `keyTab`. The keytab is checked now and read again for each
-    /// exchange, so it can be replaced at any time. An acceptor never contacts the KDC.
+    /// Takes the `user_NAME` options, or `principal` and `keyTab`. The keytab is checked now and
+    /// read again for each exchange, so it can be replaced at any time. An acceptor never contacts
+    /// the KDC.
     pub fn from_section(section: &Section, service: Service) -> Result<Acceptor, Error> {
         let credentials = section.interpret(|| match section.mechanism() {
             Mechanism::DigestMd5 => {
@@ -63,7 +64,8 @@ impl Acceptor {
         }
     }
 
-    /// Checks a DIGEST-MD5 user's password, in a time that does not depend on how much of it matches.
+    /// Checks a DIGEST-MD5 user's password, in a time that does not depend on how much of it
+    /// matches.
     pub fn verify_password(&self, user: &str, password: &str) -> bool {
         let Credentials::Digest(users) = &self.credentials else {
             return false;
@@ -98,7 +100,8 @@ enum State {
     DigestStart(Arc<Users>),
     AwaitingDigest(Arc<Users>, Hex),
     AwaitingTicket(Arc<ServiceKey>),
-    /// The client asked for mutual authentication, and acknowledges the server's proof with an empty token.
+    /// The client asked for mutual authentication, and acknowledges the server's proof with an
+    /// empty token.
     AwaitingAck(Accepted),
     AwaitingLayerChoice(Accepted),
     Ended,
@@ -109,7 +112,8 @@ enum State {
 pub enum ServerStep {
     /// Send this and wait for the next token.
     Challenge(Vec<u8>),
-    /// The client has proved `identity`, a user name or full principal. Send `token` with the success status.
+    /// The client has proved `identity`, a user name or full principal. Send `token` with the
+    /// success status.
     Done {
         token: Option<Vec<u8>>,
         identity: String,
@@ -124,7 +128,8 @@ impl ServerExchange {
         let state = std::mem::replace(&mut self.state, State::Ended);
         check_length(token, TOKEN_BYTES_MAX)?;
         let (challenge, next) = match state {
-            // An initial response asks for subsequent authentication, which a server declines by ignoring it.
+            // An initial response asks for subsequent authentication, which a server declines by
+            // ignoring it.
             State::DigestStart(users) => {
                 check_length(token, digest::TOKEN_BYTES_MAX)?;
                 let nonce = digest::nonce()?;
@@ -158,7 +163,8 @@ impl ServerExchange {
         Ok(ServerStep::Challenge(challenge))
     }
 
-    /// The authorisation ID never grants anything. ZooKeeper ignores it from clients and compares it for peers.
+    /// The authorisation ID never grants anything. ZooKeeper ignores it from clients and compares
+    /// it for peers.
     fn finish(&self, proof: Proof, token: Option<Vec<u8>>) -> Result<ServerStep, Error> {
         let Proof {
             identity,

@@ -12,6 +12,7 @@ const DIRECTIVES_MAX: usize = 32;
 const NONCE_COUNT: &[u8] = b"00000001";
 
 pub(crate) type Users = BTreeMap<String, Secret<String>>;
+
 /// 128 bits in hexadecimal.
 pub(crate) type Hex = [u8; 32];
 

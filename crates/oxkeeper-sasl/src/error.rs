@@ -5,7 +5,8 @@ use std::{fmt, io};
 /// Messages can quote names that the other side chose.
 const CHARS_MAX: usize = 800;
 
-/// A configuration or authentication failure. Its text is one line without secrets, and is safe to log.
+/// A configuration or authentication failure. Its text is one line without secrets, and is safe to
+/// log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Error {
     text: String,

@@ -24,8 +24,8 @@ struct Account {
 }
 
 impl Initiator {
-    /// Takes `username` and `password`, or the Kerberos options. If a section allows both a keytab and a ticket
-    /// cache, a keytab that holds the principal wins, because it does not expire.
+    /// Takes `username` and `password`, or the Kerberos options. If a section allows both a keytab
+    /// and a ticket cache, a keytab that holds the principal wins, because it does not expire.
     pub fn from_section(section: &Section, service: Service) -> Result<Initiator, Error> {
         section.interpret(|| {
             if section.mechanism() == Mechanism::DigestMd5 {
@@ -65,13 +65,14 @@ impl Initiator {
         Initiator(Credentials::Digest(Arc::new(account)))
     }
 
-    /// Logs in with a keytab. Tickets stay in memory; an exchange gets new ones, from the current keytab file, once
-    /// half their lifetime has passed.
+    /// Logs in with a keytab. Tickets stay in memory; an exchange gets new ones, from the current
+    /// keytab file, once half their lifetime has passed.
     pub fn keytab(principal: &str, keytab: &Path) -> Result<Initiator, Error> {
         Tickets::from_keytab(principal, Some(keytab)).map(Initiator::kerberos)
     }
 
-    /// Uses the tickets that `kinit` stored, by default in `KRB5CCNAME`. Each exchange reads the cache again.
+    /// Uses the tickets that `kinit` stored, by default in `KRB5CCNAME`. Each exchange reads the
+    /// cache again.
     pub fn ticket_cache(principal: Option<&str>, cache: Option<&str>) -> Result<Initiator, Error> {
         Tickets::from_cache(principal, cache).map(Initiator::kerberos)
     }
@@ -87,7 +88,8 @@ impl Initiator {
         }
     }
 
-    /// Returns the user name or principal. With Kerberos it obtains a ticket-granting ticket, and may wait for the KDC.
+    /// Returns the user name or principal. With Kerberos it obtains a ticket-granting ticket, and
+    /// may wait for the KDC.
     pub fn login(&self) -> Result<String, Error> {
         match &self.0 {
             Credentials::Digest(account) => Ok(account.user.clone()),
@@ -97,8 +99,9 @@ impl Initiator {
 
     /// Starts the exchange of one connection. Never blocks.
     ///
-    /// Only Kerberos uses `server_principal`, which is `service/host` or `service/host@REALM`. The host is not
-    /// canonicalised. The realm defaults to the host's entry in `[domain_realm]`, then to `default_realm`.
+    /// Only Kerberos uses `server_principal`, which is `service/host` or `service/host@REALM`. The
+    /// host is not canonicalised. The realm defaults to the host's entry in `[domain_realm]`, then
+    /// to `default_realm`.
     pub fn start(&self, server_principal: &str) -> ClientExchange {
         ClientExchange(State::Start(self.0.clone(), server_principal.into()))
     }
@@ -120,7 +123,8 @@ enum State {
 }
 
 impl ClientExchange {
-    /// Returns the first token, which is empty for DIGEST-MD5. This is the only step that may wait for the KDC.
+    /// Returns the first token, which is empty for DIGEST-MD5. This is the only step that may wait
+    /// for the KDC.
     pub fn initial(&mut self) -> Result<Vec<u8>, Error> {
         let (next, token) = match std::mem::replace(&mut self.0, State::Failed) {
             State::Start(Credentials::Digest(account), _) => {
@@ -136,7 +140,8 @@ impl ClientExchange {
         Ok(token)
     }
 
-    /// Returns the next token, which must be sent even if it is empty, or `None` when nothing is left to send.
+    /// Returns the next token, which must be sent even if it is empty, or `None` when nothing is
+    /// left to send.
     pub fn step(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         let state = std::mem::replace(&mut self.0, State::Failed);
         check_length(challenge, TOKEN_BYTES_MAX)?;
@@ -175,7 +180,8 @@ impl ClientExchange {
         Ok(token)
     }
 
-    /// Whether the server has proved its identity. With GSSAPI this is so once the last token has been produced.
+    /// Whether the server has proved its identity. With GSSAPI this is so once the last token has
+    /// been produced.
     pub fn is_complete(&self) -> bool {
         matches!(self.0, State::Complete)
     }

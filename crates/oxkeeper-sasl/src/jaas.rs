@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const KERBEROS_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
+
 /// ZooKeeper uses DIGEST-MD5 with any module that only holds passwords, whatever its name suggests.
 const PASSWORD_MODULES: [&str; 3] = [
     "org.apache.zookeeper.server.auth.DigestLoginModule",
@@ -31,8 +32,8 @@ pub struct Section {
 }
 
 impl Jaas {
-    /// Reads the file that `java.security.auth.login.config` names: a path or `file:` URL, optionally after `=`.
-    /// It may contain `${property}`.
+    /// Reads the file that `java.security.auth.login.config` names: a path or `file:` URL,
+    /// optionally after `=`. It may contain `${property}`.
     pub fn load(path: &Path, properties: &Properties) -> Result<Jaas, Error> {
         let path = match path.to_str() {
             Some(text) => {
@@ -54,8 +55,9 @@ impl Jaas {
         Jaas::parse(&source, &String::from_utf8_lossy(&bytes), properties)
     }
 
-    /// Parses `text`, expanding `${property}` in values. `source` names it in errors. A property that is not set
-    /// is an error only when its section is used, since other programs may share the file.
+    /// Parses `text`, expanding `${property}` in values. `source` names it in errors. A property
+    /// that is not set is an error only when its section is used, since other programs may share
+    /// the file.
     pub fn parse(source: &str, text: &str, properties: &Properties) -> Result<Jaas, Error> {
         let mut parsed = jaas_syntax::parse(source, text, properties)?;
         // As in Java, this property overrides the file.
@@ -161,7 +163,8 @@ impl Section {
             .filter_map(|(key, password)| Some((key.strip_prefix("user_")?, password.0.as_str())))
     }
 
-    /// Checks that the modules are supported, runs `build`, and adds the section's location to any error.
+    /// Checks that the modules are supported, runs `build`, and adds the section's location to any
+    /// error.
     pub(crate) fn interpret<T>(
         &self,
         build: impl FnOnce() -> Result<T, Error>,
@@ -215,7 +218,8 @@ fn local_path(text: &str) -> PathBuf {
     }
 }
 
-/// A system property, including those that a JVM defines by itself and that JAAS files use in paths.
+/// A system property, including those that a JVM defines by itself and that JAAS files use in
+/// paths.
 pub(crate) fn property(properties: &Properties, name: &str) -> Option<String> {
     properties.get(name).cloned().or_else(|| match name {
         "/" | "file.separator" => Some("/".into()),

@@ -1,6 +1,8 @@
-//! The JAAS grammar, as accepted by the JDK's `ConfigFile`, `StreamTokenizer` and `PropertyExpander`.
+//! The JAAS grammar, as accepted by the JDK's `ConfigFile`, `StreamTokenizer` and
+//! `PropertyExpander`.
 //!
-//! Syntax errors never quote the input: after a misplaced quote, any token can be part of a password.
+//! Syntax errors never quote the input: after a misplaced quote, any token can be part of a
+//! password.
 
 use crate::{Error, Properties, Secret};
 use std::collections::BTreeMap;
@@ -34,7 +36,8 @@ struct Parser<'a> {
     token: Token,
     /// The line of `token`, or at the end of the file that of the last token.
     token_line: usize,
-    /// Java lets a line break end a string, so the error shows later. This line is its likely cause.
+    /// Java lets a line break end a string, so the error shows later. This line is its likely
+    /// cause.
     unclosed_quote: Option<usize>,
 }
 
@@ -44,7 +47,8 @@ pub(crate) fn parse(
     text: &str,
     properties: &Properties,
 ) -> Result<BTreeMap<String, Vec<Module>>, Error> {
-    // Java would make a byte order mark part of the first section's name, and then run without authentication.
+    // Java would make a byte order mark part of the first section's name, and then run without
+    // authentication.
     let text = text
         .trim_start_matches('\u{feff}')
         .replace("\r\n", "\n")
@@ -81,7 +85,8 @@ pub(crate) fn parse(
     Ok(sections)
 }
 
-/// Replaces each `${property}`. Unless `is_public`, an error does not quote the value, which may be a password.
+/// Replaces each `${property}`. Unless `is_public`, an error does not quote the value, which may be
+/// a password.
 pub(crate) fn expand(
     value: &str,
     properties: &Properties,
@@ -140,7 +145,8 @@ impl Parser<'_> {
             let key = self.text("an option, or ; after the last one")?;
             self.symbol(
                 '=',
-                "= after an option name (names and values with punctuation or spaces need double quotes)",
+                "= after an option name (names and values with punctuation or spaces need double \
+                 quotes)",
             )?;
             let line = self.token_line;
             let value = self.text("a value in double quotes")?;

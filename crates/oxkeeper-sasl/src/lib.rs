@@ -1,10 +1,11 @@
 //! SASL as ZooKeeper uses it: JAAS files, DIGEST-MD5 and GSSAPI (Kerberos).
 //!
-//! An exchange turns tokens into tokens; the caller transports them. As in ZooKeeper, the configuration fixes the
-//! mechanism, and no security layer is negotiated: SASL authenticates, and TLS protects the traffic.
+//! An exchange turns tokens into tokens; the caller transports them. As in ZooKeeper, the
+//! configuration fixes the mechanism, and no security layer is negotiated: SASL authenticates, and
+//! TLS protects the traffic.
 //!
-//! Kerberos uses the system's MIT GSSAPI library, loaded on first use. It reads files and contacts the KDC, so keep
-//! those exchanges off event loops ([`Mechanism::may_block`]).
+//! Kerberos uses the system's MIT GSSAPI library, loaded on first use. It reads files and contacts
+//! the KDC, so keep those exchanges off event loops ([`Mechanism::may_block`]).
 //!
 //! ```
 //! use oxkeeper_sasl::{Acceptor, Initiator, Jaas, Properties, ServerStep, Service};
@@ -76,7 +77,8 @@ impl fmt::Display for Mechanism {
     }
 }
 
-/// The kind of port that an exchange runs on. A DIGEST-MD5 response for one is invalid on the other.
+/// The kind of port that an exchange runs on. A DIGEST-MD5 response for one is invalid on the
+/// other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Service {

@@ -1,4 +1,5 @@
-//! Maps authenticated names to the IDs in `sasl` ACLs, like ZooKeeper's `KerberosName` and `SaslServerCallbackHandler`.
+//! Maps authenticated names to the IDs in `sasl` ACLs, like ZooKeeper's `KerberosName` and
+//! `SaslServerCallbackHandler`.
 
 use crate::{Error, Properties, kerberos};
 use regex_lite::Regex;
@@ -40,7 +41,8 @@ impl<'a> Principal<'a> {
     }
 }
 
-/// Applies `security.auth_to_local`, `kerberos.removeHostFromPrincipal` and `kerberos.removeRealmFromPrincipal`.
+/// Applies `security.auth_to_local`, `kerberos.removeHostFromPrincipal` and
+/// `kerberos.removeRealmFromPrincipal`.
 #[derive(Clone, Debug)]
 pub struct NameMapper {
     rules: Arc<[Rule]>,
@@ -99,8 +101,9 @@ impl NameMapper {
             let (rule, tail) = Rule::parse(rest).ok_or_else(|| {
                 Error::new(format!(
                     "security.auth_to_local: invalid rule at \"{rest:.200}\"; expected DEFAULT or \
-                     RULE:[n:format](regex)s/pattern/replacement/, without look-around, back-references, \
-                     nested classes or \\p classes other than POSIX ones such as \\p{{Alpha}}"
+                     RULE:[n:format](regex)s/pattern/replacement/, without look-around, \
+                     back-references, nested classes or \\p classes other than POSIX ones such as \
+                     \\p{{Alpha}}"
                 ))
             })?;
             rules.push(rule);
@@ -114,7 +117,8 @@ impl NameMapper {
         })
     }
 
-    /// Why names keep a host or realm that the settings remove: as in ZooKeeper, `DEFAULT` matches nothing without a default realm.
+    /// Why names keep a host or realm that the settings remove: as in ZooKeeper, `DEFAULT` matches
+    /// nothing without a default realm.
     pub fn warning(&self) -> Option<String> {
         let is_needed = (self.remove_host || self.remove_realm)
             && self.rules.iter().any(|rule| matches!(rule, Rule::Default));
@@ -124,7 +128,8 @@ impl NameMapper {
         ))
     }
 
-    /// A name that no rule shortens stays whole, so a foreign realm's `alice` never becomes the local one.
+    /// A name that no rule shortens stays whole, so a foreign realm's `alice` never becomes the
+    /// local one.
     pub fn map(&self, identity: &str) -> Result<String, Error> {
         if !identity.contains('@') {
             return Ok(identity.into());
@@ -232,7 +237,8 @@ impl Rule {
     }
 }
 
-/// Rewrites Java's `\Q...\E`, which generated rules put around realms, and its POSIX classes such as `\p{Alpha}`.
+/// Rewrites Java's `\Q...\E`, which generated rules put around realms, and its POSIX classes such
+/// as `\p{Alpha}`.
 fn translate(pattern: &str) -> String {
     let (mut out, mut chars, mut is_in_class) = (String::new(), pattern.chars(), false);
     while let Some(c) = chars.next() {

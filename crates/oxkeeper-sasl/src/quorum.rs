@@ -1,6 +1,7 @@
 //! The SASL exchange between servers, over a blocking stream whose timeouts the caller sets.
 //!
-//! Each message is a `QuorumAuthPacket`: a magic number, a status and a token. Neither side reads past its last packet.
+//! Each message is a `QuorumAuthPacket`: a magic number, a status and a token. Neither side reads
+//! past its last packet.
 
 use crate::{Acceptor, Initiator, ServerStep, TOKEN_BYTES_MAX};
 use std::io::{self, ErrorKind, Read, Write};
@@ -11,6 +12,7 @@ pub const MAGIC: [u8; 8] = 0xa0db_cafe_cafe_1234_u64.wrapping_neg().to_be_bytes(
 const IN_PROGRESS: i32 = 0;
 const SUCCESS: i32 = 1;
 const ERROR: i32 = -1;
+
 /// ZooKeeper sends at most five challenges before its verdict.
 const ROUNDS_MAX: usize = 6;
 
@@ -24,7 +26,8 @@ pub fn service_principal(pattern: &str, host: &str) -> String {
     }
 }
 
-/// The connecting side. Succeeds only if the server has proved its identity too. May block on the KDC.
+/// The connecting side. Succeeds only if the server has proved its identity too. May block on the
+/// KDC.
 pub fn initiate(
     stream: &mut (impl Read + Write),
     initiator: &Initiator,
@@ -147,6 +150,7 @@ mod tests {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.1.write(bytes)
         }
+
         fn flush(&mut self) -> io::Result<()> {
             Ok(())
         }

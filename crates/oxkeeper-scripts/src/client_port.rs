@@ -1,5 +1,6 @@
-//! Finds a server's client port: in zoo.cfg, in its own `server.N` line there or in the dynamic file, and last the TLS
-//! port. The order and the notes are those of ZooKeeper's `zkServer.sh status`.
+//! Finds a server's client port: in zoo.cfg, in its own `server.N` line there or in the dynamic
+//! file, and last the TLS port. The order and the notes are those of ZooKeeper's
+//! `zkServer.sh status`.
 
 use crate::zoo_cfg::ZooCfg;
 use oxkeeper_config::read_text;
@@ -23,10 +24,13 @@ pub struct Search {
 
 const NO_MYID: &str =
     "myid could not be determined, will not able to locate clientPort in the server configs.";
+
 const TO_DYNAMIC: &str =
     "Client port not found in static config file. Looking in dynamic config file.";
+
 const NOT_IN_SERVERS: &str = "Client port not found in the server configs";
 const TO_SECURE: &str = "Client port not found. Looking for secureClientPort in the static config.";
+
 const NO_CLIENT_PORT: &str =
     "Unable to find either secure or unsecure client port in any configs. Terminating.";
 
@@ -92,7 +96,8 @@ fn read_or_empty(path: &Path, unreadable: &mut Option<String>) -> ZooCfg {
     })
 }
 
-/// The part after the semicolon of `server.N=host:port:port;[host:]port`, where N is the server's own id.
+/// The part after the semicolon of `server.N=host:port:port;[host:]port`, where N is the server's
+/// own id.
 fn of_server_line(
     file: &ZooCfg,
     host: &str,

@@ -1,7 +1,8 @@
-//! The scripts' environment, as ZooKeeper's `zkEnv.sh` sets it up: the configuration and log locations, and the
-//! variables of `zookeeper-env.sh` and `java.env`.
+//! The scripts' environment, as ZooKeeper's `zkEnv.sh` sets it up: the configuration and log
+//! locations, and the variables of `zookeeper-env.sh` and `java.env`.
 //!
-//! Variables that locate or size a JVM (JAVA_HOME, CLASSPATH, ZK_SERVER_HEAP, ...) do not affect them.
+//! Variables that locate or size a JVM (JAVA_HOME, CLASSPATH, ZK_SERVER_HEAP, ...) do not affect
+//! them.
 
 use crate::container::conf_dir_in_use;
 use crate::shell_file::{self, Changes};
@@ -33,11 +34,12 @@ impl Environment {
         }
     }
 
-    /// Sources the two files in the configuration directory, if they exist. An error means that one ended the script,
-    /// which has been reported.
+    /// Sources the two files in the configuration directory, if they exist. An error means that one
+    /// ended the script, which has been reported.
     pub fn read(words: Vec<String>) -> Result<Environment, ExitCode> {
         let mut environment = Environment::new(words);
-        // Resolved once: a sourced file may change the working directory, and `restart` comes here again.
+        // Resolved once: a sourced file may change the working directory, and `restart` comes here
+        // again.
         static BIN_DIR: OnceLock<PathBuf> = OnceLock::new();
         let bin = BIN_DIR
             .get_or_init(|| bin_dir(&environment.called))
@@ -114,7 +116,8 @@ impl Environment {
         self.value(name).unwrap_or_default()
     }
 
-    /// Path of zoo.cfg. `other` names another one: a file of the configuration's directory, or a path.
+    /// Path of zoo.cfg. `other` names another one: a file of the configuration's directory, or a
+    /// path.
     pub fn config(&self, other: Option<&str>) -> String {
         match other.filter(|other| !other.is_empty()) {
             Some(path) if path.contains('/') => path.to_owned(),
@@ -185,7 +188,8 @@ impl Environment {
     fn source(&mut self, name: &str) -> Result<(), ExitCode> {
         let path = self.in_config_dir(name);
         if Path::new(&path).is_file() {
-            // Users who may not read the server's secrets can still run `status` or the shell, as with ZooKeeper.
+            // Users who may not read the server's secrets can still run `status` or the shell, as
+            // with ZooKeeper.
             let starts_server = self.words.first().is_some_and(|word| {
                 matches!(word.as_str(), "start" | "start-foreground" | "restart")
             });
@@ -217,7 +221,8 @@ fn found_in_path(name: &str) -> PathBuf {
         .unwrap_or_else(|| name.into())
 }
 
-/// The directory of the link that was called, not of its target, because the configuration is next to the link.
+/// The directory of the link that was called, not of its target, because the configuration is next
+/// to the link.
 fn bin_dir(called: &str) -> PathBuf {
     let called = if called.contains('/') {
         PathBuf::from(called)

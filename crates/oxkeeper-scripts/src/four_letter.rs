@@ -1,4 +1,5 @@
-//! Four-letter words for the scripts: selects the transport, and adds the address and advice to errors.
+//! Four-letter words for the scripts: selects the transport, and adds the address and advice to
+//! errors.
 
 use crate::fail;
 use oxkeeper_client::four_letter::query_blocking;
@@ -29,7 +30,8 @@ pub fn ask(host: &str, port: u16, tls: &Tls, word: &str, timeout: Duration) -> i
 pub fn print(host: &str, port: u16, tls: &Tls, word: &str) -> ExitCode {
     match ask(host, port, tls, word, PATIENCE) {
         Ok(response) if response.is_empty() && !MAY_BE_EMPTY.contains(&word) => fail(&format!(
-            "{host}:{port}: connection closed without a response; check the word, and whether the port requires TLS"
+            "{host}:{port}: connection closed without a response; check the word, and whether the \
+             port requires TLS"
         )),
         Ok(response) => match writeln!(io::stdout(), "{response}") {
             Err(error) if error.kind() != ErrorKind::BrokenPipe => {
@@ -48,7 +50,8 @@ pub(crate) fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
         ErrorKind::ConnectionRefused => "check that the server is running and listens on this port",
         ErrorKind::InvalidData => {
-            "check the client certificate and the trusted CAs (-Dzookeeper.ssl.* in CLIENT_JVMFLAGS)"
+            "check the client certificate and the trusted CAs (-Dzookeeper.ssl.* in \
+             CLIENT_JVMFLAGS)"
         }
         ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof => {
             "check whether this port uses TLS, and the server's log"
@@ -97,7 +100,8 @@ mod tests {
             error.to_string(),
             format!("127.0.0.1:{port}: no response within 50ms")
         );
-        // Nothing can listen on this port, whereas a dropped listener may live on in a forked child.
+        // Nothing can listen on this port, whereas a dropped listener may live on in a forked
+        // child.
         let held = std::net::TcpStream::connect(silent.local_addr().unwrap()).unwrap();
         let port = held.local_addr().unwrap().port();
         let error = ask("127.0.0.1", port, &None, "ruok", PATIENCE).unwrap_err();

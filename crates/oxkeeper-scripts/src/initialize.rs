@@ -1,5 +1,5 @@
-//! `zkServer-initialize.sh`: creates the empty directories of a new server. Output and exit status match ZooKeeper's
-//! script. A directory in use by a server is never touched, even with `--force`.
+//! `zkServer-initialize.sh`: creates the empty directories of a new server. Output and exit status
+//! match ZooKeeper's script. A directory in use by a server is never touched, even with `--force`.
 
 use crate::environment::Environment;
 use crate::zoo_cfg::ZooCfg;
@@ -106,7 +106,8 @@ fn initialize(task: &Task) -> Result<(), String> {
     } else {
         let there = |(what, dir): (&str, &str)| {
             let text = format!(
-                "ZooKeeper {what} directory already exists at {dir} (or use --force to force re-initialization)"
+                "ZooKeeper {what} directory already exists at {dir} (or use --force to force \
+                 re-initialization)"
             );
             Path::new(dir).join(VERSION_DIR).is_dir().then_some(text)
         };

@@ -1,6 +1,8 @@
-//! The scripts that start, stop and query servers, under the names that operators, charts and images call.
+//! The scripts that start, stop and query servers, under the names that operators, charts and
+//! images call.
 //!
-//! They treat the server as a black box: they start the binary, read its configuration and send four-letter words.
+//! They treat the server as a black box: they start the binary, read its configuration and send
+//! four-letter words.
 
 pub mod client_port;
 pub mod container;
@@ -26,7 +28,8 @@ fn say(text: &str) {
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }
 
-/// The path of this binary. On macOS `current_exe` may be the link that was called, whose name would select a script.
+/// The path of this binary. On macOS `current_exe` may be the link that was called, whose name
+/// would select a script.
 fn own_binary() -> std::io::Result<std::path::PathBuf> {
     std::env::current_exe().map(|path| path.canonicalize().unwrap_or(path))
 }

@@ -1,4 +1,5 @@
-//! `oxkeeper install-links`: creates the links through which the binary runs as ZooKeeper's scripts.
+//! `oxkeeper install-links`: creates the links through which the binary runs as ZooKeeper's
+//! scripts.
 
 use crate::{fail, say};
 use oxkeeper_storage::check_access;
@@ -6,8 +7,9 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// Creates a link for each name in `dir`. They point to that directory's `oxkeeper` if it has one, so that both can be
-/// moved together, and otherwise to this binary. Other files are replaced only with `replace`.
+/// Creates a link for each name in `dir`. They point to that directory's `oxkeeper` if it has one,
+/// so that both can be moved together, and otherwise to this binary. Other files are replaced only
+/// with `replace`.
 pub fn install(dir: &Path, names: &[&str], replace: bool) -> ExitCode {
     let done = target(dir).and_then(|target| {
         names.iter().try_for_each(|name| {

@@ -1,4 +1,5 @@
-//! Carries `umask`, `ulimit` and `cd` from a sourced shell file over to this process, and so to the server it starts.
+//! Carries `umask`, `ulimit` and `cd` from a sourced shell file over to this process, and so to the
+//! server it starts.
 
 use rustix::fs::{Mode, RawMode};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
@@ -16,7 +17,8 @@ const LIMITS: [(char, Resource); 9] = [
     ('v', Resource::As),
 ];
 
-/// Shell commands that print one line each: the umask, every soft and hard limit, and the working directory.
+/// Shell commands that print one line each: the umask, every soft and hard limit, and the working
+/// directory.
 pub fn report_script() -> String {
     let limits =
         LIMITS.map(|(letter, _)| format!("ulimit -S{letter} || echo; ulimit -H{letter} || echo; "));

@@ -1,4 +1,5 @@
-//! Reads the variables that a shell file sets, with a shell if there is one, and otherwise line by line.
+//! Reads the variables that a shell file sets, with a shell if there is one, and otherwise line by
+//! line.
 
 use crate::environment::Environment;
 use crate::{FAILED, fail, note, process_state, say};
@@ -12,8 +13,10 @@ pub type Changes = BTreeMap<String, Option<String>>;
 
 /// ZooKeeper's scripts are bash's, so their files may be, too.
 const SHELLS: &[&str] = &["/bin/bash", "/usr/bin/bash", "/bin/sh"];
+
 /// Separates the file's own output, the process state and the variables.
 const MARK: &str = "\0\0";
+
 /// A shell sets them for itself.
 const SHELL_VARIABLES: &[&str] = &[
     "_",
@@ -24,8 +27,8 @@ const SHELL_VARIABLES: &[&str] = &[
     "OXKEEPER_SHELL_TEXT",
 ];
 
-/// Returns the variables that the file changes, and applies its `umask`, `ulimit` and `cd` to this process.
-/// An error, or an `exit` in the file, has already been reported.
+/// Returns the variables that the file changes, and applies its `umask`, `ulimit` and `cd` to this
+/// process. An error, or an `exit` in the file, has already been reported.
 pub fn read(path: &Path, environment: &Environment) -> Result<Changes, ExitCode> {
     let unreadable = |error| {
         fail(&format!(
@@ -39,7 +42,8 @@ pub fn read(path: &Path, environment: &Environment) -> Result<Changes, ExitCode>
         return plain(path, &source, environment);
     };
     let mut command = Command::new(shell);
-    // A shell would misread CRLF, a byte order mark or UTF-16, so such a file is passed as decoded text.
+    // A shell would misread CRLF, a byte order mark or UTF-16, so such a file is passed as decoded
+    // text.
     let load =
         if source.contains("\r\n") || encoding != Encoding::Latin1 && source.as_bytes() != bytes {
             command.env("OXKEEPER_SHELL_TEXT", source.replace("\r\n", "\n"));
@@ -105,8 +109,8 @@ fn changes(variables: &str, environment: &Environment) -> Changes {
         .collect()
 }
 
-/// Without a shell, only `NAME=value` and `export NAME=value` are understood, with `$NAME` in the value. Other lines
-/// are reported.
+/// Without a shell, only `NAME=value` and `export NAME=value` are understood, with `$NAME` in the
+/// value. Other lines are reported.
 fn plain(path: &Path, text: &str, environment: &Environment) -> Result<Changes, ExitCode> {
     let (mut changes, mut known) = (Changes::new(), environment.clone());
     for (at, line) in text.lines().enumerate() {

@@ -45,9 +45,9 @@ pub fn of_script(environment: &Environment, config: &ZooCfg) -> Result<Tls, Stri
         .transpose()
 }
 
-/// For a local probe without a certificate of its own. It presents the server's, whose CA the server most likely
-/// trusts. It does not verify the server: it sends no secret, and would otherwise restart a server that does not use
-/// its new certificate yet.
+/// For a local probe without a certificate of its own. It presents the server's, whose CA the
+/// server most likely trusts. It does not verify the server: it sends no secret, and would
+/// otherwise restart a server that does not use its new certificate yet.
 pub fn of_server(environment: &Environment, config: &ZooCfg) -> Result<Tls, String> {
     let flags = flags(environment, jvm::SERVER)?;
     let find = |key: &str| {
@@ -59,7 +59,8 @@ pub fn of_server(environment: &Environment, config: &ZooCfg) -> Result<Tls, Stri
     let options =
         client::options(&client::without_crls(&find)).map_err(|error| error.to_string())?;
     let probe = Context::for_probe(options.clone()).or_else(|error| {
-        // The server may still use the store that it loaded earlier, and a refusal also shows that it is alive.
+        // The server may still use the store that it loaded earlier, and a refusal also shows that
+        // it is alive.
         note(&format!("{error}; probing without a client certificate"));
         Context::for_probe(Options {
             key_store: None,

@@ -21,7 +21,11 @@ impl ZooCfg {
             _ => format!("{shown}: cannot read the configuration file: {error}"),
         })?;
         let mut entries = properties::parse(&text).map_err(|error| {
-            format!("{shown}:{}: expected four hexadecimal digits after \\u; write \\\\ for a backslash", error.line)
+            format!(
+                "{shown}:{}: expected four hexadecimal digits after \\u; write \\\\ for a \
+                 backslash",
+                error.line
+            )
         })?;
         for entry in entries
             .iter_mut()

@@ -1,4 +1,5 @@
-//! Measures the time from `start` to a first acknowledged write: `cargo run -p oxkeeper-server --example startup_time`.
+//! Measures the time from `start` to a first acknowledged write:
+//! `cargo run -p oxkeeper-server --example startup_time`.
 
 use oxkeeper_server::oxkeeper_client::CreateMode;
 use oxkeeper_server::oxkeeper_client::blocking::Client;

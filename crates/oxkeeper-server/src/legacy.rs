@@ -39,11 +39,13 @@ moved_module!(
     "use core::replica",
     super::core_loop_adapters::StateMachine as Driven
 );
+
 moved_module!(
     rounds,
     "use shared::read_barrier",
     crate::shared::read_barrier::ReadBarrier as Rounds
 );
+
 moved_module!(duty, "use shared::combiner", crate::shared::combiner::{Combiner as Duty, *});
 moved_module!(handover, "use shared::state", crate::shared::state::{SharedState as Handover, *});
 moved_module!(history, "use shared::history", crate::shared::history::{StorageContext as ServerSide, *});
@@ -57,11 +59,13 @@ impl<S> SharedState<S> {
     pub fn shared(&self) -> RwLockReadGuard<'_, S> {
         self.read()
     }
+
     #[doc(hidden)]
     #[deprecated(note = "use try_read")]
     pub fn try_shared(&self) -> Option<RwLockReadGuard<'_, S>> {
         self.try_read()
     }
+
     #[doc(hidden)]
     #[deprecated(note = "use write")]
     pub fn exclusive(&self) -> RwLockWriteGuard<'_, S> {

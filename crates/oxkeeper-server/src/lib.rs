@@ -1,4 +1,5 @@
-//! A ZooKeeper-compatible server to embed in a program or a test. Start with [`Server`] and [`TestEnsemble`].
+//! A ZooKeeper-compatible server to embed in a program or a test. Start with [`Server`] and
+//! [`TestEnsemble`].
 //!
 //! ```
 //! use oxkeeper_server::{Server, oxkeeper_client::CreateMode};
@@ -17,7 +18,8 @@
 //!
 //! # Internals
 //!
-//! The modules below are the server's I/O layer: sockets, threads, clocks and files around the replica, which makes the decisions.
+//! The modules below are the server's I/O layer: sockets, threads, clocks and files around the
+//! replica, which makes the decisions.
 //!
 //! A module imports only from the rows below it. `cargo xtask tidy` enforces this.
 //!

@@ -15,12 +15,14 @@ mod primitives {
         pub fn new() -> Condvar {
             Condvar(loom::sync::Condvar::new())
         }
+
         pub fn wait<'a, T>(
             &self,
             guard: MutexGuard<'a, T>,
         ) -> std::sync::LockResult<MutexGuard<'a, T>> {
             self.0.wait(guard)
         }
+
         pub fn wait_timeout<'a, T>(
             &self,
             guard: MutexGuard<'a, T>,
@@ -28,14 +30,17 @@ mod primitives {
         ) -> std::sync::LockResult<MutexGuard<'a, T>> {
             self.0.wait(guard)
         }
+
         pub fn notify_one(&self) {
             self.0.notify_one();
         }
+
         pub fn notify_all(&self) {
             self.0.notify_all();
         }
     }
 }
+
 #[allow(dead_code)]
 #[path = "../src/shared/combiner.rs"]
 mod combiner;
@@ -46,6 +51,7 @@ use oxkeeper_types::Millis;
 use std::time::Duration;
 
 const LATER: Millis = Millis(i64::MAX);
+
 /// The last event.
 const STOP: u8 = 0;
 
@@ -79,6 +85,7 @@ impl Core {
             }
         }
     }
+
     fn run(&self) {
         while self.duty.wait(|_| Duration::from_secs(1)) {
             self.work(usize::MAX);

@@ -544,9 +544,13 @@ fn ipv4_clients_keep_their_ipv4_address() {
     assert_eq!(client.call(&get(2, "/mine", false)).error, 0);
 }
 
-/// Nothing is synced before three transactions wait for it; handshakes count, and are not throttled.
-const THREE_AT_A_TIME: &str = "flushDelay=600000\nmaxWriteQueuePollTime=600000\nmaxBatchSize=3\n\
-    minSessionTimeout=1000\nmaxSessionTimeout=600000\n";
+/// Nothing is synced before three transactions wait for it; handshakes count, and are not
+/// throttled.
+const THREE_AT_A_TIME: &str = "flushDelay=600000\n\
+                               maxWriteQueuePollTime=600000\n\
+                               maxBatchSize=3\n\
+                               minSessionTimeout=1000\n\
+                               maxSessionTimeout=600000\n";
 
 fn is_silent(client: &mut Client) -> bool {
     client
@@ -572,6 +576,7 @@ fn join(server: &TestServer, timeouts: &[i32]) -> Vec<Client> {
             .collect()
     })
 }
+
 const FOR_EVER: i32 = 600_000;
 
 #[test]
@@ -724,7 +729,8 @@ fn latency_check_drops_requests_older_than_the_session_timeout() {
 fn enforced_authentication_rejects_anonymous_clients() {
     for lines in [
         "enforce.auth.enabled=true\nenforce.auth.schemes=digest",
-        "sessionRequireClientSASLAuth=true\nauthProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+        "sessionRequireClientSASLAuth=true\n\
+         authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
     ] {
         let server = TestServer::start(lines);
         let mut client = server.client();

@@ -1,5 +1,6 @@
-//! What a server does with its disk: when it fails, the server ends, and acknowledges nothing more; when a thread of it fails, it
-//! ends as well. The server of each such case runs in a process of its own, which is this test once more.
+//! What a server does with its disk: when it fails, the server ends, and acknowledges nothing more;
+//! when a thread of it fails, it ends as well. The server of each such case runs in a process of
+//! its own, which is this test once more.
 
 use crate::common::*;
 use crate::watched_disk::{Call, WatchedDisk};
@@ -85,7 +86,8 @@ fn a_server_that_trusts_a_log_without_a_snapshot_writes_one_at_once() {
 /// Set for the process whose thread is to fail.
 const FAILING_THREAD: &str = "OXKEEPER_TEST_FAILING_THREAD";
 
-/// Runs until the fault ends the process, which would otherwise hold its port open and answer nobody.
+/// Runs until the fault ends the process, which would otherwise hold its port open and answer
+/// nobody.
 fn serve_until_a_thread_fails() -> ! {
     panics::end_the_process();
     let armed = Arc::new(AtomicBool::new(false));

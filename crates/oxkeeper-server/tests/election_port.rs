@@ -1,4 +1,5 @@
-//! The election port as peers see it: who dials, what is resent, and which failures are reported when.
+//! The election port as peers see it: who dials, what is resent, and which failures are reported
+//! when.
 
 use crate::peer_common::*;
 use oxkeeper_proto::election::{Greeting, Notification, PeerState};

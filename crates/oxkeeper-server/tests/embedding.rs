@@ -210,7 +210,8 @@ fn panic_stops_only_the_server() {
 
 const RESTORE: &str = "admin.enableServer=true\nadmin.restore.enabled=true";
 
-/// Creates `/replaced` and restricts `/`, as a restore requires. Returns the snapshot of an empty tree.
+/// Creates `/replaced` and restricts `/`, as a restore requires. Returns the snapshot of an empty
+/// tree.
 fn prepare_restore(client: &Client) -> Vec<u8> {
     create(client, "/replaced").unwrap();
     client.auth("digest", b"root:secret").unwrap();
@@ -284,9 +285,16 @@ fn member_restarts_after_its_membership_moved_to_a_dynamic_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = |id: i64| dir.path().join(format!("{id}.cfg"));
     let builder = TestEnsemble::builder().configure(|id, member| {
-        let text = "tickTime=2000\ninitLimit=10\nsyncLimit=5\nadmin.enableServer=false\nreconfigEnabled=true";
+        let text = "tickTime=2000\n\
+                    initLimit=10\n\
+                    syncLimit=5\n\
+                    admin.enableServer=false\n\
+                    reconfigEnabled=true";
         std::fs::write(file(id), text).unwrap();
-        member.config_file(file(id)).in_memory().set("preAllocSize", 64)
+        member
+            .config_file(file(id))
+            .in_memory()
+            .set("preAllocSize", 64)
     });
     let mut ensemble = builder.start().unwrap();
     eventually("zoo.cfg is rewritten", || {
@@ -346,8 +354,12 @@ fn membership_write_failure_halts_the_member() {
     let dir = tempfile::tempdir().unwrap();
     let builder = TestEnsemble::builder().configure(|id, member| {
         let file = dir.path().join(format!("{id}.cfg"));
-        let text =
-            "dataDir=/data\ntickTime=2000\ninitLimit=10\nsyncLimit=5\nadmin.enableServer=false\nreconfigEnabled=true";
+        let text = "dataDir=/data\n\
+                    tickTime=2000\n\
+                    initLimit=10\n\
+                    syncLimit=5\n\
+                    admin.enableServer=false\n\
+                    reconfigEnabled=true";
         std::fs::write(&file, text).unwrap();
         if id == 1 {
             // A directory blocks the temporary file of the first membership.

@@ -1,4 +1,5 @@
-//! A stopped server leaves no thread, descriptor or memory behind. The counts are per process, so this file has one test.
+//! A stopped server leaves no thread, descriptor or memory behind. The counts are per process, so
+//! this file has one test.
 #![cfg(target_os = "linux")]
 
 use oxkeeper_server::oxkeeper_client::CreateMode;
@@ -22,6 +23,7 @@ unsafe impl GlobalAlloc for Counting {
         // SAFETY: the caller upholds the same contract.
         unsafe { System.alloc(layout) }
     }
+
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         LIVE_BYTES.fetch_sub(layout.size(), Relaxed);
         // SAFETY: the caller upholds the same contract.
@@ -75,7 +77,12 @@ fn with_features(builder: ServerBuilder, dir: &Path) -> ServerBuilder {
     let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../oxkeeper-tls/tests/stores");
     let (own, trusted) = (stores.join("member.pem"), stores.join("ca.pem"));
     builder
-        .config_text("admin.enableServer=true\nadmin.serverPort=0\njvm.pause.monitor=true\npathStats.enabled=true")
+        .config_text(
+            "admin.enableServer=true\n\
+             admin.serverPort=0\n\
+             jvm.pause.monitor=true\n\
+             pathStats.enabled=true",
+        )
         .config_text("secureClientPort=0\naudit.enable=true")
         .set("log.dir", dir.display())
         .set("ssl.keyStore.location", own.display())

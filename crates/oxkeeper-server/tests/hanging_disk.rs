@@ -1,4 +1,5 @@
-//! A server with a hung disk accepts a bounded amount of work, leaves the quorum, and rejoins when the disk recovers.
+//! A server with a hung disk accepts a bounded amount of work, leaves the quorum, and rejoins when
+//! the disk recovers.
 
 use crate::common::*;
 use crate::watched_disk::Gate;

@@ -57,7 +57,8 @@ impl Fixture {
         eventually("8 MiB to be in flight", || self.in_flight() == 28);
     }
 
-    /// Sends the requests, and blocks the disk until at least this many writes and syncs are in flight.
+    /// Sends the requests, and blocks the disk until at least this many writes and syncs are in
+    /// flight.
     fn send_together(&self, client: &mut Client, requests: &[Vec<u8>], writes: usize) {
         let _shut = self.gate.shut();
         client.send(&requests.concat());

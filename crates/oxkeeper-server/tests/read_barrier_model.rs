@@ -1,14 +1,15 @@
-//! Model check that a read sees every COMMIT that arrived before it: all interleavings of the core, the thread that
-//! queues a COMMIT, and a reading connection.
+//! Model check that a read sees every COMMIT that arrived before it: all interleavings of the core,
+//! the thread that queues a COMMIT, and a reading connection.
 //!
-//! The production file is compiled a second time, against loom's locks. Besides the rule itself, each of its steps is shown to be
-//! needed: without it the check fails.
+//! The production file is compiled a second time, against loom's locks. Besides the rule itself,
+//! each of its steps is shown to be needed: without it the check fails.
 
 #[allow(dead_code)]
 mod primitives {
     pub use loom::sync::atomic::{AtomicU64, Ordering};
     pub use loom::sync::{Mutex, MutexGuard};
 }
+
 #[allow(dead_code)]
 #[path = "../src/shared/read_barrier.rs"]
 mod read_barrier;
@@ -41,14 +42,16 @@ impl Server {
         }
         self.wake.notify_one();
     }
+
     fn wait_for_events(&self) {
         let mut queue = self.queue.lock().unwrap();
         while *queue == 0 {
             queue = self.wake.wait(queue).unwrap();
         }
     }
-    /// One round of the core. `own`: a quorum has just acknowledged a proposal of this leader, which notifies its
-    /// followers (`tells`) before it applies.
+
+    /// One round of the core. `own`: a quorum has just acknowledged a proposal of this leader,
+    /// which notifies its followers (`tells`) before it applies.
     fn round(&self, own: Option<bool>, tell: impl FnOnce()) {
         let taken = {
             let mut queue = self.queue.lock().unwrap();
@@ -66,6 +69,7 @@ impl Server {
             self.bell.notify_one();
         });
     }
+
     /// What a connection does before it reads.
     fn read(&self) -> usize {
         match self.rounds.outstanding() {
@@ -73,6 +77,7 @@ impl Server {
             None => *self.tree.read().unwrap(),
         }
     }
+
     fn read_behind(&self, round: u64) -> usize {
         if self.rounds.wait(round, READER) {
             let mut woken = self.woken.lock().unwrap();
@@ -85,7 +90,8 @@ impl Server {
     }
 }
 
-/// On a learner: the COMMIT is in the queue before the read begins; the core takes it, or goes round once before.
+/// On a learner: the COMMIT is in the queue before the read begins; the core takes it, or goes
+/// round once before.
 fn learner(said: bool) {
     loom::model(move || {
         let server = Arc::new(Server::default());

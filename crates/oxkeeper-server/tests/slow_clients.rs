@@ -1,5 +1,5 @@
-//! Sessions whose requests or output are held up: a client that keeps sending keeps its session, a silent one loses it, and
-//! no backlog delays the news.
+//! Sessions whose requests or output are held up: a client that keeps sending keeps its session, a
+//! silent one loses it, and no backlog delays the news.
 
 use crate::common::*;
 use crate::watched_disk::{Gate, WatchedDisk};

@@ -1,12 +1,14 @@
 //! Model check of the state lock: every interleaving of the core and one reading connection.
 //!
-//! The production file is compiled again with loom's locks. The check must fail when the read omits the drain.
+//! The production file is compiled again with loom's locks. The check must fail when the read omits
+//! the drain.
 
 #[allow(dead_code)]
 mod primitives {
     pub use loom::sync::atomic::{AtomicBool, Ordering};
     pub use loom::sync::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 }
+
 #[allow(dead_code)]
 #[path = "../src/shared/state.rs"]
 mod state;
@@ -31,7 +33,8 @@ fn check_stream(stream: &[u8]) {
     }
 }
 
-/// The core changes the data and announces it; the connection reads twice. `read` is one read of the connection.
+/// The core changes the data and announces it; the connection reads twice. `read` is one read of
+/// the connection.
 fn check(read: fn(&SharedState<u8>, &Outbox<()>, &mut Vec<u8>)) {
     loom::model(move || {
         let state = Arc::new(SharedState::new(OLD_DATA));
@@ -83,7 +86,8 @@ fn draining_before_the_read_lock_is_not_enough() {
     });
 }
 
-/// As above, but the connection lends out its stream before each read, and the core sends the event itself where it finds the stream.
+/// As above, but the connection lends out its stream before each read, and the core sends the event
+/// itself where it finds the stream.
 fn check_lending(send: fn(&Outbox<()>, &Lent<Vec<u8>>)) {
     loom::model(move || {
         let shared = Arc::new((

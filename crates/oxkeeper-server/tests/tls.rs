@@ -50,7 +50,8 @@ fn certificate_identity_applies_from_the_first_request() {
 
 #[test]
 fn the_built_in_provider_may_be_configured_under_another_name() {
-    let provider = "ssl.authProvider=own\nauthProvider.own=org.apache.zookeeper.server.auth.X509AuthenticationProvider\n";
+    let provider = "ssl.authProvider=own\n\
+                    authProvider.own=org.apache.zookeeper.server.auth.X509AuthenticationProvider\n";
     let server = TestServer::start(&(port_lines() + provider));
     let found = ids(connect(server.secure_address.unwrap(), Some("member.pem")));
     assert!(

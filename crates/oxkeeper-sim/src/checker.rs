@@ -63,7 +63,8 @@ impl World {
             host.ends.on_start(last).unwrap_or_else(|how| {
                 check.fail("Durability", format!("server {} {how}", h + 1));
             });
-            // Its peers cannot tell an impostor under its ID from a ZooKeeper server whose disk was then replaced.
+            // Its peers cannot tell an impostor under its ID from a ZooKeeper server whose disk was
+            // then replaced.
             let may_be_impersonated = check.has_strangers || Others::of(options).liars;
             let is_excused =
                 |why: &String| may_be_impersonated && why.contains("its data directory is empty");
@@ -136,7 +137,8 @@ impl World {
                 }
                 let quorums =
                     Quorums::new(&host.list, host.proposed.as_ref().or(host.kept.as_ref()));
-                // After a reconfiguration that removes this leader's vote, its successor commits the remaining proposals.
+                // After a reconfiguration that removes this leader's vote, its successor commits
+                // the remaining proposals.
                 if host.list.voters().any(|voter| voter.id == host.id) {
                     check.on_ack(h, running, &zab, &quorums);
                 }
@@ -156,7 +158,8 @@ impl World {
                 is_closed,
             } if !is_closed => check.on_request(h, &asked, &persists),
             Observation::Asked { .. } => {}
-            // An observer master must respond in arrival order, whether or not it holds the request.
+            // An observer master must respond in arrival order, whether or not it holds the
+            // request.
             Observation::Held(_) if check.is_follower(h) => {}
             Observation::Held(link) => check.on_request_held(h, link),
             Observation::Transfer(event) => {
@@ -275,6 +278,7 @@ impl World {
     pub(crate) fn applied(&self, h: usize) -> Option<Zxid> {
         Some(self.hosts[h].running.as_ref()?.applied.0)
     }
+
     pub(crate) fn points(&self) -> Vec<(&'static str, u64)> {
         machine::with(|kernel| kernel.points.values().copied().collect())
     }

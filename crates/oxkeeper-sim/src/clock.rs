@@ -29,6 +29,7 @@ impl Clock {
         }
         clock
     }
+
     /// A clock without offset or drift.
     pub fn exact() -> Clock {
         Clock {
@@ -38,16 +39,20 @@ impl Clock {
             rate_ppm: 1_000_000,
         }
     }
+
     pub fn rate_ppm(&self) -> i64 {
         self.rate_ppm
     }
+
     fn mono(&self, now: u64) -> i64 {
         self.mono_us + (now - self.anchor_us) as i64 * self.rate_ppm / 1_000_000
     }
+
     /// The monotonic clock in microseconds.
     pub fn monotonic_us(&self, now: u64) -> u64 {
         self.mono(now).max(0) as u64
     }
+
     pub fn now(&self, now: u64) -> Now {
         let mono = self.mono(now) / 1000;
         Now {
@@ -55,6 +60,7 @@ impl Clock {
             wall: Millis(mono + self.wall_offset_ms),
         }
     }
+
     /// When the monotonic clock shows `deadline`, in simulated time.
     pub fn when(&self, deadline: Millis) -> u64 {
         let ahead = deadline
@@ -64,21 +70,25 @@ impl Clock {
             .max(0);
         self.anchor_us + (i128::from(ahead) * 1_000_000 / i128::from(self.rate_ppm)) as u64 + 1000
     }
+
     /// The same in microseconds, without the millisecond of margin.
     pub fn when_us(&self, deadline: u64) -> u64 {
         let ahead = i128::from(deadline as i64 - self.mono_us).max(0);
         let rate = i128::from(self.rate_ppm);
         self.anchor_us + ((ahead * 1_000_000 + rate - 1) / rate) as u64
     }
+
     pub fn set_rate(&mut self, now: u64, rate_ppm: i64) {
         self.mono_us = self.mono(now);
         self.anchor_us = now;
         self.rate_ppm = rate_ppm;
     }
+
     /// Steps the wall clock.
     pub fn jump(&mut self, ms: i64) {
         self.wall_offset_ms += ms;
     }
+
     /// Advances both clocks, as after a suspend. The `wall-clock-timeouts` mutant also uses this.
     pub fn leap(&mut self, ms: i64) {
         self.mono_us += ms.max(0) * 1000;

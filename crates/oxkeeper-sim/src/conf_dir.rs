@@ -1,4 +1,5 @@
-//! The directory in which a server stores its membership. Writes can fail, and the process can crash before or after one.
+//! The directory in which a server stores its membership. Writes can fail, and the process can
+//! crash before or after one.
 //!
 //! Rule MembershipStored: a server applies nothing under a membership that it has not written.
 

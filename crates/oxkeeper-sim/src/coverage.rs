@@ -1,7 +1,9 @@
-//! What runs have seen, and how much of it they must see: a change of the simulated world must not quietly stop testing something.
+//! What runs have seen, and how much of it they must see: a change of the simulated world must not
+//! quietly stop testing something.
 //!
-//! Everything that is counted has a name: the fields of [`Counts`], the kinds of lines of a transcript (`start`, `disk failed`), `fault` with
-//! its variant, the points of a server's work as often as they were passed (`before TRUNC`), and `crash` with the point at which a server was
+//! Everything that is counted has a name: the fields of [`Counts`], the kinds of lines of a
+//! transcript (`start`, `disk failed`), `fault` with its variant, the points of a server's work as
+//! often as they were passed (`before TRUNC`), and `crash` with the point at which a server was
 //! made to. To hold something new, add a line to [`FLOORS`].
 
 use crate::check::Counts;
@@ -301,7 +303,8 @@ const POINTS: [&str; 3] = ["before ", "after ", "crash "];
 /// Fewer seeds than this differ too much.
 const SEEDS_MIN: u64 = 1000;
 
-/// The counters by their names. Their derived `Debug` says both, so that a new one needs no second list.
+/// The counters by their names. Their derived `Debug` says both, so that a new one needs no second
+/// list.
 pub fn named(counts: &Counts) -> impl Iterator<Item = (String, u64)> {
     let text = format!("{counts:?}");
     let fields = text.trim_start_matches("Counts { ").trim_end_matches(" }");
@@ -380,7 +383,8 @@ impl Coverage {
         }
     }
 
-    /// A row for each floor, and what else was counted in a line of its own, but for points of a server's work.
+    /// A row for each floor, and what else was counted in a line of its own, but for points of a
+    /// server's work.
     pub fn table(&self) -> String {
         let row = |floor: &Floor| {
             format!(
@@ -413,8 +417,9 @@ impl Coverage {
         let sentence = |floor: &Floor| {
             let (seen, least) = (self.of(floor.name), self.least(floor));
             format!(
-                "in {} seeds {} {seen} times, and {least} is the least there may be: the simulated world has stopped to test this, or \
-                 the floor of '{}' in crates/oxkeeper-sim/src/coverage.rs is out of date",
+                "in {} seeds {} {seen} times, and {least} is the least there may be: the \
+                 simulated world has stopped to test this, or the floor of '{}' in \
+                 crates/oxkeeper-sim/src/coverage.rs is out of date",
                 self.seeds, floor.what, floor.name
             )
         };

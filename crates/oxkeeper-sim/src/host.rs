@@ -1,6 +1,8 @@
-//! One simulated machine: what survives a crash (disk, clocks, configuration), and what the checkers know of its process.
+//! One simulated machine: what survives a crash (disk, clocks, configuration), and what the
+//! checkers know of its process.
 //!
-//! The process is the production server ([`crate::machine`]). `server` has its lifecycle, and `checker` observes it.
+//! The process is the production server ([`crate::machine`]). `server` has its lifecycle, and
+//! `checker` observes it.
 
 use crate::clock::Clock;
 use crate::conf_dir::ConfDir;
@@ -35,6 +37,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// Time for a membership write to become durable.
 const FILE_US: u64 = 10_000;
+
 /// Bytes of a snapshot copied at once.
 const PIECE_BYTES: usize = 64 << 10;
 
@@ -74,7 +77,8 @@ pub struct Host {
     pub list: Ensemble,
     /// The proposed membership in its files.
     pub proposed: Option<Ensemble>,
-    /// The time of the last membership write and the previous membership, which a power failure can restore.
+    /// The time of the last membership write and the previous membership, which a power failure can
+    /// restore.
     pub list_before: Option<(u64, Ensemble)>,
     /// Cached until the membership changes.
     pub settings: Option<ServerSettings>,
@@ -94,11 +98,13 @@ impl Shadow {
     pub fn last(&self) -> Zxid {
         self.zxids.last().copied().unwrap_or(self.base)
     }
+
     pub fn truncate(&mut self, after: Zxid) {
         self.zxids
             .truncate(self.zxids.partition_point(|z| *z <= after));
         self.base = self.base.min(after);
     }
+
     /// What comes after `from` up to `through`.
     pub fn range(&self, from: Zxid, through: Zxid) -> &[Zxid] {
         let start = self.zxids.partition_point(|z| *z <= from);
@@ -122,13 +128,16 @@ impl Ends {
     pub fn may_reach(&mut self, zxid: Zxid) {
         self.latest = self.latest.map(|latest| latest.max(zxid));
     }
-    /// `last` is set after a clean shutdown. A leader's snapshot may have replaced that history meanwhile.
+
+    /// `last` is set after a clean shutdown. A leader's snapshot may have replaced that history
+    /// meanwhile.
     pub fn on_exit(&mut self, last: Option<Zxid>) {
         self.stopped_at = last.map(|last| {
             self.installing
                 .map_or(last, |installing| installing.min(last))
         });
     }
+
     /// Checks the recovered zxid.
     pub fn on_start(&mut self, last: Zxid) -> Result<(), String> {
         let now = Ends {
@@ -184,7 +193,8 @@ pub struct Running {
     pub ended: BTreeSet<LinkId>,
     /// A file that a fault deleted while this process was running.
     pub(crate) lost_file: Option<String>,
-    /// On a host with corrupt files: the `.lastSynced` record before recovery, which a degraded start must keep.
+    /// On a host with corrupt files: the `.lastSynced` record before recovery, which a degraded
+    /// start must keep.
     pub(crate) last_synced: Option<LastSynced>,
     /// The replica's disk requests that have no response yet, without appends.
     pub(crate) disk_requests: usize,
@@ -231,7 +241,8 @@ impl Host {
         let random = &mut Random::new(options.seed ^ (index as u64 + 1) << 32, "clock");
         let pace = Pace::default();
         pace.sync_us.store(options.disk_sync_us, Relaxed);
-        // Random values stay within `initLimit`: a ZooKeeper leader needs that, and the liveness bounds assume one attempt.
+        // Random values stay within `initLimit`: a ZooKeeper leader needs that, and the liveness
+        // bounds assume one attempt.
         let init_us = options.tick_ms * 1000 * u64::from(options.init_limit);
         let snapshot_us_max = if options.wide { init_us / 4 } else { u64::MAX };
         pace.snapshot_us
@@ -316,6 +327,7 @@ impl Host {
         self.disk_full = false;
         self.ends = Ends::default();
     }
+
     /// Stores a membership. Returns whether the active one has changed.
     pub fn keep_members(&mut self, now: u64, members: Members) -> bool {
         self.conf.on_adopted(&members);
@@ -327,7 +339,9 @@ impl Host {
         self.settings = None;
         is_new
     }
-    /// Undoes a write of a moment ago. The server syncs it, but must also cope with files that are older than its log.
+
+    /// Undoes a write of a moment ago. The server syncs it, but must also cope with files that are
+    /// older than its log.
     pub fn lose_members(&mut self, now: u64) {
         if let Some((_, before)) = self
             .list_before
@@ -337,9 +351,11 @@ impl Host {
             (self.list, self.proposed, self.settings) = (before, None, None);
         }
     }
+
     pub fn mark_corrupt(&mut self) {
         (self.is_damaged, self.ends) = (true, Ends::default());
     }
+
     pub fn paced_disk(&self, planted: Option<Mutant>) -> PacedDisk {
         PacedDisk {
             disk: self.disk.clone(),
@@ -422,7 +438,8 @@ impl Host {
             .map(|snapshot| snapshot.zxid)
             .find(|zxid| *zxid <= last)
             .unwrap_or(Zxid::ZERO);
-        // Older files can have a gap if the process crashed after installing a leader's snapshot and before removing them.
+        // Older files can have a gap if the process crashed after installing a leader's snapshot
+        // and before removing them.
         let log = log_from(&self.disk, &self.dirs, Zxid::ZERO)
             .or_else(|_| log_from(&self.disk, &self.dirs, Zxid(base.0 + 1)))
             .unwrap_or_default();

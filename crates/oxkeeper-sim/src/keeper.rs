@@ -1,4 +1,5 @@
-//! ClickHouse Keeper's extensions: the requests that clients draw, and the rule that checks them against the model.
+//! ClickHouse Keeper's extensions: the requests that clients draw, and the rule that checks them
+//! against the model.
 //!
 //! The other checkers see each request as its closest standard [`Operation`].
 
@@ -36,7 +37,8 @@ pub(crate) enum KeeperRequest {
     },
 }
 
-/// Runs with a built-in mutant leave the extensions out, so that they do not shift the seeds that are known to find it.
+/// Runs with a built-in mutant leave the extensions out, so that they do not shift the seeds that
+/// are known to find it.
 pub(crate) fn is_simulated(options: &RunOptions) -> bool {
     options.planted.is_none()
 }
@@ -386,7 +388,8 @@ fn check_writes(
     )
 }
 
-/// What an extension must do: fail, change nothing (`None`), or create a node that is ephemeral or not.
+/// What an extension must do: fail, change nothing (`None`), or create a node that is ephemeral or
+/// not.
 fn outcome(
     part: &Write,
     stat_of: impl Fn(&str) -> Option<Stat>,

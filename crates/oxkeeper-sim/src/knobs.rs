@@ -1,4 +1,5 @@
-//! Internal constants and settings that a run randomises, like FoundationDB's knobs: production limits are too large to be reached often.
+//! Internal constants and settings that a run randomises, like FoundationDB's knobs: production
+//! limits are too large to be reached often.
 //!
 //! Plain runs use [`Knobs::default`].
 
@@ -12,7 +13,8 @@ use oxkeeper_zab::ZabOptions;
 pub struct Knobs {
     /// Transactions applied per acquisition of the write lock.
     pub apply_batch_max: usize,
-    /// Log files: preallocation, zeros written ahead, the limit of unsynced bytes, and the size at which a file is rolled.
+    /// Log files: preallocation, zeros written ahead, the limit of unsynced bytes, and the size at
+    /// which a file is rolled.
     pub preallocate_bytes: u64,
     pub zero_ahead_bytes: u64,
     pub unsynced_bytes_max: usize,
@@ -69,8 +71,8 @@ impl Default for Knobs {
 }
 
 impl Knobs {
-    /// Each knob changes in only some runs, so that the combinations vary. `hides_leader`: whether a server other than the leader is sure
-    /// to serve clients.
+    /// Each knob changes in only some runs, so that the combinations vary. `hides_leader`: whether
+    /// a server other than the leader is sure to serve clients.
     pub fn draw(r: &mut Random, hides_leader: bool) -> Knobs {
         let usual = Knobs::default();
         let mut turned = |percent: u64| r.chance(percent).then(|| r.draw());
@@ -115,6 +117,7 @@ impl Knobs {
             ..others
         }
     }
+
     pub fn zab(&self, others: ZabOptions) -> ZabOptions {
         let observers_max = |usual| if self.one_observer_at_once { 1 } else { usual };
         ZabOptions {
@@ -126,6 +129,7 @@ impl Knobs {
             ..others
         }
     }
+
     pub fn log(&self, others: LogOptions) -> LogOptions {
         LogOptions {
             preallocate_bytes: self.preallocate_bytes,

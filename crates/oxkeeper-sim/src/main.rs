@@ -42,7 +42,8 @@ struct Arguments {
     /// Numbers of faults to leave out, as a shrunk run prints them.
     #[arg(long, value_delimiter = ',')]
     without: Vec<usize>,
-    /// Settings to reset to their defaults, `until=MILLISECONDS` and `clients=NUMBER`, as a shrunk run prints them.
+    /// Settings to reset to their defaults, `until=MILLISECONDS` and `clients=NUMBER`, as a shrunk
+    /// run prints them.
     #[arg(long, alias = "simpler", value_delimiter = ',')]
     simplify: Vec<String>,
     /// Use default constants, without load spikes, deposed leaders or file corruption.
@@ -213,7 +214,8 @@ fn kind(broken: &str) -> String {
     broken.split(' ').next().unwrap_or_default().to_string()
 }
 
-/// Shrinks a failing seed and prints a summary. Each run is a child process, because an assertion may abort it.
+/// Shrinks a failing seed and prints a summary. Each run is a child process, because an assertion
+/// may abort it.
 fn shrink_seed(seed: u64, arguments: &Arguments) -> ExitCode {
     let play = |reduction: &Reduction, more: &[&str]| {
         let mut arguments = reduction.arguments();
@@ -320,7 +322,8 @@ fn work(arguments: &Arguments) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Runs each built-in mutant until a seed finds it, and prints a table row. Each run is a child process, because an assertion may abort it.
+/// Runs each built-in mutant until a seed finds it, and prints a table row. Each run is a child
+/// process, because an assertion may abort it.
 fn run_mutants(arguments: &Arguments) -> ExitCode {
     let bugs: Vec<Mutant> = Mutant::ALL
         .iter()

@@ -1,7 +1,9 @@
-//! File-based membership changes: one voter at a time joins or leaves, by a rolling restart with the new configuration.
+//! File-based membership changes: one voter at a time joins or leaves, by a rolling restart with
+//! the new configuration.
 //!
-//! Changes can overlap other faults. After the faults, each membership is checked: all servers have it, removed servers are gone, as many
-//! of the oldest voters as the quorum can spare are down, and the rest must elect and serve.
+//! Changes can overlap other faults. After the faults, each membership is checked: all servers have
+//! it, removed servers are gone, as many of the oldest voters as the quorum can spare are down, and
+//! the rest must elect and serve.
 
 use crate::host::Host;
 use crate::random::Random;
@@ -14,6 +16,7 @@ use std::collections::VecDeque;
 
 /// The interval between checks that the current membership serves, so that the next may follow.
 const AGAIN_US: u64 = 1_000_000;
+
 /// Microseconds of a restart.
 const RESTART_US: u64 = 200_000;
 
@@ -48,10 +51,12 @@ impl Members {
             _ => Members::Same,
         }
     }
+
     /// Whether the changes are made by editing files.
     pub fn are_written(self) -> bool {
         !self.steps().is_empty()
     }
+
     fn steps(self) -> &'static [Step] {
         use Step::{Joins, Leaves};
         match self {
@@ -62,6 +67,7 @@ impl Members {
             Members::Retire => &[Leaves, Leaves],
         }
     }
+
     /// Machines that are not members at first.
     pub fn spares(self) -> usize {
         self.steps()
@@ -69,7 +75,9 @@ impl Members {
             .filter(|step| **step == Step::Joins)
             .count()
     }
-    /// The voters' machine indices in each membership. `spare` is the first machine that is not an initial member.
+
+    /// The voters' machine indices in each membership. `spare` is the first machine that is not an
+    /// initial member.
     fn lists(self, voters: usize, spare: usize) -> Vec<Vec<usize>> {
         let mut lists = vec![(0..voters).collect::<Vec<usize>>()];
         let mut spares = spare..;
@@ -106,16 +114,19 @@ impl Changes {
             pause_us: 0,
         }
     }
+
     fn voters(&self) -> &[usize] {
         &self.lists[self.given]
     }
+
     fn are_done(&self) -> bool {
         self.turns.is_empty() && self.given + 1 == self.lists.len()
     }
 }
 
 impl World {
-    /// Starts the next change once the previous one is rolled out and serving. With two at once, quorums might not intersect.
+    /// Starts the next change once the previous one is rolled out and serving. With two at once,
+    /// quorums might not intersect.
     pub(crate) fn next_list(&mut self, pause_us: u64, seed: u64) {
         if self.healed || self.changes.given + 1 == self.changes.lists.len() {
             return;
@@ -216,7 +227,8 @@ impl World {
                 }
             }
             let voters = self.changes.voters().to_vec();
-            // A voter that has never synchronised may be unable to vote, so the quorum cannot spare another yet.
+            // A voter that has never synchronised may be unable to vote, so the quorum cannot spare
+            // another yet.
             let is_empty = |host: &Host| !has_data(&host.disk, &host.dirs).unwrap_or(true);
             let limit = self.now + self.options.recovery_ms_max() * 1000;
             while self.now < limit && voters.iter().any(|h| is_empty(&self.hosts[*h])) {

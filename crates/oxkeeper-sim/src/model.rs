@@ -1,5 +1,5 @@
-//! The model that every server's tree is compared with: all versions of all znodes in a sorted map, and the list of changes. It is
-//! deliberately simple, and independent of the production tree.
+//! The model that every server's tree is compared with: all versions of all znodes in a sorted map,
+//! and the list of changes. It is deliberately simple, and independent of the production tree.
 
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_tree::{ChangeKind, is_digested, node_digest};
@@ -151,7 +151,8 @@ impl Model {
             version: s.version,
             cversion: s.cversion * 2 - children,
             aversion: s.aversion,
-            // Clients do not see the negative markers of containers and TTL nodes. Session IDs are positive here.
+            // Clients do not see the negative markers of containers and TTL nodes. Session IDs are
+            // positive here.
             ephemeral_owner: s.ephemeral_owner.max(0),
             data_length: node.data.as_ref().map_or(0, Vec::len) as i32,
             num_children: children,
@@ -169,6 +170,7 @@ impl Model {
             .iter()
             .filter_map(|(key, versions)| Some((key.as_str(), &**versions.last()?.1.as_ref()?)))
     }
+
     pub fn ephemerals_of(&self, session: SessionId) -> Vec<String> {
         self.paths()
             .filter(|(_, n)| n.stat.ephemeral_owner == session.0)

@@ -1,6 +1,7 @@
 //! Built-in mutants: deliberate bugs that show that the checkers work.
 //!
-//! They are injected in the simulator, at a server's disk, links and settings, so that production code contains none of them.
+//! They are injected in the simulator, at a server's disk, links and settings, so that production
+//! code contains none of them.
 
 use crate::fault::can_find;
 use crate::swarm::RunOptions;
@@ -56,7 +57,8 @@ mutants! {
     ReplyLost = "reply-lost", "every fiftieth response is lost", "";
     ServesWhileLooking = "serves-while-looking", "connections stay and are read from while there is no leader", "4712";
     SyncOvertaken = "sync-overtaken", "a leader's SYNC is sent after the COMMITs of the same step", "";
-    SyncAtApply = "sync-at-apply", "a leader's SYNC is sent only after it has applied what was proposed before the sync", "";
+    SyncAtApply = "sync-at-apply", "a leader's SYNC is sent only after it has applied what was \
+                                    proposed before the sync", "";
     WallClockTimeouts = "wall-clock-timeouts", "timeouts are measured with the wall clock", "1366";
     TimerFiresEarly = "timer-fires-early", "a timer fires a millisecond before its work is due, so the core spins", "";
     ProposalLost = "proposal-lost", "every fiftieth PROPOSAL is lost on its link", "2355";
@@ -78,7 +80,8 @@ mutants! {
     LockForever = "lock-forever", "a holder assumes the lock until its session is known to have ended", "Curator 980";
     LockWhileClosing = "lock-while-closing", "a holder assumes the lock until its close is acknowledged", "";
     LockFenceOfName = "lock-fence-of-name", "the fence is the number in the node's name", "";
-    LockAfterEvent = "lock-after-event", "a contender takes the lock when its predecessor goes, without listing the queue again", "";
+    LockAfterEvent = "lock-after-event", "a contender takes the lock when its predecessor goes, \
+                                          without listing the queue again", "";
     LockUnwatched = "lock-unwatched", "a contender does not watch its predecessor", "";
     LockSecondNode = "lock-second-node", "a contender's duplicate node is not removed", "";
     LockLateWrite = "lock-late-write", "a write under a lock does not check the lock's node", "";
@@ -86,7 +89,8 @@ mutants! {
     PingWithoutTable = "ping-without-table", "a learner responds to a PING without a list of sessions", "";
     PingAnsweredEarly = "ping-answered-early", "a learner responds to PINGs before it has acknowledged NEWLEADER", "";
     TruncBesideLog = "trunc-beside-log", "a leader truncates a learner's log at a transaction that this log does not have", "";
-    AcksBackwards = "acks-backwards", "of several transactions that are logged at once the last one is acknowledged first", "";
+    AcksBackwards = "acks-backwards", "of several transactions that are logged at once the last \
+                                       one is acknowledged first", "";
     LiarKept = "liar-kept", "a link over which the protocol was broken stays open", "";
     MessagesOvertake = "messages-overtake", "every hundredth packet of a link overtakes the one before it", "";
     LeaderOutlastsLease = "leader-outlasts-lease", "a leader serves its clients without evidence of a quorum", "";

@@ -1,7 +1,8 @@
 //! Connections between nodes, each with two FIFO pipes: TCP's guarantee, and all that Zab requires.
 //!
-//! Messages are delayed. While a direction is cut they wait, and a reset loses those in flight. On a live connection no message is lost,
-//! duplicated or reordered. With backoff, they wait for the next retransmission, and lost ACKs stall the other direction too.
+//! Messages are delayed. While a direction is cut they wait, and a reset loses those in flight. On
+//! a live connection no message is lost, duplicated or reordered. With backoff, they wait for the
+//! next retransmission, and lost ACKs stall the other direction too.
 
 use crate::random::Random;
 use std::collections::{BTreeMap, VecDeque};
@@ -10,14 +11,17 @@ use std::collections::{BTreeMap, VecDeque};
 pub type Node = usize;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ConnKey(pub u64);
+
 /// The end of a connection: 0 connected, 1 accepted.
 pub type Side = usize;
 
 /// The share of messages that arrive in two pieces.
 const PIECES_PERCENT: u64 = 3;
+
 /// Linux's bounds on the retransmission timeout.
 const RTO_US_MIN: u64 = 200_000;
 const RTO_US_MAX: u64 = 120_000_000;
+
 /// A limited bandwidth delivers this many pieces per second, of at least one segment.
 const PIECES_PER_SECOND: u64 = 20;
 const SEGMENT_BYTES: u64 = 1460;
@@ -156,18 +160,23 @@ impl Network {
     pub fn delay(&mut self, from: Node, to: Node) -> u64 {
         self.random.around(self.delay_us) + self.slow[from * self.nodes + to]
     }
+
     pub fn is_cut(&self, from: Node, to: Node) -> bool {
         self.cut[from * self.nodes + to]
     }
+
     pub fn set_cut(&mut self, from: Node, to: Node, cut: bool) {
         self.cut[from * self.nodes + to] = cut && from != to;
     }
+
     pub fn set_slow(&mut self, from: Node, to: Node, extra_us: u64) {
         self.slow[from * self.nodes + to] = extra_us;
     }
+
     pub(crate) fn set_bandwidth(&mut self, from: Node, to: Node, bytes_per_second: u64) {
         self.bandwidth[from * self.nodes + to] = bytes_per_second;
     }
+
     /// Limits what one end of one connection sends.
     pub(crate) fn throttle(&mut self, key: ConnKey, side: Side, bytes_per_second: u64) {
         self.conns
@@ -175,12 +184,15 @@ impl Network {
             .into_iter()
             .for_each(|conn| conn.pipes[side].bandwidth = bytes_per_second);
     }
+
     pub(crate) fn refuse(&mut self, from: Node, to: Node) {
         self.refused[from * self.nodes + to] = true;
     }
+
     pub(crate) fn is_refused(&self, from: Node, to: Node) -> bool {
         self.refused[from * self.nodes + to]
     }
+
     /// Delays what one end of one connection sends.
     pub(crate) fn stall(&mut self, key: ConnKey, side: Side, until: u64) {
         self.conns
@@ -188,6 +200,7 @@ impl Network {
             .into_iter()
             .for_each(|conn| conn.pipes[side].free_at = until);
     }
+
     /// Resets the connections between servers that have died silently.
     pub(crate) fn reset_dead_links(&mut self, now: u64) {
         for key in self.keys() {
@@ -198,12 +211,14 @@ impl Network {
             }
         }
     }
+
     /// The election connections that have died silently.
     pub(crate) fn dead_election_links(&self) -> impl Iterator<Item = &Conn> {
         self.conns.values().filter(|conn| {
             conn.kind == Kind::Election && conn.pipes.iter().any(|pipe| pipe.is_dead)
         })
     }
+
     /// Whether a server still has such a connection open.
     pub(crate) fn has_dead_election_link(&self) -> bool {
         self.dead_election_links()
@@ -223,6 +238,7 @@ impl Network {
         }
         self.heal(now);
     }
+
     /// Removes all cuts, refusals, bandwidth limits and extra delays.
     pub fn heal(&mut self, now: u64) {
         self.cut.fill(false);
@@ -231,6 +247,7 @@ impl Network {
         self.refused.fill(false);
         self.wake_stalled(now);
     }
+
     /// Resumes the pipes whose cut has ended.
     pub fn wake_stalled(&mut self, now: u64) {
         for (key, conn) in &mut self.conns {
@@ -260,9 +277,11 @@ impl Network {
         );
         key
     }
+
     pub fn conn(&self, key: ConnKey) -> Option<&Conn> {
         self.conns.get(&key)
     }
+
     pub fn keys(&self) -> Vec<ConnKey> {
         self.conns.keys().copied().collect()
     }
@@ -310,6 +329,7 @@ impl Network {
             self.drop_if_over(key);
         }
     }
+
     /// Removes one end without notifying the peer. Returns whether it was open.
     pub fn silence(&mut self, key: ConnKey, side: Side) -> bool {
         match self.conns.get_mut(&key) {
@@ -321,6 +341,7 @@ impl Network {
             _ => false,
         }
     }
+
     /// Notifies the peer of an end that was silenced.
     pub fn tell_closed(&mut self, now: u64, key: ConnKey, side: Side) {
         if self.conns.contains_key(&key) {
@@ -328,6 +349,7 @@ impl Network {
             self.drop_if_over(key);
         }
     }
+
     /// Notifies both ends, and drops the data in flight.
     pub fn reset(&mut self, now: u64, key: ConnKey) {
         if !self.conns.contains_key(&key) {
@@ -339,6 +361,7 @@ impl Network {
             self.push(now, key, side, Message::Closed);
         }
     }
+
     /// Notifies `side` only. The other end hears nothing any more.
     pub(crate) fn reset_one_end(&mut self, now: u64, key: ConnKey, side: Side) {
         let Some(conn) = self.conns.get_mut(&key) else {
@@ -347,6 +370,7 @@ impl Network {
         conn.pipes[side].is_dead = true;
         self.reset(now, key);
     }
+
     /// Neither end hears anything any more, not even a close.
     pub(crate) fn black_hole(&mut self, key: ConnKey) {
         for pipe in self
@@ -362,7 +386,8 @@ impl Network {
         }
     }
 
-    /// The next message of a pipe, if it may arrive now: the receiving node, what it calls the connection, and the message.
+    /// The next message of a pipe, if it may arrive now: the receiving node, what it calls the
+    /// connection, and the message.
     pub fn arrive(
         &mut self,
         now: u64,

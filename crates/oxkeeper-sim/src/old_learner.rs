@@ -1,8 +1,9 @@
-//! Imitates the ACK order of a ZooKeeper 3.8 learner on one link: outstanding proposals from before NEWLEADER first, then NEWLEADER, once
-//! each.
+//! Imitates the ACK order of a ZooKeeper 3.8 learner on one link: outstanding proposals from before
+//! NEWLEADER first, then NEWLEADER, once each.
 //!
-//! Oxkeeper logs those proposals at UPTODATE. An established leader sends UPTODATE right after the ACK of NEWLEADER, so this wrapper
-//! injects it early, passes the ACKs of outstanding proposals, and holds all other packets until they are sent.
+//! Oxkeeper logs those proposals at UPTODATE. An established leader sends UPTODATE right after the
+//! ACK of NEWLEADER, so this wrapper injects it early, passes the ACKs of outstanding proposals,
+//! and holds all other packets until they are sent.
 
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::Zxid;
@@ -18,7 +19,8 @@ pub struct OldLearner {
 enum Stage {
     /// Until the ACK of NEWLEADER.
     Synchronising,
-    /// ACKs up to `through` go first. A leader takes the first for that of NEWLEADER, and may respond before the last is sent.
+    /// ACKs up to `through` go first. A leader takes the first for that of NEWLEADER, and may
+    /// respond before the last is sent.
     Holding {
         through: Zxid,
         held: Vec<Packet>,

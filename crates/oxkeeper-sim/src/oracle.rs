@@ -1,8 +1,10 @@
-//! A correct failure detector for two voters with `oraclePath`, following the rules in `docs/guide/two-servers.md`.
+//! A correct failure detector for two voters with `oraclePath`, following the rules in
+//! `docs/guide/two-servers.md`.
 //!
-//! It never authorises both voters. After it has authorised one, the other qualifies again only once a write that was proposed
-//! after the revocation has committed. Within these rules it is arbitrary: it also suspects healthy voters, revokes a grant
-//! that is in use, and denies through missing, unreadable and malformed files.
+//! It never authorises both voters. After it has authorised one, the other qualifies again only
+//! once a write that was proposed after the revocation has committed. Within these rules it is
+//! arbitrary: it also suspects healthy voters, revokes a grant that is in use, and denies through
+//! missing, unreadable and malformed files.
 
 use crate::foreign::plan::Others;
 use crate::machine;
@@ -18,6 +20,7 @@ use std::io::ErrorKind;
 pub(crate) type OracleFile = Result<&'static str, ErrorKind>;
 
 const GRANTS: [OracleFile; 3] = [Ok("1"), Ok("1\n"), Ok("10")];
+
 const DENIALS: [OracleFile; 8] = [
     Ok("0"),
     Ok("01\n"),
@@ -36,19 +39,21 @@ pub fn is_enabled(options: &RunOptions) -> bool {
     is_plain_pair && options.planted.is_none() && Random::new(options.seed, "has oracle").chance(70)
 }
 
-/// Whether one voter stays down after the faults, so that the other must serve alone. With `leaderServes=no` it cannot.
+/// Whether one voter stays down after the faults, so that the other must serve alone. With
+/// `leaderServes=no` it cannot.
 pub(crate) fn leaves_one_dead(options: &RunOptions) -> bool {
     is_enabled(options)
         && options.knobs.leader_serves
         && Random::new(options.seed, "oracle survivor").chance(40)
 }
 
-/// What the oracle has allowed one voter to do alone. Meanwhile the other voter may have missed writes.
+/// What the oracle has allowed one voter to do alone. Meanwhile the other voter may have missed
+/// writes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Grant {
     pub voter: usize,
-    /// Set at the revocation: the last zxid proposed and the voter's accepted epoch. A read of the file that came just before
-    /// may still let these through, but nothing later.
+    /// Set at the revocation: the last zxid proposed and the voter's accepted epoch. A read of the
+    /// file that came just before may still let these through, but nothing later.
     pub revoked_at: Option<(Zxid, Epoch)>,
 }
 

@@ -14,10 +14,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The interval between progress checks, in simulated milliseconds.
 const POLL_MS: u64 = 200;
+
 /// The most epochs that session expiries may exhaust during convergence, with a margin.
 const EPOCHS_IN_QUIET_MAX: usize = 5;
+
 /// Longer than any pause of a client between two connections.
 const RECONNECT_US_MAX: u64 = 3_000_000;
+
 /// The longest election back-off plus a synchronisation, in simulated milliseconds.
 const REJOIN_MS_MAX: u64 = 75_000;
 
@@ -33,7 +36,8 @@ pub struct Outcome {
     pub seen: BTreeMap<String, u64>,
 }
 
-/// Runs a seed, and prints its trace if `is_shown`. In builds that unwind, a failed assertion is reported as a violation.
+/// Runs a seed, and prints its trace if `is_shown`. In builds that unwind, a failed assertion is
+/// reported as a violation.
 pub fn run(options: &RunOptions, is_shown: bool) -> Outcome {
     let options = options.clone().settled();
     let mut world = World::new(options.clone(), is_shown);
@@ -111,7 +115,8 @@ impl World {
             .map(|h| h.running.as_ref().map(|r| r.mode))
             .collect();
         let text = format!(
-            "clients {waiting:?} had no write acknowledged, or no turn at the lock, after everything was healed; servers: {modes:?}"
+            "clients {waiting:?} had no write acknowledged, or no turn at the lock, after \
+             everything was healed; servers: {modes:?}"
         );
         self.check.fail("Liveness", text);
         false
@@ -136,11 +141,12 @@ impl World {
             .session_timeout_ms
             .max(2 * self.options.tick_ms)
             + 4 * self.options.tick_ms;
-        // The margin covers clock drift and reporting by learners. A new leader resets every timeout, and the expiries can exhaust an
-        // epoch.
+        // The margin covers clock drift and reporting by learners. A new leader resets every
+        // timeout, and the expiries can exhaust an epoch.
         let mut since = self.now;
         for _ in 0..EPOCHS_IN_QUIET_MAX {
-            // A client sends no pings while it pauses before a dial, and that pause can exceed a short session timeout.
+            // A client sends no pings while it pauses before a dial, and that pause can exceed a
+            // short session timeout.
             let limit = self.now + RECONNECT_US_MAX;
             while !self.all_are_connected() && self.now < limit {
                 if !self.run_until(self.now + POLL_MS * 1000) {
@@ -237,8 +243,8 @@ impl World {
 
     /// Waits until all servers have caught up, or for a time limit. Returns false on a violation.
     fn wait_until_caught_up(&mut self) -> bool {
-        // As in ZooKeeper, a learner never joins if its link needs longer than `initLimit` for the history. So the second attempt has a
-        // wide window.
+        // As in ZooKeeper, a learner never joins if its link needs longer than `initLimit` for the
+        // history. So the second attempt has a wide window.
         for window in [0, Knobs::default().window_bytes] {
             if self.any_server_lags() {
                 machine::widen_windows(window);

@@ -19,8 +19,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// The supervisor's restart delay.
 const RESTART_US: u64 = 1_500_000;
+
 /// The connect timeout for an unreachable machine.
 const DIAL_TIMEOUT_US: u64 = 2_000_000;
+
 /// With backoff: the first wait for a SYN's response, which doubles, and Linux's `tcp_syn_retries`.
 const SYN_US: u64 = 1_000_000;
 const SYN_RETRIES: u32 = 6;
@@ -29,6 +31,7 @@ const SYN_RETRIES: u32 = 6;
 pub(crate) fn address(machine: usize, port: u16) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, machine as u8 + 1], port))
 }
+
 fn client_address(client: usize) -> SocketAddr {
     SocketAddr::from((
         [10, 0, 1 + (client / 250) as u8, (client % 250) as u8 + 1],
@@ -148,7 +151,8 @@ impl World {
         self.check.on_crash(h);
     }
 
-    /// Unwinds the threads without any effect on the disk or the network. Returns the process's connections.
+    /// Unwinds the threads without any effect on the disk or the network. Returns the process's
+    /// connections.
     pub(crate) fn end_process(&mut self, h: usize) -> Vec<(ConnKey, Side)> {
         let host = &mut self.hosts[h];
         host.disk.stop();
@@ -172,6 +176,7 @@ impl World {
             self.after(us, Event::Resume(h));
         }
     }
+
     pub(crate) fn resume(&mut self, h: usize) {
         if !self.hosts[h].paused {
             return;
@@ -240,7 +245,8 @@ impl World {
                 let (error, lost_file) = (error.to_string(), running.lost_file.take());
                 self.end_process(h);
                 self.hosts[h].disk.crash(Loss::Nothing);
-                // Recovery may give up on a file that vanishes under it. The next start must cope with the loss.
+                // Recovery may give up on a file that vanishes under it. The next start must cope
+                // with the loss.
                 if lost_file.is_some_and(|name| error.contains(&format!("{name}: no such file"))) {
                     return self.restart_after(h, RESTART_US);
                 }

@@ -45,8 +45,18 @@ pub(crate) fn all_keep_connections(options: &RunOptions) -> bool {
 fn text(options: &RunOptions, host: &Host) -> String {
     let tick = options.tick_ms;
     let mut text = format!(
-        "tickTime={tick}\ninitLimit={}\nsyncLimit={}\ndataDir=/data\nclientPort=2181\nsnapCount={}\ncommitLogCount={}\n\
-         minSessionTimeout={}\nmaxSessionTimeout={}\nextendedTypesEnabled=true\nmaxClientCnxns=0\nincidentCommands=false\n\
+        "tickTime={tick}\n\
+         initLimit={}\n\
+         syncLimit={}\n\
+         dataDir=/data\n\
+         clientPort=2181\n\
+         snapCount={}\n\
+         commitLogCount={}\n\
+         minSessionTimeout={}\n\
+         maxSessionTimeout={}\n\
+         extendedTypesEnabled=true\n\
+         maxClientCnxns=0\n\
+         incidentCommands=false\n\
          memoryLimitInMb=0\n",
         options.init_limit,
         options.sync_limit,
@@ -80,8 +90,8 @@ fn text(options: &RunOptions, host: &Host) -> String {
     text
 }
 
-/// A removed server cannot start with a membership that lacks it. It returns as an observer, with an unversioned membership as an operator
-/// would write it.
+/// A removed server cannot start with a membership that lacks it. It returns as an observer, with
+/// an unversioned membership as an operator would write it.
 fn list_for(options: &RunOptions, host: &Host) -> Ensemble {
     if options.members != Members::Asked || host.list.member(host.id).is_some() {
         return host.list.clone();

@@ -1,4 +1,5 @@
-//! Swarm testing: each seed draws its size, settings, load and kinds of faults, so that runs differ in kind and not only in timing.
+//! Swarm testing: each seed draws its size, settings, load and kinds of faults, so that runs differ
+//! in kind and not only in timing.
 
 use crate::fault::{Fault, LeftDead};
 use crate::foreign::plan::Others;
@@ -246,7 +247,8 @@ impl RunOptions {
         }
     }
 
-    /// The base of scripted tests: one client, no faults, and an `initLimit` of one second. No field is drawn.
+    /// The base of scripted tests: one client, no faults, and an `initLimit` of one second. No
+    /// field is drawn.
     #[cfg(test)]
     pub(crate) fn scripted(voters: usize) -> RunOptions {
         RunOptions {
@@ -304,18 +306,20 @@ impl RunOptions {
             self.left_dead
         }
     }
-    /// Resolves dependent options: a leader must serve clients if it may be the only Oxkeeper server.
-    /// Call this after setting `others`; it is idempotent.
+
+    /// Resolves dependent options: a leader must serve clients if it may be the only Oxkeeper
+    /// server. Call this after setting `others`; it is idempotent.
     pub fn settled(mut self) -> RunOptions {
         let is_mixed = Others::of(&self).members;
         self.knobs.leader_serves |= is_mixed;
-        // The model of ZooKeeper has no observer master, and the built-in mutants target the leader's links.
+        // The model of ZooKeeper has no observer master, and the built-in mutants target the
+        // leader's links.
         let allows_masters = self
             .planted
             .is_none_or(|bug| bug == Mutant::ObserverDialHangs);
         self.observer_masters &= self.observers > 0 && !is_mixed && allows_masters;
-        // A ZooKeeper leader takes such a learner's first ACK for that of NEWLEADER. It examines a proposal only when an ACK for it
-        // arrives, so it might never commit the later ones.
+        // A ZooKeeper leader takes such a learner's first ACK for that of NEWLEADER. It examines a
+        // proposal only when an ACK for it arrives, so it might never commit the later ones.
         self.old_learners &= !is_mixed;
         self
     }
@@ -339,12 +343,14 @@ impl RunOptions {
     pub fn servers(&self) -> usize {
         self.voters + self.observers
     }
+
     /// The number of initial and future members.
     pub fn machines(&self) -> usize {
         self.servers() + self.members.spares()
     }
 
-    /// The members at first; with `weighted` and no `weights`, voters stand in two or three groups and one of them has no weight.
+    /// The members at first; with `weighted` and no `weights`, voters stand in two or three groups
+    /// and one of them has no weight.
     pub fn ensemble(&self) -> Ensemble {
         let mut lines = self.lines(&(0..self.voters).collect::<Vec<usize>>());
         if !self.weights.is_empty() {
@@ -369,11 +375,14 @@ impl RunOptions {
         }
         ensemble_from(&lines)
     }
+
     /// The members where these machines are the voters.
     pub fn ensemble_of(&self, voters: &[usize]) -> Ensemble {
         ensemble_from(&self.lines(voters))
     }
-    /// For the `quorum-miscounted` mutant: a membership in which `myself` outweighs all other voters.
+
+    /// For the `quorum-miscounted` mutant: a membership in which `myself` outweighs all other
+    /// voters.
     pub fn ensemble_by(&self, myself: usize) -> Ensemble {
         let mut lines = self.lines(&(0..self.voters).collect::<Vec<usize>>());
         let all: Vec<String> = (1..=self.voters).map(|n| n.to_string()).collect();
@@ -381,6 +390,7 @@ impl RunOptions {
         lines.push((format!("weight.{}", myself + 1), self.voters.to_string()));
         ensemble_from(&lines)
     }
+
     /// A machine's `server.N` key and value.
     pub fn line(machine: usize, role: &str) -> (String, String) {
         let id = machine + 1;
@@ -389,6 +399,7 @@ impl RunOptions {
             format!("10.0.0.{id}:2888:3888:{role};2181"),
         )
     }
+
     fn lines(&self, voters: &[usize]) -> Vec<(String, String)> {
         let observers = self.voters..self.servers();
         let voters = voters.iter().map(|n| RunOptions::line(*n, "participant"));
@@ -397,8 +408,9 @@ impl RunOptions {
             .collect()
     }
 
-    /// How long healed servers may take to serve everybody again, in simulated milliseconds: two elections with their
-    /// greatest back-off, a synchronisation, and a client that tries every server.
+    /// How long healed servers may take to serve everybody again, in simulated milliseconds: two
+    /// elections with their greatest back-off, a synchronisation, and a client that tries every
+    /// server.
     pub fn recovery_ms_max(&self) -> u64 {
         let sync = self.tick_ms * u64::from(self.init_limit) + self.capped_sync_us() / 1000;
         30_000 + 2 * sync + 2 * self.session_timeout_ms
@@ -429,8 +441,8 @@ impl fmt::Display for RunOptions {
         }
         write!(
             f,
-            " tick {} ms limits {}/{} network {} us disk {} us think {} us pipeline {} session {} ms snapCount {} \
-             commitLog {}",
+            " tick {} ms limits {}/{} network {} us disk {} us think {} us pipeline {} session {} \
+             ms snapCount {} commitLog {}",
             self.tick_ms,
             self.init_limit,
             self.sync_limit,

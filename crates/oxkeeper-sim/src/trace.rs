@@ -1,8 +1,9 @@
-//! A run's trace: a hash of all events, which must be equal for equal seeds; counts for [`crate::coverage`]; and optionally one printed
-//! line per event. Lines are printed at once, because an assertion may abort the process.
+//! A run's trace: a hash of all events, which must be equal for equal seeds; counts for
+//! [`crate::coverage`]; and optionally one printed line per event. Lines are printed at once,
+//! because an assertion may abort the process.
 //!
-//! A printed trace starts with the seed's options. Each line then gives the time, the actor, the kind of event and its
-//! details.
+//! A printed trace starts with the seed's options. Each line then gives the time, the actor, the
+//! kind of event and its details.
 //!
 //! | Kind | Meaning |
 //! |---|---|
@@ -95,17 +96,21 @@ impl Trace {
     pub fn is_readable(&self) -> bool {
         self.is_shown
     }
+
     fn mix(&mut self, number: u64) {
         self.hash = (self.hash ^ number)
             .wrapping_mul(0x0000_0100_0000_01b3)
             .rotate_left(23);
     }
+
     pub fn hash(&self) -> u64 {
         self.hash
     }
+
     pub fn events(&self) -> u64 {
         self.events
     }
+
     /// The counts by name.
     pub fn seen(&self) -> impl Iterator<Item = (String, u64)> {
         let kinds = self

@@ -1,11 +1,14 @@
-//! Summarises a trace: the faults, the role changes, and the few requests, responses and transactions that the violation mentions.
+//! Summarises a trace: the faults, the role changes, and the few requests, responses and
+//! transactions that the violation mentions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most lines kept about what the violation mentions; the last ones win.
 const NAMED_MAX: usize = 14;
+
 /// Lines in all, at most.
 const LINES_MAX: usize = 48;
+
 /// Kinds of lines that are always shown.
 const ALWAYS_SHOWN: &[&str] = &[
     "fault",
@@ -147,7 +150,8 @@ impl<'a> Summarizer<'a> {
     }
 }
 
-/// The indices of the requests, responses, events and log appends that concern what the violation mentions.
+/// The indices of the requests, responses, events and log appends that concern what the violation
+/// mentions.
 fn about(lines: &[Line], broken: &str) -> BTreeSet<usize> {
     let named = names(broken);
     let client = broken

@@ -1,4 +1,5 @@
-//! Taps a server's connections, so that the checkers know when commits and client requests arrived and when the responses left.
+//! Taps a server's connections, so that the checkers know when commits and client requests arrived
+//! and when the responses left.
 
 use crate::check::Connection;
 use crate::machine;
@@ -48,6 +49,7 @@ impl Wire {
             in_snapshot: false,
         }
     }
+
     pub fn of_client(server: usize, socket: u64) -> Wire {
         Wire::Client(Box::new(ClientWire {
             connection: Connection::new(server, socket),
@@ -65,6 +67,7 @@ fn frames(bytes: &mut Vec<u8>, greeted: &mut bool, mut each: impl FnMut(&[u8], b
     }
     bytes.drain(..at);
 }
+
 fn int(body: &[u8], at: usize) -> i32 {
     body.get(at..at + 4).map_or(0, |bytes| {
         i32::from_be_bytes(bytes.try_into().expect("4 bytes"))

@@ -1,5 +1,5 @@
-//! The world: servers, clients, the network, the checkers and one event queue ordered by (time, number). Nothing depends on hash order,
-//! real time or real threads, so a seed determines the run.
+//! The world: servers, clients, the network, the checkers and one event queue ordered by (time,
+//! number). Nothing depends on hash order, real time or real threads, so a seed determines the run.
 
 use crate::check::Checks;
 use crate::fault::failover::{self, Step};
@@ -90,12 +90,15 @@ impl PartialEq for Entry {
         self.number == other.number
     }
 }
+
 impl Eq for Entry {}
+
 impl PartialOrd for Entry {
     fn partial_cmp(&self, other: &Entry) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
+
 impl Ord for Entry {
     fn cmp(&self, other: &Entry) -> std::cmp::Ordering {
         (self.at, self.number).cmp(&(other.at, other.number))
@@ -119,9 +122,11 @@ pub struct World {
     steps_here: u64,
     /// Faults are over: nothing may fail from here on.
     pub healed: bool,
-    /// Quorum links whose learner takes its leader for release 0.1.0, which accepts no lease connections.
+    /// Quorum links whose learner takes its leader for release 0.1.0, which accepts no lease
+    /// connections.
     pub(crate) links_without_status: Vec<ConnKey>,
-    /// The learner and the leader of [`Fault::LeaderLeavesHalf`]. The leader dies when the learner installs a snapshot.
+    /// The learner and the leader of [`Fault::LeaderLeavesHalf`]. The leader dies when the learner
+    /// installs a snapshot.
     pub(crate) snapshot_abort: Option<(usize, usize)>,
     /// The third voter, which is partitioned until then.
     pub(crate) alone: Option<usize>,
@@ -211,9 +216,11 @@ impl World {
     pub fn at(&mut self, at: u64, event: Event) {
         self.schedule(at, Due::Event(event));
     }
+
     pub(crate) fn schedule_failover_step(&mut self, at: u64, step: Step) {
         self.schedule(at, Due::Failover(step));
     }
+
     fn schedule(&mut self, at: u64, due: Due) {
         self.numbers += 1;
         self.queue.push(Reverse(Entry {
@@ -222,9 +229,11 @@ impl World {
             due,
         }));
     }
+
     pub fn after(&mut self, us: u64, event: Event) {
         self.at(self.now + us, event);
     }
+
     pub fn client_node(&self, client: usize) -> Node {
         self.hosts.len() + client
     }

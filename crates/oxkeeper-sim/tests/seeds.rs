@@ -1,4 +1,5 @@
-//! Determinism, and tests of the checkers. The part `sim` of `./test` runs many more seeds, in an optimised build.
+//! Determinism, and tests of the checkers. The part `sim` of `./test` runs many more seeds, in an
+//! optimised build.
 
 use oxkeeper_sim::foreign::plan::Others;
 use oxkeeper_sim::members::Members;
@@ -62,7 +63,8 @@ fn servers_that_need_longer_than_init_limit_for_a_snapshot_join() {
     assert_eq!(run(&options, false).violation, None, "{options}");
 }
 
-/// Each file-based membership serves while its oldest members are down, unless a mutant keeps the first one.
+/// Each file-based membership serves while its oldest members are down, unless a mutant keeps the
+/// first one.
 #[test]
 fn new_membership_serves_without_its_oldest_members() {
     for members in [

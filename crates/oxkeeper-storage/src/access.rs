@@ -3,7 +3,8 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// Fails if a directory above `path` denies access, in which case [`Path::exists`] and [`Path::is_dir`] return false.
+/// Fails if a directory above `path` denies access, in which case [`Path::exists`] and
+/// [`Path::is_dir`] return false.
 pub fn check_access(path: &Path) -> Result<(), String> {
     match path.metadata() {
         Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(format!(

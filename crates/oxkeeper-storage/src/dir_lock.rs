@@ -1,7 +1,7 @@
 //! An exclusive lock on the data directories, which the kernel releases when the process exits.
 //!
-//! Recovery truncates and removes files, so a second server would corrupt the first one's data. ZooKeeper takes no
-//! lock, so it is detected by the transaction log that it holds open.
+//! Recovery truncates and removes files, so a second server would corrupt the first one's data.
+//! ZooKeeper takes no lock, so it is detected by the transaction log that it holds open.
 
 use crate::error::{StorageError, StorageResult};
 use crate::names::{Dirs, list_logs, list_snapshots};
@@ -12,8 +12,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-/// The empty lock file in the data directory. It is never removed, and is hidden so that `ls` shows only ZooKeeper's
-/// files.
+/// The empty lock file in the data directory. It is never removed, and is hidden so that `ls` shows
+/// only ZooKeeper's files.
 pub const LOCK_FILE: &str = ".oxkeeper.lock";
 
 /// How many times to try the lock, with `PAUSE` between attempts.
@@ -29,8 +29,8 @@ pub struct DirLock {
 impl DirLock {
     /// Locks `dir`, which must exist.
     ///
-    /// Both the directory and the lock file are locked, and either is enough: the file may belong to another user, and
-    /// network file systems lock files only.
+    /// Both the directory and the lock file are locked, and either is enough: the file may belong
+    /// to another user, and network file systems lock files only.
     pub fn take(dir: &Path) -> StorageResult<DirLock> {
         let path = dir.join(LOCK_FILE);
         let failed = |error| StorageError::io("lock", dir, error);
@@ -54,7 +54,8 @@ impl DirLock {
         })
     }
 
-    /// Locks dataDir and dataLogDir. A missing one is created if `create` is set, and otherwise left for recovery to report.
+    /// Locks dataDir and dataLogDir. A missing one is created if `create` is set, and otherwise
+    /// left for recovery to report.
     pub fn for_dirs(dirs: &Dirs, create: bool) -> StorageResult<DirLock> {
         if !dirs.snapshots.parent().is_some_and(DirLock::is_taken) {
             refuse_other_writer(dirs)?;
@@ -103,7 +104,8 @@ fn refuse_other_writer(dirs: &Dirs) -> StorageResult<()> {
         .ok()
         .and_then(|mut snapshots| snapshots.pop());
     match (newest_log, oldest_snapshot) {
-        // A network file system may refuse every lease, so a file that nothing writes serves as the control.
+        // A network file system may refuse every lease, so a file that nothing writes serves as the
+        // control.
         (Some(log), Some(control))
             if is_open_for_writing(&log.path) && !is_open_for_writing(&control.path) =>
         {
@@ -119,7 +121,8 @@ fn refuse_other_writer(dirs: &Dirs) -> StorageResult<()> {
     }
 }
 
-/// The kernel refuses a read lease while any process has the file open for writing, also one in another container.
+/// The kernel refuses a read lease while any process has the file open for writing, also one in
+/// another container.
 #[cfg(target_os = "linux")]
 fn is_open_for_writing(path: &Path) -> bool {
     use std::os::fd::AsRawFd;
@@ -127,8 +130,9 @@ fn is_open_for_writing(path: &Path) -> bool {
     let Ok(file) = File::open(path) else {
         return false;
     };
-    // SAFETY: both commands take an integer, and `file` keeps the descriptor open. Closing it ends the lease; until then, a
-    // writer that breaks the lease raises SIGURG, which is ignored, instead of SIGIO, which would end the process.
+    // SAFETY: both commands take an integer, and `file` keeps the descriptor open. Closing it ends
+    // the lease; until then, a writer that breaks the lease raises SIGURG, which is ignored,
+    // instead of SIGIO, which would end the process.
     let result = unsafe {
         libc::fcntl(file.as_raw_fd(), F_SETSIG, libc::SIGURG);
         libc::fcntl(file.as_raw_fd(), libc::F_SETLEASE, libc::F_RDLCK)

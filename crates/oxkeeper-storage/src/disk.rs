@@ -1,9 +1,9 @@
-//! The file system interface of the storage layer. [`crate::real_disk`] implements it over `std`, and
-//! [`crate::fault_disk`] in memory with fault injection.
+//! The file system interface of the storage layer. [`crate::real_disk`] implements it over `std`,
+//! and [`crate::fault_disk`] in memory with fault injection.
 //!
-//! Crash semantics are part of the contract. Bytes written since the last [`DiskFile::sync_data`] may be kept, lost or
-//! partly kept. A name created, renamed or removed since the last [`Disk::sync_dir`] of its directory may be in its old
-//! or new state.
+//! Crash semantics are part of the contract. Bytes written since the last [`DiskFile::sync_data`]
+//! may be kept, lost or partly kept. A name created, renamed or removed since the last
+//! [`Disk::sync_dir`] of its directory may be in its old or new state.
 
 use crate::space::Space;
 use std::io;
@@ -24,41 +24,54 @@ pub struct DirEntry {
 pub trait Disk: Send + Sync {
     /// Creates or truncates a file, and opens it for reading and writing.
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>>;
-    /// Like `create`, for a file written mostly with [`DiskFile::write_durable_at`]. Whole blocks bypass the page cache
-    /// if the file system allows it.
+
+    /// Like `create`, for a file written mostly with [`DiskFile::write_durable_at`]. Whole blocks
+    /// bypass the page cache if the file system allows it.
     fn create_direct(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.create(path)
     }
+
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>>;
+
     /// Opens an existing file without requiring write permission.
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>>;
+
     /// Replaces `to` if it exists.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     fn remove(&self, path: &Path) -> io::Result<()>;
+
     /// Creates a hard link. It may fail for any reason; the caller then copies the file.
     fn link(&self, _from: &Path, _to: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
+
     /// Like [`Disk::open_read`], but tries to read from the medium instead of the page cache.
     fn open_cold(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.open_read(path)
     }
-    /// The regular files in a directory, sorted by name. Skips names that are not UTF-8, which are never ours.
+
+    /// The regular files in a directory, sorted by name. Skips names that are not UTF-8, which are
+    /// never ours.
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
     fn is_dir(&self, path: &Path) -> bool;
     fn exists(&self, path: &Path) -> bool;
+
     /// Makes creations, renames and removals in `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
+
     /// The size and free space of the volume that holds `dir`, if they are known.
     fn space(&self, _dir: &Path) -> Option<Space> {
         None
     }
-    /// The space that the files in `dir` take, if it is known. Logs are sparse, so their lengths do not tell.
+
+    /// The space that the files in `dir` take, if it is known. Logs are sparse, so their lengths do
+    /// not tell.
     fn used_bytes(&self, _dir: &Path) -> Option<u64> {
         None
     }
+
     /// Only a hint: some file systems always report none.
     fn reports_no_inodes(&self, _dir: &Path) -> bool {
         false
@@ -69,29 +82,37 @@ pub trait Disk: Send + Sync {
 pub trait DiskFile: Send + Sync {
     /// Returns the number of bytes read, which is short only at the end of the file.
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize>;
+
     /// Writes all of `bytes`; the file grows as needed.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
-    /// Writes all of `bytes`, and makes them and all earlier writes durable. Fastest for whole blocks
-    /// ([`is_whole_blocks`]) in a file from [`Disk::create_direct`].
+
+    /// Writes all of `bytes`, and makes them and all earlier writes durable. Fastest for whole
+    /// blocks ([`is_whole_blocks`]) in a file from [`Disk::create_direct`].
     fn write_durable_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.write_at(offset, bytes)?;
         self.sync_data()
     }
+
     /// Makes the content durable, with the metadata needed to read it (`fdatasync`).
     fn sync_data(&self) -> io::Result<()>;
+
     /// Truncates the file, or extends it with zeros.
     fn set_length(&self, length: u64) -> io::Result<()>;
+
     /// Extends the file with zeros to at least `length` bytes. Need not reserve disk space.
     fn allocate(&self, length: u64) -> io::Result<()>;
-    /// Claims disk space for a range, extending the file with zeros if necessary, so that writing there cannot fail for
-    /// lack of space. It changes no data, so unlike a sync it can be retried.
+
+    /// Claims disk space for a range, extending the file with zeros if necessary, so that writing
+    /// there cannot fail for lack of space. It changes no data, so unlike a sync it can be retried.
     fn reserve(&self, _offset: u64, _bytes: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
+
     fn length(&self) -> io::Result<u64>;
 }
 
-/// Whether a write qualifies for direct I/O: offset, length and address are multiples of [`BLOCK_BYTES`].
+/// Whether a write qualifies for direct I/O: offset, length and address are multiples of
+/// [`BLOCK_BYTES`].
 pub fn is_whole_blocks(offset: u64, bytes: &[u8]) -> bool {
     let block = BLOCK_BYTES as usize;
     offset.is_multiple_of(BLOCK_BYTES)

@@ -1,5 +1,5 @@
-//! `acceptedEpoch` and `currentEpoch`: one decimal number each (DK076), replaced atomically and durably (DK077).
-//! `oxkeeper-zab` decides when they change.
+//! `acceptedEpoch` and `currentEpoch`: one decimal number each (DK076), replaced atomically and
+//! durably (DK077). `oxkeeper-zab` decides when they change.
 
 use crate::disk::{Disk, read_all};
 use crate::error::{StorageError, StorageResult};
@@ -12,8 +12,8 @@ pub fn write_epoch(disk: &dyn Disk, dir: &Path, name: &str, epoch: Epoch) -> Sto
     replace_file(disk, dir, name, epoch.0.to_string().as_bytes())
 }
 
-/// Writes and syncs `<name>.tmp`, renames it to `<name>` and syncs the directory. After a crash the file holds either
-/// the old or the new content.
+/// Writes and syncs `<name>.tmp`, renames it to `<name>` and syncs the directory. After a crash the
+/// file holds either the old or the new content.
 pub(crate) fn replace_file(
     disk: &dyn Disk,
     dir: &Path,

@@ -18,8 +18,8 @@ pub enum StorageError {
     Damaged(Box<Damage>),
     /// Logged zxids must increase (DK023).
     #[error(
-        "{path}: transaction {got} does not come after {last}, the last one in the log. This is a bug in the server; \
-         the log is intact up to {last}, restart to recover from it", path = path.display())]
+        "{path}: transaction {got} does not come after {last}, the last one in the log. This is a \
+         bug in the server; the log is intact up to {last}, restart to recover from it", path = path.display())]
     ZxidOrder {
         path: PathBuf,
         last: Zxid,
@@ -27,8 +27,9 @@ pub enum StorageError {
     },
     /// The record could not be read back if it were written (DK031).
     #[error(
-        "{path}: transaction {zxid} was not written: it has {bytes} bytes, and jute.maxbuffer with jute.maxbuffer.extrasize \
-         allows {max}. The log is intact; set the same jute.maxbuffer on all servers, then restart", path = path.display())]
+        "{path}: transaction {zxid} was not written: it has {bytes} bytes, and jute.maxbuffer \
+         with jute.maxbuffer.extrasize allows {max}. The log is intact; set the same \
+         jute.maxbuffer on all servers, then restart", path = path.display())]
     RecordTooLongToWrite {
         path: PathBuf,
         zxid: Zxid,
@@ -37,8 +38,9 @@ pub enum StorageError {
     },
     /// ZooKeeper also refuses to start with such a log.
     #[error(
-        "{path}: transaction {zxid} at offset {offset} has {bytes} bytes, and jute.maxbuffer with jute.maxbuffer.extrasize \
-         allows {max}. The record is intact and nothing is lost: start with a jute.maxbuffer of at least {bytes}", path = path.display())]
+        "{path}: transaction {zxid} at offset {offset} has {bytes} bytes, and jute.maxbuffer with \
+         jute.maxbuffer.extrasize allows {max}. The record is intact and nothing is lost: start \
+         with a jute.maxbuffer of at least {bytes}", path = path.display())]
     RecordTooLong {
         path: PathBuf,
         offset: u64,
@@ -46,19 +48,21 @@ pub enum StorageError {
         bytes: usize,
         max: usize,
     },
-    /// After a failed write or sync the state of the disk is unknown, so nothing more may be acknowledged.
+    /// After a failed write or sync the state of the disk is unknown, so nothing more may be
+    /// acknowledged.
     #[error(
-        "the transaction log accepts no more writes after this failure: {first}. Restart the server to recover"
+        "the transaction log accepts no more writes after this failure: {first}. Restart the \
+         server to recover"
     )]
     Poisoned { first: String },
     /// ZooKeeper exits with status 3 in this case (DK009).
     #[error(
-        "the directory {path} does not exist and datadir.autocreate is false. \
-         Create it, or set datadir.autocreate=true if an empty database is wanted", path = path.display())]
+        "the directory {path} does not exist and datadir.autocreate is false. Create it, or set \
+         datadir.autocreate=true if an empty database is wanted", path = path.display())]
     MissingDir { path: PathBuf },
     #[error(
-        "{dir} holds {found}, which is a {kind} file, but is configured for {expected}. \
-         Check that dataDir and dataLogDir are not swapped, then move the file", dir = dir.display())]
+        "{dir} holds {found}, which is a {kind} file, but is configured for {expected}. Check \
+         that dataDir and dataLogDir are not swapped, then move the file", dir = dir.display())]
     MixedDirs {
         dir: PathBuf,
         found: String,
@@ -67,12 +71,14 @@ pub enum StorageError {
     },
     #[error(
         "no snapshot found in {snapshots}, but there are transactions in {log}. The snapshots may \
-         have been deleted or dataDir changed. Restore the snapshots; only when upgrading from a release before \
-         3.5.3, or when the logs start at the very first transaction, set snapshot.trust.empty=true",
+         have been deleted or dataDir changed. Restore the snapshots; only when upgrading from a \
+         release before 3.5.3, or when the logs start at the very first transaction, set \
+         snapshot.trust.empty=true",
         snapshots = snapshots.display(), log = log.display())]
     LogsWithoutSnapshot { snapshots: PathBuf, log: PathBuf },
     #[error(
-        "none of the {tried} snapshots in {dir} can be read; the newest fails with: {newest}. {RESTORE_ADVICE}", dir = dir.display())]
+        "none of the {tried} snapshots in {dir} can be read; the newest fails with: {newest}. \
+         {RESTORE_ADVICE}", dir = dir.display())]
     NoReadableSnapshot {
         dir: PathBuf,
         tried: usize,
@@ -88,8 +94,9 @@ pub enum StorageError {
         advice: &'static str,
     },
     #[error(
-        "the current epoch {} in {path} is older than the epoch of the last transaction {last}. A write of \
-         the epoch file was lost. If no other server has seen a later epoch, write {epoch} into the file",
+        "the current epoch {} in {path} is older than the epoch of the last transaction {last}. A \
+         write of the epoch file was lost. If no other server has seen a later epoch, write \
+         {epoch} into the file",
         current.0, path = path.display(), epoch = last.epoch().0)]
     CurrentEpochBehind {
         path: PathBuf,
@@ -105,18 +112,18 @@ pub enum StorageError {
         current: Epoch,
     },
     #[error(
-        "{path} should hold an epoch as a decimal number but holds {got:?}. Restore the file, or remove it: the epoch \
-         is then taken from the last transaction", path = path.display())]
+        "{path} should hold an epoch as a decimal number but holds {got:?}. Restore the file, or \
+         remove it: the epoch is then taken from the last transaction", path = path.display())]
     BadEpochFile { path: PathBuf, got: String },
-    /// Returned only if peers can repair this server. A server that understates its epoch could help to elect a leader
-    /// that lacks committed transactions.
+    /// Returned only if peers can repair this server. A server that understates its epoch could
+    /// help to elect a leader that lacks committed transactions.
     #[error(
         "{path} is missing, and its epoch cannot be derived from the other files. {RESTORE_ADVICE}", path = path.display())]
     LostEpoch { path: PathBuf },
     /// The epoch files show that this server had data.
     #[error(
-        "there is neither a snapshot in {snapshots} nor a log in {logs}, but {path} shows that this server had data. \
-         Check the volumes. {RESTORE_ADVICE}", path = path.display(), snapshots = snapshots.display(),
+        "there is neither a snapshot in {snapshots} nor a log in {logs}, but {path} shows that \
+         this server had data. Check the volumes. {RESTORE_ADVICE}", path = path.display(), snapshots = snapshots.display(),
          logs = logs.display())]
     LostHistory {
         path: PathBuf,
@@ -125,15 +132,16 @@ pub enum StorageError {
     },
     /// An epoch file contradicts [`crate::last_synced`].
     #[error(
-        "{path} holds epoch {got}, but was last written with {noted}. Write {noted} into it, unless ZooKeeper has used this directory \
-         since", path = path.display(), got = got.0, noted = noted.0)]
+        "{path} holds epoch {got}, but was last written with {noted}. Write {noted} into it, \
+         unless ZooKeeper has used this directory since", path = path.display(), got = got.0, noted = noted.0)]
     OtherEpoch {
         path: PathBuf,
         noted: Epoch,
         got: Epoch,
     },
     #[error(
-        "the log in {logs} ends at {last}, but had been synced up to {synced}: its end is lost. {RESTORE_ADVICE}",
+        "the log in {logs} ends at {last}, but had been synced up to {synced}: its end is lost. \
+         {RESTORE_ADVICE}",
         logs = logs.display())]
     LostEnd {
         logs: PathBuf,
@@ -145,12 +153,12 @@ pub enum StorageError {
     LostLog { path: PathBuf },
     /// The server is marked as degraded, and has no peers that could repair it.
     #[error(
-        "{path}: this server lost data and its ensemble has not repaired it: {why}. It may lack acknowledged writes. \
-         {RESTORE_ADVICE}. To start without those writes, remove {path}", path = path.display())]
+        "{path}: this server lost data and its ensemble has not repaired it: {why}. It may lack \
+         acknowledged writes. {RESTORE_ADVICE}. To start without those writes, remove {path}", path = path.display())]
     Wounded { path: PathBuf, why: String },
     #[error(
-        "cannot accept data loss after {accepted}: the last recoverable transaction is {last}. Nothing was changed. \
-         Cause of the loss: {refusal}"
+        "cannot accept data loss after {accepted}: the last recoverable transaction is {last}. \
+         Nothing was changed. Cause of the loss: {refusal}"
     )]
     OtherLoss {
         accepted: Zxid,
@@ -171,7 +179,8 @@ pub enum StorageError {
 /// Corruption in a file.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{path} is damaged at offset {offset}: expected {expected}, got {got}; last good transaction {last_good}. {advice}",
+    "{path} is damaged at offset {offset}: expected {expected}, got {got}; last good transaction \
+     {last_good}. {advice}",
     path = path.display())]
 pub struct Damage {
     pub path: PathBuf,
@@ -184,17 +193,24 @@ pub struct Damage {
     pub advice: &'static str,
 }
 
-const RESTORE_ADVICE: &str = "If the rest of the ensemble is healthy, run `oxkeeper resolve --discard ZOO_CFG` so that \
-    this server resyncs. Otherwise restore a backup";
+const RESTORE_ADVICE: &str = "If the rest of the ensemble is healthy, run `oxkeeper resolve \
+                              --discard ZOO_CFG` so that this server resyncs. Otherwise restore a \
+                              backup";
+
 /// What to do about a damaged log.
-pub const LOG_ADVICE: &str = "If the rest of the ensemble is healthy, run `oxkeeper resolve --discard ZOO_CFG` so that \
-    this server resyncs. Otherwise run `oxkeeper verify ZOO_CFG` to see what can be recovered (docs/guide/recovery.md)";
+pub const LOG_ADVICE: &str = "If the rest of the ensemble is healthy, run `oxkeeper resolve \
+                              --discard ZOO_CFG` so that this server resyncs. Otherwise run \
+                              `oxkeeper verify ZOO_CFG` to see what can be recovered \
+                              (docs/guide/recovery.md)";
+
 /// What to do about a damaged snapshot.
-pub const SNAPSHOT_ADVICE: &str = "The server falls back to an older snapshot and the logs after it, if they exist. \
-    Remove the file once the server is up";
+pub const SNAPSHOT_ADVICE: &str = "The server falls back to an older snapshot and the logs after \
+                                   it, if they exist. Remove the file once the server is up";
+
 /// What to do about a gap between transactions.
-pub const GAP_ADVICE: &str = "A log file or a snapshot is missing. If the rest of the ensemble is healthy, run \
-    `oxkeeper resolve --discard ZOO_CFG` so that this server resyncs. Otherwise restore a backup";
+pub const GAP_ADVICE: &str = "A log file or a snapshot is missing. If the rest of the ensemble is \
+                              healthy, run `oxkeeper resolve --discard ZOO_CFG` so that this \
+                              server resyncs. Otherwise restore a backup";
 
 impl StorageError {
     pub fn io(action: &'static str, path: &Path, source: io::Error) -> StorageError {
@@ -204,6 +220,7 @@ impl StorageError {
             source,
         }
     }
+
     pub fn damaged(
         path: &Path,
         offset: u64,
@@ -222,6 +239,7 @@ impl StorageError {
             advice,
         }))
     }
+
     /// The message without advice for the operator, for failures that are repaired automatically.
     pub fn fact(&self) -> String {
         match self {
@@ -236,7 +254,8 @@ impl StorageError {
                 } = &**damage;
                 let path = path.display();
                 format!(
-                    "{path} is damaged at offset {offset}, after zxid {last_good}: expected {expected}, got {got}"
+                    "{path} is damaged at offset {offset}, after zxid {last_good}: expected \
+                     {expected}, got {got}"
                 )
             }
             StorageError::Gap {
@@ -260,7 +279,8 @@ impl StorageError {
             }
             StorageError::NoReadableSnapshot { dir, tried, newest } => {
                 format!(
-                    "none of the {tried} snapshots in {} can be read; the newest fails with: {newest}",
+                    "none of the {tried} snapshots in {} can be read; the newest fails with: \
+                     {newest}",
                     dir.display()
                 )
             }
@@ -333,7 +353,8 @@ impl StorageError {
             if is_out_of_descriptors(source) || source.kind() == io::ErrorKind::OutOfMemory)
     }
 
-    /// The process exit status: 3 if the data directory is unusable (`ExitCode.UNABLE_TO_ACCESS_DATADIR`), otherwise 1.
+    /// The process exit status: 3 if the data directory is unusable
+    /// (`ExitCode.UNABLE_TO_ACCESS_DATADIR`), otherwise 1.
     pub fn exit_code(&self) -> i32 {
         match self {
             StorageError::MissingDir { .. } | StorageError::MixedDirs { .. } => 3,
@@ -386,7 +407,8 @@ fn io_advice(action: &str, error: &io::Error) -> &'static str {
         }
         io::ErrorKind::NotFound => "Check the path, and that no other process removes files there",
         io::ErrorKind::ReadOnlyFilesystem => {
-            "Check the mount options (ReadWritePaths under systemd), and the kernel log for disk errors"
+            "Check the mount options (ReadWritePaths under systemd), and the kernel log for disk \
+             errors"
         }
         _ => "Check the disk and the kernel log",
     }

@@ -2,19 +2,21 @@
 //!
 //! It injects these faults, all of which occur on real machines:
 //!
-//! - **Unsynced bytes are lost, kept or partly kept.** A process crash keeps them all, because they are in the page
-//!   cache. A power loss may keep any prefix ([`Loss::Random`] splits at any byte, which is finer than hardware does)
-//!   or, because pages are written back in any order, any subset of 512-byte sectors. A sector is written atomically. A
-//!   direct write is modelled as a write and a sync, with a possible crash in between.
-//! - **Unsynced directory changes are lost from some point on.** Directories are journaled, so a change never survives
-//!   an earlier lost one on the same file system. There is no order between file systems ([`FaultDisk::mount`]).
-//! - **A call fails.** A failed write is partial. A failed sync drops everything since the last one, because Linux
-//!   marks pages clean after a failed write-back and a second sync then succeeds. The disk may be full. Other failed
-//!   calls have no effect.
+//! - **Unsynced bytes are lost, kept or partly kept.** A process crash keeps them all, because they
+//!   are in the page cache. A power loss may keep any prefix ([`Loss::Random`] splits at any byte,
+//!   which is finer than hardware does) or, because pages are written back in any order, any subset
+//!   of 512-byte sectors. A sector is written atomically. A direct write is modelled as a write and
+//!   a sync, with a possible crash in between.
+//! - **Unsynced directory changes are lost from some point on.** Directories are journaled, so a
+//!   change never survives an earlier lost one on the same file system. There is no order between
+//!   file systems ([`FaultDisk::mount`]).
+//! - **A call fails.** A failed write is partial. A failed sync drops everything since the last
+//!   one, because Linux marks pages clean after a failed write-back and a second sync then
+//!   succeeds. The disk may be full. Other failed calls have no effect.
 //! - **The process stops** between two calls or in the middle of a write.
 //!
-//! A crash never changes synced bytes or names. Tests corrupt those explicitly, with [`FaultDisk::damage`] and
-//! [`FaultDisk::make_unreadable`].
+//! A crash never changes synced bytes or names. Tests corrupt those explicitly, with
+//! [`FaultDisk::damage`] and [`FaultDisk::make_unreadable`].
 
 use crate::disk::{DirEntry, Disk, DiskFile, is_whole_blocks};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 const SECTOR_BYTES: usize = 512;
+
 /// The errno for an unreadable sector.
 const EIO: i32 = 5;
 
@@ -40,21 +43,23 @@ pub enum Loss {
     Nothing,
     /// Power fails before any write-back.
     Everything,
-    /// Chosen per file from this seed: nothing, everything, any prefix, or a subset of sectors is kept.
+    /// Chosen per file from this seed: nothing, everything, any prefix, or a subset of sectors is
+    /// kept.
     Random(u64),
 }
 
 /// How an injected failure behaves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
-    /// The call fails. A write stores half of its bytes, a sync drops the unsynced data, and other calls have no
-    /// effect.
+    /// The call fails. A write stores half of its bytes, a sync drops the unsynced data, and other
+    /// calls have no effect.
     Once(io::ErrorKind),
     /// The process stops: this call and all later ones fail until [`FaultDisk::crash`].
     Stop,
 }
 
-/// Maps paths to inodes. The keys are `OsString`s, because `Path` compares by component, which is slow.
+/// Maps paths to inodes. The keys are `OsString`s, because `Path` compares by component, which is
+/// slow.
 type Names = BTreeMap<OsString, u64>;
 
 #[derive(Default)]
@@ -115,22 +120,27 @@ impl FaultDisk {
     pub fn new() -> FaultDisk {
         FaultDisk::default()
     }
+
     /// The number of mutating calls so far.
     pub fn calls(&self) -> u64 {
         self.lock().calls
     }
+
     pub fn durable_writes(&self) -> DurableWrites {
         self.lock().durable_writes
     }
+
     /// Injects `fault` into the `nth` mutating call from now, counting from 1.
     pub fn fail_call(&self, nth: u64, fault: Fault) {
         let mut state = self.lock();
         state.planned = Some((state.calls + nth, fault));
     }
+
     /// The process stops now: all later calls fail until [`FaultDisk::crash`].
     pub fn stop(&self) {
         self.lock().stopped = true;
     }
+
     /// Cancels a planned fault, a stop and the capacity limit, without losing data.
     pub fn heal(&self) {
         let mut state = self.lock();
@@ -138,10 +148,12 @@ impl FaultDisk {
         state.stopped = false;
         state.capacity = None;
     }
+
     /// Makes `dir` a separate file system. Renames between file systems fail.
     pub fn mount(&self, dir: &Path) {
         self.lock().mounts.push(dir.to_path_buf());
     }
+
     /// Limits the total size of all files.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.lock().capacity = bytes;
@@ -317,9 +329,11 @@ impl State {
             _ => Ok(()),
         }
     }
+
     fn check_running(&self) -> io::Result<()> {
         if self.stopped { Err(stopped()) } else { Ok(()) }
     }
+
     fn inode_of(&self, path: &Path) -> io::Result<u64> {
         self.check_running()?;
         self.names
@@ -327,6 +341,7 @@ impl State {
             .copied()
             .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "no such file"))
     }
+
     fn check_dir(&self, path: &Path) -> io::Result<()> {
         let dir = path.parent().unwrap_or(Path::new(""));
         if self.dirs.contains(dir) {
@@ -335,10 +350,12 @@ impl State {
             Err(io::Error::new(io::ErrorKind::NotFound, "no such directory"))
         }
     }
+
     fn change_name(&mut self, change: NameChange) {
         change.apply(&mut self.names);
         self.pending_names.push(change);
     }
+
     fn check_room(&self, id: u64, length: usize) -> io::Result<()> {
         let Some(capacity) = self.capacity else {
             return Ok(());
@@ -357,6 +374,7 @@ impl State {
         }
         Ok(())
     }
+
     fn inode(&mut self, id: u64) -> io::Result<&mut Inode> {
         self.inodes
             .get_mut(&id)
@@ -392,6 +410,7 @@ impl NameChange {
             }
         }
     }
+
     fn dir(&self) -> &Path {
         let (NameChange::Set(path, _) | NameChange::Remove(path)) = self;
         path.parent().unwrap_or(Path::new(""))
@@ -447,13 +466,15 @@ impl Inode {
 }
 
 impl Change {
-    /// The number of units at which a crash may split it: the bytes of a write, or 1 for a length change.
+    /// The number of units at which a crash may split it: the bytes of a write, or 1 for a length
+    /// change.
     fn weight(&self) -> usize {
         match self {
             Change::Write { bytes, .. } => bytes.len(),
             Change::Length(_) => 1,
         }
     }
+
     fn apply_part(&self, content: &mut Vec<u8>, taken: usize) {
         match self {
             Change::Write { offset, bytes } if taken > 0 => {
@@ -463,6 +484,7 @@ impl Change {
             _ => {}
         }
     }
+
     fn apply_sectors(&self, content: &mut Vec<u8>, random: &mut Random, keep_percent: usize) {
         match self {
             // Lengths are metadata, which is journaled in order.
@@ -484,7 +506,8 @@ impl Change {
     }
 }
 
-/// Without optimisation, `Vec::resize` takes so long for a preallocated log that the disk appears to hang.
+/// Without optimisation, `Vec::resize` takes so long for a preallocated log that the disk appears
+/// to hang.
 fn set_length(content: &mut Vec<u8>, length: usize) {
     content.truncate(length);
     content.append(&mut vec![0; length - content.len()]);
@@ -523,6 +546,7 @@ impl Disk for FaultDisk {
             id,
         }))
     }
+
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         let id = self.lock().inode_of(path)?;
         Ok(Box::new(FaultFile {
@@ -530,9 +554,11 @@ impl Disk for FaultDisk {
             id,
         }))
     }
+
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.open(path)
     }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.lock();
         state.count_call()?;
@@ -543,6 +569,7 @@ impl Disk for FaultDisk {
         state.change_name(NameChange::Set(to.to_path_buf(), id));
         Ok(())
     }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         let mut state = self.lock();
         state.count_call()?;
@@ -550,6 +577,7 @@ impl Disk for FaultDisk {
         state.change_name(NameChange::Remove(path.to_path_buf()));
         Ok(())
     }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let state = self.lock();
         state.check_running()?;
@@ -570,6 +598,7 @@ impl Disk for FaultDisk {
         let entries = inside.collect();
         Ok(entries)
     }
+
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.lock();
         state.count_call()?;
@@ -578,17 +607,21 @@ impl Disk for FaultDisk {
         }
         Ok(())
     }
+
     fn is_dir(&self, path: &Path) -> bool {
         self.lock().dirs.contains(path)
     }
+
     fn exists(&self, path: &Path) -> bool {
         let state = self.lock();
         state.names.contains_key(path.as_os_str()) || state.dirs.contains(path)
     }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.lock();
         state.count_call()?;
-        // A file system has one journal, so syncing this directory also makes all earlier changes durable.
+        // A file system has one journal, so syncing this directory also makes all earlier changes
+        // durable.
         let State {
             pending_names,
             durable_names,
@@ -630,6 +663,7 @@ impl DiskFile for FaultFile {
         into[..n].copy_from_slice(&bytes[start..start + n]);
         Ok(n)
     }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut state = self.disk.lock();
         state.check_running()?;
@@ -648,6 +682,7 @@ impl DiskFile for FaultFile {
         state.inode(self.id)?.write(offset as usize, &bytes[..done]);
         result
     }
+
     fn write_durable_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut state = self.disk.lock();
         let writes = &mut state.durable_writes;
@@ -661,6 +696,7 @@ impl DiskFile for FaultFile {
         self.write_at(offset, bytes)?;
         self.sync_data()
     }
+
     fn sync_data(&self) -> io::Result<()> {
         let mut state = self.disk.lock();
         state.check_running()?;
@@ -678,6 +714,7 @@ impl DiskFile for FaultFile {
         }
         counted
     }
+
     fn set_length(&self, length: u64) -> io::Result<()> {
         let mut state = self.disk.lock();
         state.count_call()?;
@@ -687,6 +724,7 @@ impl DiskFile for FaultFile {
         inode.pending.push(Change::Length(length as usize));
         Ok(())
     }
+
     fn allocate(&self, length: u64) -> io::Result<()> {
         if length <= self.length()? {
             Ok(())
@@ -694,6 +732,7 @@ impl DiskFile for FaultFile {
             self.set_length(length)
         }
     }
+
     fn length(&self) -> io::Result<u64> {
         let mut state = self.disk.lock();
         state.check_running()?;
@@ -708,6 +747,7 @@ impl Random {
     pub fn draw(&mut self) -> u64 {
         oxkeeper_types::history::split_mix(&mut self.0)
     }
+
     /// A number in `0..n`.
     pub fn below(&mut self, n: usize) -> usize {
         (self.draw() % n.max(1) as u64) as usize

@@ -1,4 +1,5 @@
-//! Formats the results of recovery for an operator. The server logs them, and `oxkeeper verify` prints them.
+//! Formats the results of recovery for an operator. The server logs them, and `oxkeeper verify`
+//! prints them.
 
 use crate::log::replay::Repeated;
 use crate::recovery::startup::RecoveryReport;
@@ -48,8 +49,8 @@ impl RecoveryReport {
     fn files(&self, add: &mut dyn FnMut(Weight, String)) {
         if let Some(why) = &self.wound {
             let text = format!(
-                "this server has lost data that it had synced: {why}. It will not vote or serve clients until its peers have \
-                 repaired it"
+                "this server has lost data that it had synced: {why}. It will not vote or serve \
+                 clients until its peers have repaired it"
             );
             add(Weight::Alarming, text);
         }
@@ -64,7 +65,8 @@ impl RecoveryReport {
         }
         if let Some(cut) = &self.log.cut {
             let text = format!(
-                "{}: truncated at offset {}, after zxid {}: discarded {} bytes of a record torn by a crash ({})",
+                "{}: truncated at offset {}, after zxid {}: discarded {} bytes of a record torn \
+                 by a crash ({})",
                 cut.path.display(),
                 cut.offset,
                 cut.last_good,
@@ -81,8 +83,9 @@ impl RecoveryReport {
         }) = &self.log.repeated
         {
             let text = format!(
-                "{}: skipped {count} failed requests that repeat the previous zxid, the first at offset {offset}, zxid {zxid}: \
-                 ZooKeeper 3.9.0 to 3.9.6 logs malformed requests this way. They change no data",
+                "{}: skipped {count} failed requests that repeat the previous zxid, the first at \
+                 offset {offset}, zxid {zxid}: ZooKeeper 3.9.0 to 3.9.6 logs malformed requests \
+                 this way. They change no data",
                 path.display()
             );
             add(Weight::Notable, text);
@@ -95,15 +98,16 @@ impl RecoveryReport {
         }) = &self.log.copies
         {
             let text = format!(
-                "{}: skipped {count} duplicate transactions, the first at offset {offset}, zxid {zxid}: \
-                 ZooKeeper followers before 3.9 can log a transaction twice",
+                "{}: skipped {count} duplicate transactions, the first at offset {offset}, zxid \
+                 {zxid}: ZooKeeper followers before 3.9 can log a transaction twice",
                 path.display()
             );
             add(Weight::Notable, text);
         }
         if let Some(gap) = &self.log.gap {
             let text = format!(
-                "{}: the log begins at zxid {}, the snapshot ends at {}: transactions between them are missing",
+                "{}: the log begins at zxid {}, the snapshot ends at {}: transactions between \
+                 them are missing",
                 gap.path.display(),
                 gap.found,
                 gap.after
@@ -115,32 +119,37 @@ impl RecoveryReport {
     fn state(&self, add: &mut dyn FnMut(Weight, String)) {
         if let Some(zxid) = self.digest_mismatch {
             let text = format!(
-                "digest mismatch from zxid {zxid} on: compare this server with its peers using `oxkeeper hash`"
+                "digest mismatch from zxid {zxid} on: compare this server with its peers using \
+                 `oxkeeper hash`"
             );
             add(Weight::Alarming, text);
         }
         if self.snapshot_digest_missed {
-            let text = "the snapshot's digest belongs to a transaction that is not in the log; it was not checked";
+            let text = "the snapshot's digest belongs to a transaction that is not in the log; it \
+                        was not checked";
             add(Weight::Notable, text.to_owned());
         }
         if self.acls_missing > 0 {
             let text = format!(
-                "{} nodes refer to an ACL missing from the snapshot; only super users can access them",
+                "{} nodes refer to an ACL missing from the snapshot; only super users can access \
+                 them",
                 self.acls_missing
             );
             add(Weight::Notable, text);
         }
         if let Some((path, bytes)) = &self.too_long {
             let text = format!(
-                "node {path} of the snapshot has {bytes} bytes, more than jute.maxbuffer and its extra size allow. It can be \
-                 read, but not rewritten at this size, and ZooKeeper cannot load the snapshot. Raise the limit on every server and \
-                 client, or shrink the node"
+                "node {path} of the snapshot has {bytes} bytes, more than jute.maxbuffer and its \
+                 extra size allow. It can be read, but not rewritten at this size, and ZooKeeper \
+                 cannot load the snapshot. Raise the limit on every server and client, or shrink \
+                 the node"
             );
             add(Weight::Notable, text);
         }
         for session in &self.stale_sessions {
             let text = format!(
-                "removed the ephemeral nodes of session {session}, which is not in the session table"
+                "removed the ephemeral nodes of session {session}, which is not in the session \
+                 table"
             );
             add(Weight::Usual, text);
         }

@@ -1,6 +1,7 @@
 //! A point-in-time view of the files of a running server, for tools that inspect them.
 //!
-//! Without it, a reader finds the zeros at the end of the current log, then records that were appended meanwhile, and reports corruption.
+//! Without it, a reader finds the zeros at the end of the current log, then records that were
+//! appended meanwhile, and reports corruption.
 
 use crate::disk::{Disk, DiskFile, read_all};
 use crate::error::{StorageError, StorageResult};
@@ -12,9 +13,11 @@ use std::sync::Arc;
 
 /// Hides files created and log records appended after this call. Writes to the view stay in memory.
 ///
-/// The last record may look torn, and files that the server purges still disappear, so callers should retry on damage.
+/// The last record may look torn, and files that the server purges still disappear, so callers
+/// should retry on damage.
 pub fn freeze(disk: Arc<dyn Disk>, dirs: &Dirs) -> StorageResult<OverlayDisk> {
-    // Read first, so that it is never ahead of the log. Recovery reports whatever cannot be read or listed here.
+    // Read first, so that it is never ahead of the log. Recovery reports whatever cannot be read or
+    // listed here.
     let marker = dirs.snapshots.join(LAST_SYNCED);
     let last_synced = read_all(&*disk, &marker);
     let listings = [&dirs.snapshots, &dirs.logs]
@@ -38,7 +41,8 @@ pub fn freeze(disk: Arc<dyn Disk>, dirs: &Dirs) -> StorageResult<OverlayDisk> {
     Ok(view)
 }
 
-/// Replaces the trailing zeros with the overlay's own. Logs are written in order, so everything before the last non-zero byte is final.
+/// Replaces the trailing zeros with the overlay's own. Logs are written in order, so everything
+/// before the last non-zero byte is final.
 fn pin_padding(file: &dyn DiskFile) -> io::Result<()> {
     static ZEROS: [u8; 1 << 16] = [0; _];
     let length = file.length()?;

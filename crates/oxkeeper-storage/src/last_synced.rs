@@ -1,13 +1,14 @@
-//! The `.lastSynced` file: a lower bound on what an ensemble member has synced, stored apart from its log and epoch
-//! files.
+//! The `.lastSynced` file: a lower bound on what an ensemble member has synced, stored apart from
+//! its log and epoch files.
 //!
-//! A log that has lost its tail looks like one that never had it, and epoch files have no checksum. So a member records
-//! both epochs and its last zxid whenever it writes an epoch or starts a log file, after every [`BYTES_BETWEEN`] of
-//! log, and at a clean shutdown. The file proves nothing about later writes, so the log need not wait for an update
+//! A log that has lost its tail looks like one that never had it, and epoch files have no checksum.
+//! So a member records both epochs and its last zxid whenever it writes an epoch or starts a log
+//! file, after every [`BYTES_BETWEEN`] of log, and at a clean shutdown. The file proves nothing
+//! about later writes, so the log need not wait for an update
 //! ([`crate::Persister::defer_last_synced`]).
 //!
-//! ZooKeeper ignores the file, so it may be stale. It is disregarded if `acceptedEpoch` shows that ZooKeeper has since
-//! run in a later epoch.
+//! ZooKeeper ignores the file, so it may be stale. It is disregarded if `acceptedEpoch` shows that
+//! ZooKeeper has since run in a later epoch.
 
 use crate::disk::{Disk, read_all};
 use crate::epoch_file::{read_epoch, replace_file, write_epoch};
@@ -27,8 +28,8 @@ pub struct LastSynced {
     pub current: Epoch,
     /// The log is durable up to this zxid.
     pub last: Zxid,
-    /// The first zxids of the log files that must exist, oldest first. Nothing else reveals a missing file between two
-    /// epochs.
+    /// The first zxids of the log files that must exist, oldest first. Nothing else reveals a
+    /// missing file between two epochs.
     pub logs: Vec<Zxid>,
 }
 
@@ -59,8 +60,8 @@ impl LastSynced {
         LastSynced::load(disk, dirs).ok().flatten()
     }
 
-    /// Like [`LastSynced::read`], but a file that may be intact and cannot be read now is an error: ignoring it could
-    /// let a member vote after a loss.
+    /// Like [`LastSynced::read`], but a file that may be intact and cannot be read now is an error:
+    /// ignoring it could let a member vote after a loss.
     pub(crate) fn load(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Option<LastSynced>> {
         let path = dirs.snapshots.join(LAST_SYNCED);
         match read_all(disk, &path) {
@@ -105,8 +106,9 @@ impl LastSynced {
         replace_file(disk, &dirs.snapshots, LAST_SYNCED, self.text().as_bytes())
     }
 
-    /// Repairs the epoch files whose correct value this record proves, and returns what it wrote. An epoch is recorded
-    /// here before its own file is written, so a file with a lower value is corrupt or was interrupted by a crash.
+    /// Repairs the epoch files whose correct value this record proves, and returns what it wrote.
+    /// An epoch is recorded here before its own file is written, so a file with a lower value is
+    /// corrupt or was interrupted by a crash.
     pub fn repair_epochs(
         &self,
         disk: &dyn Disk,
@@ -143,9 +145,9 @@ impl LastSynced {
         Ok(repaired)
     }
 
-    /// Whether this record still applies, because no other program has accepted a later epoch. A higher `currentEpoch`
-    /// within the same accepted epoch is an error: either ZooKeeper ran here, or the file is corrupt and could win an
-    /// election for a stale history.
+    /// Whether this record still applies, because no other program has accepted a later epoch. A
+    /// higher `currentEpoch` within the same accepted epoch is an error: either ZooKeeper ran here,
+    /// or the file is corrupt and could win an election for a stale history.
     pub fn counts(&self, disk: &dyn Disk, dirs: &Dirs) -> StorageResult<bool> {
         if read_epoch(disk, &dirs.snapshots, ACCEPTED_EPOCH)? != Some(self.accepted) {
             return Ok(false);
@@ -181,8 +183,8 @@ fn first_needed(logs: &[Zxid], after: Zxid) -> usize {
         .saturating_sub(1)
 }
 
-/// The recorded log files plus those on disk, except any that the oldest snapshot no longer needs. Those may have been
-/// purged; any other missing file is lost, and must stay on the list.
+/// The recorded log files plus those on disk, except any that the oldest snapshot no longer needs.
+/// Those may have been purged; any other missing file is lost, and must stay on the list.
 fn required_logs(disk: &dyn Disk, dirs: &Dirs, noted: Vec<Zxid>) -> StorageResult<Vec<Zxid>> {
     let mut logs = noted;
     logs.extend(
@@ -224,15 +226,15 @@ impl LogWriter {
         self.note(|_| {})
     }
 
-    /// Like [`LogWriter::keep_last_synced`], for a member whose log has a [gap](crate::recovery::gap). Only accepted
-    /// epochs are recorded until the gap is filled.
+    /// Like [`LogWriter::keep_last_synced`], for a member whose log has a
+    /// [gap](crate::recovery::gap). Only accepted epochs are recorded until the gap is filled.
     pub fn keep_evidence(&mut self) {
         self.noted = LastSynced::read(&*self.disk, &self.dirs);
         self.is_evidence = true;
     }
 
-    /// For a degraded member that has promised `accepted`: the file keeps recording what was lost, and only new promises
-    /// are added, until a leader's snapshot arrives.
+    /// For a degraded member that has promised `accepted`: the file keeps recording what was lost,
+    /// and only new promises are added, until a leader's snapshot arrives.
     pub fn preserve_last_synced(&mut self, accepted: Epoch) -> StorageResult<()> {
         let blank = LastSynced {
             accepted,
@@ -270,13 +272,15 @@ impl LogWriter {
         noted.write(&*self.disk, &self.dirs)
     }
 
-    /// Records that the log has grown, into `new_file` if there is one. Writes wait for this, so it avoids listing the files.
+    /// Records that the log has grown, into `new_file` if there is one. Writes wait for this, so it
+    /// avoids listing the files.
     pub(crate) fn note_progress(&mut self, new_file: Option<Zxid>) -> StorageResult<()> {
         let last = self.last();
         let Some(noted) = self.noted.as_mut().filter(|_| !self.is_evidence) else {
             return Ok(());
         };
-        // The first log is never deferred, because a `dataLogDir` that was emptied would look intact.
+        // The first log is never deferred, because a `dataLogDir` that was emptied would look
+        // intact.
         let Some(&oldest) = noted.logs.first() else {
             return self.note(|_| {});
         };

@@ -1,7 +1,7 @@
 //! Transaction logs, snapshots and epoch files in ZooKeeper's formats, and recovery from them.
 //!
-//! File access goes through the [`disk::Disk`] trait, so the same code runs on real files, under fault injection and in
-//! the simulator.
+//! File access goes through the [`disk::Disk`] trait, so the same code runs on real files, under
+//! fault injection and in the simulator.
 //!
 //! - Writing: [`persist`] (log and epochs) and [`snapshot`].
 //! - Reading: [`recovery::startup`] at start-up, and [`log::LogReader`] for learners.
@@ -41,7 +41,8 @@ pub use overlay_disk::OverlayDisk;
 pub use persist::Persister;
 pub use real_disk::RealDisk;
 pub use recovery::degraded::recover_member;
-/// The released name. It is not deprecated, because that would also warn about imports of the function.
+/// The released name. It is not deprecated, because that would also warn about imports of the
+/// function.
 pub use recovery::startup as recover;
 pub use recovery::startup::{RecoverOptions, Recovered, recover};
 

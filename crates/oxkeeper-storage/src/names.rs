@@ -8,14 +8,18 @@ use std::path::{Path, PathBuf};
 #[allow(deprecated)]
 pub use crate::legacy::WOUNDED;
 
-/// The directory under dataDir and dataLogDir that holds everything; the number is the format version.
+/// The directory under dataDir and dataLogDir that holds everything; the number is the format
+/// version.
 pub const VERSION_DIR: &str = "version-2";
 pub const ACCEPTED_EPOCH: &str = "acceptedEpoch";
 pub const CURRENT_EPOCH: &str = "currentEpoch";
+
 /// The marker file of a [degraded](crate::recovery::degraded) member. It contains the reason.
 pub const DEGRADED_MARKER: &str = "wounded";
+
 /// See [`crate::last_synced`]. The file is hidden so that `ls` shows only ZooKeeper's files.
 pub const LAST_SYNCED: &str = ".lastSynced";
+
 /// A marker alongside the version directory that allows one start with an empty database.
 pub const INITIALIZE: &str = "initialize";
 const LOG_PREFIX: &str = "log.";
@@ -39,7 +43,9 @@ impl Compression {
             Compression::Snappy => ".snappy",
         }
     }
-    /// Parses `snapshot.compression.method`. As in ZooKeeper, an unknown value means no compression.
+
+    /// Parses `snapshot.compression.method`. As in ZooKeeper, an unknown value means no
+    /// compression.
     pub fn from_option(value: &str) -> Compression {
         match value.to_ascii_lowercase().as_str() {
             "gz" => Compression::Gzip,
@@ -65,12 +71,15 @@ impl Dirs {
             logs: data_log_dir.unwrap_or(data_dir).join(VERSION_DIR),
         }
     }
+
     pub fn are_one(&self) -> bool {
         self.snapshots == self.logs
     }
+
     pub fn log_path(&self, first: Zxid) -> PathBuf {
         self.logs.join(log_name(first))
     }
+
     pub fn snapshot_path(&self, zxid: Zxid, compression: Compression) -> PathBuf {
         self.snapshots.join(snapshot_name(zxid, compression))
     }
@@ -86,9 +95,9 @@ pub fn snapshot_name(zxid: Zxid, compression: Compression) -> String {
     format!("{SNAPSHOT_PREFIX}{:x}{}", zxid.0, compression.extension())
 }
 
-/// The name of an unfinished snapshot. It starts with a dot, because ZooKeeper would take `snapshot.5.tmp` for a
-/// snapshot (`Util.getZxidFromName` reads only the second part). `writer` distinguishes concurrent snapshots at one
-/// zxid.
+/// The name of an unfinished snapshot. It starts with a dot, because ZooKeeper would take
+/// `snapshot.5.tmp` for a snapshot (`Util.getZxidFromName` reads only the second part). `writer`
+/// distinguishes concurrent snapshots at one zxid.
 pub fn snapshot_tmp_name(zxid: Zxid, compression: Compression, writer: u64) -> String {
     format!(".{}.{writer}{TMP_SUFFIX}", snapshot_name(zxid, compression))
 }
@@ -126,10 +135,12 @@ fn parse_hex(digits: &str) -> Option<Zxid> {
     i64::from_str_radix(digits, 16).ok().map(Zxid)
 }
 
-/// Whether ZooKeeper counts a file as a log when it checks for mixed directories (`Util.isLogFileName`).
+/// Whether ZooKeeper counts a file as a log when it checks for mixed directories
+/// (`Util.isLogFileName`).
 pub fn looks_like_log(name: &str) -> bool {
     name.starts_with(LOG_PREFIX)
 }
+
 /// Like [`looks_like_log`], for snapshots.
 pub fn looks_like_snapshot(name: &str) -> bool {
     name.starts_with(SNAPSHOT_PREFIX)
@@ -157,8 +168,8 @@ pub struct SnapshotFile {
 }
 
 impl SnapshotFile {
-    /// Treats any file as a snapshot. The extension gives the compression. The zxid is parsed as in ZooKeeper's tools
-    /// (`Util.getZxidFromName`), and is -1 if the name has none.
+    /// Treats any file as a snapshot. The extension gives the compression. The zxid is parsed as in
+    /// ZooKeeper's tools (`Util.getZxidFromName`), and is -1 if the name has none.
     pub fn named(disk: &dyn Disk, path: &Path) -> StorageResult<SnapshotFile> {
         let name = path
             .file_name()
@@ -232,8 +243,8 @@ pub fn list_snapshots(disk: &dyn Disk, dir: &Path) -> StorageResult<Vec<Snapshot
     Ok(snapshots)
 }
 
-/// The part of `logs` (oldest first) that may hold transactions from `zxid` on: the last file that starts at or before
-/// it, and all after that one (DK029; `FileTxnLog.getLogFiles`).
+/// The part of `logs` (oldest first) that may hold transactions from `zxid` on: the last file that
+/// starts at or before it, and all after that one (DK029; `FileTxnLog.getLogFiles`).
 pub fn logs_from(logs: &[LogFile], zxid: Zxid) -> &[LogFile] {
     let after = logs.partition_point(|l| l.first <= zxid);
     &logs[after.saturating_sub(1)..]

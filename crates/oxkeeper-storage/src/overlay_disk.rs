@@ -1,7 +1,8 @@
-//! A copy-on-write disk: writes, removals and renames stay in memory, and the underlying disk never changes.
+//! A copy-on-write disk: writes, removals and renames stay in memory, and the underlying disk never
+//! changes.
 //!
-//! `oxkeeper verify` runs the real [`crate::recover()`] on it, so its result cannot differ from the server's. It suits
-//! small changes, such as those of a recovery.
+//! `oxkeeper verify` runs the real [`crate::recover()`] on it, so its result cannot differ from the
+//! server's. It suits small changes, such as those of a recovery.
 
 use crate::disk::{DirEntry, Disk, DiskFile};
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,9 +79,11 @@ impl Disk for OverlayDisk {
             .insert(path.to_path_buf(), Some(file.clone()));
         Ok(Box::new(file))
     }
+
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         Ok(Box::new(self.layered(path)?))
     }
+
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         let changed = self.state().files.contains_key(path);
         if changed {
@@ -89,6 +92,7 @@ impl Disk for OverlayDisk {
             Ok(Box::new(Unchanged(self.below.open_read(path)?)))
         }
     }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let file = self.layered(from)?;
         let mut state = self.state();
@@ -96,6 +100,7 @@ impl Disk for OverlayDisk {
         state.files.insert(to.to_path_buf(), Some(file));
         Ok(())
     }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         if !self.exists(path) {
             return Err(io::ErrorKind::NotFound.into());
@@ -103,6 +108,7 @@ impl Disk for OverlayDisk {
         self.state().files.insert(path.to_path_buf(), None);
         Ok(())
     }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let state = self.state();
         let below = match self.below.list(dir) {
@@ -131,15 +137,18 @@ impl Disk for OverlayDisk {
             .map(|(name, length)| DirEntry { name, length })
             .collect())
     }
+
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         self.state()
             .dirs
             .extend(dir.ancestors().map(Path::to_path_buf));
         Ok(())
     }
+
     fn is_dir(&self, path: &Path) -> bool {
         self.state().dirs.contains(path) || self.below.is_dir(path)
     }
+
     fn exists(&self, path: &Path) -> bool {
         let state = self.state();
         match state.files.get(path) {
@@ -147,30 +156,37 @@ impl Disk for OverlayDisk {
             None => state.dirs.contains(path) || self.below.exists(path),
         }
     }
+
     fn sync_dir(&self, _: &Path) -> io::Result<()> {
         Ok(())
     }
 }
 
-/// A read-only file of the underlying disk. Syncs are not passed on, because the medium may be read-only.
+/// A read-only file of the underlying disk. Syncs are not passed on, because the medium may be
+/// read-only.
 struct Unchanged(Box<dyn DiskFile>);
 
 impl DiskFile for Unchanged {
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         self.0.read_at(offset, into)
     }
+
     fn write_at(&self, _: u64, _: &[u8]) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
+
     fn sync_data(&self) -> io::Result<()> {
         Ok(())
     }
+
     fn set_length(&self, _: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
+
     fn allocate(&self, length: u64) -> io::Result<()> {
         self.set_length(length)
     }
+
     fn length(&self) -> io::Result<u64> {
         self.0.length()
     }
@@ -204,15 +220,18 @@ impl DiskFile for LayeredFile {
         }
         Ok(wanted)
     }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut layer = self.layer();
         layer.length = layer.length.max(offset + bytes.len() as u64);
         layer.written.push((offset, bytes.to_vec()));
         Ok(())
     }
+
     fn sync_data(&self) -> io::Result<()> {
         Ok(())
     }
+
     fn set_length(&self, length: u64) -> io::Result<()> {
         let mut layer = self.layer();
         layer.below_length = layer.below_length.min(length);
@@ -222,11 +241,13 @@ impl DiskFile for LayeredFile {
         layer.length = length;
         Ok(())
     }
+
     fn allocate(&self, length: u64) -> io::Result<()> {
         let mut layer = self.layer();
         layer.length = layer.length.max(length);
         Ok(())
     }
+
     fn length(&self) -> io::Result<u64> {
         Ok(self.layer().length)
     }

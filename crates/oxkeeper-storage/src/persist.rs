@@ -1,7 +1,9 @@
-//! Executes batches of [`Persist`] requests from consensus in order, and reports what is durable as [`Persisted`].
+//! Executes batches of [`Persist`] requests from consensus in order, and reports what is durable as
+//! [`Persisted`].
 //!
-//! After a failed write or sync the state of the disk is unknown, and a second sync may falsely succeed
-//! (ZOOKEEPER-3701, "fsyncgate"). The [`Persister`] is then poisoned, and every later call fails.
+//! After a failed write or sync the state of the disk is unknown, and a second sync may falsely
+//! succeed (ZOOKEEPER-3701, "fsyncgate"). The [`Persister`] is then poisoned, and every later call
+//! fails.
 
 use crate::disk::Disk;
 use crate::epoch_file::write_epoch;
@@ -23,7 +25,8 @@ pub struct Persister {
     log: LogWriter,
     /// See [`Persister::without_log`].
     keeps_log: bool,
-    /// The last transaction that was acknowledged without being logged, if the files are incomplete.
+    /// The last transaction that was acknowledged without being logged, if the files are
+    /// incomplete.
     unlogged: Option<Zxid>,
     /// The failure that poisoned this handle.
     poisoned: Option<String>,
@@ -38,48 +41,60 @@ impl Persister {
             poisoned: None,
         }
     }
-    /// For an observer with `syncEnabled=false` (`ObserverZooKeeperServer`), which acknowledges transactions without
-    /// logging them. Its files hold a prefix of the history, from which the next start continues.
+
+    /// For an observer with `syncEnabled=false` (`ObserverZooKeeperServer`), which acknowledges
+    /// transactions without logging them. Its files hold a prefix of the history, from which the
+    /// next start continues.
     pub fn without_log(log: LogWriter) -> Persister {
         Persister {
             keeps_log: false,
             ..Persister::new(log)
         }
     }
+
     /// The last transaction appended; not necessarily durable inside a batch.
     pub fn last(&self) -> Zxid {
         self.unlogged.unwrap_or(self.log.last())
     }
+
     /// Bytes of log written since the start.
     pub fn bytes_appended(&self) -> u64 {
         self.log.bytes_appended()
     }
+
     /// Sets the observer that is notified around each sync of the log.
     pub fn observe(&mut self, observer: Box<dyn SyncObserver>) {
         self.log.set_observer(observer);
     }
-    /// Before the first write: writes through `disk` from now on, and rolls the log at [`Space::margin`], because a
-    /// purge can free neither the newest log nor part of an older one.
+
+    /// Before the first write: writes through `disk` from now on, and rolls the log at
+    /// [`Space::margin`], because a purge can free neither the newest log nor part of an older one.
     pub fn fit_to_volume(&mut self, disk: Arc<dyn Disk>, volume: Space) {
         self.log.fit_to_volume(disk, volume.margin());
     }
+
     /// Rolls the log at this size at the latest, until the next call.
     pub fn roll_at(&mut self, bytes: u64) {
         self.log.roll_bytes = bytes;
     }
+
     pub fn log(&self) -> &LogWriter {
         &self.log
     }
+
     /// The newest log, if one was started since the last call.
     pub fn take_anchor(&mut self) -> Option<Anchor> {
         self.log.anchor.take()
     }
-    /// From now on, appends and rolls leave their updates of `.lastSynced` to [`Persister::take_last_synced`].
+
+    /// From now on, appends and rolls leave their updates of `.lastSynced` to
+    /// [`Persister::take_last_synced`].
     pub fn defer_last_synced(&mut self) {
         self.log.defers_notes = true;
     }
-    /// The deferred update, if there is one. The caller may write it during further appends and rolls. It must finish
-    /// before any other operation, whose newer content it would overwrite.
+
+    /// The deferred update, if there is one. The caller may write it during further appends and
+    /// rolls. It must finish before any other operation, whose newer content it would overwrite.
     pub fn take_last_synced(&mut self) -> Option<LastSynced> {
         if std::mem::take(&mut self.log.has_deferred_note) {
             self.log.noted.clone()
@@ -87,12 +102,13 @@ impl Persister {
             None
         }
     }
+
     pub fn is_dead(&self) -> bool {
         self.poisoned.is_some()
     }
 
-    /// Executes a batch in order. Everything in the result is durable. Consecutive appends share one sync and one
-    /// result.
+    /// Executes a batch in order. Everything in the result is durable. Consecutive appends share
+    /// one sync and one result.
     pub fn persist(&mut self, batch: &[Persist]) -> StorageResult<Vec<Persisted>> {
         if !self.keeps_log {
             return self.persist_without_log(batch);
@@ -108,8 +124,8 @@ impl Persister {
         })
     }
 
-    /// Epochs are still written. A history that is not in the files cannot be truncated there, so it needs a snapshot
-    /// instead.
+    /// Epochs are still written. A history that is not in the files cannot be truncated there, so
+    /// it needs a snapshot instead.
     fn persist_without_log(&mut self, batch: &[Persist]) -> StorageResult<Vec<Persisted>> {
         let (mut unlogged, mut done) = (self.unlogged, Vec::new());
         self.guarded(|log| {
@@ -203,7 +219,8 @@ fn execute(
         Persist::InstallSnapshot { zxid } => {
             unreachable!("a snapshot at {zxid} is installed with its writer")
         }
-        // An epoch makes a promise about the history logged before it, so that history must be durable first.
+        // An epoch makes a promise about the history logged before it, so that history must be
+        // durable first.
         Persist::AcceptedEpoch(epoch) => {
             flush_appends(log, pending, done)?;
             log.note(|noted| noted.accepted = *epoch)?;
@@ -221,7 +238,8 @@ fn execute(
             flush_appends(log, pending, done)?;
             log.note(|_| {})?;
             if let Some(noted) = &log.noted {
-                // A member that rejoins within the same epoch has not rewritten this file, which may be lost or stale.
+                // A member that rejoins within the same epoch has not rewritten this file, which
+                // may be lost or stale.
                 write_epoch(
                     &**log.disk(),
                     &log.dirs.snapshots,

@@ -1,5 +1,5 @@
-//! Removes old snapshots and logs by the rules of ZooKeeper's `PurgeTxnLog` (DK098). Files with other names are
-//! ignored.
+//! Removes old snapshots and logs by the rules of ZooKeeper's `PurgeTxnLog` (DK098). Files with
+//! other names are ignored.
 
 use crate::disk::Disk;
 use crate::error::{StorageError, StorageResult};
@@ -31,9 +31,10 @@ pub struct Surplus {
     pub kept_from: Option<Zxid>,
 }
 
-/// Finds the files to purge. Keeps the `keep` newest snapshots that look valid, the log that starts at or before the
-/// oldest of them, and all later logs. Fails unless one kept snapshot is fully readable, because trusting a snapshot
-/// that only looks valid has caused data loss (ZOOKEEPER-2325, BG020).
+/// Finds the files to purge. Keeps the `keep` newest snapshots that look valid, the log that starts
+/// at or before the oldest of them, and all later logs. Fails unless one kept snapshot is fully
+/// readable, because trusting a snapshot that only looks valid has caused data loss
+/// (ZOOKEEPER-2325, BG020).
 pub fn surplus(disk: &dyn Disk, dirs: &Dirs, keep: usize) -> StorageResult<Surplus> {
     assert!(
         keep >= KEEP_MIN,

@@ -6,8 +6,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Called with the size of each read, before it happens. An error cancels the scrub, but it must not be `Interrupted`,
-/// which retries the read.
+/// Called with the size of each read, before it happens. An error cancels the scrub, but it must
+/// not be `Interrupted`, which retries the read.
 pub type Pace = Arc<dyn Fn(usize) -> io::Result<()> + Send + Sync>;
 
 pub(crate) struct ReadOnlyDisk {
@@ -45,9 +45,11 @@ impl Disk for ReadOnlyDisk {
     fn create(&self, _: &Path) -> io::Result<Box<dyn DiskFile>> {
         read_only()
     }
+
     fn open(&self, _: &Path) -> io::Result<Box<dyn DiskFile>> {
         read_only()
     }
+
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         let file = if self.bypass_cache {
             self.disk.open_cold(path)?
@@ -59,27 +61,34 @@ impl Disk for ReadOnlyDisk {
             pace: self.pace.clone(),
         }))
     }
+
     fn rename(&self, _: &Path, _: &Path) -> io::Result<()> {
         read_only()
     }
+
     fn remove(&self, _: &Path) -> io::Result<()> {
         read_only()
     }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         self.listings
             .get(dir)
             .cloned()
             .map_or_else(|| self.disk.list(dir), Ok)
     }
+
     fn create_dir_all(&self, _: &Path) -> io::Result<()> {
         read_only()
     }
+
     fn is_dir(&self, path: &Path) -> bool {
         self.disk.is_dir(path)
     }
+
     fn exists(&self, path: &Path) -> bool {
         self.disk.exists(path)
     }
+
     fn sync_dir(&self, _: &Path) -> io::Result<()> {
         read_only()
     }
@@ -90,18 +99,23 @@ impl DiskFile for PacedFile {
         (self.pace)(into.len())?;
         self.file.read_at(offset, into)
     }
+
     fn write_at(&self, _: u64, _: &[u8]) -> io::Result<()> {
         read_only()
     }
+
     fn sync_data(&self) -> io::Result<()> {
         read_only()
     }
+
     fn set_length(&self, _: u64) -> io::Result<()> {
         read_only()
     }
+
     fn allocate(&self, _: u64) -> io::Result<()> {
         read_only()
     }
+
     fn length(&self) -> io::Result<u64> {
         self.file.length()
     }

@@ -23,9 +23,11 @@ impl Disk for RealDisk {
             file => boxed(file),
         }
     }
+
     fn create_direct(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         let file = create(path)?;
-        // Without direct I/O (other systems, some file systems), the same bytes go through write and sync.
+        // Without direct I/O (other systems, some file systems), the same bytes go through write
+        // and sync.
         let direct = open_direct(path).ok();
         Ok(Box::new(RealFile {
             file,
@@ -34,15 +36,18 @@ impl Disk for RealDisk {
             unsynced: AtomicBool::new(false),
         }))
     }
+
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         match OpenOptions::new().read(true).write(true).open(path) {
             Err(error) if is_denied(&error) => replace_with_own_copy(path),
             file => boxed(file),
         }
     }
+
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         boxed(File::open(path))
     }
+
     fn open_cold(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         let file = File::open(path)?;
         // Best effort: if eviction fails, reads come from the page cache.
@@ -50,15 +55,19 @@ impl Disk for RealDisk {
         let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
         boxed(Ok(file))
     }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         fs::rename(from, to)
     }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)
     }
+
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
         fs::hard_link(from, to)
     }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let mut entries = Vec::new();
         for entry in fs::read_dir(dir)? {
@@ -79,18 +88,23 @@ impl Disk for RealDisk {
         entries.sort();
         Ok(entries)
     }
+
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         fs::create_dir_all(dir)
     }
+
     fn is_dir(&self, path: &Path) -> bool {
         path.is_dir()
     }
+
     fn exists(&self, path: &Path) -> bool {
         path.exists()
     }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         File::open(dir)?.sync_all()
     }
+
     #[cfg(target_os = "linux")]
     fn space(&self, dir: &Path) -> Option<crate::space::Space> {
         use std::os::unix::fs::MetadataExt;
@@ -104,6 +118,7 @@ impl Disk for RealDisk {
             free: stat.f_bavail.saturating_mul(stat.f_frsize),
         })
     }
+
     fn used_bytes(&self, dir: &Path) -> Option<u64> {
         use std::os::unix::fs::MetadataExt;
         Some(
@@ -115,6 +130,7 @@ impl Disk for RealDisk {
                 .sum(),
         )
     }
+
     #[cfg(target_os = "linux")]
     fn reports_no_inodes(&self, dir: &Path) -> bool {
         rustix::fs::statvfs(dir).is_ok_and(|stat| stat.f_files > 0 && stat.f_favail == 0)
@@ -134,7 +150,8 @@ fn is_denied(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::PermissionDenied
 }
 
-/// Makes another user's file writable by replacing it atomically, which needs write access to the directory only.
+/// Makes another user's file writable by replacing it atomically, which needs write access to the
+/// directory only.
 fn replace_with_own_copy(path: &Path) -> io::Result<Box<dyn DiskFile>> {
     let tmp = path.with_file_name(tmp_name(".copy"));
     let copy = RealDisk.create(&tmp)?;
@@ -147,7 +164,8 @@ fn replace_with_own_copy(path: &Path) -> io::Result<Box<dyn DiskFile>> {
 
 struct RealFile {
     file: File,
-    /// The same file, opened with `O_DIRECT | O_DSYNC`: a write bypasses the page cache and returns once it is durable.
+    /// The same file, opened with `O_DIRECT | O_DSYNC`: a write bypasses the page cache and returns
+    /// once it is durable.
     direct: Option<File>,
     /// The file system accepted those flags, but then rejected a write.
     direct_refused: AtomicBool,
@@ -187,14 +205,17 @@ impl DiskFile for RealFile {
         }
         Ok(done)
     }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.unsynced.store(true, Relaxed);
         self.file.write_all_at(bytes, offset)
     }
+
     fn write_durable_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         if let Some(direct) = self.direct_for(offset, bytes) {
             match direct.write_all_at(bytes, offset) {
-                // The device has larger blocks, or direct I/O is unsupported after all: use the page cache from now on.
+                // The device has larger blocks, or direct I/O is unsupported after all: use the
+                // page cache from now on.
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                     self.direct_refused.store(true, Relaxed)
                 }
@@ -205,22 +226,27 @@ impl DiskFile for RealFile {
         self.write_at(offset, bytes)?;
         self.sync_data()
     }
+
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()?;
         self.unsynced.store(false, Relaxed);
         Ok(())
     }
+
     fn set_length(&self, length: u64) -> io::Result<()> {
         self.file.set_len(length)
     }
+
     fn allocate(&self, length: u64) -> io::Result<()> {
-        // Sparse, as in ZooKeeper. `fallocate` would strand its blocks after a crash, and on ext4 even when it fails.
+        // Sparse, as in ZooKeeper. `fallocate` would strand its blocks after a crash, and on ext4
+        // even when it fails.
         if length > self.length()? {
             self.file.set_len(length)
         } else {
             Ok(())
         }
     }
+
     #[cfg(target_os = "linux")]
     fn reserve(&self, offset: u64, bytes: u64) -> io::Result<()> {
         let allocate = || {
@@ -233,13 +259,14 @@ impl DiskFile for RealFile {
         };
         Ok(rustix::io::retry_on_intr(allocate)?)
     }
+
     fn length(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
     }
 }
 
-/// The flags come from libc, because rustix's raw backend defines `OFlags::DSYNC` as `O_SYNC`. That also syncs the
-/// modification time, at the cost of a journal commit per write.
+/// The flags come from libc, because rustix's raw backend defines `OFlags::DSYNC` as `O_SYNC`. That
+/// also syncs the modification time, at the cost of a journal commit per write.
 #[cfg(target_os = "linux")]
 fn open_direct(path: &Path) -> io::Result<File> {
     use std::os::unix::fs::OpenOptionsExt;
@@ -248,6 +275,7 @@ fn open_direct(path: &Path) -> io::Result<File> {
         .custom_flags(libc::O_DIRECT | libc::O_DSYNC)
         .open(path)
 }
+
 #[cfg(not(target_os = "linux"))]
 fn open_direct(_: &Path) -> io::Result<File> {
     Err(io::ErrorKind::Unsupported.into())

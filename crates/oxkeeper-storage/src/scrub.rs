@@ -1,6 +1,7 @@
 //! Reads old files in the background, to find corruption before recovery needs them.
 //!
-//! The scrub changes nothing and has no clock. The caller throttles or cancels it through a [`Pace`] callback.
+//! The scrub changes nothing and has no clock. The caller throttles or cancels it through a
+//! [`Pace`] callback.
 
 use crate::disk::Disk;
 use crate::error::{StorageError, StorageResult};
@@ -26,7 +27,8 @@ pub struct CorruptFile {
     pub is_needed: bool,
 }
 
-/// Verifies every snapshot, and every log file except the live one. Ignores files that are purged meanwhile.
+/// Verifies every snapshot, and every log file except the live one. Ignores files that are purged
+/// meanwhile.
 pub fn scrub(disk: Arc<dyn Disk>, dirs: &Dirs, pace: Pace) -> StorageResult<Vec<CorruptFile>> {
     let paced = ReadOnlyDisk {
         bypass_cache: true,
@@ -62,7 +64,8 @@ pub fn scrub(disk: Arc<dyn Disk>, dirs: &Dirs, pace: Pace) -> StorageResult<Vec<
     Ok(found)
 }
 
-/// Describes the corruption, if any. A purged file is not corrupt, and resource limits and cancellation stay errors.
+/// Describes the corruption, if any. A purged file is not corrupt, and resource limits and
+/// cancellation stay errors.
 fn describe_corruption(read: StorageResult<()>, pace: &Pace) -> StorageResult<Option<String>> {
     match read {
         Ok(()) => Ok(None),

@@ -1,4 +1,5 @@
-//! Free space: the thresholds that the server and `cleanup` share, and the purge for a volume that is running out.
+//! Free space: the thresholds that the server and `cleanup` share, and the purge for a volume that
+//! is running out.
 
 use crate::disk::{DirEntry, Disk};
 use crate::error::{StorageError, StorageResult};
@@ -16,13 +17,15 @@ use std::path::Path;
 
 const MARGIN_BYTES_MAX: u64 = 128 << 20;
 const RESERVE_BYTES_MAX: u64 = 16 << 20;
+
 /// The least data that margins are sized for.
 const DATA_BYTES_MIN: u64 = 256 << 20;
 
 /// A volume, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Space {
-    /// Equal for directories on one file system. Project quotas may still give each its own free space.
+    /// Equal for directories on one file system. Project quotas may still give each its own free
+    /// space.
     pub volume: u64,
     pub total: u64,
     /// Available to a process without privileges.
@@ -35,7 +38,8 @@ impl Space {
         (self.total / 16).min(MARGIN_BYTES_MAX)
     }
 
-    /// Sizes the thresholds for a server with this much data, which may share a large volume with other programs.
+    /// Sizes the thresholds for a server with this much data, which may share a large volume with
+    /// other programs.
     pub fn for_data(self, bytes: u64) -> Space {
         Space {
             total: self.total.min(bytes.max(DATA_BYTES_MIN)),
@@ -78,7 +82,8 @@ impl Lack {
     }
 }
 
-/// Tries to create a file of `bytes` in `dir`, because the reported free space shows neither quotas nor inodes.
+/// Tries to create a file of `bytes` in `dir`, because the reported free space shows neither quotas
+/// nor inodes.
 pub fn probe(disk: &dyn Disk, dir: &Path, bytes: u64) -> Option<Lack> {
     let path = dir.join(tmp_name(".probe"));
     let file = match disk.create(&path) {
@@ -174,11 +179,11 @@ pub fn purgeable_bytes(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<u64> {
         .sum())
 }
 
-/// Repeatedly removes the oldest snapshot and the logs that only it needs, while `is_short`. It needs no free space,
-/// and is safe while a server runs. `on_remove` is called before each removal.
+/// Repeatedly removes the oldest snapshot and the logs that only it needs, while `is_short`. It
+/// needs no free space, and is safe while a server runs. `on_remove` is called before each removal.
 ///
-/// The newest snapshot is verified first, and stays with its logs. A degraded member keeps everything, because its
-/// older files may be the only intact ones.
+/// The newest snapshot is verified first, and stays with its logs. A degraded member keeps
+/// everything, because its older files may be the only intact ones.
 pub fn purge_while(
     disk: &dyn Disk,
     dirs: &Dirs,

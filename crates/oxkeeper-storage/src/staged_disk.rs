@@ -1,8 +1,8 @@
 //! A disk that defers its changes, so that a recovery that fails leaves the files as it found them.
 //!
-//! Changes go to an [`OverlayDisk`] and into a journal. On success the journal is replayed in order, syncs
-//! included, so crash safety is that of the original calls. The journal names files by path: a handle must not be
-//! written after its file was renamed.
+//! Changes go to an [`OverlayDisk`] and into a journal. On success the journal is replayed in
+//! order, syncs included, so crash safety is that of the original calls. The journal names files by
+//! path: a handle must not be written after its file was renamed.
 
 use crate::disk::{DirEntry, Disk, DiskFile};
 use crate::error::{StorageError, StorageResult};
@@ -99,34 +99,43 @@ impl Disk for StagedDisk {
         let file = self.wrap(path, self.overlay.create(path)?);
         self.journal.record(path, Change::Create).map(|()| file)
     }
+
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         let file = self.wrap(path, self.overlay.open(path)?);
         self.journal.record(path, Change::Open).map(|()| file)
     }
+
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         Ok(self.wrap(path, self.overlay.open_read(path)?))
     }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.overlay.rename(from, to)?;
         self.journal.record(from, Change::Rename(to.to_path_buf()))
     }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.overlay.remove(path)?;
         self.journal.record(path, Change::Remove)
     }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         self.overlay.list(dir)
     }
+
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         self.overlay.create_dir_all(dir)?;
         self.journal.record(dir, Change::CreateDir)
     }
+
     fn is_dir(&self, path: &Path) -> bool {
         self.overlay.is_dir(path)
     }
+
     fn exists(&self, path: &Path) -> bool {
         self.overlay.exists(path)
     }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.journal.record(dir, Change::SyncDir)
     }
@@ -142,21 +151,26 @@ impl DiskFile for StagedFile {
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         self.file.read_at(offset, into)
     }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.file.write_at(offset, bytes)?;
         self.journal
             .record(&self.path, Change::Write(offset, bytes.to_vec()))
     }
+
     fn sync_data(&self) -> io::Result<()> {
         self.journal.record(&self.path, Change::Sync)
     }
+
     fn set_length(&self, length: u64) -> io::Result<()> {
         self.file.set_length(length)?;
         self.journal.record(&self.path, Change::SetLength(length))
     }
+
     fn allocate(&self, length: u64) -> io::Result<()> {
         self.set_length(length.max(self.length()?))
     }
+
     fn length(&self) -> io::Result<u64> {
         self.file.length()
     }

@@ -19,6 +19,7 @@ impl Server {
             Zxid(last),
         )
     }
+
     /// The last recoverable zxid after recovery has failed.
     fn kept(&self) -> Option<i64> {
         let refusal = self.recover().expect_err("the files are corrupt");
@@ -31,10 +32,12 @@ impl Server {
         .unwrap()
         .map(|last| last.0)
     }
+
     fn damage(&self, name: &str, at: usize) {
         self.disk
             .damage(&self.dirs.logs.join(name), |bytes| bytes[at] ^= 1);
     }
+
     fn all_files(&self) -> Vec<(PathBuf, Vec<u8>)> {
         let dirs = [
             self.dirs.logs.clone(),

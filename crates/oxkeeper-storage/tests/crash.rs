@@ -1,5 +1,5 @@
-//! Random log workloads on a faulty disk. Recovery must find every acknowledged write, and nothing that was never
-//! written. `fault_disk` describes the fault model.
+//! Random log workloads on a faulty disk. Recovery must find every acknowledged write, and nothing
+//! that was never written. `fault_disk` describes the fault model.
 
 use bytes::Bytes;
 use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};
@@ -230,7 +230,8 @@ impl World {
             "seed {seed}, kill {}: invented",
             self.kills
         );
-        // Unacknowledged transactions that survived are now part of the history, so a second crash must not lose them.
+        // Unacknowledged transactions that survived are now part of the history, so a second crash
+        // must not lose them.
         self.history = found;
         self.acknowledged = self.history.len();
         for (name, (durable, requested)) in [
@@ -274,8 +275,9 @@ fn one_seed() {
     run(1, 15);
 }
 
-/// Runs a server's storage with transactions, snapshots in every compression, purges and interrupted recoveries. Each
-/// recovery must yield the tree of some point at or after the last acknowledgement.
+/// Runs a server's storage with transactions, snapshots in every compression, purges and
+/// interrupted recoveries. Each recovery must yield the tree of some point at or after the last
+/// acknowledgement.
 fn run_with_snapshots(seed: u64, runs: usize) -> usize {
     let mut random = Random(seed ^ 0x5eed);
     let (disk, dirs) = (FaultDisk::new(), Dirs::new(Path::new("/d"), None));

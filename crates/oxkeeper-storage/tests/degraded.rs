@@ -55,8 +55,8 @@ fn persister(server: &Server, recovered: &Recovered) -> Persister {
     Persister::new(log)
 }
 
-/// A member with three epochs of history, and a snapshot and log roll in the second. It has also accepted a fourth
-/// epoch.
+/// A member with three epochs of history, and a snapshot and log roll in the second. It has also
+/// accepted a fourth epoch.
 fn member() -> Server {
     member_on(Server::new())
 }
@@ -110,8 +110,8 @@ fn copy(server: &Server) -> Server {
     }
 }
 
-/// Starts the member and returns whether it is degraded. Asserts that it either has all synced data or claims no
-/// history, and that it remembers its accepted epoch.
+/// Starts the member and returns whether it is degraded. Asserts that it either has all synced data
+/// or claims no history, and that it remembers its accepted epoch.
 fn starts_degraded(server: &Server, what: &str) -> bool {
     let recovered = start(server).unwrap_or_else(|error| panic!("{what}: {error}"));
     let epochs = recovered.epochs.unwrap();
@@ -158,8 +158,8 @@ fn any_missing_file_is_harmless_or_detected() {
             degraded.push(path.file_name().unwrap().to_string_lossy().into_owned());
         }
     }
-    // The older snapshot and logs are not needed. `.lastSynced` restores `acceptedEpoch`, but cannot prove
-    // `currentEpoch`.
+    // The older snapshot and logs are not needed. `.lastSynced` restores `acceptedEpoch`, but
+    // cannot prove `currentEpoch`.
     assert_eq!(degraded, ["currentEpoch", "log.200000004", "log.300000001"]);
 }
 
@@ -361,7 +361,8 @@ fn between(server: &Server, after: Zxid, before: Zxid) -> Option<Vec<Bytes>> {
         .then_some(txns)
 }
 
-/// Starts the member and refills its gaps from `donor`. Meanwhile it accepts an epoch, as a degraded member can.
+/// Starts the member and refills its gaps from `donor`. Meanwhile it accepts an epoch, as a
+/// degraded member can.
 fn fill(server: &Server, donor: &Server) -> Recovered {
     let mut recovered = start(server).unwrap();
     while let Some(hole) = recovered.report.hole.take() {
@@ -446,7 +447,8 @@ fn gap_is_refilled_from_another_member() {
 #[test]
 fn donor_with_other_corruption_can_fill_a_gap() {
     let (server, donor, log) = (member(), member(), Zxid(z(2, 4)));
-    // Corrupt the third of three records here, and the first on the donor, which precedes the requested range.
+    // Corrupt the third of three records here, and the first on the donor, which precedes the
+    // requested range.
     server
         .disk
         .damage(&server.dirs.log_path(log), |bytes| bytes[260] ^= 1);

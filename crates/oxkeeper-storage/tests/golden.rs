@@ -1,4 +1,5 @@
-//! Golden files written by Apache ZooKeeper 3.9.5. We must read the same state from them and write the same bytes.
+//! Golden files written by Apache ZooKeeper 3.9.5. We must read the same state from them and write
+//! the same bytes.
 
 use oxkeeper_proto::txn::TxnEntry;
 use oxkeeper_storage::fault_disk::FaultDisk;
@@ -223,7 +224,8 @@ fn records(disk: &FaultDisk, file: &SnapshotFile) -> BTreeSet<String> {
     let mut records = BTreeSet::new();
     read_items(disk, file, &mut |item| {
         records.insert(match item {
-            // ZooKeeper may list the open ACL like any other, while we use its reserved ID -1. ACL IDs need not match.
+            // ZooKeeper may list the open ACL like any other, while we use its reserved ID -1. ACL
+            // IDs need not match.
             Item::AclList { acl, .. } if is_open_acl(&acl) => return,
             Item::AclList { acl, .. } => format!("{acl:?}"),
             Item::Node {

@@ -1,4 +1,5 @@
-//! Histories with irregular zxids: counter overflow, error records that reuse a zxid, and duplicate transactions.
+//! Histories with irregular zxids: counter overflow, error records that reuse a zxid, and duplicate
+//! transactions.
 
 use bytes::Bytes;
 use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};
@@ -18,6 +19,7 @@ use std::sync::Arc;
 
 /// The last zxid before the counter overflows into the epoch.
 const END: i64 = 0xffff_ffff;
+
 /// The zxid of the initial snapshot, shortly before the overflow.
 const START: i64 = 0xffff_ffd0;
 
@@ -49,6 +51,7 @@ impl Server {
         server.snapshot();
         server
     }
+
     fn snapshot(&mut self) {
         write_frozen(
             Arc::new(self.disk.clone()),
@@ -59,6 +62,7 @@ impl Server {
         .unwrap();
         self.persister.persist(&[Persist::RollLog]).unwrap();
     }
+
     /// Creates `/n<zxid>`.
     fn create(&mut self, zxid: i64) {
         let mut entry = entry(zxid, create_txn(zxid));
@@ -69,6 +73,7 @@ impl Server {
         });
         self.log(&entry);
     }
+
     fn log(&mut self, entry: &TxnEntry) {
         let mut txn = Vec::new();
         entry.write(&mut txn);
@@ -79,6 +84,7 @@ impl Server {
             }])
             .unwrap();
     }
+
     fn recover(&self) -> StorageResult<Recovered> {
         let options = RecoverOptions {
             recent_max: 500,
@@ -86,6 +92,7 @@ impl Server {
         };
         recover(Arc::new(self.disk.clone()), &self.dirs, &options)
     }
+
     fn read_from(&self, from: i64) -> Vec<i64> {
         let mut reader =
             LogReader::open(Arc::new(self.disk.clone()), &self.dirs.logs, Zxid(from)).unwrap();
@@ -200,8 +207,8 @@ fn gap_at_counter_overflow_is_detected() {
     );
 }
 
-/// A log as ZooKeeper 3.9.0 to 3.9.6 may write it: each zxid is followed by the given number of error records that
-/// reuse it.
+/// A log as ZooKeeper 3.9.0 to 3.9.6 may write it: each zxid is followed by the given number of
+/// error records that reuse it.
 fn with_errors(start: i64, zxids: &[(i64, usize)]) -> Server {
     let mut server = Server::at(start);
     for (zxid, errors) in zxids {

@@ -223,7 +223,8 @@ fn a_gap_right_after_the_newest_snapshot_is_reported() {
     assert_eq!((gap.after, gap.found), (Zxid(8), Zxid(12)));
 }
 
-/// Otherwise learner synchronisation would miss the gap at the epoch boundary (simulator seed 2808).
+/// Otherwise learner synchronisation would miss the gap at the epoch boundary (simulator seed
+/// 2808).
 #[test]
 fn logs_that_end_before_the_snapshot_are_moved_aside() {
     let mut server = Server::with_history(1..=6, &[3]);
@@ -256,8 +257,8 @@ fn logs_that_end_before_the_snapshot_are_moved_aside() {
     );
 }
 
-/// ZooKeeper keeps its old log after a SNAP, and the next transaction may start a new epoch. The zxids then look
-/// contiguous, and only the snapshot between them reveals the gap (BG013).
+/// ZooKeeper keeps its old log after a SNAP, and the next transaction may start a new epoch. The
+/// zxids then look contiguous, and only the snapshot between them reveals the gap (BG013).
 #[test]
 fn snapshot_between_epochs_reveals_a_gap() {
     let (new_epoch, began) = (Zxid::new(Epoch(1), 1), Zxid::new(Epoch(1), 0));
@@ -466,8 +467,8 @@ fn a_missing_accepted_epoch_is_never_below_the_current_one() {
     );
 }
 
-/// The history is written before `currentEpoch`, so a crash in between must not prevent the next start (simulator seed
-/// 86).
+/// The history is written before `currentEpoch`, so a crash in between must not prevent the next
+/// start (simulator seed 86).
 #[test]
 fn log_may_be_ahead_of_current_epoch_if_accepted() {
     let mut server = Server::with_history([0x3_0000_0001], &[]);

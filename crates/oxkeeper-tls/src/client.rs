@@ -1,4 +1,5 @@
-//! Client TLS settings, under the names of ZooKeeper's properties (`ZKClientConfig`, `ClientX509Util`).
+//! Client TLS settings, under the names of ZooKeeper's properties (`ZKClientConfig`,
+//! `ClientX509Util`).
 //!
 //! Each caller supplies its own property lookup.
 
@@ -8,6 +9,7 @@ use std::path::PathBuf;
 
 /// Enables TLS.
 pub const SECURE: &str = "zookeeper.client.secure";
+
 /// The prefix of all other properties.
 pub const PREFIX: &str = "zookeeper.ssl.";
 const CRL: &str = "zookeeper.ssl.crl";
@@ -27,7 +29,8 @@ pub struct PemFiles {
     pub key: Option<PathBuf>,
 }
 
-/// Loads what [`wanted`] finds. Unlike [`Options`], the result can honour `zookeeper.ssl.ocsp`, `.crl` and `.crl.location`.
+/// Loads what [`wanted`] finds. Unlike [`Options`], the result can honour `zookeeper.ssl.ocsp`,
+/// `.crl` and `.crl.location`.
 pub fn context(find: &Find, files: &PemFiles, reload: Reload) -> Result<Option<Context>, TlsError> {
     let Some(options) = wanted(&without_crls(find), files)? else {
         return Ok(None);
@@ -81,7 +84,8 @@ pub fn wanted(find: &Find, files: &PemFiles) -> Result<Option<Options>, TlsError
     Ok(Some(options))
 }
 
-/// The options from the properties `zookeeper.ssl.*`. Without a trust store, the system's CAs are trusted, as in Java.
+/// The options from the properties `zookeeper.ssl.*`. Without a trust store, the system's CAs are
+/// trusted, as in Java.
 pub fn options(find: &Find) -> Result<Options, TlsError> {
     check(find)?;
     let defaults = Options::new(PREFIX);
@@ -123,7 +127,8 @@ fn store(find: &Find, name: &str) -> Result<Option<StoreFile>, TlsError> {
     }))
 }
 
-/// The JVM-wide trust store, `javax.net.ssl.trustStore`, which Java uses when ZooKeeper's own setting is absent.
+/// The JVM-wide trust store, `javax.net.ssl.trustStore`, which Java uses when ZooKeeper's own
+/// setting is absent.
 pub fn jvm_trust_store(find: &Find) -> Option<StoreFile> {
     let path = find("javax.net.ssl.trustStore").filter(|path| !path.is_empty())?;
     let kind = find("javax.net.ssl.trustStoreType").and_then(|kind| StoreKind::parse(&kind));
@@ -140,7 +145,8 @@ fn of_system() -> Option<StoreFile> {
     openssl_probe::probe().cert_file.map(StoreFile::pem)
 }
 
-/// Rejects unsupported settings, because ignoring them would trust more peers than the user intends.
+/// Rejects unsupported settings, because ignoring them would trust more peers than the user
+/// intends.
 fn check(find: &Find) -> Result<(), TlsError> {
     let unchecked =
         |setting| format!("{setting}: this program does not check revocation; remove this setting");
@@ -156,13 +162,15 @@ fn check(find: &Find) -> Result<(), TlsError> {
     let key = format!("{PREFIX}context.supplier.class");
     match find(&key) {
         Some(class) => Err(TlsError::Settings(format!(
-            "{key}={class}: Java classes cannot be loaded; instead set {PREFIX}trustStore.location and {PREFIX}keyStore.location"
+            "{key}={class}: Java classes cannot be loaded; instead set \
+             {PREFIX}trustStore.location and {PREFIX}keyStore.location"
         ))),
         None => Ok(()),
     }
 }
 
-/// Java reads anything but `true` as false, so a stray quote or comment would silently turn a protection off.
+/// Java reads anything but `true` as false, so a stray quote or comment would silently turn a
+/// protection off.
 fn is_true(find: &Find, key: &str, default: bool) -> Result<bool, TlsError> {
     let Some(value) = find(key) else {
         return Ok(default);
@@ -175,7 +183,8 @@ fn is_true(find: &Find, key: &str, default: bool) -> Result<bool, TlsError> {
         _ if text == "true" => Ok(true),
         None | Some("false" | "no" | "off" | "0") => Ok(false),
         _ => Err(TlsError::Settings(format!(
-            "{key} must be true or false, got {value:?}; remove any quotes and put comments on their own line"
+            "{key} must be true or false, got {value:?}; remove any quotes and put comments on \
+             their own line"
         ))),
     }
 }

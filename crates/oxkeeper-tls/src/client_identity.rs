@@ -7,8 +7,8 @@ use rustls::server::danger::ClientCertVerifier;
 use std::net::IpAddr;
 
 impl Context {
-    /// Applies this context's client checks to a chain from another port's handshake, and returns its subject.
-    /// That handshake must have proven that the client holds the key.
+    /// Applies this context's client checks to a chain from another port's handshake, and returns
+    /// its subject. That handshake must have proven that the client holds the key.
     pub fn client_subject(
         &self,
         chain: &[CertificateDer<'_>],

@@ -1,8 +1,8 @@
-//! Builds the `rustls` server and client configurations from the options, and optionally reloads them when the files
-//! change.
+//! Builds the `rustls` server and client configurations from the options, and optionally reloads
+//! them when the files change.
 //!
-//! Sessions are not resumed, so that each handshake is checked against the current stores. Connections are long-lived
-//! anyway.
+//! Sessions are not resumed, so that each handshake is checked against the current stores.
+//! Connections are long-lived anyway.
 
 use crate::default_provider;
 use crate::expiry::{self, Lifetime};
@@ -83,20 +83,23 @@ struct Watch {
 pub(crate) type Stamp = Option<(i64, i64, u64, u64)>;
 
 impl Context {
-    /// For the accepting side. It needs a key store, and a trust store if client certificates are required.
+    /// For the accepting side. It needs a key store, and a trust store if client certificates are
+    /// required.
     pub fn for_server(options: Options, reload: Reload) -> Result<Context, TlsError> {
         Context::load(options, reload, true, false)
     }
+
     /// For the dialling side. It needs a trust store.
     pub fn for_client(options: Options, reload: Reload) -> Result<Context, TlsError> {
         Context::load(options, reload, false, true)
     }
+
     pub fn for_both(options: Options, reload: Reload) -> Result<Context, TlsError> {
         Context::load(options, reload, true, true)
     }
 
-    /// For probing a local server. It presents the key store's certificate, if any, and does not verify the server, so
-    /// nothing secret may be sent.
+    /// For probing a local server. It presents the key store's certificate, if any, and does not
+    /// verify the server, so nothing secret may be sent.
     pub fn for_probe(options: Options) -> Result<Context, TlsError> {
         let mut warnings = Vec::new();
         let provider = Arc::new(CryptoProvider {
@@ -118,6 +121,7 @@ impl Context {
             ..Context::of_client(Arc::new(config))
         })
     }
+
     /// For the dialling side, from an existing `rustls` configuration.
     pub fn of_client(config: Arc<ClientConfig>) -> Context {
         let loaded = RwLock::new(Loaded {
@@ -166,8 +170,9 @@ impl Context {
         })
     }
 
-    /// Makes each [`Stream`](crate::Stream) start a new TLS record for every length-prefixed frame that it sends, as ZooKeeper does.
-    /// Clients such as kazoo poll the socket between frames, and miss one that their TLS library has already buffered.
+    /// Makes each [`Stream`](crate::Stream) start a new TLS record for every length-prefixed frame
+    /// that it sends, as ZooKeeper does. Clients such as kazoo poll the socket between frames, and
+    /// miss one that their TLS library has already buffered.
     pub fn with_one_frame_per_record(self) -> Context {
         Context {
             one_frame_per_record: true,
@@ -175,7 +180,8 @@ impl Context {
         }
     }
 
-    /// Lets a certificate for `localhost` pass client hostname verification from a loopback address, as on ZooKeeper's client port.
+    /// Lets a certificate for `localhost` pass client hostname verification from a loopback
+    /// address, as on ZooKeeper's client port.
     pub fn with_localhost_clients(self) -> Context {
         Context {
             localhost_clients: true,
@@ -183,7 +189,8 @@ impl Context {
         }
     }
 
-    /// Lets a certificate pass client hostname verification if one of its DNS names resolves to the client's address.
+    /// Lets a certificate pass client hostname verification if one of its DNS names resolves to the
+    /// client's address.
     #[doc(hidden)]
     pub fn with_name_lookup(self, is_enabled: bool) -> Context {
         Context {
@@ -192,18 +199,22 @@ impl Context {
         }
     }
 
-    /// Rejects a peer unless current revocation lists clear its chain. The lists come from `file` (PEM or DER) and from the
-    /// certificates' distribution points, and are reloaded in the background.
+    /// Rejects a peer unless current revocation lists clear its chain. The lists come from `file`
+    /// (PEM or DER) and from the certificates' distribution points, and are reloaded in the
+    /// background.
     ///
-    /// This call downloads the lists that our own chain names. A handshake that needs another one fails while it is downloading,
-    /// except on a client with [`Reload::Never`], which is taken for a short-lived tool and waits.
+    /// This call downloads the lists that our own chain names. A handshake that needs another one
+    /// fails while it is downloading, except on a client with [`Reload::Never`], which is taken for
+    /// a short-lived tool and waits.
     pub fn with_crls(self, file: Option<&Path>) -> Result<Context, TlsError> {
         self.with_revocation(file, false)
     }
 
-    /// Like [`Context::with_crls`], but first consults the OCSP responder that a certificate names. The lists are the fallback.
+    /// Like [`Context::with_crls`], but first consults the OCSP responder that a certificate names.
+    /// The lists are the fallback.
     ///
-    /// The first handshake with a certificate starts its query, and fails or waits as it does for a list.
+    /// The first handshake with a certificate starts its query, and fails or waits as it does for a
+    /// list.
     pub fn with_ocsp(self, crl_file: Option<&Path>) -> Result<Context, TlsError> {
         let context = self.with_revocation(crl_file, true)?;
         if let (
@@ -216,7 +227,8 @@ impl Context {
             Some(revocation),
         ) = (context.current(), &context.revocation)
         {
-            // Health checks present the server's own chain. Each validation starts the query for one more of its certificates.
+            // Health checks present the server's own chain. Each validation starts the query for
+            // one more of its certificates.
             let chain = &keys.default_for(Role::Server).certified.cert;
             for _ in chain {
                 let _verdict = trust.check(&chain[0], &chain[1..], Role::Server, UnixTime::now());
@@ -252,7 +264,8 @@ impl Context {
                 ""
             };
             self.warnings.push(format!(
-                "{key} is not set, so certificates without {responder}a CRL distribution point, like this server's, are rejected"
+                "{key} is not set, so certificates without {responder}a CRL distribution point, \
+                 like this server's, are rejected"
             ));
         }
         self.revocation = Some(Arc::new(revocation));
@@ -260,7 +273,8 @@ impl Context {
         Ok(self)
     }
 
-    /// One message for each presented certificate and each loaded CRL that has expired at `now` or soon will.
+    /// One message for each presented certificate and each loaded CRL that has expired at `now` or
+    /// soon will.
     pub fn expiry_warnings(&self, now: UnixTime) -> Vec<String> {
         let (keys, key) = (self.current().keys, self.options.key("keyStore"));
         let presented = keys
@@ -284,7 +298,8 @@ impl Context {
         warnings
     }
 
-    /// One message for each CA that has lists in `crl.location`, but no current one. Its certificates may all be refused.
+    /// One message for each CA that has lists in `crl.location`, but no current one. Its
+    /// certificates may all be refused.
     pub fn crl_problems(&self) -> Vec<String> {
         self.revocation
             .iter()
@@ -329,7 +344,8 @@ impl Context {
         })
     }
 
-    /// Checks that the certificate presented to connecting peers names `host`. Succeeds without a key store.
+    /// Checks that the certificate presented to connecting peers names `host`. Succeeds without a
+    /// key store.
     pub fn check_own_name(&self, host: &str) -> Result<(), String> {
         let Some(keys) = self.current().keys else {
             return Ok(());
@@ -337,7 +353,8 @@ impl Context {
         crate::names::check(&keys.default_for(Role::Server).certified.cert[0], host)
     }
 
-    /// Whether `certificate` is the one that this context dials with, or shares a DNS name with it, as after a renewal.
+    /// Whether `certificate` is the one that this context dials with, or shares a DNS name with it,
+    /// as after a renewal.
     pub(crate) fn is_own_identity(&self, certificate: &CertificateDer<'_>) -> bool {
         let Some(keys) = self.current().keys else {
             return false;
@@ -351,7 +368,8 @@ impl Context {
                 .any(|name| crate::names::check(certificate, name).is_ok())
     }
 
-    /// When the first certificate of the presented chain expires, in seconds since 1970. `None` without a key store.
+    /// When the first certificate of the presented chain expires, in seconds since 1970. `None`
+    /// without a key store.
     pub fn certificate_expiry(&self) -> Option<i64> {
         let keys = self.current().keys?;
         let chain = keys.default_for(Role::Server).certified.cert.iter();
@@ -365,8 +383,9 @@ impl Context {
         self.current().server.expect("it was loaded for a server")
     }
 
-    /// For the next connection that is dialled. A certificate for the host's `address` is accepted too. The wildcard address leads
-    /// to this host and is in no certificate, so there only the chain is verified.
+    /// For the next connection that is dialled. A certificate for the host's `address` is accepted
+    /// too. The wildcard address leads to this host and is in no certificate, so there only the
+    /// chain is verified.
     pub fn client(&self, address: Option<IpAddr>) -> Arc<ClientConfig> {
         let Loaded { client, trust, .. } = self.current();
         let config = client.expect("it was loaded for a client");
@@ -485,8 +504,10 @@ impl Loaded {
         };
         if trust.is_none() && options.client_auth == ClientAuth::Want {
             let key = options.key("trustStore.location");
-            warnings
-                .push(format!("{key} is not set, so clients are not asked for certificates and get no x509 identity"));
+            warnings.push(format!(
+                "{key} is not set, so clients are not asked for certificates and get no x509 \
+                 identity"
+            ));
         }
         let keys = keys(options, &provider, warnings)?;
         let server =
@@ -691,7 +712,8 @@ fn suites(
     );
     if found.is_empty() {
         return Err(TlsError::Settings(format!(
-            "{key}: none of these cipher suites is supported (CBC, DHE and static RSA suites never are); choose from {names}"
+            "{key}: none of these cipher suites is supported (CBC, DHE and static RSA suites \
+             never are); choose from {names}"
         )));
     }
     if !unknown.is_empty() {

@@ -1,6 +1,7 @@
 //! Warns before a certificate or a revocation list expires.
 //!
-//! The notice period scales with the lifetime, so that short-lived certificates that are renewed on time cause no warnings.
+//! The notice period scales with the lifetime, so that short-lived certificates that are renewed on
+//! time cause no warnings.
 
 use crate::explain::date;
 use crate::trust::rules::unix_time;
@@ -55,7 +56,8 @@ impl Lifetime {
     }
 }
 
-/// Logs each warning when it arises and then daily. The closure returns the pause before its next call.
+/// Logs each warning when it arises and then daily. The closure returns the pause before its next
+/// call.
 pub(crate) fn logger() -> impl FnMut(&Context) -> Duration {
     let (mut logged, mut logged_at) = (Vec::new(), Instant::now());
     move |context| {

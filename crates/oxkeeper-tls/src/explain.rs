@@ -6,12 +6,14 @@ use x509_parser::time::ASN1Time;
 
 pub(crate) const STILL_LOADING: &str = "is still loading; try again";
 
-/// Whether a handshake failed because a CRL or OCSP response is still being fetched, so that a retry may succeed.
+/// Whether a handshake failed because a CRL or OCSP response is still being fetched, so that a
+/// retry may succeed.
 pub fn is_revocation_pending(error: &Error) -> bool {
     matches!(error, Error::InvalidCertificate(CertificateError::Other(reason)) if reason.to_string().contains(STILL_LOADING))
 }
 
-/// Describes a failed handshake. `prefix` starts the names of the settings, as in [`Options`](crate::Options).
+/// Describes a failed handshake. `prefix` starts the names of the settings, as in
+/// [`Options`](crate::Options).
 pub fn describe(error: &Error, prefix: &str) -> String {
     let negotiation =
         format!("compare {prefix}enabledProtocols and {prefix}ciphersuites on both sides");
@@ -54,14 +56,21 @@ fn certificate(error: &CertificateError) -> String {
                 .into()
         }
         CertificateError::BadSignature => {
-            "invalid certificate signature (BadSignature); the trust store may hold another CA with the same name"
+            "invalid certificate signature (BadSignature); the trust store may hold another CA \
+             with the same name"
                 .into()
         }
         CertificateError::ExpiredContext { not_after, .. } => {
-            format!("a certificate in the chain expired on {}; renew it", date(*not_after))
+            format!(
+                "a certificate in the chain expired on {}; renew it",
+                date(*not_after)
+            )
         }
         CertificateError::NotValidYetContext { not_before, .. } => {
-            format!("a certificate in the chain is not valid before {}; check the clocks", date(*not_before))
+            format!(
+                "a certificate in the chain is not valid before {}; check the clocks",
+                date(*not_before)
+            )
         }
         CertificateError::Other(reason) => reason.to_string(),
         other => format!("invalid certificate: {other}"),

@@ -1,6 +1,8 @@
-//! Entry points for the fuzz targets in `fuzz/`, which cannot reach private parsers. Not a stable API.
+//! Entry points for the fuzz targets in `fuzz/`, which cannot reach private parsers. Not a stable
+//! API.
 //!
-//! A fuzzer cannot forge a signature or a MAC, so each function also runs the code that those protect.
+//! A fuzzer cannot forge a signature or a MAC, so each function also runs the code that those
+//! protect.
 
 use crate::default_provider;
 use crate::trust::rules;

@@ -1,5 +1,5 @@
-//! P-384 key exchange from aws-lc-rs. A rustls server prefers this group to X25519 and P-256 whatever the configured
-//! order, and ring's implementation would dominate the cost of a handshake.
+//! P-384 key exchange from aws-lc-rs. A rustls server prefers this group to X25519 and P-256
+//! whatever the configured order, and ring's implementation would dominate the cost of a handshake.
 
 use aws_lc_rs::agreement::{
     ECDH_P384, EphemeralPrivateKey, PublicKey, UnparsedPublicKey, agree_ephemeral,

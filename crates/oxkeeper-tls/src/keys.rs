@@ -1,4 +1,5 @@
-//! The keys of a key store, and the choice among them for each handshake, as in Java's PKIX key manager.
+//! The keys of a key store, and the choice among them for each handshake, as in Java's PKIX key
+//! manager.
 
 use crate::explain::{date, describe};
 use crate::store::Identity;
@@ -64,7 +65,8 @@ impl Keys {
         self.best(|key| key.defects(role))
     }
 
-    /// A key with defects is still presented if there is no better one: the peer may have pinned it, and otherwise reports what is wrong.
+    /// A key with defects is still presented if there is no better one: the peer may have pinned
+    /// it, and otherwise reports what is wrong.
     fn best<R: Ord>(&self, defects: impl Fn(&Key) -> R) -> &Key {
         match self.0.as_slice() {
             [only] => only,
@@ -88,7 +90,8 @@ impl Key {
         signature::check_key_size(&leaf).map_err(|error| describe(&error, ""))?;
         let key = provider.key_provider.load_private_key(identity.key).map_err(|_| {
             format!(
-                "the key of {subject:?} is corrupt or unsupported; use RSA (2048 to 4096 bits), Ed25519, or EC on P-256, P-384 or P-521"
+                "the key of {subject:?} is corrupt or unsupported; use RSA (2048 to 4096 bits), \
+                 Ed25519, or EC on P-256, P-384 or P-521"
             )
         })?;
         if key

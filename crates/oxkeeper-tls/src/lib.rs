@@ -11,7 +11,8 @@
 //! | A certificate's subject, as Java prints it | [`subject`] |
 //! | TLS over a standard library socket | [`stream`] |
 //!
-//! A program with an async runtime takes the `rustls` settings out of a [`Context`]; all others use a [`Stream`].
+//! A program with an async runtime takes the `rustls` settings out of a [`Context`]; all others use
+//! a [`Stream`].
 //!
 //! This crate knows neither the application protocol nor the source of the settings.
 

@@ -1,7 +1,7 @@
 //! Confirms that a DNS name in a peer's certificate resolves to the peer's address.
 //!
-//! That admits a server that is not a member yet. ZooKeeper uses a reverse lookup for this, which the owner of the address
-//! controls. Here the CA has signed the name.
+//! That admits a server that is not a member yet. ZooKeeper uses a reverse lookup for this, which
+//! the owner of the address controls. Here the CA has signed the name.
 
 use crate::names::dns_names;
 use rustls::pki_types::CertificateDer;
@@ -11,8 +11,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-/// Handshakes share a thread with elections. After a slower lookup, the peer's next attempt succeeds.
+/// Handshakes share a thread with elections. After a slower lookup, the peer's next attempt
+/// succeeds.
 const WAIT_MAX: Duration = Duration::from_millis(20);
+
 /// Longer than any peer waits between two attempts.
 const LIFETIME: Duration = Duration::from_secs(300);
 

@@ -1,5 +1,5 @@
-//! Host name verification, by a certificate's alternative names or, if it has none, its common name (ZooKeeper's
-//! `ZKHostnameVerifier`).
+//! Host name verification, by a certificate's alternative names or, if it has none, its common name
+//! (ZooKeeper's `ZKHostnameVerifier`).
 
 use crate::subject;
 use rustls::pki_types::CertificateDer;
@@ -95,7 +95,8 @@ pub(crate) fn ip(bytes: &[u8]) -> Option<IpAddr> {
 
 /// One `*` stands for a part of a name without a dot.
 pub(crate) fn is_host(pattern: &str, host: &str) -> bool {
-    // Unicode would fold the Kelvin sign into `k`, and let a name match that name constraints do not see as a host.
+    // Unicode would fold the Kelvin sign into `k`, and let a name match that name constraints do
+    // not see as a host.
     let (pattern, host) = (pattern.to_ascii_lowercase(), host.to_ascii_lowercase());
     let Some((before, behind)) = pattern.split_once('*') else {
         return pattern == host;

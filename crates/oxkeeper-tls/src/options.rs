@@ -48,8 +48,8 @@ impl Options {
 /// A file with keys or certificates.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoreFile {
-    /// May also be a directory of PEM files, as Kubernetes mounts a secret: `tls.crt`, `tls.key`, and the trusted
-    /// `ca.crt`.
+    /// May also be a directory of PEM files, as Kubernetes mounts a secret: `tls.crt`, `tls.key`,
+    /// and the trusted `ca.crt`.
     pub path: PathBuf,
     /// A PEM file with the key, if that is separate from the certificate.
     pub key_path: Option<PathBuf>,
@@ -71,6 +71,7 @@ impl StoreFile {
             kind: None,
         }
     }
+
     /// A PEM file, whatever its extension.
     pub fn pem(path: impl Into<PathBuf>) -> StoreFile {
         StoreFile {
@@ -78,14 +79,17 @@ impl StoreFile {
             ..StoreFile::new(path)
         }
     }
+
     /// Its files as a key store.
     pub(crate) fn key_files(&self) -> Vec<PathBuf> {
         self.files(&["tls.crt", "tls.key"])
     }
+
     /// Its files as a trust store.
     pub(crate) fn trust_files(&self) -> Vec<PathBuf> {
         self.files(&["ca.crt"])
     }
+
     fn files(&self, of_directory: &[&str]) -> Vec<PathBuf> {
         if self.path.is_dir() {
             return of_directory
@@ -108,6 +112,7 @@ impl Password {
     pub fn reveal(&self) -> &str {
         &self.0
     }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -146,6 +151,7 @@ impl StoreKind {
             _ => None,
         }
     }
+
     /// By the file's extension (ZooKeeper's `KeyStoreFileType.fromFilename`).
     pub fn of_file(path: &Path) -> Option<StoreKind> {
         match path.extension()?.to_str()? {

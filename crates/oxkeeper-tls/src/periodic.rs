@@ -42,4 +42,5 @@ impl Drop for Periodic {
 
 // A `JoinHandle` is not unwind safe, but this one is used only in `drop`.
 impl std::panic::UnwindSafe for Periodic {}
+
 impl std::panic::RefUnwindSafe for Periodic {}

@@ -1,7 +1,9 @@
-//! The crypto provider: ring, extended with aws-lc-rs for the signatures and EC keys that only the latter accepts.
+//! The crypto provider: ring, extended with aws-lc-rs for the signatures and EC keys that only the
+//! latter accepts.
 //!
-//! The re-exported `rustls` must keep `ring` as its only provider feature. Programs name `rustls::crypto::ring`, and with two
-//! provider features their calls to `ClientConfig::builder()` would panic.
+//! The re-exported `rustls` must keep `ring` as its only provider feature. Programs name
+//! `rustls::crypto::ring`, and with two provider features their calls to `ClientConfig::builder()`
+//! would panic.
 
 use aws_lc_rs::encoding::{AsDer, PublicKeyX509Der};
 use aws_lc_rs::rand::SystemRandom;
@@ -106,10 +108,12 @@ impl SigningKey for EcKey {
             .contains(&self.scheme)
             .then(|| Box::new(self.clone()) as _)
     }
+
     fn public_key(&self) -> Option<SubjectPublicKeyInfoDer<'_>> {
         let der: PublicKeyX509Der<'_> = self.pair.public_key().as_der().ok()?;
         Some(der.as_ref().to_vec().into())
     }
+
     fn algorithm(&self) -> SignatureAlgorithm {
         SignatureAlgorithm::ECDSA
     }
@@ -124,6 +128,7 @@ impl Signer for EcKey {
             ))),
         }
     }
+
     fn scheme(&self) -> Scheme {
         self.scheme
     }

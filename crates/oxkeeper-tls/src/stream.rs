@@ -1,15 +1,18 @@
-//! TLS over a standard library socket. It behaves like the plain socket, and can be shared between threads.
+//! TLS over a standard library socket. It behaves like the plain socket, and can be shared between
+//! threads.
 //!
-//! No call blocks while the TLS state is locked: socket operations under the lock are non-blocking, and callers wait
-//! outside it. So a reader and a writer do not delay each other.
+//! No call blocks while the TLS state is locked: socket operations under the lock are non-blocking,
+//! and callers wait outside it. So a reader and a writer do not delay each other.
 //!
 //! Invariants:
-//! - Ciphertext that the socket has not accepted belongs to plaintext that was reported as not written. The writer
-//!   offers the same bytes again, as with a plain socket, which sends the rest. So no output is stranded here.
-//! - A read takes no more from the socket than fits the caller's buffer, if that has at least [`RECORD_BYTES_MAX`]. So
-//!   unread input remains in the socket, where polling sees it.
+//! - Ciphertext that the socket has not accepted belongs to plaintext that was reported as not
+//!   written. The writer offers the same bytes again, as with a plain socket, which sends the rest.
+//!   So no output is stranded here.
+//! - A read takes no more from the socket than fits the caller's buffer, if that has at least
+//!   [`RECORD_BYTES_MAX`]. So unread input remains in the socket, where polling sees it.
 //!
-//! The first calls perform the handshake. A listener that also accepts plaintext detects TLS by the first byte.
+//! The first calls perform the handshake. A listener that also accepts plaintext detects TLS by the
+//! first byte.
 
 mod frames;
 
@@ -30,10 +33,13 @@ use std::time::{Duration, Instant};
 /// An upper bound on a record with its header.
 pub const RECORD_BYTES_MAX: usize = HEADER_BYTES + (16 << 10) + 2048;
 const HEADER_BYTES: usize = 5;
+
 /// The most ciphertext that is read from the socket at once.
 const TAKEN_BYTES_MAX: usize = 32 << 10;
+
 /// The most plaintext that is encrypted and sent at once.
 const SENT_BYTES_MAX: usize = 64 << 10;
+
 /// The polling interval while another thread may be completing the handshake.
 const HANDSHAKE_PAUSE: Duration = Duration::from_millis(20);
 
@@ -41,8 +47,10 @@ const HANDSHAKE_PAUSE: Duration = Duration::from_millis(20);
 #[doc(hidden)]
 #[cfg(not(target_vendor = "apple"))]
 pub const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
-/// XNU waits for buffer space despite `MSG_DONTWAIT`. Its `sosendcheck` tests `MSG_NBIO`, which the SDK's headers omit but `sendto`
-/// and `sendmsg` pass through. Rust programs ignore `SIGPIPE` by default.
+
+/// XNU waits for buffer space despite `MSG_DONTWAIT`. Its `sosendcheck` tests `MSG_NBIO`, which the
+/// SDK's headers omit but `sendto` and `sendmsg` pass through. Rust programs ignore `SIGPIPE` by
+/// default.
 #[doc(hidden)]
 #[cfg(target_vendor = "apple")]
 pub const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::from_bits_retain(0x2_0000));
@@ -98,14 +106,16 @@ impl Stream {
     pub fn accept(socket: TcpStream, context: &Arc<Context>, plain_too: bool) -> Stream {
         Stream::new(socket, context, plain_too, None, Some(context.server()))
     }
-    /// With client host name verification, also accepts a certificate for one of these hosts from any address.
+
+    /// With client host name verification, also accepts a certificate for one of these hosts from
+    /// any address.
     pub fn with_client_hosts(mut self, hosts: Vec<String>) -> Stream {
         self.client_hosts = hosts;
         self
     }
 
-    /// Wraps a dialled connection, which may still be connecting. `host` is the name or address that was dialled. A
-    /// certificate for its resolved `address` is accepted too.
+    /// Wraps a dialled connection, which may still be connecting. `host` is the name or address
+    /// that was dialled. A certificate for its resolved `address` is accepted too.
     pub fn connect(
         socket: TcpStream,
         context: &Arc<Context>,
@@ -175,6 +185,7 @@ impl Stream {
     pub fn socket(&self) -> &TcpStream {
         &self.socket
     }
+
     pub fn stage(&self) -> Stage {
         match self.stage.load(Ordering::Acquire) {
             0 => Stage::Unknown,
@@ -183,9 +194,11 @@ impl Stream {
             _ => Stage::Secured,
         }
     }
+
     fn enter(&self, stage: Stage) {
         self.stage.store(stage as u8, Ordering::Release);
     }
+
     fn session(&self) -> MutexGuard<'_, Session> {
         self.session.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -201,6 +214,7 @@ impl Stream {
     pub fn set_nonblocking(&self, nonblocking: bool) {
         self.nonblocking.store(nonblocking, Ordering::Relaxed);
     }
+
     /// A read that waits longer fails with `WouldBlock`.
     pub fn set_read_timeout(&self, duration: Option<Duration>) {
         self.read_timeout.store(
@@ -208,6 +222,7 @@ impl Stream {
             Ordering::Relaxed,
         );
     }
+
     /// A write that waits longer fails with `WouldBlock`.
     pub fn set_write_timeout(&self, duration: Option<Duration>) {
         self.write_timeout.store(
@@ -224,6 +239,7 @@ impl Stream {
             Err(error) => Err(error),
         }
     }
+
     /// Waits up to `patience` for the handshake to complete.
     pub fn finish_handshake(&self, patience: Duration) -> io::Result<()> {
         self.retry_blocking(true, patience, PollFlags::IN, || {
@@ -243,10 +259,12 @@ impl Stream {
             self.read_now(into)
         })
     }
+
     /// Writes as much as possible without blocking.
     pub fn send_now(&self, bytes: &[u8]) -> io::Result<usize> {
         self.write_now(bytes)
     }
+
     /// Waits until input or EOF may be available, without consuming it.
     pub fn wait_readable(&self) -> io::Result<()> {
         if self.left.load(Ordering::Acquire) > 0 {
@@ -262,15 +280,18 @@ impl Stream {
             Err(ErrorKind::WouldBlock.into())
         }
     }
+
     /// The number of unread bytes. It includes record headers, so reads return fewer.
     pub fn arrived(&self) -> usize {
         self.left.load(Ordering::Acquire)
             + rustix::io::ioctl_fionread(&self.socket).unwrap_or(0) as usize
     }
+
     /// Whether the last read consumed everything, so that new input will raise a socket event.
     pub fn is_emptied(&self) -> bool {
         self.emptied.load(Ordering::Relaxed)
     }
+
     /// Shuts the connection down. Sends close_notify unless a record is partly sent.
     pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {
         if how != Shutdown::Read {
@@ -343,7 +364,11 @@ impl Stream {
             }
             let wanted = session.missing();
             if session.fill(&self.socket, wanted)? == 0 {
-                return Err(session.fail("the peer closed the connection during the TLS handshake; check that both sides use TLS on this port".into()));
+                return Err(session.fail(
+                    "the peer closed the connection during the TLS handshake; check that both \
+                     sides use TLS on this port"
+                        .into(),
+                ));
             }
             self.decrypt(session)?;
         }
@@ -379,7 +404,8 @@ impl Stream {
             return Ok(());
         }
 
-        // A member that lists itself as 0.0.0.0 has no name among the hosts, but a local backup presents its certificate.
+        // A member that lists itself as 0.0.0.0 has no name among the hosts, but a local backup
+        // presents its certificate.
         let is_wildcard = |host: &String| {
             host.parse::<IpAddr>()
                 .is_ok_and(|host| host.is_unspecified())
@@ -589,6 +615,7 @@ impl Read for &Stream {
         self.receive(into, !self.nonblocking.load(Ordering::Relaxed))
     }
 }
+
 impl Write for &Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let waits = !self.nonblocking.load(Ordering::Relaxed);
@@ -596,6 +623,7 @@ impl Write for &Stream {
             self.write_now(bytes)
         })
     }
+
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
@@ -617,6 +645,7 @@ impl Session {
         self.broken = Some(why);
         error
     }
+
     fn check(&self) -> io::Result<()> {
         match &self.broken {
             Some(why) => Err(io::Error::new(ErrorKind::InvalidData, why.clone())),
@@ -624,19 +653,22 @@ impl Session {
         }
     }
 
-    /// The length of the partial record with its header, or that of a header if even this is incomplete.
+    /// The length of the partial record with its header, or that of a header if even this is
+    /// incomplete.
     fn record_bytes(&self) -> usize {
         match self.record.get(3..HEADER_BYTES) {
             Some(length) => HEADER_BYTES + usize::from(u16::from_be_bytes([length[0], length[1]])),
             None => HEADER_BYTES,
         }
     }
+
     /// `rustls` reports the error for an oversized record.
     fn has_record(&self) -> bool {
         let length = self.record_bytes();
         self.record.len() >= HEADER_BYTES
             && (self.record.len() >= length || length > RECORD_BYTES_MAX)
     }
+
     fn missing(&self) -> usize {
         self.record_bytes().saturating_sub(self.record.len()).max(1)
     }
@@ -683,6 +715,7 @@ impl Write for Now<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         Ok(rustix::net::send(self.0, bytes, SEND_FLAGS)?)
     }
+
     fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
         Ok(rustix::net::sendmsg(
             self.0,
@@ -691,6 +724,7 @@ impl Write for Now<'_> {
             SEND_FLAGS,
         )?)
     }
+
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! A certificate's subject as text, which is a client's identity in the `x509` scheme.
 //!
-//! ACLs store this text, so it must match Java's exactly (`X500Principal.getName`): RFC 2253 with its few short names,
-//! and every other attribute as an OID with a hexadecimal value.
+//! ACLs store this text, so it must match Java's exactly (`X500Principal.getName`): RFC 2253 with
+//! its few short names, and every other attribute as an OID with a hexadecimal value.
 
 use rustls::pki_types::CertificateDer;
 use std::fmt::Write;
@@ -29,7 +29,8 @@ pub fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
     Some(text(certificate.subject()))
 }
 
-/// A name without the differences that Java ignores when it looks for an issuer: case, spacing and string type.
+/// A name without the differences that Java ignores when it looks for an issuer: case, spacing and
+/// string type.
 pub(crate) fn canonical(name: &X509Name<'_>) -> String {
     fold(&text(name))
 }
@@ -80,7 +81,8 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     }
 }
 
-/// Java 17 decodes every string type as UTF-8, even T61String and BMPString, and existing ACLs hold the result.
+/// Java 17 decodes every string type as UTF-8, even T61String and BMPString, and existing ACLs hold
+/// the result.
 fn java_value(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     let strings = [
         Tag::Utf8String,

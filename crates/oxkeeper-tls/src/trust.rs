@@ -1,7 +1,7 @@
 //! Verification of the peer's certificate.
 //!
-//! As in Java, a certificate that is itself in the trust store is accepted regardless of its dates and usage. Any other needs a valid
-//! path to a CA in the trust store.
+//! As in Java, a certificate that is itself in the trust store is accepted regardless of its dates
+//! and usage. Any other needs a valid path to a CA in the trust store.
 
 mod constraints;
 mod path;
@@ -21,7 +21,8 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Java clients refuse a handshake message above 32 KiB (`jdk.tls.maxHandshakeMessageSize`), and TLS cannot encode more than 64 KiB.
+/// Java clients refuse a handshake message above 32 KiB (`jdk.tls.maxHandshakeMessageSize`), and
+/// TLS cannot encode more than 64 KiB.
 const SUBJECTS_BYTES_MAX: usize = 32_000;
 
 /// The certificates of a trust store.
@@ -29,8 +30,8 @@ const SUBJECTS_BYTES_MAX: usize = 32_000;
 pub struct Trust {
     /// With their canonical subjects.
     certificates: Vec<(String, CertificateDer<'static>)>,
-    /// Sent to clients. Includes pinned certificates, since a Java client presents one only if it is listed.
-    /// Empty if they are too long, which lets a client present any certificate.
+    /// Sent to clients. Includes pinned certificates, since a Java client presents one only if it
+    /// is listed. Empty if they are too long, which lets a client present any certificate.
     subjects: Vec<DistinguishedName>,
     provider: Arc<CryptoProvider>,
     revocation: Option<Arc<Revocation>>,
@@ -105,6 +106,7 @@ impl Trust {
     fn algorithms(&self) -> &WebPkiSupportedAlgorithms {
         &self.provider.signature_verification_algorithms
     }
+
     fn tls12(
         &self,
         message: &[u8],
@@ -119,6 +121,7 @@ impl Trust {
         )?;
         Ok(HandshakeSignatureValid::assertion())
     }
+
     fn tls13(
         &self,
         message: &[u8],
@@ -133,12 +136,14 @@ impl Trust {
             self.algorithms(),
         )
     }
+
     fn schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms().supported_schemes()
     }
 }
 
-/// Verifies client certificates. Names are checked after the handshake, when the client's address is known.
+/// Verifies client certificates. Names are checked after the handshake, when the client's address
+/// is known.
 #[derive(Debug)]
 pub struct OfClients {
     pub trust: Arc<Trust>,
@@ -150,9 +155,11 @@ impl ClientCertVerifier for OfClients {
     fn client_auth_mandatory(&self) -> bool {
         self.needed
     }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &self.trust.subjects
     }
+
     fn verify_client_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -163,6 +170,7 @@ impl ClientCertVerifier for OfClients {
             .check(certificate, others, Role::Client, now)
             .map(|()| ClientCertVerified::assertion())
     }
+
     fn verify_tls12_signature(
         &self,
         message: &[u8],
@@ -171,6 +179,7 @@ impl ClientCertVerifier for OfClients {
     ) -> Result<HandshakeSignatureValid, Error> {
         self.trust.tls12(message, certificate, signature)
     }
+
     fn verify_tls13_signature(
         &self,
         message: &[u8],
@@ -179,6 +188,7 @@ impl ClientCertVerifier for OfClients {
     ) -> Result<HandshakeSignatureValid, Error> {
         self.trust.tls13(message, certificate, signature)
     }
+
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.trust.schemes()
     }
@@ -214,6 +224,7 @@ impl ServerCertVerifier for OfServer {
         }
         Ok(ServerCertVerified::assertion())
     }
+
     fn verify_tls12_signature(
         &self,
         message: &[u8],
@@ -222,6 +233,7 @@ impl ServerCertVerifier for OfServer {
     ) -> Result<HandshakeSignatureValid, Error> {
         self.trust.tls12(message, certificate, signature)
     }
+
     fn verify_tls13_signature(
         &self,
         message: &[u8],
@@ -230,6 +242,7 @@ impl ServerCertVerifier for OfServer {
     ) -> Result<HandshakeSignatureValid, Error> {
         self.trust.tls13(message, certificate, signature)
     }
+
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.trust.schemes()
     }
@@ -250,6 +263,7 @@ impl ServerCertVerifier for OfAnybody {
     ) -> Result<ServerCertVerified, Error> {
         Ok(ServerCertVerified::assertion())
     }
+
     fn verify_tls12_signature(
         &self,
         _message: &[u8],
@@ -258,6 +272,7 @@ impl ServerCertVerifier for OfAnybody {
     ) -> Result<HandshakeSignatureValid, Error> {
         Ok(HandshakeSignatureValid::assertion())
     }
+
     fn verify_tls13_signature(
         &self,
         _message: &[u8],
@@ -266,6 +281,7 @@ impl ServerCertVerifier for OfAnybody {
     ) -> Result<HandshakeSignatureValid, Error> {
         Ok(HandshakeSignatureValid::assertion())
     }
+
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.0.signature_verification_algorithms.supported_schemes()
     }

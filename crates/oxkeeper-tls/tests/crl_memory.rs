@@ -1,4 +1,5 @@
-//! The memory of a large CRL. It has its own test binary, because it counts every allocation of the process.
+//! The memory of a large CRL. It has its own test binary, because it counts every allocation of the
+//! process.
 
 use der::asn1::AnyRef;
 use der::{Decode, Encode, Tag};
@@ -22,6 +23,7 @@ unsafe impl GlobalAlloc for Counting {
         // SAFETY: the caller's promises are those that `System` needs.
         unsafe { System.alloc(layout) }
     }
+
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         LIVE.fetch_sub(layout.size(), Relaxed);
         // SAFETY: as above.

@@ -1,4 +1,5 @@
-//! Certificate chains and key stores made by OpenSSL and keytool (`pki/make`), with Java 17's verdicts (`pki/verdicts.txt`).
+//! Certificate chains and key stores made by OpenSSL and keytool (`pki/make`), with Java 17's
+//! verdicts (`pki/verdicts.txt`).
 
 #[path = "pki/revocation.rs"]
 mod revocation;
@@ -85,12 +86,14 @@ fn assert_rejected(rejections: [Option<String>; 2], reason: &str) {
     );
 }
 
-/// Chains that Java accepts in both roles, and whether they are accepted here as a client's and as a server's.
+/// Chains that Java accepts in both roles, and whether they are accepted here as a client's and as
+/// a server's.
 const STRICTER_THAN_JAVA: [(&str, [bool; 2]); 8] = [
     // Java ignores the constraints of a CA in the trust store.
     ("constrained-root-label", [true, false]),
     ("constrained-root-outside", [false, false]),
-    // Java's constraints miss these, although host verification would accept them for a forbidden host.
+    // Java's constraints miss these, although host verification would accept them for a forbidden
+    // host.
     ("dns-cn-underscore", [true, false]),
     ("dns-cn-wildcard", [false, false]),
     ("not-dns-san-wildcard", [false, false]),

@@ -1,4 +1,5 @@
-//! Stores made by Java and openssl (`tests/stores/make`), and certificate subjects as Java prints them.
+//! Stores made by Java and openssl (`tests/stores/make`), and certificate subjects as Java prints
+//! them.
 
 use oxkeeper_tls::{Context, Options, Reload, StoreFile, StoreKind, Stream, store, subject};
 use std::net::{TcpListener, TcpStream};
@@ -195,8 +196,9 @@ fn subjects_are_printed_as_java_does() {
         ),
         (
             "numbers",
-            "STREET=Main 1,2.5.4.4=#0c02446f,2.5.4.42=#0c024a6f,2.5.4.12=#0c024472,2.5.4.5=#13023432,\
-             1.2.840.113549.1.9.1=#16056140622e63,O=\\ space both\\ ,CN=\\#lead",
+            "STREET=Main \
+             1,2.5.4.4=#0c02446f,2.5.4.42=#0c024a6f,2.5.4.12=#0c024472,2.5.4.5=#13023432,1.2.840.113549.1.9.1=#16056140622e63,O=\\ \
+             space both\\ ,CN=\\#lead",
         ),
         ("letters", "O=日本,CN=Jürgen Ünal"),
         ("several", "O=x,CN=one+OU=three+UID=two"),

@@ -1,7 +1,8 @@
-//! `zkSnapshotComparer.sh` and `oxkeeper snapshot-compare`: lists, by depth, the subtrees whose size or node count
-//! differs between two snapshots.
+//! `zkSnapshotComparer.sh` and `oxkeeper snapshot-compare`: lists, by depth, the subtrees whose
+//! size or node count differs between two snapshots.
 //!
-//! The output and exit codes match ZooKeeper's `SnapshotComparer`, including its interactive mode (`-i`).
+//! The output and exit codes match ZooKeeper's `SnapshotComparer`, including its interactive mode
+//! (`-i`).
 
 use crate::console::{self, Console, Outcome, Stopped};
 use crate::java::options::{Known, parse};
@@ -226,7 +227,8 @@ impl Comparison {
         let (bytes, nodes) = (self.bytes, self.nodes);
         writeln!(
             out,
-            "Printing analysis for nodes difference larger than {bytes} bytes or node count difference larger than {nodes}."
+            "Printing analysis for nodes difference larger than {bytes} bytes or node count \
+             difference larger than {nodes}."
         )
     }
 
@@ -272,8 +274,8 @@ impl Comparison {
             } else {
                 writeln!(
                     console.out,
-                    "Input {input} is not valid. Depth must be in range [0, {last}]. Path must be an absolute path which \
-                     starts with '/'."
+                    "Input {input} is not valid. Depth must be in range [0, {last}]. Path must be \
+                     an absolute path which starts with '/'."
                 )?;
             }
             writeln!(console.out)?;

@@ -26,7 +26,9 @@ impl Stopped {
             code,
         }
     }
-    /// Exits with 1, like a Java program after an uncaught exception, but prints one line instead of a stack trace.
+
+    /// Exits with 1, like a Java program after an uncaught exception, but prints one line instead
+    /// of a stack trace.
     pub fn uncaught(why: impl std::fmt::Display) -> Stopped {
         Stopped::new(1, why.to_string())
     }

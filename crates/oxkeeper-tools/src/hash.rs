@@ -1,9 +1,10 @@
 //! `oxkeeper hash`: the tree digest at a zxid, for comparing servers and backups.
 //!
-//! This is the digest that ZooKeeper and Oxkeeper already maintain. It covers the path, data and stat of every node
-//! outside `/zookeeper/`, so ACLs count only by their version and sessions only by their ephemeral nodes. It detects
-//! loss and corruption, but not forgery. A running server reports it for every 128th zxid (the four-letter word
-//! `hash`); from files it can be computed for any zxid that they cover.
+//! This is the digest that ZooKeeper and Oxkeeper already maintain. It covers the path, data and
+//! stat of every node outside `/zookeeper/`, so ACLs count only by their version and sessions only
+//! by their ephemeral nodes. It detects loss and corruption, but not forgery. A running server
+//! reports it for every 128th zxid (the four-letter word `hash`); from files it can be computed for
+//! any zxid that they cover.
 
 use crate::console::{self, Console, Outcome, Stopped};
 use crate::place::{Place, ReadConfig, cannot};
@@ -26,7 +27,8 @@ server with `hash` in 4lw.commands.whitelist. Several sources are compared at th
 
 Exit status: 0 equal, 1 different, 3 cannot be compared.";
 
-/// Sends the four-letter word `hash` to a host and port, and returns the response. An error names the address.
+/// Sends the four-letter word `hash` to a host and port, and returns the response. An error names
+/// the address.
 pub type Ask<'a> = &'a dyn Fn(&str, u16) -> io::Result<String>;
 
 /// Runs the tool with its command-line arguments.
@@ -99,7 +101,8 @@ fn hash(
     }
 }
 
-/// The latest zxid that all sources have a hash for. Files can supply any zxid, so the servers determine it.
+/// The latest zxid that all sources have a hash for. Files can supply any zxid, so the servers
+/// determine it.
 fn common(sources: &[Source]) -> Option<Zxid> {
     let last = sources.iter().map(Source::last).min()??;
     let servers: Vec<&Vec<(Zxid, u64)>> = sources
@@ -167,7 +170,8 @@ impl Source {
             Source::Server(all) => match all.iter().find(|(zxid, _)| *zxid == at) {
                 Some((_, hash)) => Ok(*hash),
                 None => Err(format!(
-                    "no hash for zxid {at}: a server records every 128th zxid and keeps the last 1024 hashes"
+                    "no hash for zxid {at}: a server records every 128th zxid and keeps the last \
+                     1024 hashes"
                 )),
             },
             Source::Files(place, _) => hash_of_files(place, at),
@@ -183,7 +187,8 @@ fn hash_of_files(place: &Place, at: Zxid) -> Result<u64, String> {
         recover(disk, &place.dirs, &place.recover).map_err(|error| error.to_string())?;
     if truncated.is_none() || recovered.last != at {
         return Err(format!(
-            "cannot rebuild the state at zxid {at}: there is no earlier snapshot, or no such transaction"
+            "cannot rebuild the state at zxid {at}: there is no earlier snapshot, or no such \
+             transaction"
         ));
     }
     if recovered.tree.is_awaiting_snapshot_digest() {

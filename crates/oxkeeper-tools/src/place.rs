@@ -1,4 +1,5 @@
-//! Finds a server's directories and recovery options, from a data directory or a configuration file.
+//! Finds a server's directories and recovery options, from a data directory or a configuration
+//! file.
 
 use crate::console::Stopped;
 use oxkeeper_storage::names::{
@@ -15,11 +16,13 @@ pub struct Place {
     pub recover: RecoverOptions,
 }
 
-/// Reads a configuration file. The caller supplies it, so that this crate does not depend on the server's settings.
+/// Reads a configuration file. The caller supplies it, so that this crate does not depend on the
+/// server's settings.
 pub type ReadConfig<'a> = &'a dyn Fn(&Path) -> Result<Place, String>;
 
 impl Place {
-    /// `word` is a dataDir, a `replaced-*` directory or a configuration file. `log_dir` is where the first two have their logs.
+    /// `word` is a dataDir, a `replaced-*` directory or a configuration file. `log_dir` is where
+    /// the first two have their logs.
     pub fn find(
         word: &str,
         log_dir: Option<&str>,
@@ -75,6 +78,7 @@ impl Place {
     pub fn data_dir(&self) -> PathBuf {
         parent(&self.dirs.snapshots)
     }
+
     /// Whether an Oxkeeper server is running on these files.
     pub fn is_served(&self) -> bool {
         DirLock::is_taken(&self.data_dir())

@@ -1,8 +1,10 @@
-//! `oxkeeper cleanup` and `zkCleanup.sh`: removes old snapshots and logs, by the same rules as `autopurge.*`.
+//! `oxkeeper cleanup` and `zkCleanup.sh`: removes old snapshots and logs, by the same rules as
+//! `autopurge.*`.
 //!
-//! The output and exit codes match ZooKeeper's `PurgeTxnLog`. It is safe while a server runs, because it never removes
-//! a file that is being written or that recovery needs. Unlike ZooKeeper's, it removes nothing unless a kept snapshot
-//! is readable, and it creates no directories. If the disk is still full afterwards, [`crate::full_disk`] frees more.
+//! The output and exit codes match ZooKeeper's `PurgeTxnLog`. It is safe while a server runs,
+//! because it never removes a file that is being written or that recovery needs. Unlike
+//! ZooKeeper's, it removes nothing unless a kept snapshot is readable, and it creates no
+//! directories. If the disk is still full afterwards, [`crate::full_disk`] frees more.
 
 use crate::console::{self, Console, Outcome, Stopped};
 use crate::java::dates::Dates;

@@ -1,4 +1,5 @@
-//! `oxkeeper rejoin`: moves a stopped member's data aside, so that its next start copies the ensemble's.
+//! `oxkeeper rejoin`: moves a stopped member's data aside, so that its next start copies the
+//! ensemble's.
 
 use crate::console::{self, Console, Outcome, Stopped};
 use crate::place::Place;

@@ -1,5 +1,5 @@
-//! `zkSnapshotRecursiveSummaryToolkit.sh` and `oxkeeper snapshot-summary`: prints the node count and size of each
-//! subtree in a snapshot.
+//! `zkSnapshotRecursiveSummaryToolkit.sh` and `oxkeeper snapshot-summary`: prints the node count
+//! and size of each subtree in a snapshot.
 //!
 //! The output and exit codes match ZooKeeper's `SnapshotRecursiveSummary`.
 

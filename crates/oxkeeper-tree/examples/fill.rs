@@ -50,11 +50,13 @@ impl Writer {
             digest: None,
         }
     }
+
     fn apply(&mut self, tree: &mut Tree, entry: &TxnEntry) {
         self.changes.clear();
         let applied = tree.apply(entry, &mut self.changes);
         assert!(!applied.is_refused(), "{applied:?}");
     }
+
     fn create(&mut self, path: String, data: &Bytes, parent_cversion: i32) -> TxnEntry {
         let (data, acl) = (Some(data.clone()), open_acl());
         self.entry(Txn::Create {
@@ -66,6 +68,7 @@ impl Writer {
             parent_cversion,
         })
     }
+
     fn set_data(&mut self, path: String, data: &Bytes) -> TxnEntry {
         self.entry(Txn::SetData {
             op: OpCode::SetData,

@@ -1,4 +1,5 @@
-//! Applies a committed transaction to the tree, and returns its result and changes (ZooKeeper's `DataTree.processTxn`).
+//! Applies a committed transaction to the tree, and returns its result and changes (ZooKeeper's
+//! `DataTree.processTxn`).
 //!
 //! It only executes the record; all validation has happened before.
 
@@ -21,7 +22,8 @@ pub(crate) struct Context<'a> {
     on_change: OnChange<'a>,
 }
 
-/// Receives each change that watches may be set on, with the path and the ACL that [`Change`] describes.
+/// Receives each change that watches may be set on, with the path and the ACL that [`Change`]
+/// describes.
 type OnChange<'a> = &'a mut dyn FnMut(ChangeKind, &str, &AclList);
 
 /// The part of a create that differs between its kinds.
@@ -45,8 +47,8 @@ impl Tree {
         self.apply_hinted(entry, &[], changes)
     }
 
-    /// As [`Tree::apply`]; `hints` are the CRCs of path and data ([`crate::content_crc`]) of the creates and setDatas in the
-    /// transaction, in order, as far as they are known.
+    /// As [`Tree::apply`]; `hints` are the CRCs of path and data ([`crate::content_crc`]) of the
+    /// creates and setDatas in the transaction, in order, as far as they are known.
     pub fn apply_hinted(
         &mut self,
         entry: &TxnEntry,
@@ -204,8 +206,8 @@ impl Tree {
         }
     }
 
-    /// All parts share one zxid. If one is an error, nothing is applied: those before it report success, and those
-    /// after it `RUNTIMEINCONSISTENCY`.
+    /// All parts share one zxid. If one is an error, nothing is applied: those before it report
+    /// success, and those after it `RUNTIMEINCONSISTENCY`.
     fn apply_multi(&mut self, txns: &[Txn], context: &mut Context<'_>, applied: &mut Applied) {
         let failed = txns.iter().any(|txn| matches!(txn, Txn::Error { .. }));
         let mut error_seen = false;
@@ -229,7 +231,8 @@ impl Tree {
         }
     }
 
-    /// The stat is the one right after the creation: a quota's statistics node is filled only afterwards.
+    /// The stat is the one right after the creation: a quota's statistics node is filled only
+    /// afterwards.
     fn create(&mut self, new: &Create<'_>, context: &mut Context<'_>) -> Result<Stat, ErrorCode> {
         let hint = context.hints.next().copied();
         let (parent_path, name) = split(new.path).ok_or(ErrorCode::NodeExists)?;
@@ -239,9 +242,9 @@ impl Tree {
         let existing = self.index.find(&self.nodes, parent, name, hash);
         self.count_created_child(parent, parent_path, new.parent_cversion, zxid);
         if let Some(existing) = existing {
-            // This happens only when replaying over a fuzzy snapshot, whose ACL table may be older than the node
-            // (ZOOKEEPER-4846). The parent is corrected for every kind of create; ZooKeeper does so only for the plain
-            // kind.
+            // This happens only when replaying over a fuzzy snapshot, whose ACL table may be older
+            // than the node (ZOOKEEPER-4846). The parent is corrected for every kind of create;
+            // ZooKeeper does so only for the plain kind.
             self.replace_acl(existing, new.path, new.acl, None);
             return Err(ErrorCode::NodeExists);
         }
@@ -272,8 +275,8 @@ impl Tree {
         Ok(created)
     }
 
-    /// Advances a parent's create counter and pzxid. They never decrease, because a snapshot may be ahead of the
-    /// transaction.
+    /// Advances a parent's create counter and pzxid. They never decrease, because a snapshot may be
+    /// ahead of the transaction.
     fn count_created_child(
         &mut self,
         parent: NodeId,
@@ -282,7 +285,8 @@ impl Tree {
         zxid: Zxid,
     ) {
         let now = self.extension(parent).map_or(0, |e| e.cversion);
-        // Transactions from before 3.4 do not carry the counter. It wraps, so that the sequence can.
+        // Transactions from before 3.4 do not carry the counter. It wraps, so that the sequence
+        // can.
         let cversion = if cversion == -1 {
             now.wrapping_add(1)
         } else {
@@ -315,7 +319,8 @@ impl Tree {
         let (parent_path, name) = split(path).ok_or(ErrorCode::NoNode)?;
         let parent = self.lookup(parent_path).ok_or(ErrorCode::NoNode)?;
         let zxid = context.header.zxid;
-        // Even if the node is already gone, because the snapshot may have an older state of the parent.
+        // Even if the node is already gone, because the snapshot may have an older state of the
+        // parent.
         if zxid > self.stat_persisted(parent).pzxid {
             self.change_extension(parent, parent_path, |e| e.pzxid = zxid);
         }
@@ -328,8 +333,9 @@ impl Tree {
         Ok(())
     }
 
-    /// Removes the descendants of a node that is being deleted. A committed delete finds children only over a fuzzy
-    /// snapshot, where they come from transactions that are still to be replayed. ZooKeeper leaves them as orphans.
+    /// Removes the descendants of a node that is being deleted. A committed delete finds children
+    /// only over a fuzzy snapshot, where they come from transactions that are still to be replayed.
+    /// ZooKeeper leaves them as orphans.
     fn remove_below(&mut self, top: NodeId) {
         if self.num_children(top) == 0 {
             return;
@@ -368,9 +374,10 @@ impl Tree {
         Ok(id)
     }
 
-    /// Writes the ensemble's configuration into its node without a transaction. The data version becomes -1, and the
-    /// mzxid the configuration's version (ZooKeeper's `ZKDatabase.initConfigInZKDatabase`). A missing node, as in trees
-    /// from before 3.5, is created. Nothing is written if `/zookeeper` is missing: no client can delete it, but a
+    /// Writes the ensemble's configuration into its node without a transaction. The data version
+    /// becomes -1, and the mzxid the configuration's version (ZooKeeper's
+    /// `ZKDatabase.initConfigInZKDatabase`). A missing node, as in trees from before 3.5, is
+    /// created. Nothing is written if `/zookeeper` is missing: no client can delete it, but a
     /// leader's transaction can, and a snapshot may lack it.
     pub fn write_config(&mut self, text: &str, version: Zxid, wall: Millis) {
         if self.lookup(path::SYSTEM).is_none() {
@@ -423,8 +430,8 @@ impl Tree {
         Ok(id)
     }
 
-    /// The ephemerals that the transaction names go first, in its order; then whatever the session still owns.
-    /// Returns the paths that were deleted.
+    /// The ephemerals that the transaction names go first, in its order; then whatever the session
+    /// still owns. Returns the paths that were deleted.
     fn close_session(
         &mut self,
         paths: Option<&[String]>,
@@ -446,8 +453,8 @@ impl Tree {
         deleted
     }
 
-    /// After recovery, deletes the ephemeral nodes of unknown sessions (ZooKeeper's `ZooKeeperServer.loadData`).
-    /// Returns those sessions.
+    /// After recovery, deletes the ephemeral nodes of unknown sessions (ZooKeeper's
+    /// `ZooKeeperServer.loadData`). Returns those sessions.
     pub fn remove_stale_ephemerals(&mut self) -> Vec<SessionId> {
         let stale = self
             .sessions_with_ephemerals()

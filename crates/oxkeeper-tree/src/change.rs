@@ -1,4 +1,5 @@
-//! The outputs of applying a transaction: the result for the response, and the changes for the watches.
+//! The outputs of applying a transaction: the result for the response, and the changes for the
+//! watches.
 
 use crate::digest::DigestCheck;
 use oxkeeper_types::{AclList, ErrorCode, OpCode, Stat, Zxid};
@@ -14,14 +15,15 @@ pub enum ChangeKind {
     ChildrenChanged,
 }
 
-/// One change that watches may be set on. The order in a list is the order of ZooKeeper's `triggerWatch` calls.
+/// One change that watches may be set on. The order in a list is the order of ZooKeeper's
+/// `triggerWatch` calls.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
     pub kind: ChangeKind,
     pub path: String,
     pub zxid: Zxid,
-    /// The ACL that decides who is notified: the node's (its last, for a delete), or the parent's for
-    /// [`ChangeKind::ChildrenChanged`]. `None` for an empty list, which lets everyone read.
+    /// The ACL that decides who is notified: the node's (its last, for a delete), or the parent's
+    /// for [`ChangeKind::ChildrenChanged`]. `None` for an empty list, which lets everyone read.
     pub acl: Option<AclList>,
 }
 
@@ -42,8 +44,9 @@ impl Change {
 pub struct Applied {
     pub zxid: Zxid,
     pub op: OpCode,
-    /// The code of an error transaction, or `NoNode` or `NodeExists` if the tree differs from the leader's. That is
-    /// normal over ZooKeeper's fuzzy snapshots, and a fault otherwise; see [`Applied::is_refused`].
+    /// The code of an error transaction, or `NoNode` or `NodeExists` if the tree differs from the
+    /// leader's. That is normal over ZooKeeper's fuzzy snapshots, and a fault otherwise; see
+    /// [`Applied::is_refused`].
     pub error: ErrorCode,
     pub path: Option<String>,
     /// The node's stat after create2, createTTL, createContainer, setData, reconfig and setACL.
@@ -69,8 +72,8 @@ impl Applied {
         }
     }
 
-    /// Whether an operation that the leader had validated failed here, which means that our state differs from the
-    /// leader's.
+    /// Whether an operation that the leader had validated failed here, which means that our state
+    /// differs from the leader's.
     pub fn is_refused(&self) -> bool {
         match self.op {
             OpCode::Error => false,

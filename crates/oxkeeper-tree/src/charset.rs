@@ -1,9 +1,11 @@
 //! The digests that a JVM without a UTF-8 locale computes for the same tree.
 //!
-//! ZooKeeper hashes a path in the JVM's default charset, which up to Java 17 depends on the locale. Its digest then differs
-//! from [`Tree::digest`] as soon as one path is not ASCII. [`Tree::matches_digest`] is the rule for comparing the two.
+//! ZooKeeper hashes a path in the JVM's default charset, which up to Java 17 depends on the locale.
+//! Its digest then differs from [`Tree::digest`] as soon as one path is not ASCII.
+//! [`Tree::matches_digest`] is the rule for comparing the two.
 //!
-//! The differences are computed at the first comparison that fails, and maintained from then on. Other trees pay one branch per change.
+//! The differences are computed at the first comparison that fails, and maintained from then on.
+//! Other trees pay one branch per change.
 
 use crate::digest::{ContentCrc, node_digest_of};
 use crate::node::NodeId;
@@ -16,7 +18,8 @@ const CHARSETS: [u8; 2] = [0x7f, 0xff];
 pub(crate) type CharsetOffsets = [u64; CHARSETS.len()];
 
 impl Tree {
-    /// Whether another server's digest describes this tree, with paths hashed as UTF-8, US-ASCII or ISO-8859-1.
+    /// Whether another server's digest describes this tree, with paths hashed as UTF-8, US-ASCII or
+    /// ISO-8859-1.
     ///
     /// The first digest that differs from [`Tree::digest`] costs one pass over the nodes.
     #[inline]
@@ -24,7 +27,8 @@ impl Tree {
         digest == self.digest.value || self.matches_in_other_charset(digest)
     }
 
-    /// Whether the digest depends on the charset, so that a mismatch may come from one that [`Tree::matches_digest`] does not know.
+    /// Whether the digest depends on the charset, so that a mismatch may come from one that
+    /// [`Tree::matches_digest`] does not know.
     #[doc(hidden)]
     pub fn digest_depends_on_charset(&mut self) -> bool {
         self.charset_offsets() != CharsetOffsets::default()

@@ -1,4 +1,5 @@
-//! Returns the memory of deleted nodes to the allocator, in short steps between which the tree may change.
+//! Returns the memory of deleted nodes to the allocator, in short steps between which the tree may
+//! change.
 //!
 //! Every node keeps its ID, so neither reads, images nor views can observe it.
 
@@ -7,6 +8,7 @@ use crate::tree::Tree;
 
 /// The work of one step, in copied bytes. Tests interleave the smallest steps with transactions.
 const STEP_WORK: usize = if cfg!(test) { 1 } else { 1 << 20 };
+
 /// What looking at a slot or a table costs.
 const POSITION_WORK: usize = 16;
 
@@ -46,7 +48,8 @@ impl Compaction {
 }
 
 impl Tree {
-    /// Runs one step of a pass that shrinks the tables and defragments the heap. Returns whether more steps are left.
+    /// Runs one step of a pass that shrinks the tables and defragments the heap. Returns whether
+    /// more steps are left.
     pub fn compact(&mut self, pass: &mut Compaction) -> bool {
         let tables = self.nodes.chunk_count().max(self.index.shard_count());
         let slots = self.slot_count();

@@ -1,4 +1,5 @@
-//! Container and TTL nodes, and which of them have expired (ZooKeeper's `ContainerManager.getCandidates`).
+//! Container and TTL nodes, and which of them have expired (ZooKeeper's
+//! `ContainerManager.getCandidates`).
 //!
 //! The caller schedules the checks and passes in the time.
 
@@ -17,8 +18,9 @@ impl Tree {
         self.ttl_ids().map(|id| Node::new(self, id))
     }
 
-    /// Paths to propose for deletion at wall-clock time `now`: containers that had children and have none, containers
-    /// never used for longer than `never_used_max` (zero: those stay), TTL nodes without children not written for their TTL.
+    /// Paths to propose for deletion at wall-clock time `now`: containers that had children and
+    /// have none, containers never used for longer than `never_used_max` (zero: those stay), TTL
+    /// nodes without children not written for their TTL.
     pub fn reaper_candidates(&self, now: Millis, never_used_max: Millis) -> Vec<String> {
         let elapsed = |node: &Node<'_>| now.0.saturating_sub(node.stat_persisted().mtime);
         let containers = self.containers().filter(|node| {

@@ -1,7 +1,7 @@
 //! The bytes of one znode: its name and its data, in one allocation behind one thin pointer.
 //!
-//! This is the crate's only module with raw memory. A safe pair (`Box<str>`, `Option<Box<[u8]>>`) costs 32 bytes and
-//! two allocations per znode, a sixth of the memory of a tree with small data.
+//! This is the crate's only module with raw memory. A safe pair (`Box<str>`, `Option<Box<[u8]>>`)
+//! costs 32 bytes and two allocations per znode, a sixth of the memory of a tree with small data.
 //!
 //! Large data has its own allocation, which responses, images and views share.
 
@@ -14,27 +14,32 @@ use std::ptr::{NonNull, copy_nonoverlapping};
 
 /// A data length that stands for null data, which clients can tell from empty data.
 const NULL_DATA: u32 = u32::MAX;
+
 /// Set in `name_word` if a [`Modified`] follows the name.
 const IS_MODIFIED: u32 = 1 << 31;
-/// Data from this size has its own allocation, so that the name does not push a value of 4 KiB into a block of 5 KiB. It lies
-/// within a size class of the allocator, so that a value which shrinks below it does not need a larger block for its name.
+
+/// Data from this size has its own allocation, so that the name does not push a value of 4 KiB into
+/// a block of 5 KiB. It lies within a size class of the allocator, so that a value which shrinks
+/// below it does not need a larger block for its name.
 pub(crate) const SEPARATE_BYTES_MIN: usize = 15 << 7;
+
 /// Responses share data from this size, and copy smaller data.
 pub(crate) const SHARED_BYTES_MIN: usize = 15 << 10;
 
 /// A [`SharedBytes`] after `into_raw`.
 type SharedPtr = *const Vec<u8>;
 
-/// The last write. It is stored only if it differs from the creation, since many znodes are written once.
+/// The last write. It is stored only if it differs from the creation, since many znodes are written
+/// once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Modified {
     pub(crate) zxid: Zxid,
     pub(crate) time: i64,
 }
 
-/// Invariant: `ptr` is an exclusive allocation of `self.capacity()` bytes. It holds the name as UTF-8, an unaligned
-/// [`Modified`] if flagged, and the data. From [`SEPARATE_BYTES_MIN`], an unaligned [`SharedPtr`] that owns one reference
-/// replaces the data.
+/// Invariant: `ptr` is an exclusive allocation of `self.capacity()` bytes. It holds the name as
+/// UTF-8, an unaligned [`Modified`] if flagged, and the data. From [`SEPARATE_BYTES_MIN`], an
+/// unaligned [`SharedPtr`] that owns one reference replaces the data.
 pub(crate) struct Content {
     ptr: NonNull<u8>,
     /// The name's length and [`IS_MODIFIED`].
@@ -42,13 +47,15 @@ pub(crate) struct Content {
     data_len: u32,
 }
 
-// SAFETY: the allocation is owned by this value alone and is only written through `&mut self`. `SharedBytes` is `Send`
-// and `Sync`.
+// SAFETY: the allocation is owned by this value alone and is only written through `&mut self`.
+// `SharedBytes` is `Send` and `Sync`.
 unsafe impl Send for Content {}
+
 // SAFETY: as above; `&self` only reads.
 unsafe impl Sync for Content {}
 
-/// Allocators round up to at least 8 bytes, so data that stays within one step is overwritten in place.
+/// Allocators round up to at least 8 bytes, so data that stays within one step is overwritten in
+/// place.
 fn capacity(used: usize) -> usize {
     used.max(1).next_multiple_of(8)
 }
@@ -217,7 +224,8 @@ impl Content {
         self.name_word = (self.name_word & !IS_MODIFIED) | modified.map_or(0, |_| IS_MODIFIED);
         self.data_len = data.map_or(NULL_DATA, |d| d.len() as u32);
         let bytes = data.unwrap_or_default();
-        // SAFETY: both fit, and `bytes` cannot overlap what `&mut self` owns. The replaced pointer is not read again.
+        // SAFETY: both fit, and `bytes` cannot overlap what `&mut self` owns. The replaced pointer
+        // is not read again.
         unsafe {
             if let Some(modified) = modified {
                 self.ptr
@@ -257,7 +265,8 @@ impl Clone for Content {
 
 impl Drop for Content {
     fn drop(&mut self) {
-        // SAFETY: by the invariant, the pointer owns a reference and the allocation has this capacity.
+        // SAFETY: by the invariant, the pointer owns a reference and the allocation has this
+        // capacity.
         unsafe {
             if let Some(shared) = self.shared_ptr() {
                 SharedBytes::decrement_strong_count(shared);

@@ -23,7 +23,8 @@ pub fn oldest_node(tree: &Tree) -> Option<(Zxid, i64)> {
         .min()
 }
 
-/// Whether `new` has a top-level node that `old` would have too if it were an earlier state of the same history.
+/// Whether `new` has a top-level node that `old` would have too if it were an earlier state of the
+/// same history.
 pub fn contradicts(old: &Tree, new: &Tree) -> bool {
     let created = |node: &Node| (node.stat_persisted().czxid, node.stat_persisted().ctime);
     let is_missing = |node: &Node| {
@@ -33,10 +34,11 @@ pub fn contradicts(old: &Tree, new: &Tree) -> bool {
     top_level(new).any(|node| created(&node).0 <= old.last_processed() && is_missing(&node))
 }
 
-/// The zxid after which a leader's snapshot may lack `old`'s transactions, judged by the trees alone. `None` if it has all.
+/// The zxid after which a leader's snapshot may lack `old`'s transactions, judged by the trees
+/// alone. `None` if it has all.
 ///
-/// Transactions carry their leader's time, so two histories that share a zxid by accident differ in their timestamps.
-/// A leader of the same epoch as before has everything that it proposed.
+/// Transactions carry their leader's time, so two histories that share a zxid by accident differ in
+/// their timestamps. A leader of the same epoch as before has everything that it proposed.
 pub fn unproven_after(old: &Tree, new: &Tree, has_same_leader: bool) -> Option<Zxid> {
     let mut comparison = Comparison::new(old, has_same_leader);
     new.visit_all(|node| comparison.add(&node.path(), &node.stat_persisted()));

@@ -1,4 +1,5 @@
-//! Traversals that can be resumed after the tree has changed, so that a reader holds the lock only briefly.
+//! Traversals that can be resumed after the tree has changed, so that a reader holds the lock only
+//! briefly.
 
 use crate::node::NodeId;
 use crate::read::Node;
@@ -11,7 +12,8 @@ impl Tree {
         self.nodes.slots() as usize
     }
 
-    /// A node keeps its slot for life, so a pass over all slots sees each node that outlasts the pass exactly once.
+    /// A node keeps its slot for life, so a pass over all slots sees each node that outlasts the
+    /// pass exactly once.
     pub fn node_in_slot(&self, slot: usize) -> Option<Node<'_>> {
         let slot = u32::try_from(slot).ok()?;
         self.nodes

@@ -1,7 +1,8 @@
-//! The digest of the tree as ZooKeeper computes it (`DigestCalculator` version 2, `AdHash`): the sum, modulo 2^64, of a
-//! CRC-32 per node over path, data and stat.
+//! The digest of the tree as ZooKeeper computes it (`DigestCalculator` version 2, `AdHash`): the
+//! sum, modulo 2^64, of a CRC-32 per node over path, data and stat.
 //!
-//! The CRC of path and data is kept per node; a change of the stat alone then hashes 60 bytes, however large the data.
+//! The CRC of path and data is kept per node; a change of the stat alone then hashes 60 bytes,
+//! however large the data.
 
 use crate::charset::CharsetOffsets;
 use crate::tree::Tree;
@@ -14,7 +15,8 @@ use std::collections::VecDeque;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ContentCrc(pub u32);
 
-/// Nodes below this prefix do not count; `/zookeeper` itself does. Quota statistics there differ between servers.
+/// Nodes below this prefix do not count; `/zookeeper` itself does. Quota statistics there differ
+/// between servers.
 const EXCLUDED_PREFIX: &str = "/zookeeper/";
 
 /// Whether the digest covers the node at `path`.
@@ -63,8 +65,8 @@ pub fn node_digest(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> u64
 /// The result of comparing a transaction's digest with the tree's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum DigestCheck {
-    /// The transaction has no digest or another version of it, digests are off, or replay is still within a fuzzy
-    /// snapshot.
+    /// The transaction has no digest or another version of it, digests are off, or replay is still
+    /// within a fuzzy snapshot.
     #[default]
     Unchecked,
     Match,
@@ -85,7 +87,8 @@ pub(crate) struct DigestState {
     pub(crate) recovery_mismatch: Option<Zxid>,
     log: VecDeque<(Zxid, u64)>,
     mismatches: u64,
-    /// From the trailer of a loaded snapshot: its nodes are a mixture of states until this zxid is replayed.
+    /// From the trailer of a loaded snapshot: its nodes are a mixture of states until this zxid is
+    /// replayed.
     awaited: Option<(Zxid, i32, u64)>,
 }
 
@@ -106,17 +109,21 @@ impl DigestState {
     pub(crate) fn replace(&mut self, old: u32, new: u32) {
         self.value = self.value.wrapping_sub(old.into()).wrapping_add(new.into());
     }
+
     pub(crate) fn log(&self) -> impl Iterator<Item = (Zxid, u64)> + '_ {
         self.log.iter().copied()
     }
+
     pub(crate) fn mismatches(&self) -> u64 {
         self.mismatches
     }
+
     pub(crate) fn is_awaiting(&self) -> bool {
         self.awaited.is_some()
     }
 
-    /// Suspends checks until the transaction `zxid` is applied. A zxid before the snapshot's own is ignored.
+    /// Suspends checks until the transaction `zxid` is applied. A zxid before the snapshot's own is
+    /// ignored.
     pub(crate) fn await_snapshot(&mut self, zxid: Zxid, version: i32, digest: u64, snapshot: Zxid) {
         self.awaited = (self.enabled && zxid > Zxid::ZERO && zxid >= snapshot)
             .then_some((zxid, version, digest));
@@ -149,7 +156,8 @@ impl Tree {
                 }
                 self.digest.awaited = None;
             }
-            // The awaited transaction does not exist. Checks resume here, whereas ZooKeeper never checks again.
+            // The awaited transaction does not exist. Checks resume here, whereas ZooKeeper never
+            // checks again.
             Some((awaited, ..)) if zxid > awaited => self.digest.awaited = None,
             Some(_) => {}
         }

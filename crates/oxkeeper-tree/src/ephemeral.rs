@@ -1,7 +1,7 @@
 //! Which nodes have an owner: the ephemerals of each session, the containers, the TTL nodes.
 //!
-//! The lists run through the nodes' extensions in order of creation (of loading, after a restart), so that insertion
-//! and removal are O(1) and no path is stored twice. Expiry is decided elsewhere.
+//! The lists run through the nodes' extensions in order of creation (of loading, after a restart),
+//! so that insertion and removal are O(1) and no path is stored twice. Expiry is decided elsewhere.
 
 use crate::node::NodeId;
 use crate::read::Node;
@@ -118,14 +118,17 @@ impl Tree {
                 .unwrap_or_default(),
         )
     }
+
     pub(crate) fn container_ids(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.walk(self.owned.containers)
     }
+
     pub(crate) fn ttl_ids(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.walk(self.owned.ttl_nodes)
     }
 
-    /// How many TTL nodes were ever added to this tree, including by loading it, and how many were removed.
+    /// How many TTL nodes were ever added to this tree, including by loading it, and how many were
+    /// removed.
     #[inline]
     pub fn ttl_turnover(&self) -> (u64, u64) {
         let removed = self.owned.ttl_nodes_removed;
@@ -161,7 +164,8 @@ impl Tree {
         })
     }
 
-    /// The sessions that own ephemeral nodes, in order of their ids; also sessions that are not in the table.
+    /// The sessions that own ephemeral nodes, in order of their ids; also sessions that are not in
+    /// the table.
     pub fn sessions_with_ephemerals(&self) -> impl Iterator<Item = SessionId> + '_ {
         self.owned.sessions.keys().copied()
     }

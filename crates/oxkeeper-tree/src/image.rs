@@ -1,12 +1,13 @@
 //! Serializes a point-in-time image of the tree while the tree keeps changing.
 //!
-//! [`Tree::freeze`] records the sessions, the ACL lists and the size of the slab. From then on, the first change of
-//! each node saves its old state (the pre-image). Nodes never move and are never renamed, so the slab lists what to
-//! write: each slot's pre-image, or its live node if it has none. The layout is ZooKeeper's
-//! (`SerializeUtils.serializeSnapshot`): sessions, ACL lists, nodes, "/". This module does no I/O.
+//! [`Tree::freeze`] records the sessions, the ACL lists and the size of the slab. From then on, the
+//! first change of each node saves its old state (the pre-image). Nodes never move and are never
+//! renamed, so the slab lists what to write: each slot's pre-image, or its live node if it has
+//! none. The layout is ZooKeeper's (`SerializeUtils.serializeSnapshot`): sessions, ACL lists,
+//! nodes, "/". This module does no I/O.
 //!
-//! Any order is valid in which parents come first. When memory is short, a cursor therefore writes the pre-images first, and
-//! [`Tree::free_written`] frees them.
+//! Any order is valid in which parents come first. When memory is short, a cursor therefore writes
+//! the pre-images first, and [`Tree::free_written`] frees them.
 
 use crate::acl_cache::OPEN;
 use crate::content::Content;
@@ -55,7 +56,8 @@ pub(crate) struct Image {
     slots: u32,
     nodes: usize,
     pub(crate) saved: SavedNodes,
-    /// The slots that [`Tree::free_written`] has given up: all below a bound, and single ones above it.
+    /// The slots that [`Tree::free_written`] has given up: all below a bound, and single ones above
+    /// it.
     written_below: u32,
     written: SlotSet,
 }
@@ -121,7 +123,8 @@ struct Frozen<'a> {
 }
 
 impl Tree {
-    /// Freezes the current state as an image, to be read by [`Tree::image_next`] and dropped by [`Tree::thaw`].
+    /// Freezes the current state as an image, to be read by [`Tree::image_next`] and dropped by
+    /// [`Tree::thaw`].
     pub fn freeze(&mut self) -> ImageId {
         assert!(!self.is_outline, "an outline was frozen");
         self.images_made += 1;
@@ -165,8 +168,8 @@ impl Tree {
         !self.garbage.is_empty()
     }
 
-    /// Frees the pre-images that a cursor has written, and saves no more for the nodes that it has passed. No other cursor may
-    /// read the image afterwards. It does nothing if the image is gone.
+    /// Frees the pre-images that a cursor has written, and saves no more for the nodes that it has
+    /// passed. No other cursor may read the image afterwards. It does nothing if the image is gone.
     pub fn free_written(&mut self, mark: ImageMark) {
         let Some(image) = self.images.iter_mut().find(|image| image.id == mark.image) else {
             return;
@@ -178,7 +181,8 @@ impl Tree {
         }
     }
 
-    /// Drops the image or view with the most saved bytes. Its reader notices through [`Tree::has_image`] or [`Tree::view`].
+    /// Drops the image or view with the most saved bytes. Its reader notices through
+    /// [`Tree::has_image`] or [`Tree::view`].
     pub fn abandon_largest_reader(&mut self) {
         let image = self
             .images
@@ -231,18 +235,22 @@ impl Tree {
     pub fn image_zxid(&self, id: ImageId) -> Zxid {
         self.image(id).zxid
     }
+
     /// The digest of the tree at that point.
     pub fn image_digest(&self, id: ImageId) -> u64 {
         self.image(id).digest
     }
+
     /// How many nodes the image holds, the root counted once.
     pub fn image_nodes(&self, id: ImageId) -> usize {
         self.image(id).nodes
     }
+
     /// How many slots changed since the image was frozen: what it costs in memory.
     pub fn image_changed(&self, id: ImageId) -> usize {
         self.image(id).saved.count
     }
+
     /// A cursor at the image's first byte.
     pub fn image_cursor(&self, id: ImageId) -> ImageCursor {
         let written = SlotSet::new(self.image(id).slots);
@@ -257,7 +265,8 @@ impl Tree {
         }
     }
 
-    /// Saves the pre-image of a node that is about to change or be deleted, for each image that lacks it.
+    /// Saves the pre-image of a node that is about to change or be deleted, for each image that
+    /// lacks it.
     #[inline]
     pub(crate) fn save_for_images(&mut self, id: NodeId, is_deleted: bool) {
         if !self.images.is_empty() {
@@ -319,8 +328,8 @@ impl Tree {
         }
     }
 
-    /// Appends whole records of the image to `out` until at least `bytes_wanted` bytes were added or the end is reached.
-    /// The tree may change between calls.
+    /// Appends whole records of the image to `out` until at least `bytes_wanted` bytes were added
+    /// or the end is reached. The tree may change between calls.
     pub fn image_next(
         &self,
         cursor: &mut ImageCursor,
@@ -352,7 +361,8 @@ impl Tree {
         }
     }
 
-    /// Like [`Tree::image_next`], but begins with the nodes that have changed, so that [`Tree::free_written`] can free them.
+    /// Like [`Tree::image_next`], but begins with the nodes that have changed, so that
+    /// [`Tree::free_written`] can free them.
     pub fn image_next_saved_first(
         &self,
         cursor: &mut ImageCursor,

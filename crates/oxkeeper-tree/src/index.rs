@@ -1,7 +1,8 @@
 //! Finds a child by its parent and name: one hash probe, no allocation.
 //!
-//! The hash tables use open addressing over pairs of hash and node id, so that a probe touches one cache line and
-//! growing never touches a node. They are sharded, so that no single resize takes long.
+//! The hash tables use open addressing over pairs of hash and node id, so that a probe touches one
+//! cache line and growing never touches a node. They are sharded, so that no single resize takes
+//! long.
 
 use crate::node::{NodeId, Record};
 use crate::relocation::Relocation;
@@ -12,8 +13,10 @@ use std::hash::{BuildHasher, Hasher};
 /// A million nodes are about a thousand per table, which grows in some microseconds.
 const SHARDS: usize = 1 << SHARD_BITS;
 const SHARD_BITS: u32 = 10;
+
 /// A smaller tree uses one table, which saves a cache miss per lookup.
 const SHARDED_NODES_MIN: usize = 12_000;
+
 /// Slots of a table that has any.
 const SLOTS_MIN: usize = 8;
 
@@ -65,7 +68,8 @@ impl Shard {
         self.slots[at] = entry;
     }
 
-    /// Returns whether the entry existed. Later entries shift back, so that no probe sequence has a gap.
+    /// Returns whether the entry existed. Later entries shift back, so that no probe sequence has a
+    /// gap.
     fn remove(&mut self, hash: u32, id: NodeId) -> bool {
         if self.used == 0 {
             return false;
@@ -176,7 +180,8 @@ impl Index {
         self.shards.len()
     }
 
-    /// Shrinks a table, if it exists, so that it is at most two thirds full. Returns the work, in bytes.
+    /// Shrinks a table, if it exists, so that it is at most two thirds full. Returns the work, in
+    /// bytes.
     pub(crate) fn shrink(&mut self, shard: usize) -> usize {
         let Some(shard) = self.shards.get_mut(shard) else {
             return 0;
@@ -220,7 +225,8 @@ mod tests {
 
     #[test]
     fn entries_stay_findable_while_neighbours_come_and_go() {
-        // Few hash values, so that runs collide and wrap around; a simple generator for the choices.
+        // Few hash values, so that runs collide and wrap around; a simple generator for the
+        // choices.
         let (mut shard, mut twin, mut random) = (Shard::default(), BTreeMap::new(), 1u64);
         for n in 0..20_000u32 {
             random = random

@@ -1,18 +1,22 @@
 //! The replicated state: znodes and sessions, deterministic, in memory.
 //!
-//! It defines the effect of a committed transaction ([`Tree::apply`]), what reads see ([`Node`]), and the snapshot
-//! image ([`Tree::freeze`], [`ImageLoader`]). It has no watches, connections, permissions, clocks or files.
+//! It defines the effect of a committed transaction ([`Tree::apply`]), what reads see ([`Node`]),
+//! and the snapshot image ([`Tree::freeze`], [`ImageLoader`]). It has no watches, connections,
+//! permissions, clocks or files.
 //!
 //! Where compatibility with ZooKeeper needs more than a plain map:
 //!
-//! - [`Tree::apply_hinted`] takes the CRCs of path and data that prep has already computed ([`content_crc`],
-//!   [`node_digest_of`]), so that data is hashed once. [`Node::content_crc`] gives a parent's digest without its data.
-//! - [`Tree::apply`] does not stop on `NoNode` and `NodeExists`, which are normal over ZooKeeper's fuzzy snapshots, for
-//!   a learner too. It reports them, and [`Applied::is_refused`] distinguishes them from error transactions.
-//! - [`Tree::write_config`] takes the zxid and time that the node shows, as ZooKeeper's `initConfigInZKDatabase` does.
+//! - [`Tree::apply_hinted`] takes the CRCs of path and data that prep has already computed
+//!   ([`content_crc`], [`node_digest_of`]), so that data is hashed once. [`Node::content_crc`]
+//!   gives a parent's digest without its data.
+//! - [`Tree::apply`] does not stop on `NoNode` and `NodeExists`, which are normal over ZooKeeper's
+//!   fuzzy snapshots, for a learner too. It reports them, and [`Applied::is_refused`] distinguishes
+//!   them from error transactions.
+//! - [`Tree::write_config`] takes the zxid and time that the node shows, as ZooKeeper's
+//!   `initConfigInZKDatabase` does.
 //! - [`Tree::acl_of`] returns the open ACL as an ordinary list; `None` means only an empty list.
-//! - [`Tree::remove_stale_ephemerals`] deletes the nodes of unknown sessions. It runs after replay, not inside the
-//!   loader, because the log may still open or close those sessions.
+//! - [`Tree::remove_stale_ephemerals`] deletes the nodes of unknown sessions. It runs after replay,
+//!   not inside the loader, because the log may still open or close those sessions.
 
 mod acl_cache;
 mod apply;

@@ -1,7 +1,8 @@
 //! Loads a tree from a snapshot's body: sessions, ACL lists, nodes, "/" (ZooKeeper's
 //! `SerializeUtils.deserializeSnapshot`).
 //!
-//! Input may arrive in chunks of any size. File headers, seals and trailers are the caller's concern.
+//! Input may arrive in chunks of any size. File headers, seals and trailers are the caller's
+//! concern.
 
 use crate::acl_cache::OPEN;
 use crate::digest::{is_digested, node_digest};
@@ -40,7 +41,8 @@ pub enum LoadErrorKind {
     #[error("{path} is not a path")]
     BadPath { path: String },
     #[error(
-        "{path} has owner 0x{raw:x}, an unknown kind of extended node; is extendedTypesEnabled right?"
+        "{path} has owner 0x{raw:x}, an unknown kind of extended node; is extendedTypesEnabled \
+         right?"
     )]
     UnknownOwner { path: String, raw: i64 },
     #[error("there is no root node")]
@@ -53,8 +55,8 @@ pub enum LoadErrorKind {
 #[derive(Debug)]
 pub struct Loaded {
     pub tree: Tree,
-    /// Nodes whose ACL id is not in the table, because ZooKeeper's fuzzy snapshot may list the ACLs before a node gets
-    /// a new one. Replay corrects them; until then only a super user has access.
+    /// Nodes whose ACL id is not in the table, because ZooKeeper's fuzzy snapshot may list the ACLs
+    /// before a node gets a new one. Replay corrects them; until then only a super user has access.
     pub acls_missing: usize,
     /// The node with the longest data, and its bytes.
     pub longest: (String, usize),
@@ -108,8 +110,9 @@ impl ImageLoader {
         ImageLoader::within(options, u64::MAX)
     }
 
-    /// A loader that keeps only [an outline](Tree::is_outline) once the tree needs more than `memory_max`. It still decodes
-    /// every record and computes the digest, but no longer checks that the nodes form a tree.
+    /// A loader that keeps only [an outline](Tree::is_outline) once the tree needs more than
+    /// `memory_max`. It still decodes every record and computes the digest, but no longer checks
+    /// that the nodes form a tree.
     pub fn within(options: TreeOptions, memory_max: u64) -> ImageLoader {
         ImageLoader {
             tree: Tree::empty(options),
@@ -144,8 +147,8 @@ impl ImageLoader {
         self.carry.len()
     }
 
-    /// Consumes the next chunk, and returns how many bytes belong to the body: all, or fewer if the chunk contains the
-    /// end mark. The loader is unusable after an error.
+    /// Consumes the next chunk, and returns how many bytes belong to the body: all, or fewer if the
+    /// chunk contains the end mark. The loader is unusable after an error.
     pub fn feed(&mut self, bytes: &[u8]) -> Result<usize, LoadError> {
         if self.is_done() {
             return Ok(0);
@@ -289,7 +292,8 @@ impl ImageLoader {
             self.parent = NodeId::ROOT;
             return Ok(());
         }
-        // "/" is another name of the root for lookups, so "//a" would pass for "/a" under the wrong digest.
+        // "/" is another name of the root for lookups, so "//a" would pass for "/a" under the wrong
+        // digest.
         let split = path
             .rsplit_once('/')
             .filter(|(parent, name)| !name.is_empty() && !parent.ends_with('/'));

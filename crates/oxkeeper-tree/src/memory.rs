@@ -1,4 +1,5 @@
-//! Estimates the memory that the tree takes, in constant time and including the allocator's rounding.
+//! Estimates the memory that the tree takes, in constant time and including the allocator's
+//! rounding.
 
 use crate::content::{Content, Modified, SEPARATE_BYTES_MIN};
 use crate::node::{Extension, Record};
@@ -9,10 +10,13 @@ use oxkeeper_types::Acl;
 
 /// A node's slot, and its entry in an index that is half full.
 const SLOT_BYTES: usize = Slab::<Record>::SLOT_BYTES + 16;
+
 /// A pre-image and its entries in the image's table and queue.
 pub(crate) const PRE_IMAGE_BYTES: usize = 128;
+
 /// The session table's entry, and those of the expiry buckets.
 const SESSION_BYTES: usize = 128;
+
 /// The pointer to a shared buffer, and the block with its reference counts.
 const SHARING_BYTES: usize = 64;
 const OS_PAGE_BYTES: usize = 4 << 10;
@@ -25,7 +29,8 @@ pub struct Memory {
     pub live: u64,
     /// The slots of deleted nodes, until new nodes reuse them or [`Tree::compact`] frees them.
     pub vacant: u64,
-    /// The old states of nodes that have changed since a snapshot or a large read in progress began.
+    /// The old states of nodes that have changed since a snapshot or a large read in progress
+    /// began.
     pub saved: u64,
     /// Encoded listings, which [`Tree::trim_listings`] bounds.
     pub listings: u64,

@@ -1,4 +1,5 @@
-//! The memory layout of a znode: 64 bytes, its name and data, and an extension for rarely used fields.
+//! The memory layout of a znode: 64 bytes, its name and data, and an extension for rarely used
+//! fields.
 //!
 //! Lookups and changes are in other modules.
 
@@ -34,15 +35,15 @@ pub(crate) struct Record {
     pub(crate) acl: AclIndex,
     pub(crate) link: Link,
     pub(crate) version: i32,
-    /// CRC-32 of path and data, from which the node's digest follows by hashing the stat only. Unused (0) where the
-    /// digest is off or does not cover the node.
+    /// CRC-32 of path and data, from which the node's digest follows by hashing the stat only.
+    /// Unused (0) where the digest is off or does not cover the node.
     pub(crate) content_crc: u32,
     /// What the node adds to the tree's digest.
     pub(crate) digest: u32,
 }
 
-/// The slot of a node's [`Extension`], of its [segment](crate::segment), or neither. A node with both keeps the segment in its
-/// extension, so that segments make no node larger.
+/// The slot of a node's [`Extension`], of its [segment](crate::segment), or neither. A node with
+/// both keeps the segment in its extension, so that segments make no node larger.
 #[derive(Clone, Copy)]
 pub(crate) struct Link(u32);
 

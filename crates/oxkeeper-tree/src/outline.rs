@@ -1,7 +1,8 @@
 //! An outline stands in for a tree that is only on disk, while there is no memory for two trees.
 //!
-//! It keeps what identifies the history and authorises an operator: the zxid, the digests, the sessions, the root, the membership
-//! and the stats of the top-level nodes. It must not be served, changed by a transaction or written to a snapshot.
+//! It keeps what identifies the history and authorises an operator: the zxid, the digests, the
+//! sessions, the root, the membership and the stats of the top-level nodes. It must not be served,
+//! changed by a transaction or written to a snapshot.
 
 use crate::content_proof::TOP_LEVEL_MAX;
 use crate::load::nobody_acl;
@@ -16,7 +17,8 @@ impl Tree {
         self.is_outline
     }
 
-    /// Frees the nodes, images and views, apart from what identifies the tree. Only a replacement makes it usable again.
+    /// Frees the nodes, images and views, apart from what identifies the tree. Only a replacement
+    /// makes it usable again.
     pub fn reduce_to_outline(&mut self) {
         let mut outline = Tree::empty(self.options);
         outline.is_outline = true;
@@ -53,7 +55,8 @@ impl Tree {
         *self = outline;
     }
 
-    /// Whether a node belongs in this outline. One top-level node too many shows that the root is too wide to be searched.
+    /// Whether a node belongs in this outline. One top-level node too many shows that the root is
+    /// too wide to be searched.
     pub(crate) fn outline_needs(&self, path: &str) -> bool {
         match path.rfind('/') {
             None => self.nodes.len() == 0,

@@ -1,8 +1,8 @@
-//! Quota bookkeeping: which subtrees have limits, and their usage (ZooKeeper's `Quotas`, `StatsTrack`,
-//! `DataTree.updateQuota*`).
+//! Quota bookkeeping: which subtrees have limits, and their usage (ZooKeeper's `Quotas`,
+//! `StatsTrack`, `DataTree.updateQuota*`).
 //!
-//! The statistics nodes are edited in place, outside any transaction: their stat does not change, and the digest
-//! excludes them. Prep enforces the limits.
+//! The statistics nodes are edited in place, outside any transaction: their stat does not change,
+//! and the digest excludes them. Prep enforces the limits.
 
 use crate::node::NodeId;
 use crate::tree::Tree;
@@ -13,8 +13,9 @@ const COUNT: &str = "count";
 const BYTES: &str = "bytes";
 const COUNT_HARD: &str = "countHardLimit";
 const BYTES_HARD: &str = "byteHardLimit";
-/// Longer text is malformed. Clients can write these nodes, and every write under the quota parses them; all four keys
-/// together need less than 130 bytes.
+
+/// Longer text is malformed. Clients can write these nodes, and every write under the quota parses
+/// them; all four keys together need less than 130 bytes.
 const TEXT_BYTES_MAX: usize = 512;
 
 /// The text of a limits or statistics node: keys with numbers, -1 where a key is missing.
@@ -24,7 +25,8 @@ pub struct StatsTrack {
 }
 
 impl StatsTrack {
-    /// Parses `key=number` pairs separated by `,` or `;`, as ZooKeeper does. `None` if one is malformed.
+    /// Parses `key=number` pairs separated by `,` or `;`, as ZooKeeper does. `None` if one is
+    /// malformed.
     pub fn parse_strictly(text: &[u8]) -> Option<StatsTrack> {
         if text.len() > TEXT_BYTES_MAX {
             return None;
@@ -52,8 +54,8 @@ impl StatsTrack {
         Some(StatsTrack { values })
     }
 
-    /// The same for usage, which this server writes itself. Malformed pairs are skipped, whereas ZooKeeper would throw
-    /// in the middle of a transaction and stop serving.
+    /// The same for usage, which this server writes itself. Malformed pairs are skipped, whereas
+    /// ZooKeeper would throw in the middle of a transaction and stop serving.
     pub fn parse(text: &[u8]) -> StatsTrack {
         let text = String::from_utf8_lossy(&text[..text.len().min(TEXT_BYTES_MAX)]);
         let mut values = BTreeMap::new();
@@ -77,36 +79,46 @@ impl StatsTrack {
     fn get(&self, key: &str) -> i64 {
         self.values.get(key).copied().unwrap_or(-1)
     }
+
     fn set(&mut self, key: &str, value: i64) {
         self.values.insert(key.to_owned(), value);
     }
+
     pub fn count(&self) -> i64 {
         self.get(COUNT)
     }
+
     pub fn bytes(&self) -> i64 {
         self.get(BYTES)
     }
+
     pub fn count_hard_limit(&self) -> i64 {
         self.get(COUNT_HARD)
     }
+
     pub fn bytes_hard_limit(&self) -> i64 {
         self.get(BYTES_HARD)
     }
+
     pub fn set_count(&mut self, value: i64) {
         self.set(COUNT, value);
     }
+
     pub fn set_bytes(&mut self, value: i64) {
         self.set(BYTES, value);
     }
+
     pub fn set_count_hard_limit(&mut self, value: i64) {
         self.set(COUNT_HARD, value);
     }
+
     pub fn set_bytes_hard_limit(&mut self, value: i64) {
         self.set(BYTES_HARD, value);
     }
 }
 
-/// Count and bytes come first; the stray `=` before the other keys makes parsers of old releases stop there.
+/// Count and bytes come first; the stray `=` before the other keys makes parsers of old releases
+/// stop there.
 impl std::fmt::Display for StatsTrack {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{COUNT}={},{BYTES}={}", self.count(), self.bytes())?;
@@ -169,7 +181,8 @@ fn is_system(path: &str) -> bool {
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// The path that a node under `/zookeeper/quota` refers to. `None` elsewhere, and for the quota node itself.
+/// The path that a node under `/zookeeper/quota` refers to. `None` elsewhere, and for the quota
+/// node itself.
 fn target_of(quota_path: &str) -> Option<&str> {
     quota_path
         .strip_prefix(path::QUOTA)
@@ -208,8 +221,8 @@ impl Tree {
         self.quotas.prefixes.iter().map(String::as_str)
     }
 
-    /// The totals of the quotas below each first-level node (ZooKeeper's `QuotaMetricsUtils`). Every limits or
-    /// statistics node without children counts.
+    /// The totals of the quotas below each first-level node (ZooKeeper's `QuotaMetricsUtils`).
+    /// Every limits or statistics node without children counts.
     pub fn quota_totals(&self) -> BTreeMap<String, QuotaTotals> {
         let mut totals: BTreeMap<String, QuotaTotals> = BTreeMap::new();
         let Some(top) = self.lookup(path::QUOTA) else {

@@ -1,9 +1,10 @@
 //! Chooses the allocations to move, so that the allocator can release their pages.
 //!
-//! mimalloc keeps each size class on its own pages, and one surviving block keeps a whole page resident. A census of the
-//! addresses finds the sparse pages, and their blocks are then allocated again. The allocator fills the holes of one page after
-//! another before it takes a new one, so this needs no further memory. A page that receives a block keeps all that it has, and
-//! the other sparse pages end up empty. With another allocator the moves are harmless.
+//! mimalloc keeps each size class on its own pages, and one surviving block keeps a whole page
+//! resident. A census of the addresses finds the sparse pages, and their blocks are then allocated
+//! again. The allocator fills the holes of one page after another before it takes a new one, so
+//! this needs no further memory. A page that receives a block keeps all that it has, and the other
+//! sparse pages end up empty. With another allocator the moves are harmless.
 
 use crate::memory::block_bytes;
 use foldhash::fast::FixedState;

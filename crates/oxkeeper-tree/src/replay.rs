@@ -1,7 +1,8 @@
-//! Recovery: transactions from the log on top of a snapshot, which may already hold the effect of some of them.
+//! Recovery: transactions from the log on top of a snapshot, which may already hold the effect of
+//! some of them.
 //!
-//! ZooKeeper writes its snapshots while the tree changes. `apply` always tolerates that; in replay there are also no
-//! watches, and refusals are expected.
+//! ZooKeeper writes its snapshots while the tree changes. `apply` always tolerates that; in replay
+//! there are also no watches, and refusals are expected.
 
 use crate::digest::DigestCheck;
 use crate::tree::Tree;
@@ -39,8 +40,8 @@ impl Tree {
         self.digest.changed = (zxid, self.digest.value);
     }
 
-    /// The zxid from which the digests in the data files differed from this tree when it was recovered. It is kept here so that it
-    /// ends when a leader's snapshot replaces the tree.
+    /// The zxid from which the digests in the data files differed from this tree when it was
+    /// recovered. It is kept here so that it ends when a leader's snapshot replaces the tree.
     #[doc(hidden)]
     pub fn recovery_mismatch(&self) -> Option<Zxid> {
         self.digest.recovery_mismatch
@@ -51,9 +52,9 @@ impl Tree {
         self.digest.recovery_mismatch = zxid;
     }
 
-    /// Records the digest from a loaded snapshot's trailer. Checks are suspended until the transaction `zxid` is
-    /// replayed, since a fuzzy snapshot is exact only from there. `snapshot` is the zxid in the file's name; an older
-    /// digest is ignored.
+    /// Records the digest from a loaded snapshot's trailer. Checks are suspended until the
+    /// transaction `zxid` is replayed, since a fuzzy snapshot is exact only from there. `snapshot`
+    /// is the zxid in the file's name; an older digest is ignored.
     pub fn await_snapshot_digest(&mut self, zxid: Zxid, version: i32, digest: u64, snapshot: Zxid) {
         self.digest.await_snapshot(zxid, version, digest, snapshot);
     }

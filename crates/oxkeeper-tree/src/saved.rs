@@ -1,7 +1,8 @@
 //! The pre-images of one frozen image, queued so that they can be written early and freed.
 //!
-//! A slot is queued at its first change, and again when its node is deleted. Children are deleted before their parent, so a
-//! deleted parent's name stays available until all of their paths have been written.
+//! A slot is queued at its first change, and again when its node is deleted. Children are deleted
+//! before their parent, so a deleted parent's name stays available until all of their paths have
+//! been written.
 
 use crate::content::Content;
 use crate::memory::{PRE_IMAGE_BYTES, content_bytes};
@@ -103,7 +104,8 @@ impl SavedNodes {
         self.queue.get(position - self.dequeued).copied()
     }
 
-    /// Takes the oldest slot if its position is before `end`, and frees its pre-image unless it is queued again.
+    /// Takes the oldest slot if its position is before `end`, and frees its pre-image unless it is
+    /// queued again.
     pub fn dequeue_before(&mut self, end: usize) -> Option<u32> {
         if self.dequeued >= end {
             return None;

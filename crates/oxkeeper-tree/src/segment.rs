@@ -1,7 +1,9 @@
-//! Keeps the listings of large directories encoded, because following a ring through reused slots misses the cache at each step.
+//! Keeps the listings of large directories encoded, because following a ring through reused slots
+//! misses the cache at each step.
 //!
-//! A large ring is divided into segments of consecutive siblings. The first listing encodes a segment's names, and later
-//! responses share that buffer. A create or delete discards only the buffer of its own segment.
+//! A large ring is divided into segments of consecutive siblings. The first listing encodes a
+//! segment's names, and later responses share that buffer. A create or delete discards only the
+//! buffer of its own segment.
 
 use crate::node::{Link, NodeId};
 use crate::slab::Slab;
@@ -12,13 +14,16 @@ use oxkeeper_types::path::utf16_length;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// So many names are cheap to visit: a directory's first ones get no segment, and a segment that shrinks to this is merged.
-/// Tests use tiny segments, so that their random histories cross many boundaries.
+/// So many names are cheap to visit: a directory's first ones get no segment, and a segment that
+/// shrinks to this is merged. Tests use tiny segments, so that their random histories cross many
+/// boundaries.
 pub(crate) const FEW_NAMES: u32 = if cfg!(test) { 1 } else { 16 };
 const NAMES_MAX: u32 = if cfg!(test) { 3 } else { 256 };
 const BYTES_MAX: usize = 64 << 10;
+
 /// Applies until the first [`Tree::trim_listings`].
 const DEFAULT_CACHE_BYTES: usize = 4 << 20;
+
 /// Bounds the time of one [`Tree::trim_listings`].
 const TRIMMED_SLOTS_MAX: u32 = 256;
 
@@ -86,8 +91,8 @@ fn encoded_len(name: &str) -> usize {
 }
 
 impl Tree {
-    /// Limits the memory of encoded listings. Call this regularly: near the limit it discards some, to make room for the
-    /// directories that are listed now.
+    /// Limits the memory of encoded listings. Call this regularly: near the limit it discards some,
+    /// to make room for the directories that are listed now.
     #[inline]
     pub fn trim_listings(&mut self, bytes_max: usize) {
         let segments = &mut self.segments;
@@ -186,7 +191,8 @@ impl Tree {
         }
     }
 
-    /// Moves a segment's nodes to a neighbour that has room, so that deletes do not leave many tiny segments.
+    /// Moves a segment's nodes to a neighbour that has room, so that deletes do not leave many tiny
+    /// segments.
     fn merge_segment(&mut self, slot: u32) {
         let Segment {
             first,

@@ -1,13 +1,16 @@
-//! A chunked slab of values with small integer ids. Growing copies nothing, and freed ids are reused.
+//! A chunked slab of values with small integer ids. Growing copies nothing, and freed ids are
+//! reused.
 //!
-//! A chunk with many free slots can be packed, which frees their memory and keeps the ids. Lookups reach a packed chunk
-//! through the failure of their bounds check, so the other chunks pay nothing for it.
+//! A chunk with many free slots can be packed, which frees their memory and keeps the ids. Lookups
+//! reach a packed chunk through the failure of their bounds check, so the other chunks pay nothing
+//! for it.
 
 use crate::relocation::Relocation;
 use std::mem::{replace, take};
 
 /// Slots per chunk. Larger chunks leave more of the allocator's pages unused.
 const CHUNK: usize = 1 << CHUNK_BITS;
+
 /// Tests use tiny chunks, so that their random histories pack many.
 const CHUNK_BITS: u32 = if cfg!(test) { 2 } else { 8 };
 const NONE: u32 = u32::MAX;
@@ -54,7 +57,8 @@ struct Occupancy<T> {
 }
 
 pub(crate) struct Slab<T> {
-    /// Every chunk but the last is full, or empty if it is packed. None ever grows beyond the capacity it was made with.
+    /// Every chunk but the last is full, or empty if it is packed. None ever grows beyond the
+    /// capacity it was made with.
     chunks: Vec<Vec<Slot<T>>>,
     occupancy: Vec<Occupancy<T>>,
     /// The chunks that have free slots.

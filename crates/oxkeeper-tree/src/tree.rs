@@ -1,7 +1,8 @@
-//! The tree's structure, its initial state, and the primitive changes: insert, unlink, update a stat.
+//! The tree's structure, its initial state, and the primitive changes: insert, unlink, update a
+//! stat.
 //!
-//! Each primitive maintains the index, child ring, owner list, ACL counts, size, digest and the pre-images of frozen
-//! images. Transactions are in `apply`.
+//! Each primitive maintains the index, child ring, owner list, ACL counts, size, digest and the
+//! pre-images of frozen images. Transactions are in `apply`.
 
 use crate::acl_cache::{AclCache, OPEN};
 use crate::content::{Content, Modified};
@@ -27,7 +28,8 @@ pub struct TreeOptions {
     /// `digest.enabled`
     pub digest_enabled: bool,
     pub owner_rules: OwnerRules,
-    /// Spreads names over the hash tables, so that clients cannot choose names that collide. Changes nothing visible.
+    /// Spreads names over the hash tables, so that clients cannot choose names that collide.
+    /// Changes nothing visible.
     pub hash_seed: u64,
 }
 
@@ -56,7 +58,8 @@ pub struct Tree {
     pub(crate) digest: DigestState,
     pub(crate) images: Vec<Image>,
     pub(crate) images_made: u64,
-    /// The pre-images of thawed images. They are freed in parts, because freeing millions at once would stall clients.
+    /// The pre-images of thawed images. They are freed in parts, because freeing millions at once
+    /// would stall clients.
     pub(crate) garbage: Vec<SavedTable>,
     pub(crate) views: Vec<(ViewId, Undo)>,
     /// The number of the current [`ViewId`].
@@ -99,7 +102,8 @@ fn read_only_acl() -> [Acl; 1] {
 }
 
 impl Tree {
-    /// The nodes of a new ZooKeeper `DataTree`: `/`, `/zookeeper`, `/zookeeper/quota`, `/zookeeper/config`.
+    /// The nodes of a new ZooKeeper `DataTree`: `/`, `/zookeeper`, `/zookeeper/quota`,
+    /// `/zookeeper/config`.
     pub fn new(options: TreeOptions) -> Tree {
         let mut tree = Tree::empty(options);
         let stat = StatPersisted::default();
@@ -193,6 +197,7 @@ impl Tree {
     pub(crate) fn record(&self, id: NodeId) -> &Record {
         self.nodes.get(id.0)
     }
+
     pub(crate) fn record_mut(&mut self, id: NodeId) -> &mut Record {
         self.save_for_views(id);
         self.nodes.get_mut(id.0)

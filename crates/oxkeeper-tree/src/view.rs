@@ -1,8 +1,9 @@
 //! Point-in-time views, for reads that are too large for one acquisition of the lock.
 //!
-//! A reader notes [`Tree::view_id`] under the read lock, and the writer passes the IDs in use to [`Tree::keep_views`]
-//! before it changes anything. Until then the tree itself is the view. Afterwards the first change of each node saves its
-//! previous state, so a view costs only what changes while it is in use. Unlike an image, it supports lookups and listings.
+//! A reader notes [`Tree::view_id`] under the read lock, and the writer passes the IDs in use to
+//! [`Tree::keep_views`] before it changes anything. Until then the tree itself is the view.
+//! Afterwards the first change of each node saves its previous state, so a view costs only what
+//! changes while it is in use. Unlike an image, it supports lookups and listings.
 
 use crate::memory::content_bytes;
 use crate::node::{Extension, NodeId, Record};
@@ -62,7 +63,8 @@ pub struct ViewNode<'a> {
     saved: Option<&'a SavedNode>,
 }
 
-/// A position in a list of children or of ephemeral nodes. It is valid in the view that it came from.
+/// A position in a list of children or of ephemeral nodes. It is valid in the view that it came
+/// from.
 #[derive(Clone, Copy, Debug)]
 pub struct ListCursor {
     next: NodeId,
@@ -94,7 +96,8 @@ impl Tree {
         ViewId(self.generation)
     }
 
-    /// Call this before each batch of changes. It preserves the views in `used`, and drops all others.
+    /// Call this before each batch of changes. It preserves the views in `used`, and drops all
+    /// others.
     pub fn keep_views(&mut self, used: &[ViewId]) {
         self.views.retain(|(id, _)| used.contains(id));
         if used.contains(&self.view_id()) {

@@ -1,6 +1,6 @@
-//! A log and the resulting snapshot, written by ZooKeeper 3.9.5. The history has all kinds of nodes, multis, quotas,
-//! ACLs, and a closed and an open session. Every successful transaction carries the digest that the Java leader
-//! expected.
+//! A log and the resulting snapshot, written by ZooKeeper 3.9.5. The history has all kinds of
+//! nodes, multis, quotas, ACLs, and a closed and an open session. Every successful transaction
+//! carries the digest that the Java leader expected.
 
 use bytes::Bytes;
 use oxkeeper_proto::txn::TxnEntry;
@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 const LOG: &[u8] = include_bytes!("golden/log-3.9.5.bin");
 const SNAPSHOT: &[u8] = include_bytes!("golden/snapshot-3.9.5.bin");
+
 /// Both kinds of file start with magic, version and database id.
 const FILE_HEADER: usize = 16;
 
@@ -35,7 +36,8 @@ fn entries() -> Vec<TxnEntry> {
     entries
 }
 
-/// The loaded body, and zxid, version and digest of the trailer, which follows the body's seal of 13 bytes.
+/// The loaded body, and zxid, version and digest of the trailer, which follows the body's seal of
+/// 13 bytes.
 fn snapshot() -> (Loaded, Zxid, i32, u64) {
     let (loaded, taken) = ImageLoader::load(options(), &SNAPSHOT[FILE_HEADER..]).unwrap();
     let trailer = &SNAPSHOT[FILE_HEADER + taken + 13..];
@@ -130,7 +132,8 @@ fn our_image_of_the_loaded_state_has_the_same_records() {
     let (again, taken) = ImageLoader::load(options(), &bytes).unwrap();
     assert_eq!(taken, bytes.len());
     assert_eq!(seen(&again.tree), seen(&tree));
-    // Same layout, other order and ACL ids: only an explicit open list, which we fold into -1, is not listed again.
+    // Same layout, other order and ACL ids: only an explicit open list, which we fold into -1, is
+    // not listed again.
     let theirs = ImageLoader::load(options(), &SNAPSHOT[FILE_HEADER..])
         .unwrap()
         .1;

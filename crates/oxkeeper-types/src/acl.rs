@@ -1,4 +1,5 @@
-//! Access control lists: identities ([`Id`]) and their permissions ([`Perms`]). The replica enforces them.
+//! Access control lists: identities ([`Id`]) and their permissions ([`Perms`]). The replica
+//! enforces them.
 
 use std::sync::Arc;
 
@@ -9,14 +10,19 @@ pub struct Perms(pub i32);
 impl Perms {
     /// Data and names of children.
     pub const READ: Perms = Perms(1);
+
     /// Setting its data.
     pub const WRITE: Perms = Perms(2);
+
     /// Creating children.
     pub const CREATE: Perms = Perms(4);
+
     /// Deleting children.
     pub const DELETE: Perms = Perms(8);
+
     /// Setting the ACL.
     pub const ADMIN: Perms = Perms(16);
+
     /// All five.
     pub const ALL: Perms = Perms(31);
 
@@ -26,7 +32,8 @@ impl Perms {
     }
 }
 
-/// An identity: of a caller, or in an ACL entry. Both parts as given by the client (`None` is a null string).
+/// An identity: of a caller, or in an ACL entry. Both parts as given by the client (`None` is a
+/// null string).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Id {
     /// The authentication scheme: `world`, `digest`, `ip`, `auth`, `x509`, `sasl`.
@@ -42,6 +49,7 @@ impl Id {
             id: id.into(),
         }
     }
+
     /// Everybody: `world:anyone`.
     pub fn anyone() -> Id {
         Id::new("world", "anyone")

@@ -1,8 +1,10 @@
-//! Formats addresses as Java does, because scripts parse them in four-letter words, ids and the log.
+//! Formats addresses as Java does, because scripts parse them in four-letter words, ids and the
+//! log.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
-/// IPv6 as eight groups without compression, and IPv4 in IPv6 as plain IPv4 (Java `InetAddress.getHostAddress`).
+/// IPv6 as eight groups without compression, and IPv4 in IPv6 as plain IPv4 (Java
+/// `InetAddress.getHostAddress`).
 pub fn host_text(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(v4) => v4.to_string(),
@@ -10,7 +12,8 @@ pub fn host_text(address: IpAddr) -> String {
     }
 }
 
-/// The same with a port, and brackets where there are colons (Java `InetSocketAddress.toString`, without the slash).
+/// The same with a port, and brackets where there are colons (Java `InetSocketAddress.toString`,
+/// without the slash).
 pub fn socket_text(address: SocketAddr) -> String {
     let host = host_text(address.ip());
     let scope = match address {
@@ -25,7 +28,8 @@ pub fn socket_text(address: SocketAddr) -> String {
     }
 }
 
-/// A bound address as in ZooKeeper's "binding to port" line. Java prints the dual-stack wildcard as IPv4.
+/// A bound address as in ZooKeeper's "binding to port" line. Java prints the dual-stack wildcard as
+/// IPv4.
 pub fn listener_text(address: SocketAddr) -> String {
     if address.ip().is_unspecified() {
         format!("0.0.0.0/0.0.0.0:{}", address.port())

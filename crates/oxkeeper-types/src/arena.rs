@@ -1,12 +1,15 @@
-//! Copies small buffers into shared chunks, which saves an allocation and a cross-thread free for each.
+//! Copies small buffers into shared chunks, which saves an allocation and a cross-thread free for
+//! each.
 
 use bytes::{Bytes, BytesMut};
 
 const CHUNK_BYTES: usize = 32 << 10;
+
 /// Larger copies get their own allocation, so at most an eighth of a chunk stays unused.
 const SHARED_BYTES_MAX: usize = CHUNK_BYTES / 8;
 
-/// A chunk lives until its last copy is dropped, so copies should be dropped in roughly the order they were made.
+/// A chunk lives until its last copy is dropped, so copies should be dropped in roughly the order
+/// they were made.
 #[derive(Debug, Default)]
 pub struct Arena {
     unused: BytesMut,

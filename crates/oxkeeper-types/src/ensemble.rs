@@ -1,8 +1,9 @@
 //! An ensemble's membership: voters, addresses, weights and version.
 //!
-//! It defines the text form of `server.N` lines, `/zookeeper/config` and dynamic configuration files. Old servers
-//! compare it byte for byte, so it matches ZooKeeper's exactly (`QuorumServer.toString`, `QuorumMaj.toString`,
-//! `QuorumHierarchical.toString`). It does no I/O or name resolution, and counts no quorums.
+//! It defines the text form of `server.N` lines, `/zookeeper/config` and dynamic configuration
+//! files. Old servers compare it byte for byte, so it matches ZooKeeper's exactly
+//! (`QuorumServer.toString`, `QuorumMaj.toString`, `QuorumHierarchical.toString`). It does no I/O
+//! or name resolution, and counts no quorums.
 
 mod member;
 mod order;
@@ -24,7 +25,8 @@ pub struct GroupId(pub i64);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Weight(pub u64);
 
-/// Groups and weights (`group.N`, `weight.N`). With them a quorum is a majority of groups, each by a majority of weight.
+/// Groups and weights (`group.N`, `weight.N`). With them a quorum is a majority of groups, each by
+/// a majority of weight.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Hierarchy {
     /// The group of each server. Every voter is in exactly one.
@@ -62,15 +64,16 @@ pub enum EnsembleError {
     NotInGroup { server: ServerId },
     /// A server that two groups name.
     InManyGroups { server: ServerId },
-    /// A group names a server that does not vote and has no weight (ZooKeeper stops with a null pointer).
+    /// A group names a server that does not vote and has no weight (ZooKeeper stops with a null
+    /// pointer).
     GroupOfStrangers { server: ServerId },
     /// A line that is neither a member, a group, a weight nor a version.
     UnknownKey { key: String },
 }
 
 impl Ensemble {
-    /// Parses the key and value pairs of a configuration file, ignoring keys outside the membership. Of two lines with
-    /// the same key, the later one wins.
+    /// Parses the key and value pairs of a configuration file, ignoring keys outside the
+    /// membership. Of two lines with the same key, the later one wins.
     pub fn from_entries<'a>(
         entries: impl IntoIterator<Item = (&'a str, &'a str)>,
         rules: MemberRules,
@@ -112,8 +115,9 @@ impl Ensemble {
         Ok(ensemble)
     }
 
-    /// Reads the text form: one `key=value` on a line. For text that a server wrote (`/zookeeper/config`, the packet that
-    /// announces a leader); files of an operator go through the configuration parser, which knows escapes.
+    /// Reads the text form: one `key=value` on a line. For text that a server wrote
+    /// (`/zookeeper/config`, the packet that announces a leader); files of an operator go through
+    /// the configuration parser, which knows escapes.
     pub fn from_text(text: &str, rules: MemberRules) -> Result<Ensemble, EnsembleError> {
         let mut entries = Vec::new();
         for line in text
@@ -150,36 +154,45 @@ impl Ensemble {
     pub fn members(&self) -> &BTreeMap<ServerId, Member> {
         &self.members
     }
-    /// For the address that a server's own static file gives it; see [`Member::client_from_static`].
+
+    /// For the address that a server's own static file gives it; see
+    /// [`Member::client_from_static`].
     pub fn member_mut(&mut self, id: ServerId) -> Option<&mut Member> {
         self.members.get_mut(&id)
     }
+
     pub fn member(&self, id: ServerId) -> Option<&Member> {
         self.members.get(&id)
     }
+
     /// Members that vote, by id.
     pub fn voters(&self) -> impl Iterator<Item = &Member> {
         self.members
             .values()
             .filter(|m| m.role == Role::Participant)
     }
+
     /// Members that do not vote, by id.
     pub fn observers(&self) -> impl Iterator<Item = &Member> {
         self.members.values().filter(|m| m.role == Role::Observer)
     }
+
     /// Groups and weights, if the ensemble has them; otherwise a majority of voters is a quorum.
     pub fn hierarchy(&self) -> Option<&Hierarchy> {
         self.hierarchy.as_ref()
     }
+
     /// The zxid of the reconfiguration that made this version; 0 at first.
     pub fn version(&self) -> Zxid {
         self.version
     }
+
     pub fn set_version(&mut self, version: Zxid) {
         self.version = version;
     }
 
-    /// ZooKeeper's `QuorumHierarchical.parse`: every voter in exactly one group, weight 1 unless given.
+    /// ZooKeeper's `QuorumHierarchical.parse`: every voter in exactly one group, weight 1 unless
+    /// given.
     fn check_groups(
         &self,
         groups: BTreeMap<GroupId, Vec<ServerId>>,
@@ -212,8 +225,9 @@ impl Ensemble {
     }
 }
 
-/// ZooKeeper's text: members, groups, weights, version; lines joined by newlines, none at the end. The order inside
-/// each kind is that of ZooKeeper's hash maps, which is ascending as long as the ids are below 16.
+/// ZooKeeper's text: members, groups, weights, version; lines joined by newlines, none at the end.
+/// The order inside each kind is that of ZooKeeper's hash maps, which is ascending as long as the
+/// ids are below 16.
 impl fmt::Display for Ensemble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // How many properties the text is: members, the version, groups and weights.
@@ -298,7 +312,8 @@ impl fmt::Display for EnsembleError {
             }
             EnsembleError::NotInGroup { server } => write!(
                 f,
-                "server.{} is in no group: with group.N or weight.N lines, every voter stands in exactly one group.N line",
+                "server.{} is in no group: with group.N or weight.N lines, every voter stands in \
+                 exactly one group.N line",
                 server.0
             ),
             EnsembleError::InManyGroups { server } => {
@@ -310,14 +325,15 @@ impl fmt::Display for EnsembleError {
             }
             EnsembleError::GroupOfStrangers { server } => write!(
                 f,
-                "a group names server {0}, which is not a voter and has no weight; take it out of the group, \
-                 or add server.{0} or weight.{0}",
+                "a group names server {0}, which is not a voter and has no weight; take it out of \
+                 the group, or add server.{0} or weight.{0}",
                 server.0
             ),
             EnsembleError::UnknownKey { key } => {
                 write!(
                     f,
-                    "{key}: only server.N, group.N, weight.N and version belong in a list of members"
+                    "{key}: only server.N, group.N, weight.N and version belong in a list of \
+                     members"
                 )
             }
         }

@@ -1,4 +1,5 @@
-//! The identity of a history. Zxids cannot distinguish histories, because every ensemble starts at the same number.
+//! The identity of a history. Zxids cannot distinguish histories, because every ensemble starts at
+//! the same number.
 
 pub mod audit;
 pub mod tail;
@@ -38,7 +39,8 @@ impl HistoryId {
         }
     }
 
-    /// The history that restoring `state` starts. Without a parent, as for ZooKeeper's data, the state names the cluster.
+    /// The history that restoring `state` starts. Without a parent, as for ZooKeeper's data, the
+    /// state names the cluster.
     pub fn restored(parent: Option<HistoryId>, state: Position) -> HistoryId {
         let cause = [state.zxid.0 as u64, state.digest];
         parent
@@ -117,11 +119,13 @@ pub struct Identity {
     pub id: HistoryId,
     /// The state that had been reached when the identity was created.
     pub origin: Position,
-    /// False until a quorum is known to hold it. Until then it keeps no server out, and a leader may replace it.
+    /// False until a quorum is known to hold it. Until then it keeps no server out, and a leader
+    /// may replace it.
     pub confirmed: bool,
 }
 
-/// One leadership, or one standalone run. Unlike its epoch, its token is not reused after a rollback.
+/// One leadership, or one standalone run. Unlike its epoch, its token is not reused after a
+/// rollback.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Term {
     pub epoch: Epoch,
@@ -133,8 +137,8 @@ pub struct Term {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TermKind {
-    /// Elected by a quorum whose processes had all served before, so no operator can have touched their files.
-    /// Earlier transactions that it lacks were never committed.
+    /// Elected by a quorum whose processes had all served before, so no operator can have touched
+    /// their files. Earlier transactions that it lacks were never committed.
     Failover = 0,
     /// Elected after restarts.
     Restart = 1,
@@ -152,7 +156,8 @@ impl TermKind {
     }
 }
 
-/// Terms that a member remembers. With the following limits, this keeps a [`MemberStatus`] below 2 KiB.
+/// Terms that a member remembers. With the following limits, this keeps a [`MemberStatus`] below 2
+/// KiB.
 pub const TERMS_MAX: usize = 24;
 pub const CHECKPOINTS_MAX: usize = 4;
 pub const DIRECTORIES_MAX: usize = 48;
@@ -163,7 +168,8 @@ pub const DIRECTORIES_MAX: usize = 48;
 pub struct MemberStatus {
     /// Drawn when the data directory is first used.
     pub directory: u64,
-    /// The directory that the sender remembers for each voter; 0 if it knew it as ZooKeeper or release 0.1.0.
+    /// The directory that the sender remembers for each voter; 0 if it knew it as ZooKeeper or
+    /// release 0.1.0.
     pub directories: BTreeMap<ServerId, u64>,
     /// The same for the recipient alone, which is all that release 0.1.1 sends and reads.
     pub remembered: Option<u64>,
@@ -173,18 +179,20 @@ pub struct MemberStatus {
     pub current_epoch: Epoch,
     /// The zxid is [`Zxid::NONE`] if the files could not be recovered.
     pub position: Position,
-    /// The end of its log, which may be ahead of `position`. On a degraded member, the end of files that are consistent
-    /// but older than what it had synced, or else [`Zxid::NONE`].
+    /// The end of its log, which may be ahead of `position`. On a degraded member, the end of files
+    /// that are consistent but older than what it had synced, or else [`Zxid::NONE`].
     pub last_logged: Zxid,
     /// No later transaction has changed a node.
     pub last_change: Zxid,
-    /// The leader's wall clock at the last write in its log. Degraded members and older releases report none.
+    /// The leader's wall clock at the last write in its log. Degraded members and older releases
+    /// report none.
     pub last_write_time: Option<Millis>,
     /// Degraded members and older releases report none.
     pub node_count: Option<u32>,
     /// The last transaction that the member knows to be committed.
     pub committed: Zxid,
-    /// The zxid and time at which its oldest top-level node was created. A copy of its files has the same.
+    /// The zxid and time at which its oldest top-level node was created. A copy of its files has
+    /// the same.
     pub oldest_node: Option<(Zxid, i64)>,
     /// Earlier positions, oldest first, for comparing members that are not at the same zxid.
     pub checkpoints: Vec<Position>,

@@ -1,7 +1,7 @@
 //! Small value types that all other Oxkeeper crates use.
 //!
-//! It defines typed numbers (ids, versions, codes) and validated values (paths, ACLs). It has no wire formats (see
-//! `oxkeeper-proto`), files, sockets or clocks.
+//! It defines typed numbers (ids, versions, codes) and validated values (paths, ACLs). It has no
+//! wire formats (see `oxkeeper-proto`), files, sockets or clocks.
 //!
 //! Start with [`id`]: all numbers with a meaning have a newtype there.
 

@@ -19,7 +19,8 @@ pub struct Stat {
     pub cversion: i32,
     /// How often its ACL was set.
     pub aversion: i32,
-    /// The owning session of an ephemeral node; 0 for every other kind, also containers and TTL nodes.
+    /// The owning session of an ephemeral node; 0 for every other kind, also containers and TTL
+    /// nodes.
     pub ephemeral_owner: i64,
     /// Bytes of its data.
     pub data_length: i32,
@@ -29,8 +30,8 @@ pub struct Stat {
     pub pzxid: Zxid,
 }
 
-/// The stat of a znode as it is kept in snapshots: 60 bytes (ZooKeeper's `StatPersisted`). Its `cversion` counts
-/// creates only; `ephemeral_owner` is the raw value of [`Owner`].
+/// The stat of a znode as it is kept in snapshots: 60 bytes (ZooKeeper's `StatPersisted`). Its
+/// `cversion` counts creates only; `ephemeral_owner` is the raw value of [`Owner`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StatPersisted {
     pub czxid: Zxid,
@@ -44,7 +45,8 @@ pub struct StatPersisted {
     pub pzxid: Zxid,
 }
 
-/// What keeps a znode alive, packed into the 64-bit `ephemeralOwner` field (ZooKeeper's `EphemeralType`).
+/// What keeps a znode alive, packed into the 64-bit `ephemeralOwner` field (ZooKeeper's
+/// `EphemeralType`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Owner {
     /// A persistent node.
@@ -60,11 +62,14 @@ pub enum Owner {
 
 /// The raw owner of a container: the lowest 64-bit number.
 pub const CONTAINER_OWNER: i64 = i64::MIN;
+
 /// The top byte that marks a TTL owner when extended types are on.
 const TTL_MARK: u64 = 0xff00_0000_0000_0000;
 const TTL_RESERVED_BITS: u64 = 0x00ff_ff00_0000_0000;
+
 /// The greatest TTL: 40 bits of milliseconds, about 34 years.
 pub const TTL_MS_MAX: i64 = 0xff_ffff_ffff;
+
 /// How raw owners are read: which extended kinds of node this server knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct OwnerRules {
@@ -128,8 +133,8 @@ pub enum CreateMode {
     Persistent = 0,
     /// Deleted when its session ends.
     Ephemeral = 1,
-    /// Like [`CreateMode::Persistent`]. The server appends a sequence number, which increases with every child of the
-    /// parent.
+    /// Like [`CreateMode::Persistent`]. The server appends a sequence number, which increases with
+    /// every child of the parent.
     PersistentSequential = 2,
     /// Like [`CreateMode::Ephemeral`], with a sequence number.
     EphemeralSequential = 3,
@@ -154,15 +159,18 @@ impl CreateMode {
             _ => return None,
         })
     }
+
     pub const fn flag(self) -> i32 {
         self as i32
     }
+
     pub const fn is_ephemeral(self) -> bool {
         matches!(
             self,
             CreateMode::Ephemeral | CreateMode::EphemeralSequential
         )
     }
+
     pub const fn is_sequential(self) -> bool {
         matches!(
             self,
@@ -171,6 +179,7 @@ impl CreateMode {
                 | CreateMode::PersistentSequentialWithTtl
         )
     }
+
     pub const fn is_ttl(self) -> bool {
         matches!(
             self,
@@ -182,6 +191,7 @@ impl CreateMode {
 #[cfg(test)]
 mod tests {
     use super::*;
+
     const EXTENDED: OwnerRules = OwnerRules {
         extended_types: true,
         emulate_353_ttl: false,

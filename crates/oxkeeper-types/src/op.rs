@@ -62,7 +62,8 @@ op_codes! {
 }
 
 impl OpCode {
-    /// Whether a request of this kind becomes a transaction (and takes a zxid even when it is refused).
+    /// Whether a request of this kind becomes a transaction (and takes a zxid even when it is
+    /// refused).
     pub const fn is_write(self) -> bool {
         matches!(
             self,

@@ -42,16 +42,17 @@ impl fmt::Display for PathError {
         }
     }
 }
+
 impl std::error::Error for PathError {}
 
-/// Whether a node name may contain `c`. Everything beyond the basic plane is a surrogate pair for ZooKeeper and
-/// therefore refused.
+/// Whether a node name may contain `c`. Everything beyond the basic plane is a surrogate pair for
+/// ZooKeeper and therefore refused.
 fn is_allowed(c: char) -> bool {
     !matches!(c as u32, 0..=0x1f | 0x7f..=0x9f | 0xd800..=0xf8ff | 0xfff0..=0x10_ffff)
 }
 
-/// Checks a path as ZooKeeper does. `sequential` is for a create request whose name gets a number appended: it is
-/// checked with a digit at its end, so that `/dir/` is fine there.
+/// Checks a path as ZooKeeper does. `sequential` is for a create request whose name gets a number
+/// appended: it is checked with a digit at its end, so that `/dir/` is fine there.
 pub fn validate(path: &str, sequential: bool) -> Result<(), PathError> {
     if path.is_empty() && !sequential {
         return Err(PathError::Empty);
@@ -86,7 +87,8 @@ pub fn validate(path: &str, sequential: bool) -> Result<(), PathError> {
     }
 }
 
-/// The common case: printable ASCII, and no name is empty or starts with a dot. Has no branches, so that it vectorises.
+/// The common case: printable ASCII, and no name is empty or starts with a dot. Has no branches, so
+/// that it vectorises.
 fn is_plain(path: &[u8]) -> bool {
     path.iter()
         .zip(&path[1..])
@@ -103,7 +105,8 @@ fn check_name(name: &str, end: usize) -> Result<(), PathError> {
     }
 }
 
-/// The path of the parent: `/` for a first-level node. `None` for the root and for text without a slash.
+/// The path of the parent: `/` for a first-level node. `None` for the root and for text without a
+/// slash.
 pub fn parent(path: &str) -> Option<&str> {
     let slash = path.rfind('/')?;
     if path.len() == 1 {

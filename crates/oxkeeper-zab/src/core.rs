@@ -1,6 +1,7 @@
 //! The state that outlives a role: options, election, epochs, history and pending disk requests.
 //!
-//! Invariant: a disk request is output, recorded in [`Disk`] and reflected in the history within one call.
+//! Invariant: a disk request is output, recorded in [`Disk`] and reflected in the history within
+//! one call.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,8 +25,9 @@ use crate::snapshot_limits::SnapshotLimits;
 
 /// The shortest silence after which a leader is suspected.
 const SUSPICION_MIN: Millis = Millis(1000);
-/// The shortest interval between probes ([`crate::Output::Ask`]). Each notification restarts a ZooKeeper server's 200 ms
-/// finalize wait, so faster probes would keep it from ever deciding.
+
+/// The shortest interval between probes ([`crate::Output::Ask`]). Each notification restarts a
+/// ZooKeeper server's 200 ms finalize wait, so faster probes would keep it from ever deciding.
 const PROBE_INTERVAL_MIN: Millis = Millis(1000);
 
 #[derive(Clone, Debug)]
@@ -41,14 +43,16 @@ pub(crate) struct Core {
     pub snapshot_limits: SnapshotLimits,
     /// When the oracle last responded. `None` while it is not needed.
     pub oracle_responded: Option<Millis>,
-    /// The history cannot be truncated as a leader requested, or is wrong. Only a snapshot can synchronise it.
+    /// The history cannot be truncated as a leader requested, or is wrong. Only a snapshot can
+    /// synchronise it.
     pub needs_snapshot: bool,
-    /// The same for the current leader only, and whether the history is disowned. See [`crate::Event::ExpectSnapshot`].
+    /// The same for the current leader only, and whether the history is disowned. See
+    /// [`crate::Event::ExpectSnapshot`].
     pub expected_snapshot: Option<bool>,
     pub participation: Participation,
-    /// The highest zxid known to be committed since the process started. Invariant: `committed <= history.last_logged()`.
-    /// It decreases only from ⟨e, 0⟩, which names a ZooKeeper leader's snapshot and is not a transaction, and when a repair
-    /// discards the history.
+    /// The highest zxid known to be committed since the process started. Invariant:
+    /// `committed <= history.last_logged()`. It decreases only from ⟨e, 0⟩, which names a ZooKeeper
+    /// leader's snapshot and is not a transaction, and when a repair discards the history.
     pub committed: Zxid,
     /// As `committed`, but never ⟨e, 0⟩. No snapshot may end before it.
     pub committed_txn: Zxid,
@@ -56,7 +60,8 @@ pub(crate) struct Core {
     pub promised_elsewhere: Epoch,
     /// The number of the latest leadership confirmation round.
     pub confirm_number: u64,
-    /// Voters that have sent a probe on their current election connection, and so do not run ZooKeeper.
+    /// Voters that have sent a probe on their current election connection, and so do not run
+    /// ZooKeeper.
     pub probers: BTreeSet<ServerId>,
     /// See [`crate::Zab::set_leaves_early`].
     pub leaves_early: bool,
@@ -97,13 +102,16 @@ impl Core {
     pub fn me(&self) -> ServerId {
         self.options.me
     }
+
     pub fn quorums(&self) -> &Arc<Quorums> {
         self.election.quorums()
     }
+
     /// How long a server may take for a step of discovery or synchronisation.
     pub fn init_time(&self) -> Millis {
         Millis(self.options.tick.0 * i64::from(self.options.init_limit))
     }
+
     /// How long `learner` may take to store a snapshot.
     pub fn snapshot_time(&self, learner: ServerId) -> Millis {
         Millis(
@@ -112,6 +120,7 @@ impl Core {
                 .saturating_mul(self.snapshot_limits.factor(learner)),
         )
     }
+
     /// The other voter, if this server is one of two and has an oracle.
     pub fn oracle_partner(&self) -> Option<ServerId> {
         let pair = self
@@ -120,13 +129,14 @@ impl Core {
             .filter(|pair| pair.contains(&self.me()))?;
         pair.iter().copied().find(|voter| *voter != self.me())
     }
+
     /// How long a server in broadcast may be silent.
     pub fn sync_time(&self) -> Millis {
         Millis(self.options.tick.0 * i64::from(self.options.sync_limit))
     }
 
-    /// How long a leader may be silent before its learners probe the voters: a quarter of `syncLimit`, but at least two
-    /// missed PINGs.
+    /// How long a leader may be silent before its learners probe the voters: a quarter of
+    /// `syncLimit`, but at least two missed PINGs.
     pub fn suspicion_time(&self) -> Millis {
         Millis(self.sync_time().0 / 4)
             .max(Millis(self.options.tick.0 * 5 / 4))
@@ -138,8 +148,8 @@ impl Core {
         self.half_tick().max(PROBE_INTERVAL_MIN)
     }
 
-    /// An observer's random pause before an election, below `observer.election.DelayMs` and different after each role
-    /// (EL058, ZooKeeper's `Observer.waitForObserverElectionDelay`).
+    /// An observer's random pause before an election, below `observer.election.DelayMs` and
+    /// different after each role (EL058, ZooKeeper's `Observer.waitForObserverElectionDelay`).
     pub fn observer_pause(&self) -> Millis {
         let delay = self.options.observer_election_delay.0.max(0) as u64;
         Millis(
@@ -159,8 +169,8 @@ impl Core {
         Millis((self.options.tick.0 / 2).max(1))
     }
 
-    /// The last zxid to report in ACKEPOCH. [`Zxid::NONE`], which makes any leader send SNAP, if the history needs a
-    /// snapshot or has lost data.
+    /// The last zxid to report in ACKEPOCH. [`Zxid::NONE`], which makes any leader send SNAP, if
+    /// the history needs a snapshot or has lost data.
     pub fn usable_last(&self) -> Zxid {
         let is_usable =
             !self.needs_snapshot && self.expected_snapshot.is_none() && !self.health.is_degraded();
@@ -179,8 +189,8 @@ impl Core {
         }
     }
 
-    /// The real last zxid of an intact history that needs a snapshot. It may hold acknowledged writes, so a leader must
-    /// compare it with its own before it counts this server.
+    /// The real last zxid of an intact history that needs a snapshot. It may hold acknowledged
+    /// writes, so a leader must compare it with its own before it counts this server.
     pub fn unusable_last(&self) -> Option<Zxid> {
         match self.expected_snapshot {
             Some(true) => Some(Zxid::ZERO),
@@ -254,8 +264,8 @@ impl Core {
         out.push(Output::Persist(Persist::CurrentEpoch(epoch)));
     }
 
-    /// Removes the degraded marker. Call it once the leader's whole history is queued for the disk; see
-    /// [`crate::degraded`].
+    /// Removes the degraded marker. Call it once the leader's whole history is queued for the disk;
+    /// see [`crate::degraded`].
     pub fn clear_degraded(&mut self, out: &mut Vec<Output>) {
         if self.health.begin_repair() {
             self.disk.healed(self.generation);
@@ -278,9 +288,9 @@ impl Core {
         }
     }
 
-    /// Records a newer membership as proposed (QP044). Without `reconfigEnabled` only the local files count: a remembered
-    /// membership would stay part of every quorum after a rolling change (ZOOKEEPER-3814, ZOOKEEPER-3829, ZOOKEEPER-3830,
-    /// ZOOKEEPER-3842).
+    /// Records a newer membership as proposed (QP044). Without `reconfigEnabled` only the local
+    /// files count: a remembered membership would stay part of every quorum after a rolling change
+    /// (ZOOKEEPER-3814, ZOOKEEPER-3829, ZOOKEEPER-3830, ZOOKEEPER-3842).
     pub fn note_configuration(&mut self, ensemble: Ensemble) {
         if !self.options.reconfig_enabled {
             return;
@@ -295,8 +305,8 @@ impl Core {
         }
     }
 
-    /// Adopts the membership in NEWLEADER. It replaces a proposed one that the leader's history lacks, which can never
-    /// commit. Unparsable text is ignored, as in ZooKeeper.
+    /// Adopts the membership in NEWLEADER. It replaces a proposed one that the leader's history
+    /// lacks, which can never commit. Unparsable text is ignored, as in ZooKeeper.
     pub fn accept_configuration(&mut self, text: &str) {
         let Some(ensemble) = members_of_text(text).filter(|_| self.options.reconfig_enabled) else {
             return;
@@ -306,8 +316,9 @@ impl Core {
         self.election.reconfigure(active, newer);
     }
 
-    /// Activates the proposed membership if it is committed by `settled`. Without `reconfigEnabled` versions never change;
-    /// otherwise a ZooKeeper leader would refuse this learner for being ahead (QP028).
+    /// Activates the proposed membership if it is committed by `settled`. Without `reconfigEnabled`
+    /// versions never change; otherwise a ZooKeeper leader would refuse this learner for being
+    /// ahead (QP028).
     pub fn activate_configuration(&mut self, settled: Zxid) {
         if let Some(proposed) = self
             .election

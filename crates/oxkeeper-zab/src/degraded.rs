@@ -1,12 +1,13 @@
 //! A degraded server: one that has lost synced data.
 //!
-//! It may have acknowledged what it lost. Invariant: it counts towards no quorum until a leader's history has replaced its
-//! own. It does not vote, and its ACKEPOCH carries neither an epoch nor a zxid, so both Oxkeeper and ZooKeeper leaders send
-//! SNAP and do not count it.
+//! It may have acknowledged what it lost. Invariant: it counts towards no quorum until a leader's
+//! history has replaced its own. It does not vote, and its ACKEPOCH carries neither an epoch nor a
+//! zxid, so both Oxkeeper and ZooKeeper leaders send SNAP and do not count it.
 //!
-//! A ZooKeeper leader may remember its earlier ACKs of outstanding proposals. So the repair ends only when every proposal
-//! from before the server joined is durable, committed or not. The marker is removed last
-//! ([`oxkeeper_types::persist::Persist::Healed`]), so a crash leaves the server degraded.
+//! A ZooKeeper leader may remember its earlier ACKs of outstanding proposals. So the repair ends
+//! only when every proposal from before the server joined is durable, committed or not. The marker
+//! is removed last ([`oxkeeper_types::persist::Persist::Healed`]), so a crash leaves the server
+//! degraded.
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Health {

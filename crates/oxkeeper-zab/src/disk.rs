@@ -1,11 +1,13 @@
 //! Pending disk requests, and detection of a hung disk.
 //!
-//! Invariant: the disk completes requests in order. Each request records the role that issued it, so a new role never
-//! acknowledges the writes of an old one (ZOOKEEPER-4541, ZOOKEEPER-4712, BG010).
+//! Invariant: the disk completes requests in order. Each request records the role that issued it,
+//! so a new role never acknowledges the writes of an old one (ZOOKEEPER-4541, ZOOKEEPER-4712,
+//! BG010).
 //!
-//! Followers can commit without the leader's disk, so unwritten proposals would pile up in memory. A server with a hung
-//! disk therefore gives up its role, and stays out of elections until the disk responds. An observer keeps its role,
-//! and so does a leader that the quorum needs: their clients may have nowhere to go, and ZooKeeper keeps serving them.
+//! Followers can commit without the leader's disk, so unwritten proposals would pile up in memory.
+//! A server with a hung disk therefore gives up its role, and stays out of elections until the disk
+//! responds. An observer keeps its role, and so does a leader that the quorum needs: their clients
+//! may have nowhere to go, and ZooKeeper keeps serving them.
 
 use std::collections::VecDeque;
 
@@ -43,15 +45,18 @@ impl Disk {
         self.outstanding
             .push_back((generation, Request::Append(zxid)));
     }
+
     pub fn replace(&mut self, generation: RoleGeneration, zxid: Zxid) {
         self.replacements += 1;
         self.outstanding
             .push_back((generation, Request::Replace(zxid)));
     }
+
     pub fn accepted_epoch(&mut self, generation: RoleGeneration, epoch: Epoch) {
         self.outstanding
             .push_back((generation, Request::AcceptedEpoch(epoch)));
     }
+
     pub fn current_epoch(&mut self, generation: RoleGeneration, epoch: Epoch) {
         self.outstanding
             .push_back((generation, Request::CurrentEpoch(epoch)));
@@ -71,8 +76,8 @@ impl Disk {
         self.has_progress = false;
     }
 
-    /// When the disk will have been silent for `limit`. `None` if it is idle or already hung, and during a truncation or
-    /// snapshot installation, which the requesting role times itself.
+    /// When the disk will have been silent for `limit`. `None` if it is idle or already hung, and
+    /// during a truncation or snapshot installation, which the requesting role times itself.
     pub fn silent_at(&self, limit: Millis) -> Option<Millis> {
         let since = self
             .waiting_since
@@ -88,6 +93,7 @@ impl Disk {
     pub fn note_silent(&mut self) {
         self.is_silent = true;
     }
+
     pub fn is_silent(&self) -> bool {
         self.is_silent
     }
@@ -113,7 +119,8 @@ impl Disk {
         loop {
             let Some((requested_by, Request::Append(zxid))) = self.complete() else {
                 panic!(
-                    "the log is on disk through {through}, which was not appended, or not in this order"
+                    "the log is on disk through {through}, which was not appended, or not in this \
+                     order"
                 );
             };
             if requested_by == generation {
@@ -125,7 +132,8 @@ impl Disk {
         }
     }
 
-    /// Completes an epoch write or the removal of the degraded marker. Returns the role that requested it.
+    /// Completes an epoch write or the removal of the degraded marker. Returns the role that
+    /// requested it.
     pub fn mark_done(&mut self, completion: Persisted) -> RoleGeneration {
         let expected = match completion {
             Persisted::AcceptedEpoch(epoch) => Request::AcceptedEpoch(epoch),
@@ -145,8 +153,8 @@ impl Disk {
         }
     }
 
-    /// Completes a replacement. Returns the requesting role and the requested zxid. `last` is lower if the log lacked that
-    /// zxid (BG029).
+    /// Completes a replacement. Returns the requesting role and the requested zxid. `last` is lower
+    /// if the log lacked that zxid (BG029).
     pub fn replaced(&mut self, last: Zxid) -> (RoleGeneration, Zxid) {
         match self.complete() {
             Some((generation, Request::Replace(zxid))) if zxid >= last => {

@@ -1,15 +1,17 @@
 //! `acceptedEpoch` and `currentEpoch`, and the bounds on epochs that peers may claim.
 //!
-//! A member that accepted the epoch of a failed candidate cannot follow a leader with a lower one, so that leader steps
-//! down and the next epoch is higher. With `reconfigEnabled` it does so for a non-member too, so that a removed server
-//! can be added again. The quorum port may be unauthenticated, so claims are bounded, and one packet cannot exhaust the
-//! epochs. A real lead of 1,000 would take as many consecutive failed elections.
+//! A member that accepted the epoch of a failed candidate cannot follow a leader with a lower one,
+//! so that leader steps down and the next epoch is higher. With `reconfigEnabled` it does so for a
+//! non-member too, so that a removed server can be added again. The quorum port may be
+//! unauthenticated, so claims are bounded, and one packet cannot exhaust the epochs. A real lead of
+//! 1,000 would take as many consecutive failed elections.
 
 use oxkeeper_types::Epoch;
 use oxkeeper_types::limits::EPOCH_LEAP_MAX;
 
 /// The highest epoch: the upper half of a signed zxid.
 pub(crate) const EPOCH_MAX: Epoch = Epoch(0x7fff_ffff);
+
 /// This many epochs below [`EPOCH_MAX`] can be reached only by elections, not by a peer's claim.
 const EPOCHS_KEPT: i64 = 0x1_0000;
 
@@ -27,6 +29,7 @@ impl OnDisk {
             durable: epoch,
         }
     }
+
     fn request(&mut self, epoch: Epoch) {
         assert!(
             epoch >= self.requested,
@@ -36,6 +39,7 @@ impl OnDisk {
         );
         self.requested = epoch;
     }
+
     fn done(&mut self, epoch: Epoch) {
         assert!(
             self.durable <= epoch && epoch <= self.requested,
@@ -45,8 +49,8 @@ impl OnDisk {
     }
 }
 
-/// The paper's f.p, the last epoch promised, and f.a, the last epoch whose history was accepted. Invariant: `current <=
-/// accepted`.
+/// The paper's f.p, the last epoch promised, and f.a, the last epoch whose history was accepted.
+/// Invariant: `current <= accepted`.
 #[derive(Clone, Debug)]
 pub(crate) struct Epochs {
     accepted: OnDisk,
@@ -65,26 +69,31 @@ impl Epochs {
     pub fn accepted(&self) -> Epoch {
         self.accepted.requested
     }
+
     /// Whether the promise of `epoch` is durable and may be sent.
     pub fn has_accepted(&self, epoch: Epoch) -> bool {
         self.accepted.durable >= epoch
     }
+
     pub fn current(&self) -> Epoch {
         self.current.requested
     }
+
     pub fn has_current(&self, epoch: Epoch) -> bool {
         self.current.durable >= epoch
     }
 
-    /// The highest accepted epoch that a peer may claim. A higher one comes from an impostor or a corrupt file. The bound
-    /// follows our own accepted epoch, which only elections raise, so repeating a claim gains nothing.
+    /// The highest accepted epoch that a peer may claim. A higher one comes from an impostor or a
+    /// corrupt file. The bound follows our own accepted epoch, which only elections raise, so
+    /// repeating a claim gains nothing.
     pub fn plausible_max(&self) -> Epoch {
         let accepted = self.accepted().0;
         let kept = (EPOCH_MAX.0 - EPOCHS_KEPT).max(accepted + 1);
         Epoch((accepted + EPOCH_LEAP_MAX).min(kept).min(EPOCH_MAX.0 - 1))
     }
-    /// Whether to accept `epoch` from a leader. A server that was down for long may be far behind, so only a leap close to
-    /// [`EPOCH_MAX`] is refused.
+
+    /// Whether to accept `epoch` from a leader. A server that was down for long may be far behind,
+    /// so only a leap close to [`EPOCH_MAX`] is refused.
     pub fn may_be_offered(&self, epoch: Epoch) -> bool {
         epoch.0 <= EPOCH_MAX.0 - EPOCHS_KEPT || epoch.0 <= self.accepted().0 + EPOCH_LEAP_MAX
     }
@@ -92,12 +101,15 @@ impl Epochs {
     pub fn request_accepted(&mut self, epoch: Epoch) {
         self.accepted.request(epoch);
     }
+
     pub fn request_current(&mut self, epoch: Epoch) {
         self.current.request(epoch);
     }
+
     pub fn accepted_done(&mut self, epoch: Epoch) {
         self.accepted.done(epoch);
     }
+
     pub fn current_done(&mut self, epoch: Epoch) {
         self.current.done(epoch);
     }

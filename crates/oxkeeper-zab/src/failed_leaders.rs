@@ -1,8 +1,10 @@
-//! Candidates that win elections but cannot be followed, for example because their quorum port is blocked or their certificate is
-//! refused. Votes are ordered by history and id, so such a candidate would win every round.
+//! Candidates that win elections but cannot be followed, for example because their quorum port is
+//! blocked or their certificate is refused. Votes are ordered by history and id, so such a
+//! candidate would win every round.
 //!
-//! After repeated failures it is excluded from the first part of each election: other servers ignore votes for it, and the candidate
-//! itself abstains, which also works with ZooKeeper peers. This is equivalent to losing notifications, so it cannot affect safety.
+//! After repeated failures it is excluded from the first part of each election: other servers
+//! ignore votes for it, and the candidate itself abstains, which also works with ZooKeeper peers.
+//! This is equivalent to losing notifications, so it cannot affect safety.
 
 use std::collections::BTreeSet;
 

@@ -1,14 +1,16 @@
-//! The tail of the log in memory: committed transactions for lagging learners, and outstanding proposals (ZooKeeper's
-//! `ZKDatabase.committedLog` and `Leader.outstandingProposals`).
+//! The tail of the log in memory: committed transactions for lagging learners, and outstanding
+//! proposals (ZooKeeper's `ZKDatabase.committedLog` and `Leader.outstandingProposals`).
 //!
-//! Invariants: the entries are contiguous from `after`, and `after <= settled <= offered <= last_logged()`.
+//! Invariants: the entries are contiguous from `after`, and
+//! `after <= settled <= offered <= last_logged()`.
 
 use std::collections::VecDeque;
 
 use oxkeeper_types::Zxid;
 use oxkeeper_types::persist::TxnBytes;
 
-/// Committed entries are dropped above this size, whatever `commitLogCount` allows. Learners then sync from disk.
+/// Committed entries are dropped above this size, whatever `commitLogCount` allows. Learners then
+/// sync from disk.
 const BYTES_MAX: usize = 32 << 20;
 
 #[derive(Clone, Debug)]
@@ -18,10 +20,12 @@ pub(crate) struct History {
     entries: VecDeque<(Zxid, TxnBytes)>,
     /// Total size of `entries`.
     bytes: usize,
-    /// Entries up to this zxid are sent to learners as committed. On an established leader and on a learner it equals
-    /// [`crate::core::Core::committed`]. A new leader offers its whole log, which NEWLEADER will commit.
+    /// Entries up to this zxid are sent to learners as committed. On an established leader and on a
+    /// learner it equals [`crate::core::Core::committed`]. A new leader offers its whole log, which
+    /// NEWLEADER will commit.
     offered: Zxid,
-    /// `offered` at the end of the previous step. Later entries are kept, because the replica may not have applied them.
+    /// `offered` at the end of the previous step. Later entries are kept, because the replica may
+    /// not have applied them.
     settled: Zxid,
     offered_max: usize,
     bytes_max: usize,
@@ -73,9 +77,11 @@ impl History {
     pub fn last_logged(&self) -> Zxid {
         self.entries.back().map_or(self.after, |(zxid, _)| *zxid)
     }
+
     pub fn offered(&self) -> Zxid {
         self.offered
     }
+
     pub fn after(&self) -> Zxid {
         self.after
     }

@@ -5,7 +5,8 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::persist::{Persisted, TxnBytes};
 use oxkeeper_types::{Millis, ServerId, Zxid};
 
-/// A connection on the quorum port, at either end. The I/O layer assigns IDs that are unique within the process.
+/// A connection on the quorum port, at either end. The I/O layer assigns IDs that are unique within
+/// the process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct LinkId(pub u64);
 
@@ -17,32 +18,40 @@ pub enum Event {
     Start,
     /// An event of the protocol itself.
     Input(Input),
-    /// The response to [`crate::Outputs::query_oracle`]: whether this server may proceed without the other voter.
+    /// The response to [`crate::Outputs::query_oracle`]: whether this server may proceed without
+    /// the other voter.
     Oracle { is_granted: bool },
-    /// Leader transfer: ends the current role and starts discovery with `leader`, which may be this server.
+    /// Leader transfer: ends the current role and starts discovery with `leader`, which may be this
+    /// server.
     SwitchLeader { leader: ServerId },
-    /// Leader transfer: starts an election if the designated leader has not proposed an epoch, instead of waiting for `initLimit`.
+    /// Leader transfer: starts an election if the designated leader has not proposed an epoch,
+    /// instead of waiting for `initLimit`.
     AbandonSwitch,
-    /// Until then, the window is limited only by its size, so that learners that are late for an election still get a DIFF.
+    /// Until then, the window is limited only by its size, so that learners that are late for an
+    /// election still get a DIFF.
     KeepHistory { until: Millis },
     /// Ends the current role without starting an election, because the server is about to stop.
     Retire,
-    /// The local history is wrong: ends the role and requests a snapshot from the next leader. With `abstain`, the server is
-    /// degraded until then, and the caller must have stored that first. See [`crate::Outputs::repair_started`].
+    /// The local history is wrong: ends the role and requests a snapshot from the next leader. With
+    /// `abstain`, the server is degraded until then, and the caller must have stored that first.
+    /// See [`crate::Outputs::repair_started`].
     RequestSnapshot { abstain: bool },
-    /// A learner that is synchronising still followed this leader at least `after` LEADERINFO was sent. See
-    /// [`crate::Zab::led_at`].
+    /// A learner that is synchronising still followed this leader at least `after` LEADERINFO was
+    /// sent. See [`crate::Zab::led_at`].
     StillFollows { link: LinkId, after: Millis },
-    /// How this server takes part in elections from now on. One in progress starts again, so that it forgets its votes.
+    /// How this server takes part in elections from now on. One in progress starts again, so that
+    /// it forgets its votes.
     Participate(Participation),
-    /// Precedes LEADERINFO: this leader must send a snapshot. With `disown`, the learner reports an empty history, so that
-    /// it counts towards the leader's quorum whatever it holds.
+    /// Precedes LEADERINFO: this leader must send a snapshot. With `disown`, the learner reports an
+    /// empty history, so that it counts towards the leader's quorum whatever it holds.
     ExpectSnapshot { disown: bool },
     /// A learner still followed this leader at this time. See [`crate::Zab::led_at`].
     Followed { server: ServerId, at: Millis },
-    /// The leader is alive, although its packets may be delayed. This postpones suspicion, but not `syncLimit`.
+    /// The leader is alive, although its packets may be delayed. This postpones suspicion, but not
+    /// `syncLimit`.
     LeaderResponded,
-    /// The leader, which may be this server, has lost its quorum: ends the role and starts an election.
+    /// The leader, which may be this server, has lost its quorum: ends the role and starts an
+    /// election.
     LeaderLost,
 }
 
@@ -75,8 +84,9 @@ pub enum Input {
         from: ServerId,
         notification: Notification,
     },
-    /// The election connection to `peer` came up, was lost or was refused. It only shortens waits, so safety does not
-    /// depend on it. Each failed dial repeats it, which tells a dead peer from one that is reconnecting.
+    /// The election connection to `peer` came up, was lost or was refused. It only shortens waits,
+    /// so safety does not depend on it. Each failed dial repeats it, which tells a dead peer from
+    /// one that is reconnecting.
     ElectionLink {
         peer: ServerId,
         up: bool,
@@ -99,15 +109,16 @@ pub enum Input {
     },
 
     // ---- quorum port, both
-    /// Any packet except REQUEST, REVALIDATE and SYNC, which the replica handles. A PING arrives after the replica has
-    /// processed its sessions. `Packet::Snap` arrives with its header; [`Input::SnapshotReceived`] or the loss of the link
-    /// ends its stream.
+    /// Any packet except REQUEST, REVALIDATE and SYNC, which the replica handles. A PING arrives
+    /// after the replica has processed its sessions. `Packet::Snap` arrives with its header;
+    /// [`Input::SnapshotReceived`] or the loss of the link ends its stream.
     Packet {
         link: LinkId,
         packet: Packet,
     },
-    /// The stream after `Packet::Snap` is complete, including its signature. It takes effect only with
-    /// [`oxkeeper_types::persist::Persist::InstallSnapshot`], and is discarded if the link closes first.
+    /// The stream after `Packet::Snap` is complete, including its signature. It takes effect only
+    /// with [`oxkeeper_types::persist::Persist::InstallSnapshot`], and is discarded if the link
+    /// closes first.
     SnapshotReceived {
         link: LinkId,
     },
@@ -118,14 +129,16 @@ pub enum Input {
 
     // ---- disk
     Persisted(Persisted),
-    /// [`oxkeeper_types::persist::Persist::InstallSnapshot`] or [`oxkeeper_types::persist::Persist::TruncateLog`] is
-    /// durable, and the tree and log now end at `last`. It arrives in order with the other disk completions, even if the
-    /// role has changed. An impossible truncation yields `Persisted::CannotTruncate` instead.
+    /// [`oxkeeper_types::persist::Persist::InstallSnapshot`] or
+    /// [`oxkeeper_types::persist::Persist::TruncateLog`] is durable, and the tree and log now end
+    /// at `last`. It arrives in order with the other disk completions, even if the role has
+    /// changed. An impossible truncation yields `Persisted::CannotTruncate` instead.
     StateReplaced {
         last: Zxid,
     },
-    /// The response to [`crate::Output::ReadHistory`]: contiguous transactions after `after`. `None` if they are too large
-    /// compared with a snapshot, have a gap, or `after` is neither in the log nor its start.
+    /// The response to [`crate::Output::ReadHistory`]: contiguous transactions after `after`.
+    /// `None` if they are too large compared with a snapshot, have a gap, or `after` is neither in
+    /// the log nor its start.
     HistoryRead {
         link: LinkId,
         after: Zxid,
@@ -138,8 +151,8 @@ pub enum Input {
         zxid: Zxid,
         txn: TxnBytes,
     },
-    /// The response to [`crate::Output::FreezeImage`]: the tree was frozen at `zxid`, and SNAP and its stream are queued on
-    /// the link.
+    /// The response to [`crate::Output::FreezeImage`]: the tree was frozen at `zxid`, and SNAP and
+    /// its stream are queued on the link.
     ImageFrozen {
         link: LinkId,
         zxid: Zxid,
@@ -148,8 +161,8 @@ pub enum Input {
     ImageSent {
         link: LinkId,
     },
-    /// Leading only: confirms with a quorum that this server still led at some time after this input. The response is an
-    /// [`crate::Output::LeadershipConfirmed`] whose number is at least `Zab::confirm_number` right after this input.
-    /// Concurrent requests share rounds.
+    /// Leading only: confirms with a quorum that this server still led at some time after this
+    /// input. The response is an [`crate::Output::LeadershipConfirmed`] whose number is at least
+    /// `Zab::confirm_number` right after this input. Concurrent requests share rounds.
     ConfirmLeadership,
 }

@@ -1,5 +1,5 @@
-//! The invariants of ZooKeeper's TLA+ specification (sections 3 and 4 of the paper), as far as one server can check them. A
-//! violation is a bug and stops the server.
+//! The invariants of ZooKeeper's TLA+ specification (sections 3 and 4 of the paper), as far as one
+//! server can check them. A violation is a bug and stops the server.
 //!
 //! | invariant | here |
 //! |---|---|

@@ -1,6 +1,7 @@
-//! The consensus of one server: fast leader election, then Zab (Junqueira, Reed and Serafini, "Zab: High-performance
-//! broadcast for primary-backup systems"). It is a state machine without I/O: [`Zab::handle`] takes an [`Event`] and fills
-//! [`Outputs`]. Transactions are opaque bytes with a zxid; the replica interprets them.
+//! The consensus of one server: fast leader election, then Zab (Junqueira, Reed and Serafini, "Zab:
+//! High-performance broadcast for primary-backup systems"). It is a state machine without I/O:
+//! [`Zab::handle`] takes an [`Event`] and fills [`Outputs`]. Transactions are opaque bytes with a
+//! zxid; the replica interprets them.
 //!
 //! # Phases, in the paper and on the wire
 //!
@@ -24,11 +25,13 @@
 //!
 //! # Contract with the replica
 //!
-//! On a learner, each transaction is output once as [`Output::Proposed`], in log order and after its [`Output::Persist`]. A
-//! leader's replica already has its own proposals. An [`Output::Commit`] later allows the replica to apply them.
+//! On a learner, each transaction is output once as [`Output::Proposed`], in log order and after
+//! its [`Output::Persist`]. A leader's replica already has its own proposals. An [`Output::Commit`]
+//! later allows the replica to apply them.
 //!
-//! When a server enters an election, the replica applies its whole log, committed or not, so that tree and log have the
-//! same zxid (ZOOKEEPER-2845). TRUNC later removes what was not committed and rebuilds the tree from disk.
+//! When a server enters an election, the replica applies its whole log, committed or not, so that
+//! tree and log have the same zxid (ZOOKEEPER-2845). TRUNC later removes what was not committed and
+//! rebuilds the tree from disk.
 //!
 //! # Timeouts
 //!

@@ -1,4 +1,5 @@
-//! The state of a server in an election, including learners that finished theirs first and have already connected.
+//! The state of a server in an election, including learners that finished theirs first and have
+//! already connected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,15 +12,17 @@ use crate::output::{LinkEnd, Output};
 #[derive(Clone, Debug)]
 pub(crate) struct Looking {
     pub since: Millis,
-    /// `Some` until the election starts: not before this time, and not while the history is being replaced.
+    /// `Some` until the election starts: not before this time, and not while the history is being
+    /// replaced.
     pub begins: Option<Millis>,
     /// When the election restarts with all candidates, see [`crate::failed_leaders`].
     pub exclusion_ends: Option<Millis>,
-    /// Learners that connected before our election ended. ZooKeeper does not listen yet, so its learners redial every 100
-    /// ms.
+    /// Learners that connected before our election ended. ZooKeeper does not listen yet, so its
+    /// learners redial every 100 ms.
     pub early: BTreeMap<LinkId, Early>,
-    /// Voters that follow this server from another round, because it has since stepped down or restarted. They would wait
-    /// for `initLimit` although this round needs them, so their connections are refused, as in ZooKeeper.
+    /// Voters that follow this server from another round, because it has since stepped down or
+    /// restarted. They would wait for `initLimit` although this round needs them, so their
+    /// connections are refused, as in ZooKeeper.
     pub strays: BTreeSet<ServerId>,
     /// The leader of each voter whose last notification named one.
     pub leaders: BTreeMap<ServerId, ServerId>,
@@ -44,8 +47,8 @@ impl Looking {
         }
     }
 
-    /// Records whether `from` follows this server from another round. If so, closes its link so that it rejoins the
-    /// election.
+    /// Records whether `from` follows this server from another round. If so, closes its link so
+    /// that it rejoins the election.
     pub fn on_peer_state(&mut self, from: ServerId, is_astray: bool, out: &mut Vec<Output>) {
         if !is_astray {
             self.strays.remove(&from);

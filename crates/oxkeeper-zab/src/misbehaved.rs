@@ -1,4 +1,5 @@
-//! Protocol violations on the quorum port. Each closes the link, with what was expected and what arrived.
+//! Protocol violations on the quorum port. Each closes the link, with what was expected and what
+//! arrived.
 //!
 //! ZooKeeper only warns about some of them (BG032), but continuing is never safe.
 
@@ -63,7 +64,8 @@ impl fmt::Display for Misbehaved {
             Misbehaved::OldProtocol { got } => {
                 write!(
                     f,
-                    "expected protocol 0x10000 or later, got 0x{got:x}: servers before 3.4 are not supported"
+                    "expected protocol 0x10000 or later, got 0x{got:x}: servers before 3.4 are \
+                     not supported"
                 )
             }
             Misbehaved::EpochBehind { accepted, got } => {
@@ -75,19 +77,22 @@ impl fmt::Display for Misbehaved {
             }
             Misbehaved::EpochNearEnd { accepted, got } => write!(
                 f,
-                "expected a plausible epoch in LEADERINFO, got {}, which is close to the maximum (the accepted epoch is {}). \
-                 Check the leader's acceptedEpoch file and restrict access to its quorum port",
+                "expected a plausible epoch in LEADERINFO, got {}, which is close to the maximum \
+                 (the accepted epoch is {}). Check the leader's acceptedEpoch file and restrict \
+                 access to its quorum port",
                 got.0, accepted.0
             ),
             Misbehaved::EpochFar { at_most, got } => write!(
                 f,
-                "expected an accepted epoch of at most {}, got {}: the peer is not a real member, or its acceptedEpoch file \
-                 is corrupt. In that case, run `oxkeeper resolve --discard` there, which keeps a copy",
+                "expected an accepted epoch of at most {}, got {}: the peer is not a real member, \
+                 or its acceptedEpoch file is corrupt. In that case, run `oxkeeper resolve \
+                 --discard` there, which keeps a copy",
                 at_most.0, got.0
             ),
             Misbehaved::EpochsUsedUp { accepted } => write!(
                 f,
-                "expected an unused epoch, got to the maximum, {}: export the data and start a new ensemble",
+                "expected an unused epoch, got to the maximum, {}: export the data and start a \
+                 new ensemble",
                 accepted.0
             ),
             Misbehaved::HistoryAhead { promised, got } => {
@@ -107,19 +112,22 @@ impl fmt::Display for Misbehaved {
             Misbehaved::TruncAhead { last_logged, got } => {
                 write!(
                     f,
-                    "expected TRUNC to a zxid below the last one in the log, {last_logged}, got {got}"
+                    "expected TRUNC to a zxid below the last one in the log, {last_logged}, got \
+                     {got}"
                 )
             }
             Misbehaved::Uncommit { committed, got } => {
                 write!(
                     f,
-                    "expected a history with everything through {committed}, which is committed, got one through {got}"
+                    "expected a history with everything through {committed}, which is committed, \
+                     got one through {got}"
                 )
             }
             Misbehaved::TruncAway { wanted, got } => {
                 write!(
                     f,
-                    "expected TRUNC to a transaction of our log, got {wanted}; the log ends at {got} now"
+                    "expected TRUNC to a transaction of our log, got {wanted}; the log ends at \
+                     {got} now"
                 )
             }
             Misbehaved::Gap { last, got } => {
@@ -154,7 +162,8 @@ impl fmt::Display for Misbehaved {
             ),
             Misbehaved::ConfigAhead { ours, got } => write!(
                 f,
-                "expected a configuration of at most version {:x}, got version {:x}: the learner is ahead of the leader",
+                "expected a configuration of at most version {:x}, got version {:x}: the learner \
+                 is ahead of the leader",
                 ours.0, got.0
             ),
             Misbehaved::BadEpoch { got } => write!(f, "expected an epoch from 0, got {}", got.0),

@@ -10,11 +10,11 @@ pub struct ZabOptions {
     pub me: ServerId,
     /// The active configuration: members, roles, weights and groups, version.
     pub ensemble: Ensemble,
-    /// A configuration that was proposed and not activated before the last stop (last seen verifier), if it differs. Counts with
-    /// `reconfig_enabled` only.
+    /// A configuration that was proposed and not activated before the last stop (last seen
+    /// verifier), if it differs. Counts with `reconfig_enabled` only.
     pub last_seen: Option<Ensemble>,
-    /// If the configured membership has no version: the newest version that this server has been part of. Older memberships
-    /// in notifications are ignored.
+    /// If the configured membership has no version: the newest version that this server has been
+    /// part of. Older memberships in notifications are ignored.
     pub outdated_before: Zxid,
     /// `tickTime`
     pub tick: Millis,
@@ -24,16 +24,18 @@ pub struct ZabOptions {
     /// `zookeeper.fastleader.minNotificationInterval`, `maxNotificationInterval`
     pub notification_min: Millis,
     pub notification_max: Millis,
-    /// How long a quorum of equal votes waits for a better one (ZooKeeper's `finalizeWait`). It ends early once every
-    /// reachable voter has voted.
+    /// How long a quorum of equal votes waits for a better one (ZooKeeper's `finalizeWait`). It
+    /// ends early once every reachable voter has voted.
     pub finalize_wait: Millis,
     /// `zookeeper.leader.maxTimeToWaitForEpoch`; `None`: off.
     pub epoch_wait_max: Option<Millis>,
     /// `zookeeper.commitLogCount`: committed transactions kept in memory for DIFF.
     pub commit_log_count: usize,
-    /// `zookeeper.testingonly.initialZxid`: an epoch's counter starts after this. Nonzero only in tests of the rollover.
+    /// `zookeeper.testingonly.initialZxid`: an epoch's counter starts after this. Nonzero only in
+    /// tests of the rollover.
     pub counter_initial: u32,
-    /// An epoch's last counter, after which a new epoch starts, as in ZooKeeper. Lower only in tests.
+    /// An epoch's last counter, after which a new epoch starts, as in ZooKeeper. Lower only in
+    /// tests.
     pub counter_max: u32,
     /// `zookeeper.forceSnapshotSync`
     pub force_snapshot_sync: bool,
@@ -42,13 +44,14 @@ pub struct ZabOptions {
     /// `zookeeper.leader.maxConcurrentSnapSyncs`, `maxConcurrentDiffSyncs` (observers only).
     pub snapshot_syncs_max: u32,
     pub diff_syncs_max: u32,
-    /// `observer.election.DelayMs`: the bound of an observer's random pause before an election, which spreads their
-    /// reconnections.
+    /// `observer.election.DelayMs`: the bound of an observer's random pause before an election,
+    /// which spreads their reconnections.
     pub observer_election_delay: Millis,
     /// Seeds the random pauses. It should differ between processes.
     pub seed: u64,
-    /// `reconfigEnabled`: the first membership gets a version, and newer ones are adopted from the leader or, during an
-    /// election, from notifications (EL052). Otherwise only the local files count.
+    /// `reconfigEnabled`: the first membership gets a version, and newer ones are adopted from the
+    /// leader or, during an election, from notifications (EL052). Otherwise only the local files
+    /// count.
     pub reconfig_enabled: bool,
 }
 
@@ -91,8 +94,9 @@ impl ZabOptions {
 pub struct Features {
     /// `oraclePath`: one of two voters may form a quorum alone while the oracle authorises it.
     pub oracle: bool,
-    /// `observerMasterPort`. As a follower, this server accepts observers and keeps this many bytes of commits in memory for them.
-    /// As an observer, it may name a follower in [`crate::Output::DialLeader`], which is to be dialled on that port.
+    /// `observerMasterPort`. As a follower, this server accepts observers and keeps this many bytes
+    /// of commits in memory for them. As an observer, it may name a follower in
+    /// [`crate::Output::DialLeader`], which is to be dialled on that port.
     pub observer_master_bytes: Option<usize>,
     /// Lowers the limit on the committed transactions that are kept in memory.
     pub history_bytes_max: Option<usize>,
@@ -103,12 +107,14 @@ pub struct Features {
 pub struct Durable {
     pub accepted_epoch: Epoch,
     pub current_epoch: Epoch,
-    /// The last transaction in the log; the tree has it applied. [`Zxid::NONE`] where an empty database may not be trusted:
-    /// such a server does not vote for itself (EL036).
+    /// The last transaction in the log; the tree has it applied. [`Zxid::NONE`] where an empty
+    /// database may not be trusted: such a server does not vote for itself (EL036).
     pub last_logged: Zxid,
-    /// Synced data is corrupt or missing ([`crate::degraded`]). `last_logged` is then [`Zxid::NONE`].
+    /// Synced data is corrupt or missing ([`crate::degraded`]). `last_logged` is then
+    /// [`Zxid::NONE`].
     pub is_wounded: bool,
-    /// The end of the log, oldest first, contiguous up to `last_logged`: at most `commit_log_count`, perhaps none.
+    /// The end of the log, oldest first, contiguous up to `last_logged`: at most
+    /// `commit_log_count`, perhaps none.
     pub recent: Vec<(Zxid, TxnBytes)>,
     /// The zxid before the oldest of `recent`; `last_logged` where there are none.
     pub recent_after: Zxid,

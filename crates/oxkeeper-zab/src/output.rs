@@ -7,37 +7,40 @@ use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::persist::{Persist, TxnBytes};
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 
-/// Everything that [`crate::Zab::handle`] produces. Zab only appends and sets flags; the caller drains and clears them.
+/// Everything that [`crate::Zab::handle`] produces. Zab only appends and sets flags; the caller
+/// drains and clears them.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Outputs {
     /// Effects that must be carried out in this order.
     pub ordered: Vec<Output>,
-    /// Read the oracle once the next batch of inputs has arrived, and pass [`crate::Event::Oracle`] ahead of that batch.
-    /// So a grant is never older than the disk completion or `sync` that it lets through, even if the process was paused.
-    /// [`crate::Zab::next_deadline`] bounds the wait for that batch.
+    /// Read the oracle once the next batch of inputs has arrived, and pass [`crate::Event::Oracle`]
+    /// ahead of that batch. So a grant is never older than the disk completion or `sync` that it
+    /// lets through, even if the process was paused. [`crate::Zab::next_deadline`] bounds the wait
+    /// for that batch.
     pub query_oracle: bool,
-    /// [`crate::Event::RequestSnapshot`] took effect. It does not while the disk is finishing an earlier repair; retry later.
+    /// [`crate::Event::RequestSnapshot`] took effect. It does not while the disk is finishing an
+    /// earlier repair; retry later.
     pub repair_started: bool,
 }
 
 /// One effect in [`Outputs::ordered`].
 #[derive(Clone, Debug)]
 pub enum Output {
-    /// Send to a member's election port, dialling if necessary. The I/O layer queues only the newest notification per
-    /// member, and resends it on a new connection (EL031).
+    /// Send to a member's election port, dialling if necessary. The I/O layer queues only the
+    /// newest notification per member, and resends it on a new connection (EL031).
     Notify {
         to: ServerId,
         notification: Notification,
     },
-    /// A probe. Unlike `Notify`, it is sent only on an open, idle connection, replaces nothing and is never resent. Without
-    /// a connection, one is dialled for the next probe.
+    /// A probe. Unlike `Notify`, it is sent only on an open, idle connection, replaces nothing and
+    /// is never resent. Without a connection, one is dialled for the next probe.
     Ask {
         to: ServerId,
         notification: Notification,
     },
-    /// Connect to this member's quorum port. The response is `LeaderConnected` or `LeaderUnreachable`. A role change
-    /// cancels the dial.
+    /// Connect to this member's quorum port. The response is `LeaderConnected` or
+    /// `LeaderUnreachable`. A role change cancels the dial.
     DialLeader {
         leader: ServerId,
     },
@@ -45,14 +48,16 @@ pub enum Output {
         link: LinkId,
         packet: Packet,
     },
-    /// Flush without blocking, then close. No `LinkClosed` is required, and later input from the link is ignored.
+    /// Flush without blocking, then close. No `LinkClosed` is required, and later input from the
+    /// link is ignored.
     CloseLink {
         link: LinkId,
         why: LinkEnd,
     },
     /// A disk request. The disk must complete them in order.
     Persist(Persist),
-    /// Learners only: the next transaction in the log, for the replica to queue. Its append precedes this output.
+    /// Learners only: the next transaction in the log, for the replica to queue. Its append
+    /// precedes this output.
     Proposed {
         zxid: Zxid,
         txn: TxnBytes,

@@ -34,7 +34,8 @@ pub struct ZabReport {
     pub accepted_epoch: Epoch,
     pub current_epoch: Epoch,
     pub last_logged: Zxid,
-    /// The highest zxid known to be committed; [`Zxid::ZERO`] until this process has synchronised or led.
+    /// The highest zxid known to be committed; [`Zxid::ZERO`] until this process has synchronised
+    /// or led.
     pub last_committed: Zxid,
     /// Members that vote, of all configurations in force.
     pub voters: BTreeSet<ServerId>,
@@ -65,6 +66,7 @@ impl ZabReport {
     pub fn is_established_leader(&self) -> bool {
         self.standing == Standing::Leading(Phase::Broadcast)
     }
+
     /// `mntr`: followers that are synced, and observers that are.
     pub fn synced_followers(&self) -> usize {
         self.learners
@@ -72,6 +74,7 @@ impl ZabReport {
             .filter(|l| l.synced && !l.observer)
             .count()
     }
+
     pub fn synced_observers(&self) -> usize {
         self.learners
             .iter()

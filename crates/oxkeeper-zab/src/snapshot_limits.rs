@@ -1,13 +1,15 @@
 //! Extra time for learners that cannot store a snapshot within `initLimit`.
 //!
-//! The protocol has no heartbeat in that phase, so a slow disk looks like a dead server. With a fixed limit such a learner would
-//! be sent snapshots forever. Each timeout therefore doubles its limit, until it has synchronised.
+//! The protocol has no heartbeat in that phase, so a slow disk looks like a dead server. With a
+//! fixed limit such a learner would be sent snapshots forever. Each timeout therefore doubles its
+//! limit, until it has synchronised.
 
 use std::collections::BTreeMap;
 
 use oxkeeper_types::ServerId;
 
 const FACTOR_MAX: i64 = 64;
+
 /// Learners choose their own IDs, so the table needs a bound.
 const LEARNERS_MAX: usize = 1024;
 

@@ -1,8 +1,8 @@
-//! Chooses between DIFF, TRUNC and SNAP from the leader's window and the learner's last zxid (ZooKeeper's
-//! `LearnerHandler.syncFollower`, QP060 to QP072).
+//! Chooses between DIFF, TRUNC and SNAP from the leader's window and the learner's last zxid
+//! (ZooKeeper's `LearnerHandler.syncFollower`, QP060 to QP072).
 //!
-//! Invariant: two histories that share a zxid are equal up to it. A zxid is proposed once, by its epoch's only leader, to
-//! followers that hold everything before it.
+//! Invariant: two histories that share a zxid are equal up to it. A zxid is proposed once, by its
+//! epoch's only leader, to followers that hold everything before it.
 
 use oxkeeper_proto::extension::capability;
 use oxkeeper_types::Zxid;
@@ -10,10 +10,12 @@ use oxkeeper_types::persist::TxnBytes;
 
 use crate::history::History;
 
-/// A bit of a learner's protocol version: it prefers TRUNC to SNAP even if a later epoch follows the truncation point.
+/// A bit of a learner's protocol version: it prefers TRUNC to SNAP even if a later epoch follows
+/// the truncation point.
 pub const TRUNCATES_ACROSS_EPOCHS: i32 = capability::TRUNCATES_ACROSS_EPOCHS.bits();
 
-/// How a synchronisation starts. The remaining committed transactions follow as PROPOSAL and COMMIT pairs.
+/// How a synchronisation starts. The remaining committed transactions follow as PROPOSAL and COMMIT
+/// pairs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SyncPlan {
     /// The learner's history is a prefix of ours.
@@ -49,11 +51,12 @@ pub(crate) fn choose(history: &History, learner_last: Zxid, means: Means) -> Syn
         };
     }
     if learner_last == Zxid::ZERO {
-        // An empty history may lack initial state that did not come from transactions (ZOOKEEPER-4352, BG018).
+        // An empty history may lack initial state that did not come from transactions
+        // (ZOOKEEPER-4352, BG018).
         return SyncPlan::Snap;
     }
-    // ZooKeeper reports ⟨epoch, 0⟩ after an election, or after a SNAP from a leader without transactions. No log holds that
-    // zxid.
+    // ZooKeeper reports ⟨epoch, 0⟩ after an election, or after a SNAP from a leader without
+    // transactions. No log holds that zxid.
     let is_epoch_start = learner_last.counter() == 0;
     if learner_last > offered {
         return if is_epoch_start || !is_in_logs(offered) {
@@ -90,8 +93,8 @@ fn inside(history: &History, learner_last: Zxid, means: Means) -> SyncPlan {
             after: learner_last,
         };
     }
-    // The learner has a transaction that was never committed.
-    // It has all earlier ones of its epoch, so it has `previous` if that is one. ZooKeeper does not use this (QP071).
+    // The learner has a transaction that was never committed. It has all earlier ones of its epoch,
+    // so it has `previous` if that is one. ZooKeeper does not use this (QP071).
     let has_previous = means.across_epochs && previous.epoch() == learner_last.epoch();
     let is_same_epoch = next.is_some_and(|next| next.epoch() == learner_last.epoch());
     if (is_same_epoch || has_previous) && is_in_logs(previous) {
@@ -101,14 +104,14 @@ fn inside(history: &History, learner_last: Zxid, means: Means) -> SyncPlan {
     }
 }
 
-/// Whether a log can be truncated to `zxid`. Zero and ⟨e, 0⟩ are not transactions, and ZooKeeper keeps the next transaction
-/// if it truncates there (BG029).
+/// Whether a log can be truncated to `zxid`. Zero and ⟨e, 0⟩ are not transactions, and ZooKeeper
+/// keeps the next transaction if it truncates there (BG029).
 fn is_in_logs(zxid: Zxid) -> bool {
     zxid.counter() > 0
 }
 
-/// Plans again with `older`, the log on disk after the learner's last zxid. It must reach the window without a gap. The
-/// caller omits its uncommitted entries (ZOOKEEPER-2846, BG019).
+/// Plans again with `older`, the log on disk after the learner's last zxid. It must reach the
+/// window without a gap. The caller omits its uncommitted entries (ZOOKEEPER-2846, BG019).
 pub(crate) fn choose_with_log(
     history: &History,
     learner_last: Zxid,

@@ -1,6 +1,7 @@
 //! A test harness for one server: feeds it events and returns transcripts of its outputs.
 //!
-//! A transcript has one line for each output, notifications left out. Numbers are as in ⟨epoch, counter⟩: `2.1`.
+//! A transcript has one line for each output, notifications left out. Numbers are as in ⟨epoch,
+//! counter⟩: `2.1`.
 
 use std::collections::VecDeque;
 
@@ -19,6 +20,7 @@ use crate::{
 pub(crate) const fn z(epoch: i64, counter: i64) -> Zxid {
     Zxid((epoch << 32) | counter)
 }
+
 fn short(zxid: Zxid) -> String {
     if zxid == Zxid::NONE {
         "-1".into()
@@ -26,9 +28,11 @@ fn short(zxid: Zxid) -> String {
         format!("{}.{}", zxid.epoch().0, zxid.counter())
     }
 }
+
 pub(crate) fn txn() -> Bytes {
     Bytes::from_static(b"txn")
 }
+
 /// A failed write.
 pub(crate) fn error_txn() -> Bytes {
     let mut bytes = vec![0; 36];
@@ -40,6 +44,7 @@ pub(crate) fn error_txn() -> Bytes {
 pub(crate) fn ensemble() -> Ensemble {
     members(&[1, 2, 3], &[4], Zxid::ZERO)
 }
+
 pub(crate) fn members(voters: &[i64], observers: &[i64], version: Zxid) -> Ensemble {
     let member = |id: &i64, role| {
         Member::parse(
@@ -52,6 +57,7 @@ pub(crate) fn members(voters: &[i64], observers: &[i64], version: Zxid) -> Ensem
     let all = voters.chain(observers.iter().map(|id| member(id, "observer")));
     Ensemble::of_majority(all.map(|member| member.expect("a member")), version)
 }
+
 /// A reconfiguration.
 pub(crate) fn members_txn(members: &Ensemble) -> Bytes {
     let data = Some(members.to_string().into());
@@ -101,9 +107,11 @@ impl Bench {
     pub fn new(me: i64, durable: Durable) -> Bench {
         Bench::with(ZabOptions::new(ServerId(me), ensemble()), durable)
     }
+
     pub fn with(options: ZabOptions, durable: Durable) -> Bench {
         Bench::with_features(options, Features::default(), durable)
     }
+
     pub fn with_features(options: ZabOptions, features: Features, durable: Durable) -> Bench {
         let zab = Zab::with_features(options, features, durable, Millis(0));
         let mut bench = Bench {
@@ -137,18 +145,22 @@ impl Bench {
         let out = self.outputs(event);
         self.take(out)
     }
+
     pub fn oracle(&mut self, is_granted: bool) -> Vec<String> {
         self.step(Event::Oracle { is_granted })
     }
+
     pub fn packet(&mut self, link: u64, packet: Packet) -> Vec<String> {
         self.step(Input::Packet {
             link: LinkId(link),
             packet,
         })
     }
+
     pub fn closed(&mut self, link: u64) -> Vec<String> {
         self.step(Input::LinkClosed { link: LinkId(link) })
     }
+
     pub fn pass(&mut self, ms: i64) -> Vec<String> {
         self.now += ms;
         self.step(Input::Tick)
@@ -215,6 +227,7 @@ impl Bench {
             Persist::RollLog => Vec::new(),
         }
     }
+
     /// Completes all disk requests.
     pub fn disk(&mut self) -> Vec<String> {
         let mut lines = Vec::new();
@@ -223,10 +236,12 @@ impl Bench {
         }
         lines
     }
+
     /// Drops the disk requests, so that the test can complete them itself.
     pub fn forget_disk(&mut self) {
         self.disk.clear();
     }
+
     pub fn is_disk_idle(&self) -> bool {
         self.disk.is_empty()
     }
@@ -283,6 +298,7 @@ impl Bench {
         lines.extend(self.packet(link, hello(server, accepted)));
         lines
     }
+
     pub fn ack_epoch(&mut self, link: u64, current: Option<i64>, last_zxid: Zxid) -> Vec<String> {
         self.packet(
             link,
@@ -293,6 +309,7 @@ impl Bench {
             }),
         )
     }
+
     /// An ACKEPOCH that requests a snapshot. `kept` is the learner's real last zxid.
     pub fn ack_epoch_for_snapshot(
         &mut self,
@@ -307,9 +324,11 @@ impl Bench {
         };
         self.packet(link, Packet::AckEpoch(ack))
     }
+
     pub fn ack(&mut self, link: u64, zxid: Zxid) -> Vec<String> {
         self.packet(link, Packet::Ack { zxid })
     }
+
     pub fn pong(&mut self, link: u64) -> Vec<String> {
         self.packet(
             link,
@@ -319,17 +338,21 @@ impl Bench {
             },
         )
     }
+
     pub fn propose(&mut self) -> Vec<String> {
         let zxid = self.zab.next_zxid().expect("an established leader");
         self.step(Input::Propose { zxid, txn: txn() })
     }
+
     /// Server 1 with a log through ⟨1,n⟩ leads epoch 2; server 2 is synced on link 2.
     pub fn established(n: i64) -> Bench {
         Bench::established_with(ZabOptions::new(ServerId(1), ensemble()), n)
     }
+
     pub fn established_with(options: ZabOptions, n: i64) -> Bench {
         Bench::established_with_features(options, Features::default(), n)
     }
+
     pub fn established_with_features(options: ZabOptions, features: Features, n: i64) -> Bench {
         let mut bench = Bench::with_features(options, features, durable(n));
         bench.elect(1);
@@ -343,6 +366,7 @@ impl Bench {
         bench.ack(2, z(epoch, 0));
         bench
     }
+
     /// Another learner, through all phases.
     pub fn sync(&mut self, link: u64, server: i64, last: Zxid) -> Vec<String> {
         let epoch = self.zab.report().epoch.expect("agreed").0;
@@ -354,10 +378,12 @@ impl Bench {
 
     // ---- as a learner
 
-    /// Server 1, or the observer 4, with a log through ⟨1,n⟩ has sent ACKEPOCH of epoch 2 to server 3 on link 9.
+    /// Server 1, or the observer 4, with a log through ⟨1,n⟩ has sent ACKEPOCH of epoch 2 to server
+    /// 3 on link 9.
     pub fn discovered(me: i64, n: i64) -> Bench {
         Bench::discovered_with(ZabOptions::new(ServerId(me), ensemble()), n)
     }
+
     pub fn discovered_with(options: ZabOptions, n: i64) -> Bench {
         let is_observer = options.me == ServerId(4);
         let mut bench = Bench::with(options, durable(n));
@@ -377,6 +403,7 @@ impl Bench {
         bench.disk();
         bench
     }
+
     /// Finds an established leader as a late joiner.
     pub fn find_leader(&mut self, leader: i64) {
         for (voter, state) in [
@@ -404,10 +431,12 @@ impl Bench {
             "the observer has found the leader"
         );
     }
+
     /// As `discovered`, then in broadcast after an empty DIFF.
     pub fn following(me: i64, n: i64) -> Bench {
         Bench::following_with(ZabOptions::new(ServerId(me), ensemble()), n)
     }
+
     pub fn following_with(options: ZabOptions, n: i64) -> Bench {
         let mut bench = Bench::discovered_with(options, n);
         bench.packet(9, Packet::Diff { zxid: z(1, n) });
@@ -437,21 +466,25 @@ pub(crate) fn hello(server: i64, accepted: i64) -> Packet {
         }
     }
 }
+
 pub(crate) fn new_leader(epoch: i64) -> Packet {
     Packet::NewLeader {
         epoch: Epoch(epoch),
         config: None,
     }
 }
+
 pub(crate) fn up_to_date() -> Packet {
     Packet::UpToDate { zxid: Zxid::NONE }
 }
+
 pub(crate) fn proposal(epoch: i64, counter: i64) -> Packet {
     Packet::Proposal {
         zxid: z(epoch, counter),
         txn: txn(),
     }
 }
+
 pub(crate) fn commit(epoch: i64, counter: i64) -> Packet {
     Packet::Commit {
         zxid: z(epoch, counter),

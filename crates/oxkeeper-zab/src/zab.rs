@@ -1,4 +1,5 @@
-//! The entry point: routes each event to the current role, and handles the transitions between roles.
+//! The entry point: routes each event to the current role, and handles the transitions between
+//! roles.
 
 mod leases;
 mod notifications;
@@ -36,7 +37,8 @@ use crate::options::{Durable, Features, ZabOptions};
 use crate::output::{LinkEnd, Members, Notice, Output, Outputs, RoleChange};
 use crate::report::{Standing, ZabReport};
 
-/// The most learners that may wait for this server's election to end. Further connections are closed.
+/// The most learners that may wait for this server's election to end. Further connections are
+/// closed.
 const EARLY_LEARNERS_MAX: usize = 256;
 
 /// After more consecutive failed attempts to join a leader, a voter pauses before each election.
@@ -268,29 +270,34 @@ impl Zab {
         }
     }
 
-    /// The zxid of the next proposal. `None` unless leading, and when the epoch's counter is exhausted: the leader then
-    /// steps down once everything is committed.
+    /// The zxid of the next proposal. `None` unless leading, and when the epoch's counter is
+    /// exhausted: the leader then steps down once everything is committed.
     pub fn next_zxid(&self) -> Option<Zxid> {
         match &self.role {
             Role::Leading(leader) => leader.next_zxid(&self.core),
             _ => None,
         }
     }
+
     /// The active configuration.
     pub fn ensemble(&self) -> &Ensemble {
         self.core.election.ensemble()
     }
+
     /// The proposed, uncommitted membership. There is at most one.
     pub fn proposed_ensemble(&self) -> Option<&Ensemble> {
         self.core.election.proposed()
     }
-    /// Leading only: whether a quorum of `members` is synchronised. Otherwise proposing them would block all commits.
+
+    /// Leading only: whether a quorum of `members` is synchronised. Otherwise proposing them would
+    /// block all commits.
     pub fn has_synced(&self, members: &Ensemble) -> bool {
         matches!(&self.role, Role::Leading(leader) if leader.has_synced(&self.core, members))
     }
-    /// ⟨epoch, 0⟩ on an established leader (ZooKeeper's `Leader.startZkServer`) and on learners that installed its
-    /// snapshot. They report it as their last zxid until the first proposal, and accept clients that have seen no later
-    /// zxid.
+
+    /// ⟨epoch, 0⟩ on an established leader (ZooKeeper's `Leader.startZkServer`) and on learners
+    /// that installed its snapshot. They report it as their last zxid until the first proposal, and
+    /// accept clients that have seen no later zxid.
     pub fn epoch_began(&self) -> Option<Zxid> {
         match &self.role {
             Role::Looking(_) => None,
@@ -301,18 +308,22 @@ impl Zab {
             Role::Following(follower) => follower.epoch_began(),
         }
     }
+
     /// Whether this server has lost synced data and has not been repaired yet.
     pub fn is_degraded(&self) -> bool {
         self.core.health.is_degraded()
     }
+
     /// Whether a truncation or a snapshot installation is pending. No election begins meanwhile.
     pub fn is_replacing(&self) -> bool {
         self.core.disk.is_replacing()
     }
+
     /// The quorum rule in force.
     pub fn quorums(&self) -> &crate::quorum::Quorums {
         self.core.quorums()
     }
+
     pub fn last_logged(&self) -> Zxid {
         self.core.history.last_logged()
     }
@@ -320,6 +331,7 @@ impl Zab {
     pub fn confirm_number(&self) -> u64 {
         self.core.confirm_number
     }
+
     /// Leading: the learner in broadcast on this link.
     pub fn learner_of(&self, link: LinkId) -> Option<ServerId> {
         match &self.role {
@@ -327,6 +339,7 @@ impl Zab {
             _ => None,
         }
     }
+
     /// Following or observing, as soon as the leader is connected.
     pub fn leader_link(&self) -> Option<LinkId> {
         match &self.role {
@@ -423,7 +436,8 @@ impl Zab {
         self.begin_election(now, out);
     }
 
-    /// Joins a designated leader without an election (ZooKeeper's `QuorumPeer.updateServerState`), if this server is ready.
+    /// Joins a designated leader without an election (ZooKeeper's `QuorumPeer.updateServerState`),
+    /// if this server is ready.
     fn follow_successor(&mut self, now: Millis, leader: ServerId, out: &mut Vec<Output>) {
         let can_be = self.core.quorums().is_voter(leader) && !self.core.health.is_degraded();
         if !can_be || !self.is_ready_to_look() {
@@ -463,8 +477,8 @@ impl Zab {
             self.failed_attempts.saturating_add(1)
         };
         let pause = match self.core.election.observes() {
-            // A leader that cannot be followed, such as one below our accepted epoch, is found again at once. Avoid a busy
-            // loop.
+            // A leader that cannot be followed, such as one below our accepted epoch, is found
+            // again at once. Avoid a busy loop.
             false if self.failed_attempts > FAILED_ATTEMPTS_MAX => self.core.options.finalize_wait,
             false => Millis(0),
             true => self.core.observer_pause(),
@@ -473,8 +487,8 @@ impl Zab {
         out.push(Output::Role(RoleChange::Looking));
     }
 
-    /// The vote is unknown while the history is being replaced or the degraded marker removed. A server with a hung disk
-    /// can neither lead nor follow.
+    /// The vote is unknown while the history is being replaced or the degraded marker removed. A
+    /// server with a hung disk can neither lead nor follow.
     fn is_ready_to_look(&self) -> bool {
         !self.core.disk.is_replacing()
             && !self.core.disk.is_silent()
@@ -595,9 +609,10 @@ impl Zab {
         }
     }
 
-    /// Proposals that cannot be logged would pile up in memory, so the server gives up its role and stays out of elections
-    /// until the disk responds. It keeps a role that no other server could take over, as ZooKeeper does: its clients would
-    /// have nowhere to go. The I/O layer's backlog limit then bounds the memory.
+    /// Proposals that cannot be logged would pile up in memory, so the server gives up its role and
+    /// stays out of elections until the disk responds. It keeps a role that no other server could
+    /// take over, as ZooKeeper does: its clients would have nowhere to go. The I/O layer's backlog
+    /// limit then bounds the memory.
     fn on_silent_disk(&mut self, now: Millis, out: &mut Vec<Output>) {
         let keeps_role = match &self.role {
             Role::Leading(leader) => !leader.is_replaceable(&self.core),

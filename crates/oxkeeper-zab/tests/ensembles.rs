@@ -1,4 +1,5 @@
-//! Random and scripted fault schedules. `ZAB_SEED` runs one seed, and `ZAB_SEEDS` sets their number.
+//! Random and scripted fault schedules. `ZAB_SEED` runs one seed, and `ZAB_SEEDS` sets their
+//! number.
 
 mod members;
 mod reconfiguration;
@@ -140,7 +141,8 @@ fn nothing_committed_is_lost_under_random_faults() {
             .sum::<u64>();
     }
     println!(
-        "{seeds} seeds: {epochs} epochs, {committed} transactions, {confirmed} confirmations, by {ways:?}"
+        "{seeds} seeds: {epochs} epochs, {committed} transactions, {confirmed} confirmations, by \
+         {ways:?}"
     );
     assert!(
         seeds < 100 || ways.len() == 5,

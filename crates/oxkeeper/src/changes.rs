@@ -19,8 +19,8 @@ use std::sync::atomic::Ordering::Relaxed;
 #[derive(clap::Args)]
 #[command(
     after_help = "A server's newest logged transactions may not have been committed.\n\n\
-                        Exit status: 0 complete, 1 error, 3 partial.\n\n\
-                        Example:\n  oxkeeper changes -R --since 2d /backup/zookeeper /app"
+                  Exit status: 0 complete, 1 error, 3 partial.\n\n\
+                  Example:\n  oxkeeper changes -R --since 2d /backup/zookeeper /app"
 )]
 pub struct ChangesArguments {
     /// A data directory, a zoo.cfg or a backup archive; it is only read
@@ -119,7 +119,8 @@ impl ChangesArguments {
             ));
         } else {
             found.notes.push(
-                "if the servers no longer have these logs, undo with --export-before ZXID and the shell's import -R"
+                "if the servers no longer have these logs, undo with --export-before ZXID and the \
+                 shell's import -R"
                     .into(),
             );
         }

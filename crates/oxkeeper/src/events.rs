@@ -14,7 +14,7 @@ use std::sync::Arc;
 #[derive(clap::Args)]
 #[command(
     after_help = "For the events of all members, run: oxkeeper cli --server HOST:PORT events\n\n\
-                        Example:\n  oxkeeper events --since today /etc/oxkeeper/zoo.cfg"
+                  Example:\n  oxkeeper events --since today /etc/oxkeeper/zoo.cfg"
 )]
 pub struct EventsArguments {
     /// A zoo.cfg or a data directory; its server may be running

@@ -1,4 +1,5 @@
-//! A start on a disk without free space waits, so that a supervisor does not restart the server in a loop.
+//! A start on a disk without free space waits, so that a supervisor does not restart the server in
+//! a loop.
 
 use oxkeeper_server::shared::options::FileOptions;
 use oxkeeper_server::storage::space::{Lack, probe};
@@ -8,10 +9,12 @@ use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Returns false if it was interrupted. Call it before taking the directories' lock, which `cleanup` needs.
+/// Returns false if it was interrupted. Call it before taking the directories' lock, which
+/// `cleanup` needs.
 pub fn wait_for_space(files: &FileOptions, is_interrupted: &dyn Fn() -> bool) -> bool {
     let dirs = [&files.dirs.logs, &files.dirs.snapshots];
-    // Enough for the epoch files and the first block of a log. On a first start, `dir` does not exist yet.
+    // Enough for the epoch files and the first block of a log. On a first start, `dir` does not
+    // exist yet.
     let lack = |dir: &Path| {
         let (dir, space) = dir
             .ancestors()
@@ -45,8 +48,8 @@ pub fn wait_for_space(files: &FileOptions, is_interrupted: &dyn Fn() -> bool) ->
     }
     if let Some((dir, lack)) = exhausted() {
         tracing::error!(
-            "the disk of {} is full{}, so the server waits before it starts. Run `oxkeeper cleanup`, remove other files \
-             or grow the volume",
+            "the disk of {} is full{}, so the server waits before it starts. Run `oxkeeper \
+             cleanup`, remove other files or grow the volume",
             dir.display(),
             lack.suffix()
         );

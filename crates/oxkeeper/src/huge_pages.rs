@@ -1,9 +1,10 @@
 //! Moves a large heap to huge pages after it has grown.
 //!
-//! The kernel frees a killed process's memory before it closes its sockets, so the other members notice a dead leader only then,
-//! and huge pages are freed much faster (docs/BENCHMARKS.md, Failover). `MADV_HUGEPAGE` would work too, but then every partly
-//! used huge page counts in full, even in an empty server. This collapses only ranges that are mostly resident, at the cost of
-//! one background copy.
+//! The kernel frees a killed process's memory before it closes its sockets, so the other members
+//! notice a dead leader only then, and huge pages are freed much faster (docs/BENCHMARKS.md,
+//! Failover). `MADV_HUGEPAGE` would work too, but then every partly used huge page counts in full,
+//! even in an empty server. This collapses only ranges that are mostly resident, at the cost of one
+//! background copy.
 
 use std::collections::BTreeSet;
 use std::fs::{File, read_to_string};
@@ -15,24 +16,32 @@ use std::time::Duration;
 
 const ENABLED: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
 const HUGE_SIZE: &str = "/sys/kernel/mm/transparent_hugepage/hpage_pmd_size";
+
 /// How often the process size is checked. The whole tree is covered soon after a start.
 const INTERVAL: Duration = Duration::from_millis(200);
+
 /// A process this small is gone in a few milliseconds anyway.
 const SMALL: u64 = 32 << 20;
+
 /// Growth since the last pass that makes another one worthwhile.
 const GROWTH: u64 = 8 << 20;
-/// A range is collapsed if at most one page in this many is not resident; those pages then become resident. The allocator leaves
-/// a tenth to a quarter of most ranges unused.
+
+/// A range is collapsed if at most one page in this many is not resident; those pages then become
+/// resident. The allocator leaves a tenth to a quarter of most ranges unused.
 const UNUSED_PART: usize = 4;
-/// Huge pages per call. The call does not report which ones failed and may stop at the first failure, so its whole range is
-/// retried.
+
+/// Huge pages per call. The call does not report which ones failed and may stop at the first
+/// failure, so its whole range is retried.
 const BATCH_PAGES: usize = 16;
+
 /// Bytes of `pagemap` for one page.
 const ENTRY: usize = 8;
+
 /// `libc` lacks this constant for musl.
 const MADV_COLLAPSE: libc::c_int = 25;
 
-/// Starts the monitoring thread, unless huge pages are unsupported or disabled. It runs until the process exits.
+/// Starts the monitoring thread, unless huge pages are unsupported or disabled. It runs until the
+/// process exits.
 pub fn start(memory_limit: &'static AtomicU64) {
     let Some(mut heap) = Heap::open() else { return };
     let spawned = std::thread::Builder::new()
@@ -116,7 +125,8 @@ impl Heap {
         Ok(pages * self.page as u64)
     }
 
-    /// Whether a process of this many bytes is large enough, far from its limit, and has grown by enough.
+    /// Whether a process of this many bytes is large enough, far from its limit, and has grown by
+    /// enough.
     fn is_due(&mut self, resident: u64) -> bool {
         self.resident = self.resident.min(resident);
         let due =
@@ -172,8 +182,8 @@ impl Heap {
 #[allow(unsafe_code)]
 fn collapse(range: &Range<usize>) -> io::Result<()> {
     let start = std::ptr::with_exposed_provenance_mut(range.start);
-    // SAFETY: this advice changes which pages hold the bytes and never the bytes, and a range that is not mapped any more
-    // is an error and nothing else; so it is sound for any address.
+    // SAFETY: this advice changes which pages hold the bytes and never the bytes, and a range that
+    // is not mapped any more is an error and nothing else; so it is sound for any address.
     match unsafe { libc::madvise(start, range.len(), MADV_COLLAPSE) } {
         0 => Ok(()),
         _ => Err(io::Error::last_os_error()),

@@ -66,7 +66,7 @@ enum Command {
     /// Move a stopped member's data aside, so that it copies the ensemble's
     #[command(
         after_help = "The files go to version-2/replaced-ZXID; nothing is deleted.\n\n\
-                            Example:\n  oxkeeper rejoin /etc/oxkeeper/zoo.cfg"
+                      Example:\n  oxkeeper rejoin /etc/oxkeeper/zoo.cfg"
     )]
     Rejoin {
         /// The member's configuration file

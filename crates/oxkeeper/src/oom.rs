@@ -8,7 +8,8 @@ use std::{fs, process, thread};
 const CGROUP: &str = "/sys/fs/cgroup";
 const INTERVAL: Duration = Duration::from_millis(2);
 
-/// Makes this process end first when memory runs out. Linux would otherwise kill the largest, which is the server.
+/// Makes this process end first when memory runs out. Linux would otherwise kill the largest, which
+/// is the server.
 pub fn prefer_as_victim() {
     // Other systems have no such file, and a sandbox may deny it.
     let _ = fs::write("/proc/self/oom_score_adj", "1000");
@@ -24,8 +25,8 @@ pub fn prefer_as_victim() {
         }
 
         eprintln!(
-            "error: this container is about to run out of memory, which would kill all its processes. Raise its limit, \
-             or run the command outside it"
+            "error: this container is about to run out of memory, which would kill all its \
+             processes. Raise its limit, or run the command outside it"
         );
         process::exit(3);
     });

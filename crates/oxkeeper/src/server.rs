@@ -33,7 +33,8 @@ const EXIT_CONFIG: u8 = 2;
 #[command(
     override_usage = "oxkeeper server [OPTIONS] [ZOO_CFG]\n       \
                       oxkeeper server [OPTIONS] <PORT> <DATA_DIR> [TICK_TIME [MAX_CNXNS]]",
-    after_help = "SIGTERM, SIGHUP or Ctrl-C shuts down cleanly; a second SIGTERM or Ctrl-C exits at once.\n\n\
+    after_help = "SIGTERM, SIGHUP or Ctrl-C shuts down cleanly; a second SIGTERM or Ctrl-C exits \
+                  at once.\n\n\
                   Example:\n  oxkeeper server -Dzookeeper.snapCount=1000 /etc/oxkeeper/zoo.cfg"
 )]
 pub struct ServerArguments {
@@ -99,8 +100,8 @@ pub fn run(arguments: &ServerArguments) -> ExitCode {
     }
 }
 
-/// glibc reserves 64 MiB of address space for each thread's arena, although only C libraries use its allocator.
-/// Under `ulimit -v`, a dozen threads would leave nothing of 1 GiB.
+/// glibc reserves 64 MiB of address space for each thread's arena, although only C libraries use
+/// its allocator. Under `ulimit -v`, a dozen threads would leave nothing of 1 GiB.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code)]
 fn save_address_space() {
@@ -225,7 +226,8 @@ fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> Ex
     ExitCode::SUCCESS
 }
 
-/// The systemd unit gives up after [`EXIT_CONFIG`], but a name that does not resolve during boot may do so later.
+/// The systemd unit gives up after [`EXIT_CONFIG`], but a name that does not resolve during boot
+/// may do so later.
 fn awaits_dns(config: &Config) -> bool {
     let addresses = [
         &config.client.client_address,
@@ -269,7 +271,8 @@ fn set_aside(files: &FileOptions, last: Zxid) -> Result<(), StartError> {
     let moved = accept_loss_after(Arc::new(RealDisk), &files.dirs, &files.recover, last)?;
     if moved.is_empty() {
         tracing::info!(
-            "--accept-data-loss-after {last}: no repair is needed and nothing was moved; remove the option"
+            "--accept-data-loss-after {last}: no repair is needed and nothing was moved; remove \
+             the option"
         );
     }
     moved
@@ -328,7 +331,8 @@ fn failed(text: &str, code: u8) -> ExitCode {
     ExitCode::from(code)
 }
 
-/// Loads the file, the short form or the defaults, with the properties from the command line and the environment.
+/// Loads the file, the short form or the defaults, with the properties from the command line and
+/// the environment.
 fn configuration(arguments: &ServerArguments) -> Result<ServerConfig, String> {
     let main = match arguments.words.as_slice() {
         [] => MainSource::Defaults,

@@ -1,6 +1,7 @@
 //! Subcommands that parse their own arguments, mostly to stay compatible with ZooKeeper's scripts.
 //!
-//! clap never parses these. It only describes them, for `--help`, completions, man pages and the command reference.
+//! clap never parses these. It only describes them, for `--help`, completions, man pages and the
+//! command reference.
 
 use crate::{four_letter_word, oom, server};
 use clap::{Command, arg};
@@ -91,8 +92,9 @@ pub fn descriptions() -> [Command; 9] {
             .arg(log_dir())
             .arg(arg!(--"accept-data-loss-after" <ZXID> "Set aside all data after ZXID; prefer `oxkeeper resolve`"))
             .after_help(
-                "Exit status:\n  0  healthy\n  1  warnings, or damage that the server or its ensemble can repair\n  \
-                 2  the server would refuse to start\n  3  nothing to check, or a usage error\n\n\
+                "Exit status:\n  0  healthy\n  1  warnings, or damage that the server or its \
+                 ensemble can repair\n  2  the server would refuse to start\n  3  nothing to \
+                 check, or a usage error\n\n\
                  Example:\n  oxkeeper verify /etc/oxkeeper/zoo.cfg",
             ),
         tool("hash", "Compare the data of servers and backups by hash")
@@ -111,7 +113,8 @@ pub fn descriptions() -> [Command; 9] {
             .arg(arg!(<DATA_DIR> "The dataDir"))
             .arg(arg!(count: -n <COUNT> "Snapshots to keep, at least 3; must come last"))
             .after_help(
-                "On a full disk it keeps fewer snapshots, and replaces a stopped server's logs with\n\
+                "On a full disk it keeps fewer snapshots, and replaces a stopped server's logs \
+                 with\n\
                  a new one. That may need scratch space in TMPDIR (/var/tmp).\n\n\
                  Example:\n  oxkeeper cleanup /var/lib/oxkeeper -n 3",
             ),
@@ -144,7 +147,8 @@ pub fn descriptions() -> [Command; 9] {
             .arg(arg!(-n --nodes <N> "Report subtrees that differ by more than N nodes").required(true))
             .arg(arg!(-d --debug "Also print what is filtered out"))
             .arg(arg!(-i --interactive "Choose the depth or path at a prompt"))
-            .after_help("Example:\n  oxkeeper snapshot-compare -l snapshot.10 -r snapshot.20 -b 1000 -n 10"),
+            .after_help("Example:\n  oxkeeper snapshot-compare -l snapshot.10 -r snapshot.20 -b \
+                         1000 -n 10"),
         tool("snapshot-summary", "Count the nodes and bytes in each subtree of a snapshot")
             .arg(arg!(<SNAPSHOT> "A snapshot file"))
             .arg(arg!(<PATH> "The node to start from"))

@@ -17,7 +17,9 @@ fn the_shell_does_not_print_its_configuration() {
         ("zookeeper.client.secure=true", "password is wrong"),
     ] {
         let text = format!(
-            "{secure}\nzookeeper.ssl.keyStore.location={store}\nzookeeper.ssl.keyStore.password=hunter2\n"
+            "{secure}\n\
+             zookeeper.ssl.keyStore.location={store}\n\
+             zookeeper.ssl.keyStore.password=hunter2\n"
         );
         std::fs::write(scratch.0.join("client.properties"), text).unwrap();
         let mut command = shell(server.port, &scratch.0);

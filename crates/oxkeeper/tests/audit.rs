@@ -1,5 +1,5 @@
-//! The audit log of server processes: compared with ZooKeeper's recorded lines, in an ensemble, and when it cannot be
-//! written.
+//! The audit log of server processes: compared with ZooKeeper's recorded lines, in an ensemble, and
+//! when it cannot be written.
 
 #[path = "../../oxkeeper-compat/src/audit_story.rs"]
 mod story;

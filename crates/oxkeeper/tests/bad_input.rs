@@ -13,9 +13,11 @@ use std::time::Duration;
 const WAVES: usize = 50;
 const WAVES_AT_A_TIME: usize = 4;
 const PER_WAVE: usize = 200;
+
 /// Allowed growth of the server: less than 2 KiB per bad connection.
 const GROWTH_KIB_MAX: u64 = 16 << 10;
 const SLOW_READERS: usize = 10;
+
 /// Kinds of bad connections.
 const KINDS: usize = 12;
 
@@ -24,6 +26,7 @@ fn descriptors(server: &Single) -> usize {
         .unwrap()
         .count()
 }
+
 /// The number of log lines that explain a closed connection.
 fn reasons(server: &Single) -> usize {
     server
@@ -118,7 +121,8 @@ fn slow_reader(port: u16) -> TcpStream {
     socket
 }
 
-/// Sends requests until `stop`. Returns their number. A stall fails one, because the client disconnects.
+/// Sends requests until `stop`. Returns their number. A stall fails one, because the client
+/// disconnects.
 fn good_work(client: &Client, stop: &AtomicBool) -> u64 {
     let mut rounds = 0u64;
     while !stop.load(Ordering::Relaxed) {
@@ -132,7 +136,8 @@ fn good_work(client: &Client, stop: &AtomicBool) -> u64 {
     rounds
 }
 
-/// Runs concurrent waves and slow readers, and checks that each bad connection is closed and logged.
+/// Runs concurrent waves and slow readers, and checks that each bad connection is closed and
+/// logged.
 fn siege(server: &Single, client: &Client, waves: usize) {
     let (before, port) = (reasons(server), server.port);
     let stop = AtomicBool::new(false);
@@ -202,8 +207,13 @@ fn ten_thousand_bad_connections_harm_no_other_client() {
 #[test]
 fn clients_cannot_use_up_the_descriptors_that_the_log_needs() {
     let scratch = Scratch::new("descriptors");
-    let config = scratch
-        .config("maxClientCnxns=0\nnio.numSelectorThreads=2\nsnapCount=10\nnio.sessionlessCnxnTimeout=600000\n4lw.commands.whitelist=mntr");
+    let config = scratch.config(
+        "maxClientCnxns=0\n\
+         nio.numSelectorThreads=2\n\
+         snapCount=10\n\
+         nio.sessionlessCnxnTimeout=600000\n\
+         4lw.commands.whitelist=mntr",
+    );
     let mut command = std::process::Command::new("sh");
     command.args([
         "-c",

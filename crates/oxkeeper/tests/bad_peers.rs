@@ -1,4 +1,5 @@
-//! A thousand bad connections of every kind to each server's peer ports, while the ensemble continues to serve.
+//! A thousand bad connections of every kind to each server's peer ports, while the ensemble
+//! continues to serve.
 
 use crate::processes::*;
 use oxkeeper_client::CreateMode;
@@ -8,10 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const WAVES: u64 = 5;
+
 /// Connections per wave and peer port.
 const PER_PORT: u64 = 100;
+
 /// Allowed growth of a server.
 const GROWTH_KIB_MAX: u64 = 64 << 10;
+
 /// Additional threads that a server may have while a whole wave is connected.
 const MORE_THREADS_MAX: u64 = 200;
 
@@ -44,8 +48,8 @@ fn bad(kind: u64, election: bool, random: &mut Random) -> Vec<u8> {
         0 => Vec::new(),
         1 => random.bytes(64),
         2 => b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n".to_vec(),
-        // Initial messages that are truncated, too long or of an unknown version; then incomplete and meaningless
-        // messages.
+        // Initial messages that are truncated, too long or of an unknown version; then incomplete
+        // and meaningless messages.
         3 => election(greeting(99, 11)[..20].to_vec()),
         4 => election(greeting(99, i32::MAX)),
         5 => election((-7i64).to_be_bytes().to_vec()),
@@ -65,8 +69,8 @@ fn bad(kind: u64, election: bool, random: &mut Random) -> Vec<u8> {
             ]
             .concat(),
         ),
-        // Packets that are too long, truncated, out of order or of an unknown type; an unknown learner with the highest
-        // epoch.
+        // Packets that are too long, truncated, out of order or of an unknown type; an unknown
+        // learner with the highest epoch.
         8 => packet(11, 0, i32::MAX, b""),
         9 => packet(11, 0, 500_000, &random.bytes(10_000)),
         10 => packet(2, 0x1_0000_0001, 4, b"abcd"),

@@ -74,7 +74,9 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 fn stores(prefix: &str, keys: &str, trust: &str) -> String {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../oxkeeper-tls/tests");
     format!(
-        "{prefix}keyStore.location={dir}/{keys}\n{prefix}keyStore.password=secret\n{prefix}trustStore.location={dir}/{trust}\n"
+        "{prefix}keyStore.location={dir}/{keys}\n\
+         {prefix}keyStore.password=secret\n\
+         {prefix}trustStore.location={dir}/{trust}\n"
     )
 }
 
@@ -185,8 +187,11 @@ fn checks_the_sasl_set_up() {
     let trio = Trio::new("check-quorum-sasl", |id, text, _| {
         let fips = if id == 2 { "fips-mode=true" } else { "" };
         format!(
-            "{text}\n{lines}quorum.auth.enableSasl=true\nquorum.auth.server.saslLoginContext=Server\n\
-             quorum.auth.learner.saslLoginContext=Client\n{fips}\n"
+            "{text}\n\
+             {lines}quorum.auth.enableSasl=true\n\
+             quorum.auth.server.saslLoginContext=Server\n\
+             quorum.auth.learner.saslLoginContext=Client\n\
+             {fips}\n"
         )
     });
     check(&trio.config(2)).expect("warn", "does not disable DIGEST-MD5");
@@ -221,8 +226,12 @@ fn fails_if_sasl_is_configured_but_no_client_can_log_in() {
     );
     fs::write(&jaas, "").unwrap();
     check(&scratch.config(&file)).expect("fail sasl", "has no section Server (it has: none)");
-    fs::write(&jaas, "Client { org.apache.zookeeper.server.auth.DigestLoginModule required username=a password=b; };")
-        .unwrap();
+    fs::write(
+        &jaas,
+        "Client { org.apache.zookeeper.server.auth.DigestLoginModule required username=a \
+         password=b; };",
+    )
+    .unwrap();
     check(&scratch.config(&file)).expect("warn sasl", "(it has: Client)");
     check(&scratch.config(&(file + &required))).expect("fail sasl", "(it has: Client)");
     check(&scratch.config(&required)).expect("fail sasl", "is not set");

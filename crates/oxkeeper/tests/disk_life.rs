@@ -28,7 +28,8 @@ fn a_failed_snapshot_blocks_no_client_and_is_retried() {
     let scratch = Scratch::new("failing-snapshots");
     let config = scratch.config("snapCount=20");
     let data = scratch.0.join("data");
-    // The tree exceeds the file size limit. The log does not, because it rolls for each snapshot, even a failed one.
+    // The tree exceeds the file size limit. The log does not, because it rolls for each snapshot,
+    // even a failed one.
     let mut server = Single::of(with_small_files(&config, 1024));
     let client = server.client();
     let failed = |server: &Single| {

@@ -142,7 +142,8 @@ fn commands_and_the_log_report_roles_and_synced_followers() {
             ensemble.ask(id, word).lines().any(|l| l == line)
         })
     });
-    // Before the first transaction, the leader reports the start of its epoch and its followers report zero.
+    // Before the first transaction, the leader reports the start of its epoch and its followers
+    // report zero.
     let zxid = |id| {
         ensemble
             .ask(id, "srvr")

@@ -45,7 +45,8 @@ fn read(root: &Path, path: &str) -> String {
 fn start(root: &Path, name: &str, variables: &[(&str, &str)], command: &[&str]) -> Process {
     let program = root.join("oxkeeper");
     if std::fs::hard_link(env!("CARGO_BIN_EXE_oxkeeper"), &program).is_err() {
-        // If this process wrote the copy, another test's child could hold it open, and running it would fail with ETXTBSY.
+        // If this process wrote the copy, another test's child could hold it open, and running it
+        // would fail with ETXTBSY.
         assert!(
             Command::new("cp")
                 .arg(env!("CARGO_BIN_EXE_oxkeeper"))

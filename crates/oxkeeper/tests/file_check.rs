@@ -1,5 +1,5 @@
-//! `oxkeeper verify` predicts the result of a start, a refused start advises an option that works, and hashes agree
-//! between servers and files.
+//! `oxkeeper verify` predicts the result of a start, a refused start advises an option that works,
+//! and hashes agree between servers and files.
 
 use crate::processes::{Scratch, Single, eventually, free_ports, server, signal, wait};
 use oxkeeper_client::CreateMode;

@@ -1,9 +1,9 @@
-//! The file tools match ZooKeeper's output, exit codes and resulting files, on intact, torn and corrupt files of both
-//! servers.
+//! The file tools match ZooKeeper's output, exit codes and resulting files, on intact, torn and
+//! corrupt files of both servers.
 //!
-//! `golden/tools.txt` records what 3.9.5's classes did. With OXKEEPER_TOOLS_JAVA set to their class path, they are run
-//! again and must match. With OXKEEPER_TOOLS_RECORD=yes as well, Oxkeeper's files are regenerated and the record is
-//! rewritten.
+//! `golden/tools.txt` records what 3.9.5's classes did. With OXKEEPER_TOOLS_JAVA set to their class
+//! path, they are run again and must match. With OXKEEPER_TOOLS_RECORD=yes as well, Oxkeeper's
+//! files are regenerated and the record is rewritten.
 
 use crate::processes::{Scratch, Single, eventually};
 use oxkeeper_client::blocking::Client;
@@ -31,8 +31,9 @@ const CLASSES: &[(&str, &str)] = &[
     ("log-chopper", "util.LogChopper"),
 ];
 
-/// Each command runs in a directory with copies of the files that it names. A suffix modifies the copy: `-N` removes
-/// the last N bytes, `^N` flips a bit of byte N, and `0N` zeroes everything from byte N.
+/// Each command runs in a directory with copies of the files that it names. A suffix modifies the
+/// copy: `-N` removes the last N bytes, `^N` flips a bit of byte N, and `0N` zeroes everything from
+/// byte N.
 const CASES: &[&str] = &[
     "zkTxnLogToolkit.sh",
     "zkTxnLogToolkit.sh -h",
@@ -96,8 +97,10 @@ const CASES: &[&str] = &[
     "zkSnapshotComparer.sh",
     "zkSnapshotComparer.sh -l {3.9.5/snapshot.0} -r {3.9.5/snapshot.1c} -b x -n 1",
     "zkSnapshotComparer.sh -l {3.9.5/snapshot.0} -r {3.9.5/snapshot.1c} -b 0 -n 0",
-    "zkSnapshotComparer.sh --left {own-3.9.5/none/snapshot.19} --right {ours/snapshot.gz} --bytes 3 --nodes 2 -d",
-    "zkSnapshotComparer.sh -i -l {3.9.5/snapshot.0} -r {3.9.5/snapshot.1c} -b 1 -n 1 < \\n/m\\n/none\\n7\\nx\\n1\\n\\n\\n\\n",
+    "zkSnapshotComparer.sh --left {own-3.9.5/none/snapshot.19} --right {ours/snapshot.gz} --bytes \
+     3 --nodes 2 -d",
+    "zkSnapshotComparer.sh -i -l {3.9.5/snapshot.0} -r {3.9.5/snapshot.1c} -b 1 -n 1 < \
+     \\n/m\\n/none\\n7\\nx\\n1\\n\\n\\n\\n",
     "zkSnapshotComparer.sh -i -l {3.9.5/snapshot.0} -r {3.9.5/snapshot.1c} -b 1 -n 1 < ",
 ];
 
@@ -157,8 +160,8 @@ fn the_tools_match_zookeepers() {
     assert!(wrong.is_empty(), "{wrong}");
 }
 
-/// Runs a command in its own directory, and returns its output, exit code and resulting files. `traced` is whether Java
-/// prints a stack trace, if that is known.
+/// Runs a command in its own directory, and returns its output, exit code and resulting files.
+/// `traced` is whether Java prints a stack trace, if that is known.
 fn play(dir: &Path, case: &str, java: Option<&str>, traced: Option<bool>) -> String {
     std::fs::create_dir_all(dir).unwrap();
     let (line, input) = case.split_once(" < ").unwrap_or((case, ""));
@@ -322,8 +325,8 @@ fn sum(bytes: &[u8]) -> u64 {
     })
 }
 
-/// Writes a log and a snapshot with every kind of transaction, and enough children to show the order of Java's hash
-/// tables.
+/// Writes a log and a snapshot with every kind of transaction, and enough children to show the
+/// order of Java's hash tables.
 fn write_own_files(scratch: &Scratch) {
     let server = Single::start(
         &scratch.config("snapCount=200\nsnapshot.compression.method=gz\nextendedTypesEnabled=true"),

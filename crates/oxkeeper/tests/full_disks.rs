@@ -1,4 +1,5 @@
-//! Servers and `cleanup` on small tmpfs volumes. Each test runs itself again in a private mount namespace.
+//! Servers and `cleanup` on small tmpfs volumes. Each test runs itself again in a private mount
+//! namespace.
 
 use crate::processes::{Scratch, Single, Trio, ask, eventually, free_ports, server, skip, tree};
 use oxkeeper_client::blocking::Client;
@@ -12,6 +13,7 @@ use std::process::Command;
 const IN_NAMESPACE: &str = "OXKEEPER_TEST_OWN_MOUNTS";
 const VOLUME_MIB: usize = 16;
 const VALUE_BYTES: usize = 50_000;
+
 /// This many writes fill a volume.
 const WRITES_PER_VOLUME: usize = (VOLUME_MIB << 20) / VALUE_BYTES;
 
@@ -156,7 +158,8 @@ fn a_full_server_refuses_growth_serves_the_rest_and_resumes_after_cleanup() {
         let data = mount(scratch.0.join("data"));
         let server = Single::start(&scratch.config(&format!(
             "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n\
-             metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={port}"
+             metricsProvider.httpHost=127.0.0.1\n\
+             metricsProvider.httpPort={port}"
         )));
         let client = server.client();
         create(&client, &["/node", "/a", "/b"]);

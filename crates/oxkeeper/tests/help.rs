@@ -87,7 +87,8 @@ fn completions_and_man_pages_cover_every_subcommand() {
 
 #[test]
 fn the_command_reference_is_up_to_date() {
-    let marker = "<!-- Generated from here on: UPDATE_DOCS=1 cargo test -p oxkeeper --test process help -->\n";
+    let marker = "<!-- Generated from here on: UPDATE_DOCS=1 cargo test -p oxkeeper --test \
+                  process help -->\n";
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/commands.md");
     let page = std::fs::read_to_string(&path).unwrap();
     let mut expected = format!(

@@ -1,4 +1,5 @@
-//! Stages the incidents of `docs/guide/incidents.md` on three servers, and runs that page's commands.
+//! Stages the incidents of `docs/guide/incidents.md` on three servers, and runs that page's
+//! commands.
 
 use crate::processes::shell::{Ran, run};
 use crate::processes::*;

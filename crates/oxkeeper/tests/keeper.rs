@@ -1,4 +1,5 @@
-//! ClickHouse Keeper's extensions on the wire and in the Rust client. `tests/applications/clickhouse` has ClickHouse and ZooKeeper.
+//! ClickHouse Keeper's extensions on the wire and in the Rust client.
+//! `tests/applications/clickhouse` has ClickHouse and ZooKeeper.
 
 mod ensemble;
 mod wire;

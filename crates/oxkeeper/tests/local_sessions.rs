@@ -33,8 +33,10 @@ fn sessions_are_reported_as_local_until_their_upgrade() {
 
 #[test]
 fn a_local_session_costs_its_own_throttle_weight() {
-    let lines = "connection_throttle_weight_enabled=true\nconnection_throttle_tokens=10\n\
-                 connection_throttle_fill_time=10000000\nconnection_throttle_local_session_weight=2\n";
+    let lines = "connection_throttle_weight_enabled=true\n\
+                 connection_throttle_tokens=10\n\
+                 connection_throttle_fill_time=10000000\n\
+                 connection_throttle_local_session_weight=2\n";
     let trio = start("local-weight", lines);
     let _client = trio.client(1);
     assert!(

@@ -1,4 +1,5 @@
-//! SASL logins of both clients, the shell and the health check. `tests/server/sasl/login` adds Kerberos and ZooKeeper's server.
+//! SASL logins of both clients, the shell and the health check. `tests/server/sasl/login` adds
+//! Kerberos and ZooKeeper's server.
 
 use crate::processes::shell::{run, shell};
 use crate::processes::*;
@@ -12,8 +13,10 @@ Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_ann="h
 Client { org.apache.zookeeper.server.auth.DigestLoginModule required username="ann" password="hunter2"; };
 Other { org.apache.kafka.common.security.plain.PlainLoginModule required username="bob" password="a:b"; };
 "#;
+
 pub const PROVIDER: &str =
     "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
+
 const PROPERTY: &str = "-Djava.security.auth.login.config=jaas.conf";
 
 /// A server that requires SASL, on a port that survives a restart.
@@ -22,7 +25,10 @@ fn secured(name: &str) -> (Scratch, PathBuf, Single) {
     let jaas = scratch.0.join("jaas.conf");
     std::fs::write(&jaas, JAAS).unwrap();
     let config = scratch.config(&format!(
-        "{PROVIDER}\nsessionRequireClientSASLAuth=true\njava.security.auth.login.config={}\nclientPort={}",
+        "{PROVIDER}\n\
+         sessionRequireClientSASLAuth=true\n\
+         java.security.auth.login.config={}\n\
+         clientPort={}",
         jaas.display(),
         free_ports(1)[0]
     ));

@@ -1,4 +1,5 @@
-//! Tests that run the binary. They form one test target, so that their helpers are compiled and linked once.
+//! Tests that run the binary. They form one test target, so that their helpers are compiled and
+//! linked once.
 
 mod advisories;
 mod audit;

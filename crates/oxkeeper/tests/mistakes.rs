@@ -16,6 +16,7 @@ pub struct Ensemble {
 
 impl std::ops::Deref for Ensemble {
     type Target = Trio;
+
     fn deref(&self) -> &Trio {
         &self.trio
     }
@@ -27,7 +28,9 @@ impl Ensemble {
         let trio = Trio::new(name, |id, text, trio| {
             format!(
                 "{text}metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n\
-                 metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={}\n{}",
+                 metricsProvider.httpHost=127.0.0.1\n\
+                 metricsProvider.httpPort={}\n\
+                 {}",
                 metrics_ports[id - 1],
                 lines.replace(
                     "{log}",
@@ -173,7 +176,8 @@ pub fn staging(name: &str) -> Ensemble {
 #[test]
 fn a_foreign_volume_stays_out_until_the_operator_decides() {
     let staging = staging("staging");
-    // With its identity, as ZooKeeper would leave it, and copied under this ensemble's hidden files.
+    // With its identity, as ZooKeeper would leave it, and copied under this ensemble's hidden
+    // files.
     for copy in [
         "rm -r version-2; cp -r $from .",
         "rm -r version-2; mkdir version-2; cp $from/* version-2",
@@ -285,7 +289,8 @@ fn an_emptied_server_does_not_help_a_lagging_one_to_a_quorum() {
 fn a_copy_on_a_new_disk_votes_only_if_no_voter_can_have_more() {
     let copy_to = |id| {
         format!(
-            "rm -r data{id}/version-2; mkdir data{id}/version-2; cp data3/version-2/* data{id}/version-2"
+            "rm -r data{id}/version-2; mkdir data{id}/version-2; cp data3/version-2/* \
+             data{id}/version-2"
         )
     };
     let mut ensemble = Ensemble::with_node("copied-disk", "", "/early");
@@ -376,7 +381,8 @@ fn members_with_equal_zxids_compare_their_digests() {
     // All three reach the same zxid, and nothing but the digest tells them apart.
     sh(
         ensemble.dir(),
-        "rm -r data2/version-2 data3/version-2; cp -r data1/version-2 data2; cp -r data1/version-2 data3",
+        "rm -r data2/version-2 data3/version-2; cp -r data1/version-2 data2; cp -r \
+         data1/version-2 data3",
     );
     ensemble.run_standalone(1, "/majority");
     ensemble.run_standalone(3, "/minority");
@@ -447,7 +453,8 @@ fn servers_with_an_outdated_membership_start_a_history_of_their_own() {
     ensemble.kill(&[2, 3]);
     sh(
         ensemble.dir(),
-        "cp zoo1.cfg correct.cfg; sed -i '/^server.[23]=/d' zoo1.cfg; echo standaloneEnabled=false >>zoo1.cfg",
+        "cp zoo1.cfg correct.cfg; sed -i '/^server.[23]=/d' zoo1.cfg; echo \
+         standaloneEnabled=false >>zoo1.cfg",
     );
     for round in 0..3 {
         ensemble.start(&[1]);

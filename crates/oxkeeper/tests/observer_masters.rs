@@ -1,4 +1,5 @@
-//! Two voters and an observer that connects through the follower. `tests/ensemble/test_modes.py` covers failover and ZooKeeper peers.
+//! Two voters and an observer that connects through the follower. `tests/ensemble/test_modes.py`
+//! covers failover and ZooKeeper peers.
 
 use crate::processes::*;
 use crate::quorum_sasl::{JAAS, STEPS};
@@ -120,7 +121,9 @@ fn quorum_tls_covers_the_observer_port() {
         concat!(env!("CARGO_MANIFEST_DIR"), "/../oxkeeper-tls/tests/stores"),
     );
     let lines = format!(
-        "sslQuorum=true\nssl.quorum.keyStore.location={stores}/member.pem\nssl.quorum.trustStore.location={stores}/ca.pem\n\
+        "sslQuorum=true\n\
+         ssl.quorum.keyStore.location={stores}/member.pem\n\
+         ssl.quorum.trustStore.location={stores}/ca.pem\n\
          ssl.quorum.hostnameVerification=false"
     );
     let trio = start(port, &lines);

@@ -1,4 +1,5 @@
-//! A member's host name moves to another address. The servers get their own hosts file in a mount namespace.
+//! A member's host name moves to another address. The servers get their own hosts file in a mount
+//! namespace.
 #![cfg(target_os = "linux")]
 
 use crate::processes::*;
@@ -6,9 +7,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// Runs the arguments that the caller adds. Names come from `dir/hosts` only, so no query leaves the machine.
+/// Runs the arguments that the caller adds. Names come from `dir/hosts` only, so no query leaves
+/// the machine.
 fn with_hosts(dir: &Path) -> Command {
-    let script = "mount --bind hosts /etc/hosts && mount --bind nsswitch.conf /etc/nsswitch.conf && exec \"$@\"";
+    let script = "mount --bind hosts /etc/hosts && mount --bind nsswitch.conf /etc/nsswitch.conf \
+                  && exec \"$@\"";
     let mut command = Command::new("unshare");
     command.current_dir(dir).args([
         "--user",

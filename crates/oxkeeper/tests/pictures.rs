@@ -1,6 +1,5 @@
-//! Renders the guide's pictures from real shell sessions.
-//! `OXKEEPER_PICTURES=yes cargo test -p oxkeeper --test process pictures` writes them to `docs/pictures`; otherwise
-//! they are discarded.
+//! Renders the guide's pictures from real shell sessions. `OXKEEPER_PICTURES=yes cargo test -p
+//! oxkeeper --test process pictures` writes them to `docs/pictures`; otherwise they are discarded.
 
 use crate::processes::picture::svg;
 use crate::processes::shell::shell;

@@ -1,5 +1,5 @@
-//! Two real servers, one of them the leader, and a scripted third member: what the leader accepts from it, and its
-//! timeouts.
+//! Two real servers, one of them the leader, and a scripted third member: what the leader accepts
+//! from it, and its timeouts.
 
 use crate::processes::*;
 use crate::scripted::*;
@@ -37,18 +37,22 @@ impl Pair {
         pair.start_again();
         pair
     }
+
     fn start_again(&mut self) {
         self.trio.start_again(1);
         self.trio.start_again(2);
         self.settle();
     }
+
     fn settle(&mut self) {
         let (leader, followers) = self.trio.wait_for_leader(2);
         (self.leader, self.follower) = (leader, followers[0]);
     }
+
     fn port(&self) -> u16 {
         self.trio.peer_port(self.leader, false)
     }
+
     /// The reasons that the leader has logged for closing this connection.
     fn said_of(&self, link: &Link) -> Vec<String> {
         let (log, address) = (self.trio.log(self.leader), link.address().to_string());
@@ -58,6 +62,7 @@ impl Pair {
         });
         lines.map(str::to_owned).collect()
     }
+
     fn wait_reason(&self, link: &Link, reason: &str) {
         eventually(reason, || !self.said_of(link).is_empty());
         let said = self.said_of(link);
@@ -141,13 +146,15 @@ fn a_learner_that_takes_longer_than_init_limit_for_a_step_of_the_handshake_is_cl
     pair.trio.stop();
 }
 
-/// Takes at least four seconds over a snapshot of 20 MB. `None` if the leader closes the connection.
+/// Takes at least four seconds over a snapshot of 20 MB. `None` if the leader closes the
+/// connection.
 fn synchronise_slowly(port: u16) -> Option<()> {
     const SLOW_FOR: Duration = Duration::from_secs(4);
     let (mut link, epoch) = Link::discover(port, SCRIPTED as i64, Zxid::ZERO);
     assert_eq!(link.next()?.name(), "SNAP");
     let start = Instant::now();
-    // At most half is read slowly: the leader cannot see progress on the rest once that is in the socket buffers.
+    // At most half is read slowly: the leader cannot see progress on the rest once that is in the
+    // socket buffers.
     let length = link.skip_through(b"BenWasHere", || {
         if start.elapsed() < SLOW_FOR {
             std::thread::sleep(Duration::from_millis(25));
@@ -173,8 +180,8 @@ fn a_learner_that_reads_its_snapshot_for_longer_than_init_limit_is_kept() {
             .create(&format!("/n{n}"), vec![n; 900_000], CreateMode::Persistent)
             .unwrap();
     }
-    // The leader rightly drops a learner that a busy machine stalls for initLimit. One that limited the whole transfer
-    // would fail every attempt.
+    // The leader rightly drops a learner that a busy machine stalls for initLimit. One that limited
+    // the whole transfer would fail every attempt.
     eventually("a slow learner is kept", || {
         synchronise_slowly(pair.port()).is_some()
     });
@@ -414,7 +421,8 @@ fn a_hanging_election_port_delays_no_peer_and_times_out() {
     pair.trio.stop();
 }
 
-/// How a learner with this last zxid is synchronised: the first packet, and the zxids of the proposals after it.
+/// How a learner with this last zxid is synchronised: the first packet, and the zxids of the
+/// proposals after it.
 fn plan(pair: &Pair, last: Zxid) -> (Packet, Vec<Zxid>) {
     let (mut link, _) = Link::discover(pair.port(), SCRIPTED as i64, last);
     let history = link.history();
@@ -491,7 +499,8 @@ fn learners_get_a_diff_from_memory_or_a_snapshot_if_the_log_is_long() {
         "ahead of all"
     );
     let snapshot = (Packet::Snap { zxid: last }, vec![]);
-    // A divergent tail in an earlier epoch; a zxid before the in-memory history; no data; untrusted data.
+    // A divergent tail in an earlier epoch; a zxid before the in-memory history; no data; untrusted
+    // data.
     for lacking in [
         Zxid::new(old, 30),
         Zxid::new(old, 5),

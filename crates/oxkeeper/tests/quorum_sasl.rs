@@ -1,4 +1,5 @@
-//! DIGEST-MD5 between servers. `tests/ensemble/quorum_auth` covers Kerberos and ensembles mixed with ZooKeeper.
+//! DIGEST-MD5 between servers. `tests/ensemble/quorum_auth` covers Kerberos and ensembles mixed
+//! with ZooKeeper.
 
 use crate::processes::*;
 use oxkeeper_client::CreateMode;
@@ -13,6 +14,7 @@ pub const STEPS: [&str; 3] = [
     "quorum.auth.learnerRequireSasl=true\n",
     "quorum.auth.serverRequireSasl=true\n",
 ];
+
 pub const JAAS: &str = r#"
 QuorumServer { org.apache.zookeeper.server.auth.DigestLoginModule required user_zk="hunter2"; };
 QuorumLearner { org.apache.zookeeper.server.auth.DigestLoginModule required username="zk" password="hunter2"; };

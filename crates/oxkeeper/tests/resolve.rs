@@ -1,4 +1,5 @@
-//! `oxkeeper resolve` on stopped and running servers and over HTTP, and starts with an empty `dataLogDir`.
+//! `oxkeeper resolve` on stopped and running servers and over HTTP, and starts with an empty
+//! `dataLogDir`.
 
 use crate::processes::*;
 use crate::restores::{nodes, sh, try_sh};
@@ -21,7 +22,10 @@ fn ensemble(name: &str) -> (Trio, Vec<u16>) {
         let text = (1..=3).fold(text, with_port);
 
         format!(
-            "{text}dataLogDir={}/txnlog{id}\nadmin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={}\n\
+            "{text}dataLogDir={}/txnlog{id}\n\
+             admin.enableServer=true\n\
+             admin.serverAddress=127.0.0.1\n\
+             admin.serverPort={}\n\
              DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n",
             trio.dir().display(),
             ports[id - 1]

@@ -1,4 +1,5 @@
-//! Operators' routines that ZooKeeper survives. Only a fork and the loss of all log volumes wait for a decision.
+//! Operators' routines that ZooKeeper survives. Only a fork and the loss of all log volumes wait
+//! for a decision.
 
 use crate::mistakes::{Ensemble, copies_with, staging};
 use crate::processes::*;

@@ -27,7 +27,8 @@ fn ticks(count: u32) -> Duration {
     Duration::from_millis(u64::from(count * TICK))
 }
 
-/// Gives server 1 the files of a standalone server with a few nodes and snapshots, and returns their last zxid.
+/// Gives server 1 the files of a standalone server with a few nodes and snapshots, and returns
+/// their last zxid.
 fn history(trio: &Trio, wanted: impl Fn(&str) -> bool) -> Zxid {
     let scratch = Scratch::new("history-of-one");
     let server = Single::start(&scratch.config("snapCount=4"));
@@ -345,8 +346,8 @@ fn committed_with(header: TxnHeader, txn: Txn, digest: Option<TxnDigest>) -> Vec
     packets
 }
 
-/// A commit that is in the leader's socket when a read arrives is applied before the response, however late the server
-/// reads it. An incomplete packet is not.
+/// A commit that is in the leader's socket when a read arrives is applied before the response,
+/// however late the server reads it. An incomplete packet is not.
 #[test]
 fn a_read_sees_what_had_arrived_before_it() {
     let mut trio = follower("arrived", FOR_EVER, FOR_EVER, "maxSessionTimeout=600000");
@@ -461,7 +462,8 @@ fn a_digest_mismatch_is_reported_and_the_follower_keeps_serving() {
         1,
         "Digests are not matching. The first mismatch was at zxid 0x100000001.",
     );
-    let first = "First digest mismatch on txn: setData at zxid 0x100000001, expected digest is 0x1234, actual digest is 0x";
+    let first = "First digest mismatch on txn: setData at zxid 0x100000001, expected digest is \
+                 0x1234, actual digest is 0x";
     trio.wait_for_log(1, first);
     let said = trio.log(1);
     assert_eq!(said.matches(first).count(), 1, "{said}");

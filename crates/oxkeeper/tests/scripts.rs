@@ -1,11 +1,12 @@
-//! `zkServer.sh`, `zkServer-initialize.sh` and their links. The expected texts and exit codes are those of ZooKeeper
-//! 3.9's scripts.
+//! `zkServer.sh`, `zkServer-initialize.sh` and their links. The expected texts and exit codes are
+//! those of ZooKeeper 3.9's scripts.
 
 use crate::processes::*;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// A release directory: `bin` with the links, `conf`, and a server's files. Dropping it stops the server.
+/// A release directory: `bin` with the links, `conf`, and a server's files. Dropping it stops the
+/// server.
 struct Home {
     scratch: Scratch,
     port: u16,
@@ -29,17 +30,25 @@ impl Home {
         home.configure("");
         home
     }
+
     fn path(&self, name: &str) -> PathBuf {
         self.scratch.0.join(name)
     }
+
     fn configure(&self, lines: &str) {
         let text = format!(
-            "clientPort={}\nclientPortAddress=127.0.0.1\npreAllocSize=64\nadmin.enableServer=false\ndataDir={}\n{lines}\n",
+            "clientPort={}\n\
+             clientPortAddress=127.0.0.1\n\
+             preAllocSize=64\n\
+             admin.enableServer=false\n\
+             dataDir={}\n\
+             {lines}\n",
             self.port,
             self.path("data").display()
         );
         std::fs::write(self.path("conf/zoo.cfg"), text).unwrap();
     }
+
     /// A script of `bin`, called from the directory as `bin/NAME`.
     fn command(&self, name: &str, words: &[&str]) -> Command {
         let mut command = Command::new(format!("bin/{name}"));
@@ -50,9 +59,11 @@ impl Home {
             .env("PATH", std::env::var_os("PATH").unwrap());
         command
     }
+
     fn server(&self, words: &[&str]) -> Done {
         run(&mut self.command("zkServer.sh", words))
     }
+
     /// The first lines of every call.
     fn greeting(&self) -> String {
         let config = self.path("bin/../conf/zoo.cfg");
@@ -61,6 +72,7 @@ impl Home {
             config.display()
         )
     }
+
     /// Returns the file's complete lines once they contain `text`.
     fn wait_for_log(&self, name: &str, text: &str) -> String {
         let log = || oxkeeper_launcher::read_log(&self.path(name));
@@ -69,14 +81,17 @@ impl Home {
         });
         log()
     }
+
     fn said(&self, text: &str) -> Done {
         (0, text.to_owned(), self.greeting())
     }
+
     fn wait_for_mode(&self) {
         eventually("it serves", || {
             ask(self.port, "srvr").contains("Mode: standalone")
         });
     }
+
     fn process(&self) -> String {
         std::fs::read_to_string(self.path("data/zookeeper_server.pid")).unwrap_or_default()
     }
@@ -200,7 +215,8 @@ fn commands_that_need_no_server_work() {
     let file = |name: &str| home.path(name).display().to_string();
     let logs = file("bin/../logs");
     let expected = format!(
-        " server -Dzookeeper.log.dir=\"{logs}\" -Dzookeeper.log.file=\"zookeeper-zoo-server-here.log\" \"{}\" > \
+        " server -Dzookeeper.log.dir=\"{logs}\" \
+         -Dzookeeper.log.file=\"zookeeper-zoo-server-here.log\" \"{}\" > \
          \"{logs}/zookeeper-zoo-server-here.out\" 2>&1 < /dev/null\n",
         file("bin/../conf/zoo.cfg")
     );
@@ -337,11 +353,14 @@ fn a_reused_pid_is_not_signalled() {
 fn environment_files_are_sourced_by_a_shell() {
     let home = Home::new("script-environment");
     // The variable is not exported, as is common, and the script sees the call's arguments.
-    let script = "echo reading $1\nZOO_LOG_DIR=own-logs\nif [ \"$1\" = start ]; then ZOOPIDFILE=own/pid; fi\n";
+    let script = "echo reading $1\n\
+                  ZOO_LOG_DIR=own-logs\n\
+                  if [ \"$1\" = start ]; then ZOOPIDFILE=own/pid; fi\n";
     std::fs::write(home.path("conf/zookeeper-env.sh"), script).unwrap();
     std::fs::write(
         home.path("conf/java.env"),
-        "SERVER_JVMFLAGS=\"-Xmx1g -Dzookeeper.log.format=json\"\nZOO_LOG4J_PROP=DEBUG,ROLLINGFILE\n",
+        "SERVER_JVMFLAGS=\"-Xmx1g -Dzookeeper.log.format=json\"\n\
+         ZOO_LOG4J_PROP=DEBUG,ROLLINGFILE\n",
     )
     .unwrap();
     assert_eq!(
@@ -485,7 +504,8 @@ fn initialize_creates_directories_and_spares_a_running_server() {
         done(
             1,
             format!(
-                "ZooKeeper {what} directory already exists at {dir} (or use --force to force re-initialization)\n"
+                "ZooKeeper {what} directory already exists at {dir} (or use --force to force \
+                 re-initialization)\n"
             ),
         )
     };
@@ -686,7 +706,11 @@ fn four_letter_words_work_from_the_command_line() {
 fn the_server_inherits_limits_umask_directory_and_properties_from_the_environment_files() {
     use std::os::unix::fs::PermissionsExt;
     let home = Home::new("script-inherit");
-    let script = "ulimit -n 777\nulimit -Sf 4000000\numask 027\ncd \"$ZOOCFGDIR\"\nJVMFLAGS=-Dzookeeper.log.dir=mine\n";
+    let script = "ulimit -n 777\n\
+                  ulimit -Sf 4000000\n\
+                  umask 027\n\
+                  cd \"$ZOOCFGDIR\"\n\
+                  JVMFLAGS=-Dzookeeper.log.dir=mine\n";
     std::fs::write(home.path("conf/zookeeper-env.sh"), script).unwrap();
     let from_windows =
         "\u{feff}export JAVA_TOOL_OPTIONS=-Dzookeeper.4lw.commands.whitelist=ruok\r\n";
@@ -728,7 +752,8 @@ fn the_server_inherits_limits_umask_directory_and_properties_from_the_environmen
 #[test]
 fn zkcli_takes_tls_settings_from_the_environment_files() {
     let home = Home::new("script-cli-env");
-    let flags = "CLIENT_JVMFLAGS='-Dzookeeper.client.secure=true -Dzookeeper.ssl.trustStore.location=missing.pem'";
+    let flags = "CLIENT_JVMFLAGS='-Dzookeeper.client.secure=true \
+                 -Dzookeeper.ssl.trustStore.location=missing.pem'";
     std::fs::write(home.path("conf/java.env"), flags).unwrap();
     let address = format!("127.0.0.1:{}", home.port);
     let (code, _, err) = run(&mut home.command("zkCli.sh", &["-server", &address, "ls", "/"]));

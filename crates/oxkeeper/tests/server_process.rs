@@ -90,7 +90,8 @@ fn a_file_instead_of_the_data_directory_exits_with_3() {
 /// Uses a mount namespace in which `dir` is read-only, even for root.
 fn with_read_only(dir: &Path, config: &Path) -> Command {
     let mut command = Command::new("unshare");
-    let script = "mount --bind \"$1\" \"$1\" && mount -o remount,bind,ro \"$1\" && exec \"$2\" server \"$3\"";
+    let script = "mount --bind \"$1\" \"$1\" && mount -o remount,bind,ro \"$1\" && exec \"$2\" \
+                  server \"$3\"";
     command.args([
         "--user",
         "--map-root-user",
@@ -154,7 +155,8 @@ fn a_node_longer_than_the_limit_in_a_snapshot_is_served_and_warned_of() {
     );
     drop(client);
     let said = server.stop();
-    let expected = "node /long of the snapshot has 5000 bytes, more than jute.maxbuffer and its extra size allow";
+    let expected = "node /long of the snapshot has 5000 bytes, more than jute.maxbuffer and its \
+                    extra size allow";
     assert!(
         said.iter()
             .any(|line| line.contains(" WARN ") && line.contains(expected)),

@@ -180,7 +180,8 @@ mod sockets {
             .collect();
         for entry in entries {
             let fd = entry.file_name().to_str().unwrap().parse().unwrap();
-            // SAFETY: fcntl accepts any number, and the duplicate that it returns has no other owner.
+            // SAFETY: fcntl accepts any number, and the duplicate that it returns has no other
+            // owner.
             let socket = unsafe {
                 match libc::fcntl(fd, libc::F_DUPFD_CLOEXEC, 0) {
                     -1 => continue,
@@ -224,7 +225,11 @@ mod sockets {
     fn socket_settings_reach_the_sockets() {
         for on in [true, false] {
             let lines = format!(
-                "clientPortListenBacklog=17\nquorumListenOnAllIPs={on}\ntcpKeepAlive={on}\nleader.nodelay={on}\nfollower.nodelay={}\n",
+                "clientPortListenBacklog=17\n\
+                 quorumListenOnAllIPs={on}\n\
+                 tcpKeepAlive={on}\n\
+                 leader.nodelay={on}\n\
+                 follower.nodelay={}\n",
                 !on
             );
             let trio = Trio::new(&format!("sockets-{on}"), |_, text, _| text + &lines);

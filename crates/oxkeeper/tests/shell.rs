@@ -1,5 +1,5 @@
-//! The shell as a process: its names, start options, properties and connection messages. `tests/clients/shell` compares
-//! its commands with ZooKeeper's shell.
+//! The shell as a process: its names, start options, properties and connection messages.
+//! `tests/clients/shell` compares its commands with ZooKeeper's shell.
 
 use crate::processes::*;
 use oxkeeper_client::CreateMode;
@@ -38,7 +38,10 @@ fn runs_under_both_names_and_reports_its_connection_first() {
     let (scratch, server) = single("shell-names", "");
     let host = format!("127.0.0.1:{}", server.port);
     let expected = format!(
-        "Connecting to {host}\n\nWATCHER::\n\nWatchedEvent state:SyncConnected type:None path:null zxid: -1\n[zookeeper]\n"
+        "Connecting to {host}\n\n\
+         WATCHER::\n\n\
+         WatchedEvent state:SyncConnected type:None path:null zxid: -1\n\
+         [zookeeper]\n"
     );
     assert_eq!(
         run(&["-server", &host, "ls", "/"]),
@@ -193,9 +196,11 @@ impl Open {
         });
         Open { child, printed }
     }
+
     fn type_line(&mut self, line: &str) {
         writeln!(self.child.stdin.as_mut().unwrap(), "{line}").unwrap();
     }
+
     fn wait_for(&self, part: &str) {
         loop {
             let line = self

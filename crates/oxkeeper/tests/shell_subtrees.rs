@@ -37,15 +37,19 @@ impl Stage {
         }
         stage
     }
+
     fn client(&self) -> blocking::Client {
         self.server.client()
     }
+
     fn run(&self, words: &[&str]) -> Ran {
         run(self.server.port, &self.scratch.0, words, b"")
     }
+
     fn ok(&self, words: &[&str]) -> String {
         self.run(words).ok()
     }
+
     /// The output's JSON objects, one per line.
     fn json(&self, words: &[&str]) -> Vec<Value> {
         let text = self.ok(&[&["--output", "json"], words].concat());
@@ -126,7 +130,12 @@ fn subtrees_are_copied_compared_and_moved() {
         .unwrap();
     let ran = stage.run(&["diff", "-u", "/app", &other]);
     assert_eq!((ran.code, ran.err.as_str()), (1, "differences: 3\n"));
-    let shown = "~ /app/config  (20 and 20 bytes)\n@@ -1,2 +1,2 @@\n-timeout=5\n+timeout=6\n User = ann\n+ /copy/new\n- /app/two words\n";
+    let shown = "~ /app/config  (20 and 20 bytes)\n\
+                 @@ -1,2 +1,2 @@\n\
+                 -timeout=5\n\
+                 +timeout=6\n User = ann\n\
+                 + /copy/new\n\
+                 - /app/two words\n";
     assert_eq!(ran.text(), shown);
 
     let dry = "set /copy/config  (20 -> 20 bytes)\ncreate /copy/two words  (3 bytes)\n";
@@ -445,7 +454,8 @@ fn errors_print_one_line() {
         ),
         (
             &["tree", "-z"],
-            "tree: Unrecognized option: -z; expected 'tree [-d levels] [-s] [path]', see 'help tree'",
+            "tree: Unrecognized option: -z; expected 'tree [-d levels] [-s] [path]', see 'help \
+             tree'",
         ),
         (
             &["cp", "/app"],

@@ -1,4 +1,5 @@
-//! The shell on a terminal: completion, history, keys, colours, confirmations, and a node with many children.
+//! The shell on a terminal: completion, history, keys, colours, confirmations, and a node with many
+//! children.
 
 use crate::processes::shell::{run, shell};
 use crate::processes::{Scratch, Single, TIMEOUT};
@@ -26,15 +27,18 @@ impl Terminal {
         terminal.sees("(CONNECTED) 0] ");
         terminal
     }
+
     fn sees(&mut self, text: &str) -> String {
         self.0
             .exp_string(text)
             .unwrap_or_else(|error| panic!("never {text:?}: {error}"))
     }
+
     fn types(&mut self, keys: &str) {
         self.0.send(keys).unwrap();
         self.0.flush().unwrap();
     }
+
     /// Waits for a successful exit.
     fn ends(mut self) {
         self.0.exp_eof().unwrap();

@@ -1,4 +1,5 @@
-//! The shell in a terminal emulator: commands that run until a key press, a narrow window, and resizing.
+//! The shell in a terminal emulator: commands that run until a key press, a narrow window, and
+//! resizing.
 
 use crate::processes::shell::shell;
 use crate::processes::window::Window;

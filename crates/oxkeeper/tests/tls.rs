@@ -1,4 +1,5 @@
-//! Both clients, the shell, the scripts and the probes, against a server that has only a TLS client port.
+//! Both clients, the shell, the scripts and the probes, against a server that has only a TLS client
+//! port.
 
 use crate::processes::*;
 use oxkeeper_client::tls::{Options, Reload, StoreFile, Tls, TlsError, rustls};
@@ -19,9 +20,11 @@ fn store(name: &str) -> PathBuf {
         .join("../oxkeeper-tls/tests/stores")
         .join(name)
 }
+
 fn own() -> Option<StoreFile> {
     Some(StoreFile::new(store("member.pem")))
 }
+
 fn trusted() -> StoreFile {
     StoreFile::pem(store("ca.pem"))
 }
@@ -35,8 +38,14 @@ impl Secured {
     fn start(name: &str, lines: &str) -> Secured {
         let scratch = Scratch::new(name);
         let text = format!(
-            "secureClientPort={}\nsecureClientPortAddress=127.0.0.1\npreAllocSize=64\ndataDir={}\nssl.keyStore.location={}\n\
-             ssl.trustStore.location={}\nadmin.enableServer=false\n{lines}\n",
+            "secureClientPort={}\n\
+             secureClientPortAddress=127.0.0.1\n\
+             preAllocSize=64\n\
+             dataDir={}\n\
+             ssl.keyStore.location={}\n\
+             ssl.trustStore.location={}\n\
+             admin.enableServer=false\n\
+             {lines}\n",
             free_ports(1)[0],
             scratch.0.join("data").display(),
             store("member.pem").display(),
@@ -46,15 +55,18 @@ impl Secured {
         let server = Single::start(&scratch.0.join("zoo.cfg"));
         Secured { scratch, server }
     }
+
     fn host(&self) -> String {
         format!("localhost:{}", self.server.port)
     }
+
     fn config(&self) -> String {
         self.scratch.0.join("zoo.cfg").display().to_string()
     }
 }
 
-/// Runs the binary with these arguments and client flags. Returns the exit code, standard output and standard error.
+/// Runs the binary with these arguments and client flags. Returns the exit code, standard output
+/// and standard error.
 fn run(words: &[&str], flags: &str) -> (i32, String, String) {
     let mut command = Command::new(BINARY);
     command
@@ -197,9 +209,10 @@ fn the_shell_accepts_zookeepers_tls_properties_and_short_options() {
     assert!(code == 0 && out.contains("standalone"), "{out}{said}");
 
     let flags = format!(
-        "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty -Dzookeeper.client.secure=true \
-         -Dzookeeper.ssl.keyStore.location={} -Dzookeeper.ssl.keyStore.password=secret \
-         -Dzookeeper.ssl.trustStore.location={} -Dzookeeper.ssl.trustStore.password=secret",
+        "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty \
+         -Dzookeeper.client.secure=true -Dzookeeper.ssl.keyStore.location={} \
+         -Dzookeeper.ssl.keyStore.password=secret -Dzookeeper.ssl.trustStore.location={} \
+         -Dzookeeper.ssl.trustStore.password=secret",
         store("member.jks").display(),
         store("trust.p12").display()
     );

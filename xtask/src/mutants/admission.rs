@@ -77,7 +77,8 @@ pub const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "forked-member-joins",
-        what: "a member joins a serving quorum although another quorum has committed changes in its history",
+        what: "a member joins a serving quorum although another quorum has committed changes in \
+               its history",
         like: "",
         edits: &[(
             LINEAGE,
@@ -109,7 +110,8 @@ pub const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "failed-election-ratifies",
-        what: "a failed election after a standalone run outweighs a later one that committed another tail",
+        what: "a failed election after a standalone run outweighs a later one that committed \
+               another tail",
         like: "",
         edits: &[(
             LINEAGE,
@@ -119,7 +121,8 @@ pub const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "failed-failover-proves",
-        what: "a failed election counts as proof that a tail was never committed, although a later leader had it",
+        what: "a failed election counts as proof that a tail was never committed, although a \
+               later leader had it",
         like: "",
         edits: &[(
             "types/src/history/tail.rs",

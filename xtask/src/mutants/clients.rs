@@ -81,7 +81,8 @@ pub const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "recipes/src/contenders.rs",
-            "(a.sequence.wrapping_sub(base), &a.name).cmp(&(b.sequence.wrapping_sub(base), &b.name))",
+            "(a.sequence.wrapping_sub(base), &a.name).cmp(&(b.sequence.wrapping_sub(base), \
+             &b.name))",
             "a.name.cmp(&b.name)",
         )],
     },

@@ -95,7 +95,8 @@ pub const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "failover-hides-membership",
-        what: "connections are kept although the new leader has changed the membership without a transaction",
+        what: "connections are kept although the new leader has changed the membership without a \
+               transaction",
         like: "",
         edits: &[(
             "replica/src/failover.rs",

@@ -7,11 +7,13 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
-/// A seed takes about a second. One that a mutant has sent into a livelock would run until the memory is full.
+/// A seed takes about a second. One that a mutant has sent into a livelock would run until the
+/// memory is full.
 const SEED_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Runs up to `seeds` seeds with all `mutants` at once, and reports each as soon as a seed finds it alone. The rare ones thus
-/// share one pass. A seed that also fails without a mutant does not count.
+/// Runs up to `seeds` seeds with all `mutants` at once, and reports each as soon as a seed finds it
+/// alone. The rare ones thus share one pass. A seed that also fails without a mutant does not
+/// count.
 pub fn search(
     program: &Path,
     mut mutants: Vec<&'static Mutant>,

@@ -20,19 +20,22 @@ pub const MUTANTS: &[Mutant] = &[
         edits: &[
             (
                 "zab/src/quorum/mod.rs",
-                "self.rules().all(|rule| rule.contains_where(&agrees) || self.is_waived(rule, &agrees))",
+                "self.rules().all(|rule| rule.contains_where(&agrees) || self.is_waived(rule, \
+                 &agrees))",
                 "self.rules().any(|rule| rule.contains_where(&agrees))",
             ),
             (
                 "zab/src/quorum/mod.rs",
-                "self.rules().all(|rule| rule.contains(servers) || self.is_waived(rule, |id| servers.contains(&id)))",
+                "self.rules().all(|rule| rule.contains(servers) || self.is_waived(rule, |id| \
+                 servers.contains(&id)))",
                 "self.rules().any(|rule| rule.contains(servers))",
             ),
         ],
     },
     Mutant {
         name: "list-committed-like-others",
-        what: "transactions after a reconfiguration are committed with it, under the old membership",
+        what: "transactions after a reconfiguration are committed with it, under the old \
+               membership",
         like: "",
         edits: &[(
             "zab/src/leader/broadcast.rs",
@@ -87,7 +90,8 @@ pub const MUTANTS: &[Mutant] = &[
         edits: &[(
             "zab/src/core.rs",
             "(ensemble.version() > active.version()).then_some(ensemble)",
-            "self.election.proposed().cloned().or((ensemble.version() > active.version()).then_some(ensemble))",
+            "self.election.proposed().cloned().or((ensemble.version() > \
+             active.version()).then_some(ensemble))",
         )],
     },
     Mutant {

@@ -1,7 +1,9 @@
-//! Source mutants: bugs in production code that the tests must find. Run `cargo xtask mutants [NAME ...]`.
+//! Source mutants: bugs in production code that the tests must find. Run
+//! `cargo xtask mutants [NAME ...]`.
 //!
-//! All are compiled as switches into one scratch copy of the sources ([`scratch`]), and an environment variable selects one ([`hunt`]).
-//! `cargo xtask tidy` checks that every pattern matches exactly once, so that no mutant is silently lost.
+//! All are compiled as switches into one scratch copy of the sources ([`scratch`]), and an
+//! environment variable selects one ([`hunt`]). `cargo xtask tidy` checks that every pattern
+//! matches exactly once, so that no mutant is silently lost.
 
 mod admission;
 mod clients;
@@ -33,10 +35,12 @@ const SEEDS: u64 = 10_000;
 pub struct Mutant {
     name: &'static str,
     what: &'static str,
-    /// Similar real bugs: ZOOKEEPER ticket numbers, simulator seeds, issues of the named project, or rows of `tests/compat`.
+    /// Similar real bugs: ZOOKEEPER ticket numbers, simulator seeds, issues of the named project,
+    /// or rows of `tests/compat`.
     like: &'static str,
-    /// The file below `crates/oxkeeper-`, the pattern and its replacement. With `«` and `»`, only the part between them is replaced and the
-    /// rest is context. Both texts must be an expression or whole statements.
+    /// The file below `crates/oxkeeper-`, the pattern and its replacement. With `«` and `»`, only
+    /// the part between them is replaced and the rest is context. Both texts must be an expression
+    /// or whole statements.
     edits: &'static [(&'static str, &'static str, &'static str)],
 }
 
@@ -61,7 +65,8 @@ fn all() -> impl Iterator<Item = &'static Mutant> {
     .chain(pipelining::MUTANTS)
 }
 
-/// Mutants that the simulator does not run or finds too rarely, by the arguments of `cargo test` that must find each.
+/// Mutants that the simulator does not run or finds too rarely, by the arguments of `cargo test`
+/// that must find each.
 const UNIT_TESTED: &[(&str, &[&str])] = &[
     (
         "-p oxkeeper-zab --lib",

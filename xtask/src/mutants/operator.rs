@@ -15,7 +15,8 @@ pub const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "restart-proves-uncommitted",
-        what: "a leader that was elected after restarts counts as proof that a learner's surplus was never committed",
+        what: "a leader that was elected after restarts counts as proof that a learner's surplus \
+               was never committed",
         like: "",
         edits: &[(
             "types/src/history/tail.rs",

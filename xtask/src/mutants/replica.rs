@@ -180,7 +180,8 @@ pub const MUTANTS: &[Mutant] = &[
         like: "CW041",
         edits: &[(
             "replica/src/auth/password.rs",
-            "server(session) == server(self.next) && server(next) == server(self.next) && session.0 >= self.next.0",
+            "server(session) == server(self.next) && server(next) == server(self.next) && \
+             session.0 >= self.next.0",
             "false",
         )],
     },

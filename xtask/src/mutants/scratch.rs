@@ -1,4 +1,5 @@
-//! The scratch copy in `target/mutants/tree`, in which every mutant is a switch. Its build is kept between runs.
+//! The scratch copy in `target/mutants/tree`, in which every mutant is a switch. Its build is kept
+//! between runs.
 
 use super::{Mutant, all, pattern};
 use std::collections::BTreeMap;
@@ -10,6 +11,7 @@ const SCRATCH: &str = "target/mutants";
 
 /// The switch is added to a type that every crate can name.
 const TYPES: &str = "crates/oxkeeper-types/src/lib.rs";
+
 const SWITCH: &str = r#"
 impl Zxid {
     /// Whether this mutant is enabled in this process.
@@ -156,7 +158,8 @@ fn failed_test<'a>(stdout: &'a str, stderr: &'a str) -> Option<&'a str> {
     summarised.or(panicked.filter(|_| stderr.contains("error: test failed")))
 }
 
-/// Copies the working tree with the mutants applied. Unchanged files keep their times, so that builds are incremental.
+/// Copies the working tree with the mutants applied. Unchanged files keep their times, so that
+/// builds are incremental.
 pub fn copy_sources(root: &Path) -> Result<(), String> {
     let tree = &root.join(SCRATCH).join("tree");
     let mut mutated = mutated(root)?;

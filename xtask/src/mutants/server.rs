@@ -109,7 +109,8 @@ pub const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "server/src/shared/state.rs",
-            "let state = self.read();\n        let drained = outbox.drain(out);\n        (state, drained)",
+            "let state = self.read();\n        let drained = outbox.drain(out);\n        (state, \
+             drained)",
             "let drained = outbox.drain(out);\n        (self.read(), drained)",
         )],
     },

@@ -5,7 +5,8 @@ use super::Mutant;
 pub const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "recovered-log-not-synced",
-        what: "a start does not sync the end of the log that it has read, which may be in the page cache alone",
+        what: "a start does not sync the end of the log that it has read, which may be in the \
+               page cache alone",
         like: "4685",
         edits: &[(
             "storage/src/log/replay.rs",
@@ -107,7 +108,8 @@ pub const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "foreign-log-read",
-        what: "the log that a leader's snapshot has replaced is taken for history where it was not removed in time",
+        what: "the log that a leader's snapshot has replaced is taken for history where it was \
+               not removed in time",
         like: "seeds 2676, 2808, 7541",
         edits: &[
             (
@@ -117,7 +119,8 @@ pub const MUTANTS: &[Mutant] = &[
             ),
             (
                 "storage/src/log/order.rs",
-                "last.epoch() != next.epoch() && snapshots.iter().any(|snapshot| last < *snapshot && *snapshot < next)",
+                "last.epoch() != next.epoch() && snapshots.iter().any(|snapshot| last < *snapshot \
+                 && *snapshot < next)",
                 "false",
             ),
         ],

@@ -29,7 +29,8 @@ pub const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "zab/src/election/vote.rs",
-            "(self.peer_epoch, self.zxid, self.leader) > (other.peer_epoch, other.zxid, other.leader)",
+            "(self.peer_epoch, self.zxid, self.leader) > (other.peer_epoch, other.zxid, \
+             other.leader)",
             "(self.peer_epoch, self.leader) > (other.peer_epoch, other.leader)",
         )],
     },
@@ -131,7 +132,8 @@ pub const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "foreign-transaction-kept",
-        what: "a learner that has a transaction which was never committed keeps it and gets the rest",
+        what: "a learner that has a transaction which was never committed keeps it and gets the \
+               rest",
         like: "2845",
         edits: &[(
             "zab/src/sync_plan.rs",
@@ -204,13 +206,15 @@ pub const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "zab/src/leader/broadcast.rs",
-            "quorums.contains_where(|server| acks.iter().any(|(acked, id)| *id == server && *acked >= through))",
+            "quorums.contains_where(|server| acks.iter().any(|(acked, id)| *id == server && \
+             *acked >= through))",
             "acks.iter().any(|(acked, _)| *acked >= through)",
         )],
     },
     Mutant {
         name: "early-acks-not-weighed",
-        what: "what a learner has acknowledged before UPTODATE is not looked at when it begins to count",
+        what: "what a learner has acknowledged before UPTODATE is not looked at when it begins to \
+               count",
         like: "3911",
         edits: &[(
             "zab/src/leader/mod.rs",
@@ -240,7 +244,8 @@ pub const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "round-before-its-pings",
-        what: "a confirmation round starts before its PINGs are sent, so that older responses count",
+        what: "a confirmation round starts before its PINGs are sent, so that older responses \
+               count",
         like: "etcd 20418",
         edits: &[(
             "zab/src/leader/broadcast.rs",
@@ -274,7 +279,8 @@ pub const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "zab/src/leader/learner.rs",
-            "now >= self.heard + sync || progress.awaited_since.is_some_and(|since| now >= since + sync)",
+            "now >= self.heard + sync || progress.awaited_since.is_some_and(|since| now >= since \
+             + sync)",
             "false",
         )],
     },
@@ -300,11 +306,13 @@ pub const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "snapshot-taken-for-exact",
-        what: "a learner does not expect what a leader forwards from before the zxid of its snapshot",
+        what: "a learner does not expect what a leader forwards from before the zxid of its \
+               snapshot",
         like: "",
         edits: &[(
             "zab/src/follower/sync.rs",
-            "let in_snapshot = «if replacing.source == Source::Snapshot { last } else { Zxid::NONE }»;",
+            "let in_snapshot = «if replacing.source == Source::Snapshot { last } else { \
+             Zxid::NONE }»;",
             "Zxid::NONE",
         )],
     },

@@ -35,7 +35,8 @@ pub struct Manifest {
 /// Which history a segment belongs to. Version 0.1.0 recorded neither field.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub struct SegmentOrigin {
-    /// Counts up whenever the server's data does not provably continue the previous segment, as after a restore.
+    /// Counts up whenever the server's data does not provably continue the previous segment, as
+    /// after a restore.
     pub number: u32,
     /// The last one that the server reported. ZooKeeper has none.
     #[serde(with = "optional_id")]
@@ -55,7 +56,8 @@ pub struct Segment {
     pub until: Time,
     /// ZooKeeper's digest of the tree at `last_zxid`.
     pub digest: u64,
-    /// The timestamp of transaction `last_zxid`, if it was seen. It tells histories apart where digests are disabled.
+    /// The timestamp of transaction `last_zxid`, if it was seen. It tells histories apart where
+    /// digests are disabled.
     pub last_txn_ms: Option<Time>,
     #[serde(default)]
     pub history: SegmentOrigin,

@@ -1,4 +1,5 @@
-//! The archive directory. Files are synced before the manifest lists them, and deleted only after it no longer does.
+//! The archive directory. Files are synced before the manifest lists them, and deleted only after
+//! it no longer does.
 
 pub mod checksum;
 pub mod manifest;
@@ -41,7 +42,8 @@ impl Archive {
         Err(fatal(format!("{} {why}", dir.display())))
     }
 
-    /// Locks an existing archive. A new one is left to [`Archive::prepare`], so that a refused backup creates nothing.
+    /// Locks an existing archive. A new one is left to [`Archive::prepare`], so that a refused
+    /// backup creates nothing.
     pub fn open_for_backup(dir: &Path) -> Result<Archive> {
         if Manifest::read(dir)?.is_none() {
             require_unused(dir)?;
@@ -59,7 +61,8 @@ impl Archive {
         })
     }
 
-    /// Call before writing a segment: creates the archive, or removes what an interrupted backup left.
+    /// Call before writing a segment: creates the archive, or removes what an interrupted backup
+    /// left.
     pub fn prepare(&mut self) -> Result {
         if self.lock.is_some() {
             return self.remove_unlisted();
@@ -74,7 +77,8 @@ impl Archive {
         self.manifest.segments.last()
     }
 
-    /// Adds or updates the newest segment, and deletes those of its history that were superseded more than `keep` ago.
+    /// Adds or updates the newest segment, and deletes those of its history that were superseded
+    /// more than `keep` ago.
     pub fn publish(&mut self, segment: Segment, keep: Option<Duration>) -> Result {
         self.manifest.highest_epoch = self.manifest.highest_epoch.max(segment.last_zxid.epoch().0);
         self.manifest.refused = None;
@@ -84,7 +88,8 @@ impl Archive {
         let oldest =
             segments.partition_point(|earlier| earlier.history.number < segment.history.number);
         segments.push(segment);
-        // A segment expires with the start of its successor, so the last state before a gap survives.
+        // A segment expires with the start of its successor, so the last state before a gap
+        // survives.
         let expired = segments[oldest + 1..]
             .iter()
             .take_while(|next| keep.is_some_and(|keep| now.since(next.from) > keep))

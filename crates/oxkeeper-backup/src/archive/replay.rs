@@ -14,7 +14,8 @@ use std::path::Path;
 
 type Headers = Box<dyn Iterator<Item = TxnHeader>>;
 
-/// Independent of the server's settings: digests are always computed, and node owners are kept uninterpreted.
+/// Independent of the server's settings: digests are always computed, and node owners are kept
+/// uninterpreted.
 pub fn tree_options() -> TreeOptions {
     TreeOptions {
         hash_seed: oxkeeper_machine::process::random(),
@@ -27,7 +28,8 @@ pub fn load(dir: &Path, segment: &Segment) -> Result<Tree> {
     load_prefix(dir, segment, |_| true).map(|(tree, _)| tree)
 }
 
-/// Stops at the first transaction that is not `wanted`. Also returns the headers after that one, which are read on demand.
+/// Stops at the first transaction that is not `wanted`. Also returns the headers after that one,
+/// which are read on demand.
 pub fn load_prefix(
     dir: &Path,
     segment: &Segment,

@@ -1,4 +1,5 @@
-//! Writes the newest segment. A thread writes its snapshot, so that transactions never queue up on the leader meanwhile.
+//! Writes the newest segment. A thread writes its snapshot, so that transactions never queue up on
+//! the leader meanwhile.
 
 use super::checksum::{self, Hasher};
 use super::manifest::{FileEntry, Segment, SegmentOrigin};

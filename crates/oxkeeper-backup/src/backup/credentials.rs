@@ -1,6 +1,7 @@
 //! Requires an administrator's credentials of a backup that has shown no member's.
 //!
-//! This enforces policy in the tool. Only quorum TLS or SASL keeps other programs from reading the quorum port.
+//! This enforces policy in the tool. Only quorum TLS or SASL keeps other programs from reading the
+//! quorum port.
 
 use crate::error::{Result, fatal};
 use clap::Args;
@@ -16,7 +17,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// No node has this ACL version. Servers check the permission first, so a `setACL` with it tests ADMIN and changes nothing.
+/// No node has this ACL version. Servers check the permission first, so a `setACL` with it tests
+/// ADMIN and changes nothing.
 const IMPOSSIBLE_VERSION: i32 = -2;
 
 #[derive(Args)]

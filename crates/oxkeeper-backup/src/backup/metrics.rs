@@ -1,4 +1,5 @@
-//! `--metrics-file`, for the node exporter's textfile collector. A file outlives the process, so a stopped backup shows as lag.
+//! `--metrics-file`, for the node exporter's textfile collector. A file outlives the process, so a
+//! stopped backup shows as lag.
 
 use crate::error::{Result, cannot};
 use crate::time::Time;

@@ -1,7 +1,8 @@
-//! Moves a source's history into the archive, and publishes only what is committed, verified and on disk.
+//! Moves a source's history into the archive, and publishes only what is committed, verified and on
+//! disk.
 //!
-//! Nothing from a leader enters the manifest before its UPTODATE packet: until then its history may be uncommitted, and
-//! its snapshot fuzzy.
+//! Nothing from a leader enters the manifest before its UPTODATE packet: until then its history may
+//! be uncommitted, and its snapshot fuzzy.
 
 use super::report::Reporter;
 use super::witness::{Evidence, Witness, has_earlier_node};
@@ -20,8 +21,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// A log that exceeds both this and its snapshot ends the segment, which bounds the time of a restore.
+/// A log that exceeds both this and its snapshot ends the segment, which bounds the time of a
+/// restore.
 const LOG_BYTES_MAX: u64 = 512 << 20;
+
 /// Each attempt may cost the leader a snapshot, so repeated failures back off up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 const PAUSE_MIN: Duration = Duration::from_millis(25);
@@ -139,8 +142,8 @@ impl<'a> Recorder<'a> {
 
     fn foreign(&self, why: String) -> Error {
         Error::Refused(format!(
-            "{} belongs to another ensemble: {why}. If the servers lost their data, restore them from this archive; \
-             otherwise back up to a new directory",
+            "{} belongs to another ensemble: {why}. If the servers lost their data, restore them \
+             from this archive; otherwise back up to a new directory",
             self.archive.dir.display()
         ))
     }
@@ -211,7 +214,8 @@ impl<'a> Recorder<'a> {
         let (dir, Some(newest)) = (&self.archive.dir, self.archive.newest()) else {
             return Ok(());
         };
-        // Without digests, only its timestamp identifies the last transaction when the server sends it again.
+        // Without digests, only its timestamp identifies the last transaction when the server sends
+        // it again.
         let is_recognisable =
             newest.last_txn_ms.is_some() && resume_point(newest.last_zxid) != newest.last_zxid;
         if !self.options.check_digests && !is_recognisable {
@@ -246,7 +250,8 @@ impl<'a> Recorder<'a> {
         Ok(event)
     }
 
-    /// Continues the newest segment. On failure the writer is dropped, since it may hold uncommitted transactions.
+    /// Continues the newest segment. On failure the writer is dropped, since it may hold
+    /// uncommitted transactions.
     fn catch_up(
         &mut self,
         stream: &mut dyn Stream,
@@ -335,7 +340,8 @@ impl<'a> Recorder<'a> {
                 )));
             }
             self.require_current_epoch(stream.epoch())?;
-            // ZooKeeper labels an idle tree with the start of the epoch, Oxkeeper with its last transaction.
+            // ZooKeeper labels an idle tree with the start of the epoch, Oxkeeper with its last
+            // transaction.
             if (zxid == last || zxid < last && last.counter() == 0)
                 && tree.digest() == newest.digest
             {
@@ -357,8 +363,8 @@ impl<'a> Recorder<'a> {
             ) {
                 history.number = history.number.saturating_add(1);
                 note(format!(
-                    "warning: the server was restored, or has none of the archived nodes. A new history begins at {zxid}; \
-                     --keep deletes nothing up to {last}"
+                    "warning: the server was restored, or has none of the archived nodes. A new \
+                     history begins at {zxid}; --keep deletes nothing up to {last}"
                 ));
             } else if self.options.follow {
                 note(format!(
@@ -378,8 +384,8 @@ impl<'a> Recorder<'a> {
             return Ok(());
         }
         let why = format!(
-            "the server is in epoch {}, but the archive has seen epoch {highest}; an ensemble that was rolled back needs \
-             a new archive",
+            "the server is in epoch {}, but the archive has seen epoch {highest}; an ensemble \
+             that was rolled back needs a new archive",
             epoch.0
         );
         self.archive.record_refusal(&why).and(Err(unavailable(why)))
@@ -446,7 +452,8 @@ impl<'a> Recorder<'a> {
     }
 }
 
-/// Requests the last transaction again: other ensembles use the same zxids, but their digests differ.
+/// Requests the last transaction again: other ensembles use the same zxids, but their digests
+/// differ.
 fn resume_point(last: Zxid) -> Zxid {
     if last.counter() > 1 {
         Zxid(last.0 - 1)
@@ -473,7 +480,8 @@ fn apply(tree: &mut Tree, txn: &Bytes) -> Result<Option<TxnEntry>> {
         tree.replay(&entry);
         return Ok(Some(entry));
     }
-    // ZooKeeper 3.9 logs a malformed request under the current zxid, which can be the start of an epoch.
+    // ZooKeeper 3.9 logs a malformed request under the current zxid, which can be the start of an
+    // epoch.
     if zxid <= last || zxid.counter() == 0 && matches!(entry.txn, Txn::Error { .. }) {
         return Ok(None);
     }
@@ -484,7 +492,7 @@ fn apply(tree: &mut Tree, txn: &Bytes) -> Result<Option<TxnEntry>> {
 
 fn digest_mismatch(zxid: Zxid) -> Error {
     Error::Inconsistent(format!(
-        "the data at {zxid} does not match the server's digest (compare the members with `oxkeeper hash`; \
-         -Dzookeeper.digest.enabled=false skips this check)"
+        "the data at {zxid} does not match the server's digest (compare the members with \
+         `oxkeeper hash`; -Dzookeeper.digest.enabled=false skips this check)"
     ))
 }

@@ -19,8 +19,8 @@ use std::time::Duration;
 
 const END: &str = "end of script";
 
-/// A history is a word. Its Nth letter is a node, created by transaction N at N seconds. A digit has its own value as the time,
-/// and a capital letter deletes its node.
+/// A history is a word. Its Nth letter is a node, created by transaction N at N seconds. A digit
+/// has its own value as the time, and a capital letter deletes its node.
 fn build(history: &str) -> (Tree, Vec<u8>) {
     let (mut tree, mut bytes) = (Tree::new(Default::default()), Vec::new());
     for (name, n) in history.chars().zip(1..) {
@@ -64,20 +64,23 @@ fn build(history: &str) -> (Tree, Vec<u8>) {
     (tree, bytes)
 }
 
-/// One connection. `WORD@N` is a snapshot labelled with zxid N, `WORD` the last transaction of that history, `.` caught up.
-/// A leading `#ID` is the server's identity.
+/// One connection. `WORD@N` is a snapshot labelled with zxid N, `WORD` the last transaction of that
+/// history, `.` caught up. A leading `#ID` is the server's identity.
 struct Connection(VecDeque<&'static str>, Time, Option<HistoryId>);
 
 impl Stream for Connection {
     fn epoch(&self) -> Epoch {
         Epoch(7)
     }
+
     fn identity(&self) -> Option<HistoryId> {
         self.2
     }
+
     fn starts_with_snapshot(&self) -> bool {
         self.0[0].contains('@')
     }
+
     fn read_snapshot(&mut self) -> Result<Tree> {
         let (history, zxid) = self.0.pop_front().unwrap().split_once('@').unwrap();
         let mut tree = build(history).0;
@@ -85,6 +88,7 @@ impl Stream for Connection {
         self.1 = Time(history.len() as i64 * 1000);
         Ok(tree)
     }
+
     fn next(&mut self) -> Result<Event> {
         match self.0.pop_front().ok_or(unavailable("disconnected"))? {
             "." => Ok(Event::CaughtUp(self.1)),
@@ -99,6 +103,7 @@ impl Source for Script {
     fn names(&self) -> BTreeSet<String> {
         ["script".into()].into()
     }
+
     fn open(&self, _: Option<Zxid>, _: Epoch) -> Result<Box<dyn Stream + '_>> {
         let words = self.0.borrow_mut().pop_front().ok_or(fatal(END))?;
         let (identity, words) = words
@@ -174,6 +179,7 @@ impl Recorded {
             .map(|s| (s.first_zxid.0, s.last_zxid.0))
             .collect()
     }
+
     fn restores(&self, point: Option<Point>, history: &str) -> bool {
         let tree = point::load(&Archive::open(&self.dir).unwrap(), point);
         tree.is_ok_and(|tree| tree.digest() == build(history).0.digest())
@@ -257,7 +263,8 @@ fn another_history_that_is_further_ahead_is_refused_until_the_archived_one_retur
 
 #[test]
 fn retention_deletes_nothing_of_a_history_that_was_rolled_back() {
-    // A snapshot ends its connection, because a segment is not rotated while its snapshot is being written.
+    // A snapshot ends its connection, because a segment is not rotated while its snapshot is being
+    // written.
     let connections = [
         "a@1 .",
         "ab abc .",

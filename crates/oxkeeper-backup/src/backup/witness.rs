@@ -1,7 +1,8 @@
 //! Tells from the data whether a server's tree continues the archive.
 //!
-//! ZooKeeper has no history identity, and an identity file may survive a wipe. But each node records when it was created and last
-//! changed. Whatever a later tree dates at or before the archive's end must be in the archive's last tree too.
+//! ZooKeeper has no history identity, and an identity file may survive a wipe. But each node
+//! records when it was created and last changed. Whatever a later tree dates at or before the
+//! archive's end must be in the archive's last tree too.
 
 use crate::archive::{Archive, replay};
 use oxkeeper_tree::{Node, Tree};
@@ -70,8 +71,8 @@ impl Witness {
     }
 }
 
-/// Whether `tree` has a node of an earlier state in the archive, as after a restore that undid the deletion of everything.
-/// This loads a second tree, so it is the last resort before a refusal.
+/// Whether `tree` has a node of an earlier state in the archive, as after a restore that undid the
+/// deletion of everything. This loads a second tree, so it is the last resort before a refusal.
 pub fn has_earlier_node(archive: &Archive, tree: &Tree, last: Zxid) -> bool {
     let mut created = Zxid::ZERO;
     tree.visit_all(|node| match node.stat_persisted().czxid {

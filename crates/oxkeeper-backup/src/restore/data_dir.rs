@@ -16,8 +16,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Covers elections that the old ensemble held after the backup. Servers reject a client that has seen a higher zxid,
-/// and applications use zxids as fencing tokens.
+/// Covers elections that the old ensemble held after the backup. Servers reject a client that has
+/// seen a higher zxid, and applications use zxids as fencing tokens.
 const EPOCH_MARGIN: i64 = 100;
 
 pub fn restore(
@@ -74,14 +74,16 @@ pub fn restore(
     let reached = highest_epoch(&RealDisk, &dirs)?;
     if reached >= epoch {
         return Err(fatal(format!(
-            "{} has reached epoch {}, and zxids must not go back; restore on every server with --epoch {}",
+            "{} has reached epoch {}, and zxids must not go back; restore on every server with \
+             --epoch {}",
             dir.display(),
             reached.0,
             reached.0 + EPOCH_MARGIN
         )));
     }
     let progress = Progress::new("Writing the snapshot", None);
-    // The newest history even for an earlier point, so that the backup can continue in this archive.
+    // The newest history even for an earlier point, so that the backup can continue in this
+    // archive.
     let parent = archive.newest().and_then(|newest| newest.history.identity);
     stage(
         Arc::new(RealDisk),
@@ -99,7 +101,8 @@ pub fn restore(
     // All remaining owners are TTLs.
     let (ephemerals, ttl_nodes) = (nodes - tree.node_count(), tree.ephemerals_count());
     print(format!(
-        "restored {zxid} to {} as epoch {}: {} nodes; removed {sessions} session(s) and {ephemerals} ephemeral node(s)",
+        "restored {zxid} to {} as epoch {}: {} nodes; removed {sessions} session(s) and \
+         {ephemerals} ephemeral node(s)",
         dir.display(),
         epoch.0,
         tree.descendants("/") + 1
@@ -120,7 +123,8 @@ pub fn restore(
     }
     if ttl_nodes > 0 {
         note(format!(
-            "note: the servers need extendedTypesEnabled=true, or they delete the {ttl_nodes} TTL node(s)"
+            "note: the servers need extendedTypesEnabled=true, or they delete the {ttl_nodes} TTL \
+             node(s)"
         ));
     }
     Ok(())
@@ -168,7 +172,8 @@ fn require_no_data(dirs: &[PathBuf; 2]) -> Result {
                 || dirs.iter().any(|nested| nested.starts_with(&path))
                 || path.is_dir() && list(&path)?.iter().all(|name| name == STAGING);
             if !is_harmless {
-                let advice = "stop its server and add --replace, which moves the data aside, or use a new directory";
+                let advice = "stop its server and add --replace, which moves the data aside, or \
+                              use a new directory";
                 return Err(fatal(format!(
                     "{} already holds data ({name}); {advice}",
                     dir.display()

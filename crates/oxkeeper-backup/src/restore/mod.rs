@@ -1,4 +1,5 @@
-//! The `restore` command line. Nothing is written until the requested state is rebuilt and verified in memory.
+//! The `restore` command line. Nothing is written until the requested state is rebuilt and verified
+//! in memory.
 
 mod data_dir;
 pub mod point;
@@ -14,15 +15,17 @@ use std::process::ExitCode;
 /// The arguments of `oxkeeper restore`.
 #[derive(Args)]
 #[command(
-    after_help = "Examples:\n  oxkeeper restore --at 2026-03-01T09:30:00Z --replace /backup/zk /etc/oxkeeper/zoo.cfg\n  \
-                        oxkeeper restore --at 0x100000a2f --subtree /app /backup/zk app.json"
+    after_help = "Examples:\n  oxkeeper restore --at 2026-03-01T09:30:00Z --replace /backup/zk \
+                  /etc/oxkeeper/zoo.cfg\n  oxkeeper restore --at 0x100000a2f --subtree /app \
+                  /backup/zk app.json"
 )]
 pub struct RestoreArguments {
     /// Directory written by `oxkeeper backup`
     archive: PathBuf,
     /// A data directory or its zoo.cfg; with --subtree, a new file or -
     target: PathBuf,
-    /// A time with its zone, a log's timestamp, '5m ago', or a zxid starting with 0x [default: the newest]
+    /// A time with its zone, a log's timestamp, '5m ago', or a zxid starting with 0x [default: the
+    /// newest]
     #[arg(long, value_name = "TIME|ZXID")]
     at: Option<Point>,
     /// Write this subtree as an export for the shell's `import -R`

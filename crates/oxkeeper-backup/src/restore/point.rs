@@ -57,16 +57,17 @@ pub fn load(archive: &Archive, point: Option<Point>) -> Result<Tree> {
     }
     if let Some(omitted) = omitted {
         note(format!(
-            "warning: the leaders' clocks disagree around this time. The restore stops at {}, before the first transaction \
-             with a later time, although {omitted} has an earlier time again; --at {omitted} includes it",
+            "warning: the leaders' clocks disagree around this time. The restore stops at {}, \
+             before the first transaction with a later time, although {omitted} has an earlier \
+             time again; --at {omitted} includes it",
             tree.last_processed()
         ));
     }
     Ok(tree)
 }
 
-/// A state is always a prefix of the history. If times go backwards, this also returns the segment's last transaction that is
-/// old enough but outside that prefix.
+/// A state is always a prefix of the history. If times go backwards, this also returns the
+/// segment's last transaction that is old enough but outside that prefix.
 pub fn resolve(archive: &Archive, point: Option<Point>) -> Result<(Tree, Option<Zxid>)> {
     let segments = &archive.manifest.segments;
     let point = point.unwrap_or(Point::Zxid(

@@ -19,11 +19,13 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-/// Backups use few server IDs, because ZooKeeper keeps metrics for each one forever. Of two backups with the same ID,
-/// one reconnects with another. Single backups have their own range, so that they never interrupt a continuous one.
+/// Backups use few server IDs, because ZooKeeper keeps metrics for each one forever. Of two backups
+/// with the same ID, one reconnects with another. Single backups have their own range, so that they
+/// never interrupt a continuous one.
 const FIRST_ID: i64 = 1_000_000;
 const IDS_PER_RANGE: usize = 8;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Longer than a normal election.
 const SILENT_WAIT: Duration = Duration::from_secs(2);
 
@@ -147,7 +149,8 @@ impl EnsembleSource {
             };
             let why = match result {
                 Ok(leader) if leader.epoch >= epoch => return Ok(leader),
-                // Probably deposed. If no newer leader appears, its data shows whether the ensemble was rebuilt.
+                // Probably deposed. If no newer leader appears, its data shows whether the ensemble
+                // was rebuilt.
                 Ok(leader) if started.elapsed() >= SILENT_WAIT.min(self.options.timeout / 2) => {
                     return Ok(leader);
                 }
@@ -164,8 +167,8 @@ impl EnsembleSource {
             .map(|(place, why)| format!(" [{place}: {why}]"))
             .collect();
         Err(unavailable(format!(
-            "no leader accepted the backup within {:?}. Check that the ensemble has a quorum, and that the configuration \
-             has a member's TLS and SASL credentials.{failures}",
+            "no leader accepted the backup within {:?}. Check that the ensemble has a quorum, and \
+             that the configuration has a member's TLS and SASL credentials.{failures}",
             self.options.timeout
         )))
     }

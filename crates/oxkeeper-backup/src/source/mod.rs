@@ -21,8 +21,8 @@ pub trait Source {
     /// An archive refuses a source with which it shares none of these names.
     fn names(&self) -> BTreeSet<String>;
 
-    /// Requests the transactions after `after`, or a snapshot. A leader older than `epoch` is the last resort, and sends
-    /// a snapshot.
+    /// Requests the transactions after `after`, or a snapshot. A leader older than `epoch` is the
+    /// last resort, and sends a snapshot.
     fn open(&self, after: Option<Zxid>, epoch: Epoch) -> Result<Box<dyn Stream + '_>>;
 }
 
@@ -30,10 +30,12 @@ pub trait Stream {
     /// The leader's epoch, which may have no transaction yet.
     fn epoch(&self) -> Epoch;
 
-    /// `None` for ZooKeeper and version 0.1.0. It is only a proposal until the first [`Event::CaughtUp`].
+    /// `None` for ZooKeeper and version 0.1.0. It is only a proposal until the first
+    /// [`Event::CaughtUp`].
     fn identity(&self) -> Option<HistoryId>;
 
-    /// If so, [`Stream::read_snapshot`] must be called first. A source may choose this although transactions were requested.
+    /// If so, [`Stream::read_snapshot`] must be called first. A source may choose this although
+    /// transactions were requested.
     fn starts_with_snapshot(&self) -> bool;
 
     /// The tree may be fuzzy until the first [`Event::CaughtUp`].
@@ -45,8 +47,9 @@ pub trait Stream {
 pub enum Event {
     /// May repeat what the snapshot holds.
     Txn(Bytes),
-    /// The stream has delivered every write that was acknowledged before this time. Until the first of these events,
-    /// its content may be uncommitted: a new leader sends its history before a quorum has accepted it.
+    /// The stream has delivered every write that was acknowledged before this time. Until the first
+    /// of these events, its content may be uncommitted: a new leader sends its history before a
+    /// quorum has accepted it.
     CaughtUp(Time),
     Idle,
 }

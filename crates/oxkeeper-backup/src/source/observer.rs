@@ -1,4 +1,5 @@
-//! The observer's side of Zab. An observer counts towards no quorum, so writes never wait for a backup.
+//! The observer's side of Zab. An observer counts towards no quorum, so writes never wait for a
+//! backup.
 
 use super::ensemble::{EnsembleSource, Leader};
 use super::{Event, Stream};
@@ -26,7 +27,8 @@ pub struct Observer<'a> {
 enum Phase {
     AwaitingNewLeader,
     AwaitingUpToDate,
-    /// The leader responds to a `sync` after all earlier commits, which measures the lag even without writes.
+    /// The leader responds to a `sync` after all earlier commits, which measures the lag even
+    /// without writes.
     AwaitingSync(Instant, Time),
     Synced(Instant),
 }

@@ -1,6 +1,7 @@
 //! Tails the files of a standalone server, which has no quorum port.
 //!
-//! The AdminServer's `snapshot` command would not do: ZooKeeper's snapshot is inconsistent without the log after it.
+//! The AdminServer's `snapshot` command would not do: ZooKeeper's snapshot is inconsistent without
+//! the log after it.
 
 use super::{Event, POLL_INTERVAL, Source, Stream};
 use crate::archive::replay::tree_options;
@@ -209,7 +210,8 @@ impl Stream for Tail<'_> {
                 self.last
             )));
         }
-        // Otherwise a power failure could leave the archive ahead of the server. Read-only mounts may refuse, and need no sync.
+        // Otherwise a power failure could leave the archive ahead of the server. Read-only mounts
+        // may refuse, and need no sync.
         let _ = self.log.as_ref().map(|log| log.file.sync_data());
         (self.round, self.caught_up) = (None, Some(Instant::now()));
         Ok(Event::CaughtUp(began))
@@ -242,7 +244,8 @@ impl Log {
             != self.file.metadata().ok().map(|meta| meta.ino())
     }
 
-    /// `None` at the current end. Corruption must not pass for the end, or the backup would silently stop there.
+    /// `None` at the current end. Corruption must not pass for the end, or the backup would
+    /// silently stop there.
     fn next(&mut self) -> Result<Option<Vec<u8>>> {
         let started = Instant::now();
         loop {

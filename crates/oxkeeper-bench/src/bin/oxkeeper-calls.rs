@@ -1,4 +1,5 @@
-//! `oxkeeper-calls`: workloads that need a client library: Curator-style locks, and etcd's puts and gets over gRPC.
+//! `oxkeeper-calls`: workloads that need a client library: Curator-style locks, and etcd's puts and
+//! gets over gRPC.
 
 #![forbid(unsafe_code)]
 
@@ -29,7 +30,8 @@ enum Op {
 
 #[derive(Parser)]
 #[command(
-    about = "Lock load on ZooKeeper, or key-value load on etcd; the options are those of oxkeeper-load"
+    about = "Lock load on ZooKeeper, or key-value load on etcd; the options are those of \
+             oxkeeper-load"
 )]
 struct Args {
     #[arg(long, required = true, value_delimiter = ',')]

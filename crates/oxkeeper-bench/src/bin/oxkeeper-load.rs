@@ -1,4 +1,5 @@
-//! `oxkeeper-load`: runs one workload against servers and prints one line of `name=value` measurements.
+//! `oxkeeper-load`: runs one workload against servers and prints one line of `name=value`
+//! measurements.
 
 #![forbid(unsafe_code)]
 
@@ -17,6 +18,7 @@ use std::time::{Duration, Instant};
 
 /// Requests that the set-up sends before it waits for responses.
 const SETUP_CHUNK: usize = 2000;
+
 /// Concurrent handshakes in the connect workload.
 const HANDSHAKES_MAX: usize = 200;
 
@@ -26,7 +28,8 @@ struct Args {
     /// Comma-separated host:port
     #[arg(long, default_value = "127.0.0.1:2181")]
     hosts: String,
-    /// get | set | mix:PERCENT_READS | create | eph | list | fill:COUNT | watch:WATCHERS | register:WATCHES | connect
+    /// get | set | mix:PERCENT_READS | create | eph | list | fill:COUNT | watch:WATCHERS |
+    /// register:WATCHES | connect
     #[arg(long, default_value = "get")]
     op: String,
     #[arg(long, default_value_t = 50)]
@@ -45,7 +48,8 @@ struct Args {
     /// Warm-up seconds
     #[arg(long, default_value_t = 2.0)]
     warmup: f64,
-    /// Requests per second over all connections, with latency counted from when each was due; 0 is unpaced
+    /// Requests per second over all connections, with latency counted from when each was due; 0 is
+    /// unpaced
     #[arg(long, default_value_t = 0.0)]
     rate: f64,
     /// Comma-separated process ids of the servers, for CPU and memory
@@ -179,7 +183,8 @@ fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32])
     let seconds = from.elapsed().as_secs_f64();
     let (after, ops) = (Usage::of(pids), latency.len() as f64);
     println!(
-        "op={} ops={:.0} errs={errors} p50_us={} p99_us={} p999_us={} max_us={} server_cpu_us_per_op={:.2} rss_mb={:.1}",
+        "op={} ops={:.0} errs={errors} p50_us={} p99_us={} p999_us={} max_us={} \
+         server_cpu_us_per_op={:.2} rss_mb={:.1}",
         args.op,
         ops / seconds,
         latency.value_at_quantile(0.5),
@@ -214,7 +219,8 @@ fn connect(args: &Args, hosts: &[SocketAddr], pids: &[u32]) -> io::Result<()> {
     }
     let (seconds, after) = (start.elapsed().as_secs_f64(), Usage::of(pids));
     println!(
-        "op=connect sessions_per_s={:.0} server_cpu_us_per_session={:.1} rss_mb={:.1} rss_before_mb={:.1}",
+        "op=connect sessions_per_s={:.0} server_cpu_us_per_session={:.1} rss_mb={:.1} \
+         rss_before_mb={:.1}",
         args.conns as f64 / seconds,
         (after.cpu_seconds - before.cpu_seconds) * 1e6 / args.conns as f64,
         after.rss_bytes / 1e6,
@@ -285,7 +291,8 @@ fn counted(
     }
     let (seconds, after) = (start.elapsed().as_secs_f64(), Usage::of(pids));
     println!(
-        "op={} nodes={count} ops={:.0} errs={errors} server_cpu_us_per_op={:.2} rss_mb={:.1} rss_before_mb={:.1}",
+        "op={} nodes={count} ops={:.0} errs={errors} server_cpu_us_per_op={:.2} rss_mb={:.1} \
+         rss_before_mb={:.1}",
         args.op.split(':').next().unwrap_or_default(),
         count as f64 / seconds,
         (after.cpu_seconds - before.cpu_seconds) * 1e6 / count as f64,
@@ -295,7 +302,8 @@ fn counted(
     Ok(())
 }
 
-/// `watchers` one-shot watches on a set of nodes, each connection but the first on each node; then every node changes.
+/// `watchers` one-shot watches on a set of nodes, each connection but the first on each node; then
+/// every node changes.
 fn watch(args: &Args, watchers: usize, swarm: &mut Swarm) -> io::Result<()> {
     let watching = swarm.conns.len() - 1;
     let nodes: Vec<String> = (0..watchers.div_ceil(watching))

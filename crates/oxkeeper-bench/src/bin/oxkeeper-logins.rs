@@ -1,7 +1,8 @@
-//! Measures authenticated sessions per second. Each one connects, creates a session, logs in with SASL and closes.
+//! Measures authenticated sessions per second. Each one connects, creates a session, logs in with
+//! SASL and closes.
 //!
-//! Sessions run in batches. Their first tokens are made before a batch is timed, because making a Kerberos request
-//! costs a client about as much as verifying it costs a server.
+//! Sessions run in batches. Their first tokens are made before a batch is timed, because making a
+//! Kerberos request costs a client about as much as verifying it costs a server.
 
 #![forbid(unsafe_code)]
 
@@ -91,7 +92,8 @@ impl Session {
         })
     }
 
-    /// Handles an event. Returns true once the server has closed the socket, which leaves TIME_WAIT on its side.
+    /// Handles an event. Returns true once the server has closed the socket, which leaves TIME_WAIT
+    /// on its side.
     fn advance(&mut self, event: &mio::event::Event, buffer: &mut [u8]) -> Result<bool> {
         if event.is_readable() {
             let length = or_zero(self.socket.read(buffer))?;

@@ -7,7 +7,8 @@ use crate::shell::Shell;
 use oxkeeper_client::call;
 
 pub const COMMAND: Command = Command {
-    usage: "[-m mode] path # optional mode is one of [PERSISTENT, PERSISTENT_RECURSIVE] - default is PERSISTENT_RECURSIVE",
+    usage: "[-m mode] path # optional mode is one of [PERSISTENT, PERSISTENT_RECURSIVE] - default \
+            is PERSISTENT_RECURSIVE",
     takes: Takes::Options(&[CommandOption::value("m", "mode")]),
     words: (1, usize::MAX),
     about: "Add a persistent watch, recursive by default",

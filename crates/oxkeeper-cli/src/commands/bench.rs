@@ -10,8 +10,10 @@ use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, Request};
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// The limit on nodes at a time. Closing the session deletes them in one transaction that names them all.
+/// The limit on nodes at a time. Closing the session deletes them in one transaction that names
+/// them all.
 const NODES_MAX: usize = 10_000;
+
 /// Latencies that are kept for each operation.
 const REQUESTS_MAX: usize = 5_000_000;
 
@@ -23,7 +25,8 @@ pub const COMMAND: Command = Command {
         CommandOption::value("b", "bytes per node (default 100)"),
     ]),
     lists_options: true,
-    about: "Measure throughput and latency over one connection\nIt creates, sets, gets and deletes its own ephemeral nodes.",
+    about: "Measure throughput and latency over one connection\n\
+            It creates, sets, gets and deletes its own ephemeral nodes.",
     examples: &[
         ("bench", "64 requests in flight"),
         ("bench -c 1", "one request at a time"),
@@ -127,7 +130,8 @@ struct Measured {
 }
 
 impl Load {
-    /// Keeps the window full until the time or the request limit is reached. Sends at least one request.
+    /// Keeps the window full until the time or the request limit is reached. Sends at least one
+    /// request.
     async fn run<T>(
         &self,
         count_max: usize,

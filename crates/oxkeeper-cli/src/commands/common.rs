@@ -9,7 +9,8 @@ use crate::subtree::walk::{Node, Walk};
 use crate::terminal::escaped;
 use std::str::FromStr;
 
-/// A stat shows TTL and container nodes as persistent ones, so a client can neither preserve nor detect them.
+/// A stat shows TTL and container nodes as persistent ones, so a client can neither preserve nor
+/// detect them.
 pub const NODE_TYPES_NOTE: &str =
     "note: any TTL or container nodes were copied as persistent nodes";
 
@@ -38,7 +39,8 @@ pub fn node_fields(node: &Node) -> Fields {
         .with("children", stat.map(|stat| stat.num_children))
 }
 
-/// Names the nodes that a walk had to skip, and fails if there are any: the command's output is then incomplete.
+/// Names the nodes that a walk had to skip, and fails if there are any: the command's output is
+/// then incomplete.
 pub fn report_denied(shell: &Shell, walk: &Walk) -> Outcome {
     for path in &walk.denied {
         shell

@@ -47,7 +47,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     Ok(())
 }
 
-/// The version and the client addresses. As in ZooKeeper, a member without one leaves an empty entry.
+/// The version and the client addresses. As in ZooKeeper, a member without one leaves an empty
+/// entry.
 fn connect_string(config: &str) -> Result<String, Failure> {
     let version = config
         .lines()
@@ -79,7 +80,9 @@ mod tests {
 
     #[test]
     fn a_connect_string_has_the_client_address_of_each_member() {
-        let config = "server.1=a:2888:3888:participant;0.0.0.0:2181\nserver.2=b:2888:3888:participant;b:2182\nversion=100000000";
+        let config = "server.1=a:2888:3888:participant;0.0.0.0:2181\n\
+                      server.2=b:2888:3888:participant;b:2182\n\
+                      version=100000000";
         assert_eq!(
             connect_string(config).as_deref(),
             Ok("100000000 0.0.0.0:2181,b:2182")

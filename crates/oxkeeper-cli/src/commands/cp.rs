@@ -20,7 +20,8 @@ pub const COMMAND: Command = Command {
     ]),
     words: (2, 2),
     lists_options: true,
-    about: "Copy nodes with their data and ACLs\nEphemeral nodes are skipped. TTL and container nodes become persistent.",
+    about: "Copy nodes with their data and ACLs\n\
+            Ephemeral nodes are skipped. TTL and container nodes become persistent.",
     examples: &[
         ("cp /app/config /app/config.old", "copy one node"),
         (
@@ -40,7 +41,10 @@ pub const MV: Command = Command {
     usage: "from to",
     takes: Takes::Options(&[]),
     lists_options: false,
-    about: "Move a subtree\nAtomic for up to 500 nodes and 512 KiB within this session. Otherwise it copies,\nthen deletes. It stops if another client changes the source.\nTTL and container nodes become persistent.",
+    about: "Move a subtree\n\
+            Atomic for up to 500 nodes and 512 KiB within this session. Otherwise it copies,\n\
+            then deletes. It stops if another client changes the source.\n\
+            TTL and container nodes become persistent.",
     examples: &[("mv /app/new /app/current", "the destination must not exist")],
     run: |shell, arguments, _| Box::pin(mv(shell, arguments)),
     ..COMMAND

@@ -23,9 +23,10 @@ pub const COMMAND: Command = Command {
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     if arguments.len() > 1 {
-        shell
-            .printer
-            .err("'delete path [version]' has been deprecated. Please use 'delete [-v version] path' instead.");
+        shell.printer.err(
+            "'delete path [version]' has been deprecated. Please use 'delete [-v version] path' \
+             instead.",
+        );
     }
     let version = version(arguments.value("v").or(arguments.get(1)))?;
     let path = shell.path(arguments.get(0).expect("it has a path"));

@@ -25,6 +25,7 @@ pub const COMMAND: Command = Command {
 
 /// The default number of nodes per transaction.
 const BATCH: usize = 1000;
+
 /// The limit on transactions in flight.
 const BATCHES_MAX: usize = 10;
 

@@ -16,7 +16,8 @@ use std::{env, fs};
 pub const COMMAND: Command = Command {
     usage: "path",
     words: (1, 1),
-    about: "Edit a node's data in $VISUAL, $EDITOR or vi\nThe result is stored only if no other client has changed the node.",
+    about: "Edit a node's data in $VISUAL, $EDITOR or vi\n\
+            The result is stored only if no other client has changed the node.",
     examples: &[("edit /app/config", "quit without saving to cancel")],
     ..Command::extension("edit", |shell, arguments, _| {
         Box::pin(run(shell, arguments))

@@ -20,7 +20,8 @@ pub const COMMAND: Command = Command {
     ]),
     lists_options: true,
     needs: Needs::Nothing,
-    about: "List elections and their causes, stalls and repairs\nWorks without a quorum. Needs all permissions on /.",
+    about: "List elections and their causes, stalls and repairs\n\
+            Works without a quorum. Needs all permissions on /.",
     examples: &[(
         "events --since 12h",
         "what happened overnight, on all members",

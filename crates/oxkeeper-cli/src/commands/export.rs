@@ -123,7 +123,8 @@ async fn import(shell: &mut Shell, arguments: Arguments) -> Outcome {
     if !arguments.has("R") {
         if !is_forced && json::is_export(&bytes) {
             return Err(Failure::new(format!(
-                "{file} is a subtree export: add -R to restore it, or -f to store the file as the data of {}",
+                "{file} is a subtree export: add -R to restore it, or -f to store the file as the \
+                 data of {}",
                 target.path
             )));
         }

@@ -38,7 +38,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let text = arguments.get(0).expect("it has an expression");
     let wanted = expression(text, arguments.has("i")).map_err(|error| {
         Failure::new(format!(
-            "'{text}' is not a regular expression: {error}; escape special characters with a backslash"
+            "'{text}' is not a regular expression: {error}; escape special characters with a \
+             backslash"
         ))
     })?;
     let path = place::or_here(shell, arguments.get(1))?;

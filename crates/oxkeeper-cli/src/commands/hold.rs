@@ -17,14 +17,17 @@ use tokio::time::timeout;
 
 /// The exit status if the lock was lost before the program ended. A retry may succeed.
 const EXIT_LOST: u8 = 75;
-/// How long a program may take to exit after the lock is lost. Other clients wait for the session to expire, which
-/// takes longer.
+
+/// How long a program may take to exit after the lock is lost. Other clients wait for the session
+/// to expire, which takes longer.
 const GRACE_MAX: Duration = Duration::from_secs(2);
 
 pub const LOCK: Command = Command {
     usage: "path command [argument ..]",
     words: (2, usize::MAX),
-    about: "Run a program while holding a lock\nExits with the program's status, or with 75 if the lock was lost.\nThe program is stopped if the lock is lost or the shell is killed.",
+    about: "Run a program while holding a lock\n\
+            Exits with the program's status, or with 75 if the lock was lost.\n\
+            The program is stopped if the lock is lost or the shell is killed.",
     examples: &[(
         "lock /locks/report ./report.sh --all",
         "the program gets a fencing token in OXKEEPER_FENCE",
@@ -52,7 +55,8 @@ async fn run(shell: &mut Shell, arguments: Arguments, leads: bool) -> Outcome {
         .collect();
     // A separate session that waits through outages, which the shell's own reports at once.
     let client = shell.connect_beside(&shell.server, true).await?;
-    // After a kill, the session outlives the shell by at least half its timeout. The program must be gone by then.
+    // After a kill, the session outlives the shell by at least half its timeout. The program must
+    // be gone by then.
     let watchdog =
         Watchdog::start(GRACE_MAX.min(client.session_timeout() / 4)).map_err(|error| {
             Failure::new(format!(
@@ -127,7 +131,8 @@ async fn run_held(
         match signal {
             None => {
                 let message = format!(
-                    "lost {path} (no server responded in time, or the node was deleted): stopped {}",
+                    "lost {path} (no server responded in time, or the node was deleted): stopped \
+                     {}",
                     words[0]
                 );
                 break Err(Failure {

@@ -37,7 +37,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         response = shell.client().call(call::sync(&request)).await;
     }
     let response = response.map_err(|error| Failure::of(error, ""))?;
-    let unsupported = "this server runs ZooKeeper or an older Oxkeeper; stopping the leader starts an ordinary election";
+    let unsupported = "this server runs ZooKeeper or an older Oxkeeper; stopping the leader \
+                       starts an ordinary election";
     let Err(reason) = MoveLeader::parse_result(&response).unwrap_or(Err(unsupported)) else {
         shell.printer.out(&format!("Server {id} is the leader"));
         return Ok(());

@@ -8,7 +8,8 @@ use oxkeeper_config::{properties, text};
 use oxkeeper_types::ensemble::{Ensemble, MemberRules};
 
 pub const COMMAND: Command = Command {
-    usage: "[-s] [-v version] [[-file path] | [-members serverID=host:port1:port2;port3[,...]*]] | [-add serverId=host:port1:port2;port3[,...]]* [-remove serverId[,...]*]",
+    usage: "[-s] [-v version] [[-file path] | [-members serverID=host:port1:port2;port3[,...]*]] \
+            | [-add serverId=host:port1:port2;port3[,...]]* [-remove serverId[,...]*]",
     takes: Takes::Options(&[
         CommandOption::flag("s", "stats"),
         CommandOption::value("v", "required current config version"),
@@ -95,7 +96,8 @@ impl Change {
         };
         if is_whole && is_incremental {
             return refused(
-                "Can't use -file or -members together with -add or -remove (mixing incremental and non-incremental modes is not allowed)",
+                "Can't use -file or -members together with -add or -remove (mixing incremental \
+                 and non-incremental modes is not allowed)",
             );
         }
         if file.is_some() && members.is_some() {

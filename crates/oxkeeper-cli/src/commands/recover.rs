@@ -33,7 +33,8 @@ pub const COMMAND: Command = Command {
     ]),
     words: (2, 2),
     lists_options: true,
-    about: "Restore a node as it was just before a transaction\n`changes` prints the command to use. Needs all permissions on /.",
+    about: "Restore a node as it was just before a transaction\n\
+            `changes` prints the command to use. Needs all permissions on /.",
     examples: &[
         ("recover /app/config 0x100000a2f", "undo a set or a delete"),
         ("recover -R /app 0x100000a2f", "undo a deleteall"),
@@ -181,14 +182,15 @@ async fn differences(
     .await?;
     if values + acls > lines.len() {
         lines.push(format!(
-            "  and {} more. To restore all, run `oxkeeper changes -R --export-before {before} DATA_DIR PATH >FILE` on a \
-             server, then `import -R`",
+            "  and {} more. To restore all, run `oxkeeper changes -R --export-before {before} \
+             DATA_DIR PATH >FILE` on a server, then `import -R`",
             values + acls - lines.len()
         ));
     }
     if !lines.is_empty() {
         let note = format!(
-            "note: {values} value(s) and {acls} ACL(s) of existing nodes differ, and -R keeps them. To restore them:"
+            "note: {values} value(s) and {acls} ACL(s) of existing nodes differ, and -R keeps \
+             them. To restore them:"
         );
         lines.insert(0, note);
     }

@@ -18,7 +18,8 @@ pub const SESSIONS: Command = Command {
     ]),
     words: (0, 1),
     lists_options: true,
-    about: "List the sessions on all members\nThe text filters by ID, address or identity. Needs all permissions on /.",
+    about: "List the sessions on all members\n\
+            The text filters by ID, address or identity. Needs all permissions on /.",
     examples: &[
         ("sessions 10.0.3.7", "the sessions of one host"),
         ("sessions --sort watches", "most watches first"),

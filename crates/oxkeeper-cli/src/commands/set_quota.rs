@@ -54,7 +54,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     }
     if full == "/" {
         return Err(Failure::new(
-            "a quota cannot be set for /, which holds the server's own nodes, too; name a node below it",
+            "a quota cannot be set for /, which holds the server's own nodes, too; name a node \
+             below it",
         ));
     }
     let root = shell.client().root();
@@ -154,6 +155,7 @@ impl Limit {
             Some(value) => Ok(Limit { set, value }),
         }
     }
+
     fn put(&self, mut limits: StatsTrack) -> StatsTrack {
         (self.set)(&mut limits, self.value);
         limits

@@ -14,7 +14,9 @@ use std::collections::BTreeSet;
 
 pub const STATUS: Command = Command {
     needs: Needs::Nothing,
-    about: "Print the state of each server in the connect string\nExits with status 1 if any of them is not serving, and warns of other\nmembers that are not. Works without a quorum.",
+    about: "Print the state of each server in the connect string\n\
+            Exits with status 1 if any of them is not serving, and warns of other\n\
+            members that are not. Works without a quorum.",
     examples: &[(
         "status",
         "print ID, mode, zxid, lag, latency, connections, nodes and version",
@@ -37,11 +39,13 @@ const HEAD: [&str; 11] = [
     "watches",
     "version",
 ];
+
 /// For terminals that are too narrow for [`HEAD`].
 const COMPACT_HEAD: [&str; 11] = [
     "server", "id", "mode", "zxid", "lag", "avg ms", "req/s", "conns", "znodes", "watches",
     "version",
 ];
+
 const MODE: usize = 2;
 const LATENCY: usize = 5;
 const RATE: usize = 6;
@@ -118,23 +122,42 @@ async fn warn_of_members(shell: &Shell, reports: &[Report]) {
     match Query::new("status").send_without_session(shell).await {
         Ok(result) => {
             for row in rows(&result).iter().filter(|row| !row["problem"].is_null()) {
-                let zxid = row["zxid"].as_str().map_or(String::new(), |zxid| format!("; its last zxid is {zxid}"));
-                let warning = format!("warning: server {} {}{zxid}", text(&row["server"]), text(&row["problem"]));
+                let zxid = row["zxid"]
+                    .as_str()
+                    .map_or(String::new(), |zxid| format!("; its last zxid is {zxid}"));
+                let warning = format!(
+                    "warning: server {} {}{zxid}",
+                    text(&row["server"]),
+                    text(&row["problem"])
+                );
                 shell.printer.err(&escaped(&warning));
             }
-            for row in rows(&result).iter().filter(|row| answers().all(|answer| answer.id != row["server"].as_i64())) {
+            for row in rows(&result)
+                .iter()
+                .filter(|row| answers().all(|answer| answer.id != row["server"].as_i64()))
+            {
                 if let Some(warning) = row["warning"].as_str() {
-                    shell.printer.err(&escaped(&format!("warning: server {}: {warning}", text(&row["server"]))));
+                    shell.printer.err(&escaped(&format!(
+                        "warning: server {}: {warning}",
+                        text(&row["server"])
+                    )));
                 }
             }
         }
-        Err(failure) if unseen.len() > reports.len() - answers().count() => shell.printer.err(&escaped(&format!(
-            "warning: the state of servers {unseen:?} is unknown, so add them to the connect string. Querying them failed: {}",
-            failure.message
-        ))),
-        Err(failure) if members.is_empty() && answers().any(|answer| answer.mode != "standalone") => {
+        Err(failure) if unseen.len() > reports.len() - answers().count() => {
+            shell.printer.err(&escaped(&format!(
+                "warning: the state of servers {unseen:?} is unknown, so add them to the connect \
+                 string. Querying them failed: {}",
+                failure.message
+            )))
+        }
+        Err(failure)
+            if members.is_empty() && answers().any(|answer| answer.mode != "standalone") =>
+        {
             let why = escaped(&failure.message);
-            shell.printer.err(&format!("warning: the state of any other members is unknown. Querying them failed: {why}"));
+            shell.printer.err(&format!(
+                "warning: the state of any other members is unknown. Querying them failed: {why}"
+            ));
         }
         Err(_) => {}
     }
@@ -220,8 +243,8 @@ fn table(shell: &Shell, reports: &[Report], before: Option<&[Report]>) -> String
     )
 }
 
-/// The full table if it fits. Otherwise a compact one: short headings, only the mean latency, and no `optional` column.
-/// The watches are dropped too if that makes it fit.
+/// The full table if it fits. Otherwise a compact one: short headings, only the mean latency, and
+/// no `optional` column. The watches are dropped too if that makes it fit.
 fn fit(colours: Colours, mut rows: Vec<Vec<String>>, optional: usize, width_max: usize) -> String {
     let full = columns(colours, &rows, "  ", width_max);
     if full.lines().count() == rows.len() {
@@ -263,7 +286,8 @@ fn requests_per_second(report: &Report, at: usize, before: Option<&[Report]>) ->
     before?.get(at)?.requests_per_second(report)
 }
 
-/// How many transactions a server lags. In an older epoch, it lacks at least those of the newest epoch.
+/// How many transactions a server lags. In an older epoch, it lacks at least those of the newest
+/// epoch.
 fn behind(answer: &Answer, reports: &[Report]) -> i64 {
     let zxids = reports
         .iter()
@@ -277,8 +301,8 @@ fn behind(answer: &Answer, reports: &[Report]) -> i64 {
     }
 }
 
-/// Aligns the cells; a shorter row ends in free text. Columns beyond `width_max` continue in further tables, each of
-/// which repeats the first column.
+/// Aligns the cells; a shorter row ends in free text. Columns beyond `width_max` continue in
+/// further tables, each of which repeats the first column.
 fn columns(colours: Colours, rows: &[Vec<String>], gap: &str, width_max: usize) -> String {
     let is_full = |row: &&Vec<String>| row.len() == rows[0].len();
     let width = |at: usize| {
@@ -331,7 +355,8 @@ mod tests {
 
     #[test]
     fn a_busy_server_fits_in_80_columns() {
-        let row = "192.168.10.11:2181 1 follower 0x1200a0b0c0 12 0/1.2345/1500 120000 2000 1500000 300000 3.9.5";
+        let row = "192.168.10.11:2181 1 follower 0x1200a0b0c0 12 0/1.2345/1500 120000 2000 \
+                   1500000 300000 3.9.5";
         let rows = vec![
             HEAD.map(str::to_owned).to_vec(),
             row.split(' ').map(str::to_owned).collect(),

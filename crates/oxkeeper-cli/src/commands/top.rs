@@ -71,7 +71,8 @@ const PATHS: &[Column] = &[
     ("busiest client", "top_client", Format::Text),
 ];
 
-/// The fields that a narrow terminal may lose, least important first, each with the `--sort` or `--by` value that needs it.
+/// The fields that a narrow terminal may lose, least important first, each with the `--sort` or
+/// `--by` value that needs it.
 const OPTIONAL: [(&str, &str); 11] = [
     ("servers", ""),
     ("server_ms_per_second", "time"),
@@ -134,7 +135,8 @@ impl View {
         }
     }
 
-    /// Returns the text if `is_screen`, and otherwise prints it. The outcome is a failure if the answer is partial.
+    /// Returns the text if `is_screen`, and otherwise prints it. The outcome is a failure if the
+    /// answer is partial.
     async fn refresh(
         &mut self,
         shell: &Shell,

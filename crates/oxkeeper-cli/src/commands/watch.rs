@@ -87,7 +87,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             ),
             None if !client.current_state().is_final() => {
                 return Err(Failure::new(
-                    "the watch ended with its connection, because zookeeper.disableAutoWatchReset is set",
+                    "the watch ended with its connection, because zookeeper.disableAutoWatchReset \
+                     is set",
                 ));
             }
             None => {

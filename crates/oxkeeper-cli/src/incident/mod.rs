@@ -1,4 +1,5 @@
-//! Sends incident queries to the server, which answers for the whole ensemble, and prints their results.
+//! Sends incident queries to the server, which answers for the whole ensemble, and prints their
+//! results.
 
 pub(crate) mod changes;
 pub(crate) mod columns;
@@ -18,6 +19,7 @@ use tokio::time::timeout;
 
 /// The server also cancels a scan that is no longer polled.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// By default the server closes such a connection after this time.
 const SESSIONLESS_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -76,7 +78,8 @@ impl Query {
         checked(self.exchange(shell.client()).await?)
     }
 
-    /// For `events` and `status`, which must not wait for a quorum. Older servers need the shell's session.
+    /// For `events` and `status`, which must not wait for a quorum. Older servers need the shell's
+    /// session.
     pub async fn send_without_session(&self, shell: &Shell) -> Result<Value, Failure> {
         let client = shell.connect_without_session()?;
         let result = timeout(SESSIONLESS_TIMEOUT, self.exchange(&client)).await;
@@ -104,7 +107,8 @@ impl Query {
             response = send().await;
         }
         let response = response.map_err(|error| Failure::of(error, "/"))?;
-        let unsupported = "this server runs ZooKeeper or an older Oxkeeper, or has incidentCommands=false; connect to another member";
+        let unsupported = "this server runs ZooKeeper or an older Oxkeeper, or has \
+                           incidentCommands=false; connect to another member";
         serde_json::from_slice(response.get(4..).unwrap_or_default())
             .map_err(|_| Failure::new(unsupported))
     }

@@ -57,6 +57,7 @@ impl Helper {
             last_shown: RefCell::default(),
         }
     }
+
     /// Starts a new line, with the current session and directory.
     pub fn begin(&mut self, client: &Client, directory: &str, prompt: &str) {
         self.prompt_width = width(prompt);
@@ -64,6 +65,7 @@ impl Helper {
         self.directory = directory.to_owned();
         self.has_text.set(false);
     }
+
     pub fn has_text(&self) -> bool {
         self.has_text.get()
     }
@@ -113,7 +115,8 @@ fn open(word: &str) -> String {
     }
 }
 
-/// If any candidate needs a quote, all get the same one, because their common prefix is inserted into the line.
+/// If any candidate needs a quote, all get the same one, because their common prefix is inserted
+/// into the line.
 fn offered(dir: &str, names: &[String]) -> Vec<Pair> {
     let words: Vec<String> = names
         .iter()
@@ -245,7 +248,8 @@ impl Helper {
         if pos < line.len() || line.is_empty() {
             return None;
         }
-        // After a command's name, hint at its usage; later, at the last history line with this prefix.
+        // After a command's name, hint at its usage; later, at the last history line with this
+        // prefix.
         if let Some(command) = line.strip_suffix(' ').and_then(|name| COMMANDS.find(name)) {
             return Some(command.usage.to_owned()).filter(|usage| !usage.is_empty());
         }
@@ -264,14 +268,17 @@ impl Highlighter for Helper {
         };
         format!("{}{rest}", self.colours.paint(colour, name)).into()
     }
+
     fn highlight_prompt<'b, 's: 'b, 'p: 'b>(&'s self, prompt: &'p str, _: bool) -> Cow<'b, str> {
         self.colours.paint(Colour::Blue, prompt).into()
     }
+
     fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
         self.colours.paint(Colour::Grey, hint).into()
     }
-    /// rustyline 19.0.0 redraws the line over the end of the list, covering as many rows as the line takes beyond its
-    /// first. Empty rows make room for that.
+
+    /// rustyline 19.0.0 redraws the line over the end of the list, covering as many rows as the
+    /// line takes beyond its first. Empty rows make room for that.
     fn highlight_candidate<'c>(&self, candidate: &'c str, _: CompletionType) -> Cow<'c, str> {
         match self.more_rows.get() {
             rows @ 1.. if *self.last_shown.borrow() == candidate => {
@@ -280,12 +287,14 @@ impl Highlighter for Helper {
             _ => candidate.into(),
         }
     }
+
     fn highlight_char(&self, _: &str, _: usize, _: CmdKind) -> bool {
         true
     }
 }
 
 impl Validator for Helper {}
+
 impl rustyline::Helper for Helper {}
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The terminal's line editor: persistent history, completion, hints and colours. It is not used without a terminal.
+//! The terminal's line editor: persistent history, completion, hints and colours. It is not used
+//! without a terminal.
 
 mod complete;
 mod names;
@@ -20,6 +21,7 @@ use std::{env, fs};
 
 /// Lines that are kept between runs.
 const HISTORY_MAX: usize = 10_000;
+
 /// More candidates than this are shown only after a confirmation.
 const CANDIDATES_SHOWN: usize = 100;
 
@@ -120,7 +122,8 @@ fn remember(
         .map_or(Ok(()), |file| editor.append_history(file))
 }
 
-/// Where lines are kept: `$XDG_STATE_HOME/oxkeeper/history`, with a directory that only its owner may read.
+/// Where lines are kept: `$XDG_STATE_HOME/oxkeeper/history`, with a directory that only its owner
+/// may read.
 fn history_file() -> Option<PathBuf> {
     use std::os::unix::fs::DirBuilderExt;
     let set = |name: &str| {

@@ -1,5 +1,5 @@
-//! Child names for completion, returned at once or on the next key press. A large listing is read once, in the
-//! background, and cached while it is unchanged.
+//! Child names for completion, returned at once or on the next key press. A large listing is read
+//! once, in the background, and cached while it is unchanged.
 
 use oxkeeper_client::{Client, Zxid};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,6 +9,7 @@ use tokio::time::timeout;
 
 /// How long a key press waits for a listing.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(400);
+
 /// The number of cached listings.
 const KEPT: usize = 8;
 
@@ -46,7 +47,8 @@ impl Names {
         self.client = client.clone();
     }
 
-    /// The sorted children of a path. `None` if the node does not exist, or its listing has not arrived yet.
+    /// The sorted children of a path. `None` if the node does not exist, or its listing has not
+    /// arrived yet.
     pub fn below(&self, path: &str) -> Option<Arc<Vec<String>>> {
         let (names, path) = (self.clone(), path.to_owned());
         // The request continues after the wait times out.

@@ -1,8 +1,9 @@
 //! ACLs during a copy: masked digests, and temporary access to protected parents.
 //!
-//! A parent whose ACL may forbid us to create its children gets extra entries until they exist. They name the user's SASL or
-//! X.509 identity, or else a random one that dies with the process, so even a killed copy opens the node to no one else. They never
-//! name a digest user: the password's hash would stay in the transaction log, where the node's administrators can read it.
+//! A parent whose ACL may forbid us to create its children gets extra entries until they exist.
+//! They name the user's SASL or X.509 identity, or else a random one that dies with the process, so
+//! even a killed copy opens the node to no one else. They never name a digest user: the password's
+//! hash would stay in the transaction log, where the node's administrators can read it.
 
 use super::entry::Entry;
 use super::location::Place;
@@ -14,7 +15,8 @@ use sha2::Digest;
 const ONE_TIME_USER: &str = "oxkeeper-copy";
 const GRANTED: Perms = Perms(Perms::CREATE.0 | Perms::DELETE.0 | Perms::READ.0 | Perms::ADMIN.0);
 
-/// The server replaces password hashes with `x` for clients without ADMIN. Storing that would lock the owner out.
+/// The server replaces password hashes with `x` for clients without ADMIN. Storing that would lock
+/// the owner out.
 pub fn check_unmasked(path: &str, entry: &Entry) -> Outcome {
     match entry.masked_id() {
         None => Ok(()),
@@ -51,7 +53,8 @@ pub fn session_grant() -> Vec<Acl> {
 
 /// How the children of protected parents are written.
 pub struct Access {
-    /// A separate session with an extra identity, because an identity cannot be removed from the user's own session.
+    /// A separate session with an extra identity, because an identity cannot be removed from the
+    /// user's own session.
     pub one_time: Option<Client>,
     pub grant: Vec<Acl>,
     pub is_anonymous: bool,

@@ -10,6 +10,7 @@ use oxkeeper_client::{Acl, Client, ClientError, ErrorCode, Stat};
 
 /// The number of entries that are read, and then written, together.
 pub const PAGE: usize = 128;
+
 /// The limit on the bytes in flight for one page, unless it has a single entry.
 pub const PAGE_BYTES: usize = 8 << 20;
 
@@ -71,8 +72,9 @@ impl<'a> Changes<'a> {
         }
     }
 
-    /// Writes the next entries, parents first, and returns the changes. After an error, others of the page may have been made.
-    /// [`Changes::finish`] must follow in every case, including cancellation.
+    /// Writes the next entries, parents first, and returns the changes. After an error, others of
+    /// the page may have been made. [`Changes::finish`] must follow in every case, including
+    /// cancellation.
     pub async fn put(&mut self, entries: &[Entry]) -> Result<Vec<(String, Change)>, Failure> {
         let found = self
             .find(entries)
@@ -167,7 +169,8 @@ impl<'a> Changes<'a> {
                 Change::Create { .. } => {
                     let mut options = entry.options();
                     let grant = match &self.access {
-                        // The user's own session must set such an ACL, or it would keep the one-time identity.
+                        // The user's own session must set such an ACL, or it would keep the
+                        // one-time identity.
                         Some(_) if access::names_session(&entry.acl) => {
                             Some(access::session_grant())
                         }
@@ -217,7 +220,8 @@ impl<'a> Changes<'a> {
         }
     }
 
-    /// Follows the last [`Changes::put`]. A counter that cannot be advanced does not hold up the others.
+    /// Follows the last [`Changes::put`]. A counter that cannot be advanced does not hold up the
+    /// others.
     pub async fn advance_counters(&self) -> Result<Vec<(String, Change)>, Failure> {
         let (mut changes, mut outcome) = (Vec::new(), Ok(()));
         for Wanted {
@@ -277,7 +281,8 @@ impl<'a> Changes<'a> {
         }
         if let Some((path, error)) = first_error {
             let advice = format!(
-                "{unset} node(s) may lack their final ACL, starting at {path}: check them with getAcl"
+                "{unset} node(s) may lack their final ACL, starting at {path}: check them with \
+                 getAcl"
             );
             return Err(self.target.failed(error).followed_by(&advice));
         }

@@ -38,7 +38,8 @@ impl Tally {
     }
 }
 
-/// Copies a subtree, or only its root. `report` receives each change. After an error, what was copied stays.
+/// Copies a subtree, or only its root. `report` receives each change. After an error, what was
+/// copied stays.
 pub async fn copy(
     from: &Place,
     to: &Place,
@@ -78,8 +79,8 @@ pub async fn copy(
     })
 }
 
-/// Writes the entries that `next` yields, parents first, each with its sequence counter if that is known.
-/// Nodes get their final ACLs even after an error or a signal.
+/// Writes the entries that `next` yields, parents first, each with its sequence counter if that is
+/// known. Nodes get their final ACLs even after an error or a signal.
 pub async fn write(
     to: &Place,
     mode: Mode,

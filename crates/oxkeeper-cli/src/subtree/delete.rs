@@ -4,6 +4,7 @@ use oxkeeper_client::Client;
 
 /// Half of the default `jute.maxbuffer`.
 pub const TRANSACTION_BYTES_MAX: usize = 512 << 10;
+
 /// An upper bound on the size of one operation, apart from its path, data and ACL.
 pub const OPERATION_BYTES: usize = 40;
 

@@ -43,16 +43,19 @@ impl Side {
             is_read: false,
         }
     }
+
     async fn read(&mut self) -> Result<(), ClientError> {
         if !self.is_read {
             (self.next, self.is_read) = (self.walk.next().await?, true);
         }
         Ok(())
     }
+
     /// The next node's path, relative to the root.
     fn place(&self) -> Option<&str> {
         self.next.as_ref().map(|node| below(&self.root, &node.path))
     }
+
     fn take(&mut self) -> Option<(String, Node)> {
         self.is_read = false;
         self.next

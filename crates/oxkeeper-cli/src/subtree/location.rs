@@ -49,8 +49,9 @@ impl Place {
     }
 }
 
-/// The protocol has no cluster id, and an ensemble restored from a backup has the same nodes and stats as the original. But only a
-/// member of the same ensemble keeps up with the transactions of `writer`. The second round rules out zxids that match by chance.
+/// The protocol has no cluster id, and an ensemble restored from a backup has the same nodes and
+/// stats as the original. But only a member of the same ensemble keeps up with the transactions of
+/// `writer`. The second round rules out zxids that match by chance.
 async fn is_same_ensemble(writer: &Client, reader: &Client) -> Result<bool, ClientError> {
     let latest = async |client: &Client| -> Result<Zxid, ClientError> {
         match client.sync("/").await {

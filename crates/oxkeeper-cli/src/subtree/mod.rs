@@ -1,4 +1,5 @@
-//! Operations on whole subtrees: walking, searching, summing, comparing, copying, and the JSON of `export -R`.
+//! Operations on whole subtrees: walking, searching, summing, comparing, copying, and the JSON of
+//! `export -R`.
 //!
 //! They return data, and know nothing of commands, options or terminals.
 

@@ -160,7 +160,8 @@ async fn next_movable(from: &Place, walk: &mut Walk) -> Result<Option<(Original,
     Ok(Some((original, entry)))
 }
 
-/// A versioned delete detects new data and new children, but neither a new ACL nor a node that was deleted and created again.
+/// A versioned delete detects new data and new children, but neither a new ACL nor a node that was
+/// deleted and created again.
 async fn verify(
     from: &Place,
     originals: &[Original],

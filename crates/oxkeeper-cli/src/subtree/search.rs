@@ -1,4 +1,5 @@
-//! What `find` and `grep` look for: names by pattern, lines of data, and the largest by some measure.
+//! What `find` and `grep` look for: names by pattern, lines of data, and the largest by some
+//! measure.
 
 use super::walk::Node;
 use regex_lite::{Regex, RegexBuilder};
@@ -98,6 +99,7 @@ impl Greatest {
             kept: BinaryHeap::new(),
         }
     }
+
     pub fn offer(&mut self, measure: i64, node: &Node) {
         if self.kept.len() < self.count
             || self
@@ -112,6 +114,7 @@ impl Greatest {
             self.kept.pop();
         }
     }
+
     /// The greatest first; where they are equal, by path.
     pub fn into_sorted(self) -> Vec<(i64, String)> {
         self.kept

@@ -1,8 +1,9 @@
 //! Sequence counters of copied nodes.
 //!
-//! A sequential node's number is the count of children that its parent has ever had. A copied queue would start again at its
-//! length, and then fail with `NodeExists` for ever, because a failed create does not count. No request sets the counter, so
-//! [`advance`] creates and deletes a child until the counter is right. That works on ZooKeeper too.
+//! A sequential node's number is the count of children that its parent has ever had. A copied queue
+//! would start again at its length, and then fail with `NodeExists` for ever, because a failed
+//! create does not count. No request sets the counter, so [`advance`] creates and deletes a child
+//! until the counter is right. That works on ZooKeeper too.
 
 use super::delete::{OPERATION_BYTES, TRANSACTION_BYTES_MAX};
 use super::location::Place;
@@ -27,8 +28,8 @@ pub fn check_cost(path: &str, from: u32, to: u32) -> Outcome {
         return Ok(());
     }
     Err(Failure::new(format!(
-        "{path}: the sequence counter is {from} instead of {to}. Advancing it writes about {} MB of transaction log; \
-         `import -R -f` does that",
+        "{path}: the sequence counter is {from} instead of {to}. Advancing it writes about {} MB \
+         of transaction log; `import -R -f` does that",
         u64::from(steps) * step_bytes(path) as u64 / 1_000_000
     )))
 }
@@ -37,7 +38,8 @@ fn step_bytes(parent: &str) -> usize {
     2 * (OPERATION_BYTES + parent.len() + PLACEHOLDER.len())
 }
 
-/// Raises a counter to at least `wanted`. `client` is connected to `target` and may create and delete children of `path`.
+/// Raises a counter to at least `wanted`. `client` is connected to `target` and may create and
+/// delete children of `path`.
 pub async fn advance(target: &Place, client: &Client, path: &str, wanted: u32) -> Outcome {
     let placeholder = paths::join(path, PLACEHOLDER);
     let mut batch =
@@ -47,7 +49,8 @@ pub async fn advance(target: &Place, client: &Client, path: &str, wanted: u32) -
             .failed(error)
             .followed_by(&format!("the sequence counter of {path} is below {wanted}"))
     };
-    // Read again each time: other clients may be using the node, and a lost connection leaves the last batch in doubt.
+    // Read again each time: other clients may be using the node, and a lost connection leaves the
+    // last batch in doubt.
     while let Some(now) = read(client, path)
         .await
         .map_err(failed)?

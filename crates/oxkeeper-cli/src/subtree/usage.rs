@@ -10,7 +10,8 @@ pub struct Usage {
     pub bytes: u64,
 }
 
-/// Sums up nodes in the order of a walk. A subtree is complete as soon as the walk has left it, so one of each level is kept.
+/// Sums up nodes in the order of a walk. A subtree is complete as soon as the walk has left it, so
+/// one of each level is kept.
 #[derive(Default)]
 pub struct Sums {
     /// The depth down to which subtrees are reported.
@@ -26,7 +27,8 @@ impl Sums {
         }
     }
 
-    /// Adds the next node, and returns the subtrees that it completes, deepest first. Leaves do not count as subtrees.
+    /// Adds the next node, and returns the subtrees that it completes, deepest first. Leaves do not
+    /// count as subtrees.
     pub fn add(&mut self, node: &Node) -> Vec<Usage> {
         let mut complete = self.close_to(node.depth);
         if node.depth <= self.depth {

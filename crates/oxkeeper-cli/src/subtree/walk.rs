@@ -1,6 +1,7 @@
 //! [`Walk`]: visits every node of a subtree, parents first and siblings by name, with pipelined requests.
 //!
-//! Memory is bounded, except for one list of child names per level, because the protocol cannot page them.
+//! Memory is bounded, except for one list of child names per level, because the protocol cannot
+//! page them.
 
 use super::entry::{self, Entry};
 use crate::progress::Progress;
@@ -12,10 +13,13 @@ use std::sync::Arc;
 /// Nodes per batch, and per batch with data, which may be a mebibyte each.
 const PAGE: usize = 256;
 const DATA_PAGE: usize = 64;
+
 /// The limit on nodes that are read ahead, and on the queue entries that are scanned for more.
 const READY_MAX: usize = 1024;
+
 /// The limit on child names per batch, if it covers several parents.
 const NAMES_MAX: usize = 20_000;
+
 /// The limit on the data of nodes that are read ahead.
 const BYTES_MAX: usize = 16 << 20;
 
@@ -124,7 +128,8 @@ impl Walk {
         }
     }
 
-    /// Counts nodes in `progress`. The total grows as children are discovered, which costs no extra request.
+    /// Counts nodes in `progress`. The total grows as children are discovered, which costs no extra
+    /// request.
     pub fn reporting(self, progress: &Progress) -> Walk {
         progress.expect(1);
         Walk {
@@ -133,8 +138,8 @@ impl Walk {
         }
     }
 
-    /// The next node, or `None` at the end. Nodes that are created or deleted meanwhile may be missed. Not cancel safe:
-    /// dropping the future may skip nodes.
+    /// The next node, or `None` at the end. Nodes that are created or deleted meanwhile may be
+    /// missed. Not cancel safe: dropping the future may skip nodes.
     pub async fn next(&mut self) -> Result<Option<Node>, ClientError> {
         loop {
             match self.queue.front() {
@@ -194,7 +199,8 @@ impl Walk {
         Ok(())
     }
 
-    /// Reads the next nodes whose names are known, and puts them in their place in front of those that follow.
+    /// Reads the next nodes whose names are known, and puts them in their place in front of those
+    /// that follow.
     async fn read(&mut self) -> Result<(), ClientError> {
         let window = self.queue.len().min(READY_MAX);
         let mut front: Vec<Item> = self.queue.drain(..window).collect();

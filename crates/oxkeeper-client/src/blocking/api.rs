@@ -1,4 +1,5 @@
-//! The blocking [`Client`]: one method per operation. It applies the chroot and holds no protocol state.
+//! The blocking [`Client`]: one method per operation. It applies the chroot and holds no protocol
+//! state.
 
 use crate::ClientError;
 use crate::authenticator::Authenticator;
@@ -13,8 +14,8 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// A session with a ZooKeeper ensemble. It is thread-safe and reconnects automatically. Dropping it disconnects but
-/// leaves the session open; use [`Client::close`] to close it.
+/// A session with a ZooKeeper ensemble. It is thread-safe and reconnects automatically. Dropping it
+/// disconnects but leaves the session open; use [`Client::close`] to close it.
 pub struct Client {
     driver: Arc<Driver>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -65,10 +66,12 @@ impl Client {
         Ok(client)
     }
 
-    /// Sends a low-level request from [`crate::call`] without waiting for the response. The chroot is not applied.
+    /// Sends a low-level request from [`crate::call`] without waiting for the response. The chroot
+    /// is not applied.
     pub fn send<T>(&self, call: Call<T>) -> Result<Pending<T>, ClientError> {
         self.driver.send(call)
     }
+
     /// Like [`Client::send`], and waits for the response.
     pub fn call<T>(&self, call: Call<T>) -> Result<T, ClientError> {
         self.send(call)?.wait()
@@ -81,6 +84,7 @@ impl Client {
             _ => format!("{}{path}", self.chroot),
         }
     }
+
     fn local(&self, path: String) -> String {
         match path.strip_prefix(&self.chroot) {
             Some("") => "/".to_string(),
@@ -100,6 +104,7 @@ impl Client {
             .create_with(path, Some(data.as_ref()), &open_acl(), mode)?
             .0)
     }
+
     /// Like [`Client::create`], with nullable data and an ACL. Also returns the stat.
     pub fn create_with(
         &self,
@@ -111,6 +116,7 @@ impl Client {
         let (path, stat) = self.call(call::create2(&self.full(path), data, acl, mode))?;
         Ok((self.local(path), stat))
     }
+
     /// Like [`Client::create_with`], for the TTL modes.
     pub fn create_ttl(
         &self,
@@ -124,18 +130,22 @@ impl Client {
             self.call(call::create_ttl(&self.full(path), data, acl, mode, ttl_ms))?;
         Ok((self.local(path), stat))
     }
+
     /// Deletes a node. Version -1 matches any.
     pub fn delete(&self, path: &str, version: i32) -> Result<(), ClientError> {
         self.call(call::delete(&self.full(path), version))
     }
+
     /// Returns the node's stat, or `None` if it does not exist. A watch is set in either case.
     pub fn exists(&self, path: &str, watch: bool) -> Result<Option<Stat>, ClientError> {
         self.call(call::exists(&self.full(path), watch))
     }
+
     /// Returns the node's data (`None` if null) and stat.
     pub fn get(&self, path: &str, watch: bool) -> Result<(Option<Vec<u8>>, Stat), ClientError> {
         self.call(call::get_data(&self.full(path), watch))
     }
+
     /// Sets the node's data. Version -1 matches any.
     pub fn set(
         &self,
@@ -149,22 +159,27 @@ impl Client {
             version,
         ))
     }
+
     /// Returns the node's ACL and stat.
     pub fn get_acl(&self, path: &str) -> Result<(Vec<Acl>, Stat), ClientError> {
         self.call(call::get_acl(&self.full(path)))
     }
+
     /// Sets the node's ACL. `version` is the ACL version (`aversion`); -1 matches any.
     pub fn set_acl(&self, path: &str, acl: &[Acl], version: i32) -> Result<Stat, ClientError> {
         self.call(call::set_acl(&self.full(path), acl, version))
     }
+
     /// Returns the child names, unsorted, and the node's stat.
     pub fn children(&self, path: &str, watch: bool) -> Result<(Vec<String>, Stat), ClientError> {
         self.call(call::get_children2(&self.full(path), watch))
     }
+
     /// Waits until the connected server has applied everything committed before this call.
     pub fn sync(&self, path: &str) -> Result<String, ClientError> {
         Ok(self.local(self.call(call::sync(&self.full(path)))?))
     }
+
     /// Runs `read` after a `sync`, with the guarantee of [`crate::Client::linearizable`].
     pub fn linearizable<T>(
         &self,
@@ -173,52 +188,68 @@ impl Client {
         self.sync("/")?;
         read(self)
     }
-    /// Runs an atomic transaction. A rejected one also returns `Ok`, so check [`call::multi_failure`]. The chroot is
-    /// not applied.
+
+    /// Runs an atomic transaction. A rejected one also returns `Ok`, so check
+    /// [`call::multi_failure`]. The chroot is not applied.
     pub fn multi(&self, ops: &[MultiOp]) -> Result<Vec<MultiResult>, ClientError> {
         self.call(call::multi(ops))
     }
+
     /// Runs a batch of reads. The chroot is not applied.
     pub fn multi_read(&self, ops: &[MultiOp]) -> Result<Vec<MultiResult>, ClientError> {
         self.call(call::multi_read(ops))
     }
-    /// Sets a persistent watch on the node and its list of children or, if `recursive`, on the whole subtree.
+
+    /// Sets a persistent watch on the node and its list of children or, if `recursive`, on the
+    /// whole subtree.
     pub fn add_watch(&self, path: &str, recursive: bool) -> Result<(), ClientError> {
         self.call(call::add_watch(&self.full(path), recursive))
     }
-    /// Checks that a watch exists. `watcher_type`: 1 children, 2 data, 3 any, 4 persistent, 5 persistent recursive.
+
+    /// Checks that a watch exists. `watcher_type`: 1 children, 2 data, 3 any, 4 persistent, 5
+    /// persistent recursive.
     pub fn check_watches(&self, path: &str, watcher_type: i32) -> Result<(), ClientError> {
         self.call(call::check_watches(&self.full(path), watcher_type))
     }
+
     /// Removes watches. For `watcher_type`, see [`Client::check_watches`].
     pub fn remove_watches(&self, path: &str, watcher_type: i32) -> Result<(), ClientError> {
         self.call(call::remove_watches(&self.full(path), watcher_type))
     }
+
     /// Sends a raw `setWatches2`, as a client does after reconnecting. The chroot is not applied.
     pub fn set_watches(&self, request: &SetWatches2Request) -> Result<(), ClientError> {
         self.call(call::set_watches(request))
     }
+
     /// This session's ephemeral nodes whose path starts with `prefix`.
     pub fn ephemerals(&self, prefix: &str) -> Result<Vec<String>, ClientError> {
         let paths = self.call(call::get_ephemerals(&self.full(prefix)))?;
         Ok(paths.into_iter().map(|path| self.local(path)).collect())
     }
+
     /// Returns the number of descendants of `path`.
     pub fn all_children_number(&self, path: &str) -> Result<i32, ClientError> {
         self.call(call::get_all_children_number(&self.full(path)))
     }
+
     /// Returns the identities that the server has authenticated on this connection.
     pub fn who_am_i(&self) -> Result<Vec<Id>, ClientError> {
         self.call(call::who_am_i())
     }
-    /// Adds credentials, which are resent after each reconnect. If they are rejected, the client stops.
+
+    /// Adds credentials, which are resent after each reconnect. If they are rejected, the client
+    /// stops.
     pub fn auth(&self, scheme: &str, data: &[u8]) -> Result<(), ClientError> {
         self.call(call::auth(scheme, data))
     }
-    /// Performs one step of a SASL exchange, for testing servers. Returns `None` if the server has no SASL support.
+
+    /// Performs one step of a SASL exchange, for testing servers. Returns `None` if the server has
+    /// no SASL support.
     pub fn sasl(&self, token: &[u8]) -> Result<Option<Vec<u8>>, ClientError> {
         self.call(call::sasl(token))
     }
+
     /// Changes the ensemble's membership. `config_version` -1 matches any.
     pub fn reconfig(
         &self,
@@ -234,12 +265,14 @@ impl Client {
             config_version,
         ))
     }
+
     /// Sends a ping, for measuring latency. Keep-alive pings are automatic.
     pub fn ping(&self) -> Result<(), ClientError> {
         self.call(call::ping())
     }
 
-    /// Returns the next watch event or state change, or `None` after `timeout` or the end of the session.
+    /// Returns the next watch event or state change, or `None` after `timeout` or the end of the
+    /// session.
     pub fn next_event(&self, timeout: Duration) -> Option<Event> {
         let event = self.driver.next_event(timeout)?;
         Some(match event {
@@ -250,26 +283,32 @@ impl Client {
             state => state,
         })
     }
+
     /// The current session state.
     pub fn state(&self) -> SessionState {
         self.driver.look(|session| session.state())
     }
+
     /// The session id, or 0 before the first connection.
     pub fn session(&self) -> SessionId {
         self.driver.look(|session| session.id())
     }
+
     /// The session password, for [`Options::resume`].
     pub fn password(&self) -> Password {
         self.driver.look(|session| session.password())
     }
+
     /// The negotiated session timeout.
     pub fn session_timeout(&self) -> Duration {
         Duration::from_millis(self.driver.look(|session| session.timeout_ms()) as u64)
     }
+
     /// The last zxid that this client has seen.
     pub fn last_zxid(&self) -> Zxid {
         self.driver.look(|session| session.last_zxid())
     }
+
     /// Drops the connection to simulate a network fault. The client reconnects automatically.
     pub fn drop_connection(&self) {
         self.driver.drop_connection();

@@ -1,5 +1,6 @@
-//! Moves bytes between a [`Session`] and blocking sockets. Each client has a reader thread, which also connects, and a
-//! timer thread for pings and timeouts. Callers write their own requests. All protocol decisions are the session's.
+//! Moves bytes between a [`Session`] and blocking sockets. Each client has a reader thread, which
+//! also connects, and a timer thread for pings and timeouts. Callers write their own requests. All
+//! protocol decisions are the session's.
 
 use crate::ClientError;
 use crate::addresses::{Addresses, Target};
@@ -19,6 +20,7 @@ use std::time::{Duration, Instant};
 
 /// The limit on unread events. The oldest are dropped first.
 const EVENTS_WAITING_MAX: usize = 1 << 20;
+
 /// How often a client that waits for the KDC checks whether it was dropped.
 const STOP_POLL: Duration = Duration::from_millis(100);
 
@@ -76,8 +78,9 @@ pub trait Connector: Send + Sync {
     /// Connects to one server within `timeout`.
     fn connect(&self, host: &str, port: u16, timeout: Duration) -> io::Result<Wire>;
 
-    /// Resolves a host name so that the client can try each address with [`Connector::connect_address`]. The default returns
-    /// no addresses, which leaves resolution to [`Connector::connect`].
+    /// Resolves a host name so that the client can try each address with
+    /// [`Connector::connect_address`]. The default returns no addresses, which leaves resolution to
+    /// [`Connector::connect`].
     fn addresses(&self, _host: &str, _port: u16) -> io::Result<Vec<SocketAddr>> {
         Ok(Vec::new())
     }
@@ -158,8 +161,8 @@ struct State {
     shutdown: Option<Box<dyn Fn() + Send + Sync>>,
     /// Why the last attempt to connect failed.
     last_failure: String,
-    /// The reader has output pending. The timer thread writes it, because the reader must not block: a server that
-    /// cannot send its responses stops reading requests.
+    /// The reader has output pending. The timer thread writes it, because the reader must not
+    /// block: a server that cannot send its responses stops reading requests.
     flush_wanted: bool,
     stop: bool,
 }
@@ -306,7 +309,8 @@ impl Driver {
                     }
                 }
             }
-            // A failed attempt ends a closing session, so first give the name's other addresses a chance to deliver the close.
+            // A failed attempt ends a closing session, so first give the name's other addresses a
+            // chance to deliver the close.
             if addresses.is_exhausted() || self.look(Session::state) != SessionState::Disconnected {
                 self.deliver(|session| session.on_disconnected());
             }
@@ -432,7 +436,8 @@ impl Driver {
         }
     }
 
-    /// Sleeps. With `wake_to_flush`, pending output ends the sleep. Returns false if the client has stopped.
+    /// Sleeps. With `wake_to_flush`, pending output ends the sleep. Returns false if the client has
+    /// stopped.
     fn pause(&self, time: Duration, wake_to_flush: bool) -> bool {
         let deadline = Instant::now() + time;
         let mut state = lock(&self.state);

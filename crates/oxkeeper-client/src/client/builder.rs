@@ -82,61 +82,78 @@ impl Builder {
         self.session_timeout = timeout;
         self
     }
+
     /// Sets how long [`Builder::connect`] waits for a session, across all servers (default: 15 s).
     pub fn connect_timeout(mut self, timeout: Duration) -> Builder {
         self.connect_timeout = timeout;
         self
     }
-    /// Sets how long a request waits for its response, including time spent disconnected (default: 30 s, accurate to
-    /// 100 ms). [`Request::timeout`](super::Request::timeout) shortens it for one request.
+
+    /// Sets how long a request waits for its response, including time spent disconnected (default:
+    /// 30 s, accurate to 100 ms). [`Request::timeout`](super::Request::timeout) shortens it for one
+    /// request.
     pub fn request_timeout(mut self, timeout: Duration) -> Builder {
         self.request_timeout = timeout;
         self
     }
-    /// Allows connecting to a read-only server, one without a quorum. The client moves to a writable server when it
-    /// finds one.
+
+    /// Allows connecting to a read-only server, one without a quorum. The client moves to a
+    /// writable server when it finds one.
     pub fn read_only(mut self) -> Builder {
         self.read_only = true;
         self
     }
-    /// Fails pending requests with [`ClientError::Unreachable`] once every server has been tried, instead of waiting
-    /// for a connection. Intended for interactive tools. Later requests wait for the next round of attempts.
+
+    /// Fails pending requests with [`ClientError::Unreachable`] once every server has been tried,
+    /// instead of waiting for a connection. Intended for interactive tools. Later requests wait for
+    /// the next round of attempts.
     pub fn impatient(mut self) -> Builder {
         self.impatient = true;
         self
     }
+
     /// Tries the servers in connect string order instead of shuffling them.
     pub fn in_order(mut self) -> Builder {
         self.in_order = true;
         self
     }
-    /// Shuffles a host name's IPv4 and IPv6 addresses together (default: the resolver's preferred family comes first).
+
+    /// Shuffles a host name's IPv4 and IPv6 addresses together (default: the resolver's preferred
+    /// family comes first).
     pub fn shuffle_dns_response(mut self, shuffle: bool) -> Builder {
         self.shuffle_dns_response = shuffle;
         self
     }
-    /// Sets whether watches survive a reconnect (default: true). `false` is ZooKeeper's `disableAutoWatchReset`: when the
-    /// connection is lost, one-shot watches fail with [`ClientError::WatchLost`] and watch streams end. Recipes need the default.
+
+    /// Sets whether watches survive a reconnect (default: true). `false` is ZooKeeper's
+    /// `disableAutoWatchReset`: when the connection is lost, one-shot watches fail with
+    /// [`ClientError::WatchLost`] and watch streams end. Recipes need the default.
     pub fn restore_watches(mut self, restore: bool) -> Builder {
         self.restore_watches = restore;
         self
     }
-    /// Sets how often `dns-srv://NAME` is resolved in the background (default: 60 s; zero: never). A new list applies from the
-    /// next reconnect. The name is also resolved whenever all known servers have failed.
+
+    /// Sets how often `dns-srv://NAME` is resolved in the background (default: 60 s; zero: never).
+    /// A new list applies from the next reconnect. The name is also resolved whenever all known
+    /// servers have failed.
     pub fn srv_refresh(mut self, interval: Duration) -> Builder {
         self.srv_refresh = interval;
         self
     }
-    /// Sets the maximum request size (default: 1,048,575 bytes). It should match the servers' `jute.maxbuffer`.
+
+    /// Sets the maximum request size (default: 1,048,575 bytes). It should match the servers'
+    /// `jute.maxbuffer`.
     pub fn request_bytes_max(mut self, bytes: usize) -> Builder {
         self.request_bytes_max = bytes;
         self
     }
+
     /// Adds credentials to send at the start of every connection. May be called more than once.
     pub fn auth(mut self, scheme: &str, data: &[u8]) -> Builder {
         self.auth.push((scheme.to_string(), data.to_vec()));
         self
     }
+
     /// Resumes an existing session, identified by [`Client::session`] and [`Client::password`].
     ///
     /// ```no_run
@@ -151,13 +168,15 @@ impl Builder {
         self.resume = Some((session, password));
         self
     }
+
     /// Sets the resolver for `dns-srv://NAME` (default: [`Dns`]).
     pub fn srv_lookup(mut self, lookup: impl SrvLookup) -> Builder {
         self.srv_lookup = Arc::new(lookup);
         self
     }
-    /// Starts every connection with a SASL exchange. `mechanism` is called once per client. ACLs refer to the resulting
-    /// identity with the `sasl` scheme.
+
+    /// Starts every connection with a SASL exchange. `mechanism` is called once per client. ACLs
+    /// refer to the resulting identity with the `sasl` scheme.
     pub fn sasl(
         mut self,
         mechanism: impl Fn() -> Box<dyn Sasl> + Send + Sync + 'static,
@@ -165,26 +184,31 @@ impl Builder {
         self.sasl = Some(Arc::new(mechanism));
         self
     }
-    /// Logs in with DIGEST-MD5 or Kerberos on every connection. Takes precedence over [`Builder::sasl`].
+
+    /// Logs in with DIGEST-MD5 or Kerberos on every connection. Takes precedence over
+    /// [`Builder::sasl`].
     #[cfg(feature = "sasl")]
     pub fn login(mut self, login: crate::Login) -> Builder {
         self.login = Some(Arc::new(login));
         self
     }
+
     /// Sets the transport (default: TCP). For TLS, enable the `tls` feature and pass a `tls::Tls`.
     pub fn transport(mut self, transport: impl Transport) -> Builder {
         self.transport = Arc::new(transport);
         self
     }
 
-    /// Connects to `host:port[,host:port...][/chroot]` or `dns-srv://NAME[/chroot]` and waits for a session.
+    /// Connects to `host:port[,host:port...][/chroot]` or `dns-srv://NAME[/chroot]` and waits for a
+    /// session.
     ///
     /// Must be called within a tokio runtime. Dropping the future closes the session.
     ///
     /// # Errors
     ///
-    /// [`ClientError::ConnectString`], [`ClientError::AuthFailed`], [`ClientError::Unreachable`] after the connect
-    /// timeout, or [`ClientError::SessionExpired`] if the session given to [`Builder::resume`] has expired.
+    /// [`ClientError::ConnectString`], [`ClientError::AuthFailed`], [`ClientError::Unreachable`]
+    /// after the connect timeout, or [`ClientError::SessionExpired`] if the session given to
+    /// [`Builder::resume`] has expired.
     pub async fn connect(self, servers: &str) -> Result<Client, ClientError> {
         let patience = self.connect_timeout;
         let client = self.start(&servers.parse()?)?;
@@ -197,8 +221,8 @@ impl Builder {
         }
     }
 
-    /// Like [`Builder::connect`], but returns immediately; requests wait for the connection. [`Client::state`] reports
-    /// failures that end the session.
+    /// Like [`Builder::connect`], but returns immediately; requests wait for the connection.
+    /// [`Client::state`] reports failures that end the session.
     pub fn start(self, servers: &ConnectString) -> Result<Client, ClientError> {
         let session = Session::new(SessionOptions {
             timeout_ms: i32::try_from(self.session_timeout.as_millis()).unwrap_or(i32::MAX),

@@ -1,4 +1,5 @@
-//! The client's background task, which connects, moves bytes and runs timers until the session ends.
+//! The client's background task, which connects, moves bytes and runs timers until the session
+//! ends.
 
 use super::shared::Shared;
 use super::source::Source;
@@ -19,11 +20,15 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 /// The size of the read buffer.
 const READ_BYTES: usize = 128 << 10;
+
 /// The delay before a failed SRV lookup is retried.
 const LOOKUP_PAUSE_MS: i64 = 1000;
+
 /// The longest interval between timer checks.
 const TICK_MS_MAX: i64 = 100;
-/// The bounds of the backoff with which a client on a read-only server probes for a writable one, as in ZooKeeper.
+
+/// The bounds of the backoff with which a client on a read-only server probes for a writable one,
+/// as in ZooKeeper.
 const SEARCH_PAUSE_MIN: Duration = Duration::from_millis(100);
 const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(60);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -104,7 +109,8 @@ pub async fn run(
         if let Some(failure) = failure {
             shared.lock().last_failure = failure;
         }
-        // A failed attempt ends a closing session, so first give the name's other addresses a chance to deliver the close.
+        // A failed attempt ends a closing session, so first give the name's other addresses a
+        // chance to deliver the close.
         if addresses.is_exhausted() || shared.lock().session.state() != SessionState::Disconnected {
             shared.step(|session, _| session.on_disconnected());
         }
@@ -140,7 +146,8 @@ async fn next_server(shared: &Shared, source: &mut Source, limit: Duration) -> O
     }
 }
 
-/// Connects, then prepares the login. The Kerberos library has its own timeouts; giving up earlier would pile up threads.
+/// Connects, then prepares the login. The Kerberos library has its own timeouts; giving up earlier
+/// would pile up threads.
 async fn open(
     shared: &Shared,
     target: &Target,
@@ -186,13 +193,15 @@ async fn within<T>(
     timeout(limit, operation).await.map_err(timed_out)?
 }
 
-/// Between half and all of the pause, so that the clients of a failed server do not reconnect at once.
+/// Between half and all of the pause, so that the clients of a failed server do not reconnect at
+/// once.
 fn jitter(pause_ms: i64) -> Duration {
     let random = RandomState::new().hash_one(pause_ms) % 512;
     Duration::from_millis(pause_ms as u64 * (512 + random) / 1024)
 }
 
-/// Runs `what` while disconnected, and times out waiting requests meanwhile. Returns `None` if the session ends first.
+/// Runs `what` while disconnected, and times out waiting requests meanwhile. Returns `None` if the
+/// session ends first.
 async fn unless_closed<T>(shared: &Shared, what: impl Future<Output = T>) -> Option<T> {
     tokio::pin!(what);
     let mut tick = interval(Duration::from_millis(TICK_MS_MAX as u64));
@@ -238,7 +247,8 @@ async fn serve(
         let result = tokio::select! {
             read = reader.read(&mut input) => match read {
                 Ok(0) if served.had_session => Err("the server closed the connection".to_string()),
-                Ok(0) => Err("the server closed the connection during the handshake: it may have no quorum, require TLS, or have reached maxClientCnxns".to_string()),
+                Ok(0) => Err("the server closed the connection during the handshake: it may have \
+                              no quorum, require TLS, or have reached maxClientCnxns".to_string()),
                 Ok(n) => shared
                     .step(|session, now| session.on_bytes(&input[..n], now))
                     .map_err(|misbehaved| format!("invalid ZooKeeper response: {misbehaved}")),
@@ -274,8 +284,8 @@ async fn serve(
     }
 }
 
-/// Writes, and then flushes what the connection has `kept_back`, as TLS does when the socket is full. Progress is
-/// reported at once, so that cancellation cannot cause bytes to be written twice.
+/// Writes, and then flushes what the connection has `kept_back`, as TLS does when the socket is
+/// full. Progress is reported at once, so that cancellation cannot cause bytes to be written twice.
 fn send(
     mut writer: Pin<&mut impl AsyncWrite>,
     cx: &mut Context,

@@ -1,5 +1,5 @@
-//! The notifications that a session step produces. They are collected under the lock and sent after it is released, so
-//! that woken tasks do not contend for it.
+//! The notifications that a session step produces. They are collected under the lock and sent after
+//! it is released, so that woken tasks do not contend for it.
 
 use crate::ClientError;
 use crate::core::call::Reply;
@@ -17,7 +17,8 @@ pub struct Due {
 }
 
 impl Due {
-    /// Sends events before responses, so that a write is never visible before the watch that it triggered.
+    /// Sends events before responses, so that a write is never visible before the watch that it
+    /// triggered.
     pub fn tell(self) {
         self.readers.into_iter().for_each(Waker::wake);
         // A dropped receiver is not an error.

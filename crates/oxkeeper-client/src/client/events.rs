@@ -6,11 +6,11 @@ use crate::core::session::{Event, WatchEvent};
 use std::future::poll_fn;
 use std::task::{Context, Poll};
 
-/// All events of a session: the current state, later state changes, and every watch event. Created by
-/// [`Client::events`].
+/// All events of a session: the current state, later state changes, and every watch event. Created
+/// by [`Client::events`].
 ///
-/// An event that the server sent before a response is available from [`EventStream::try_next`] by the time that request
-/// completes.
+/// An event that the server sent before a response is available from [`EventStream::try_next`] by
+/// the time that request completes.
 ///
 /// ```no_run
 /// use oxkeeper_client::{Event, call};
@@ -52,7 +52,8 @@ impl EventStream {
             .map(|event| event.map(|event| self.localised(event)))
     }
 
-    /// Returns the next event if one is queued. Does not disturb a task waiting in [`EventStream::poll_next`].
+    /// Returns the next event if one is queued. Does not disturb a task waiting in
+    /// [`EventStream::poll_next`].
     pub fn try_next(&mut self) -> Option<Event> {
         let event = self.events.try_next()?;
         Some(self.localised(event))

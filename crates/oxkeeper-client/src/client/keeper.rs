@@ -1,4 +1,5 @@
-//! Operations that take one request with ClickHouse Keeper's extensions, and fall back to standard requests without them.
+//! Operations that take one request with ClickHouse Keeper's extensions, and fall back to standard
+//! requests without them.
 
 use super::{Client, NodeOptions, Request};
 use crate::core::call::ReplyReader;
@@ -8,11 +9,12 @@ use crate::{ClientError, ErrorCode, OpCode, Stat, Zxid};
 /// How many children a fallback reads at a time.
 const PIPELINE_DEPTH: usize = 256;
 
-/// Operations that use ClickHouse Keeper's extensions where the server has them (`keeperExtensions=true`), and standard
-/// requests elsewhere.
+/// Operations that use ClickHouse Keeper's extensions where the server has them
+/// (`keeperExtensions=true`), and standard requests elsewhere.
 ///
-/// Unlike other requests, they are sent when they are awaited. The first one on each connection also reads the server's
-/// feature flags. All are cancel safe, and fail with the errors that [`Request`] lists.
+/// Unlike other requests, they are sent when they are awaited. The first one on each connection
+/// also reads the server's feature flags. All are cancel safe, and fail with the errors that
+/// [`Request`] lists.
 ///
 /// ```no_run
 /// use oxkeeper_client::{ChildFilter, Client, CreateMode};
@@ -27,10 +29,11 @@ const PIPELINE_DEPTH: usize = 256;
 /// # }
 /// ```
 impl Client {
-    /// Returns the names of the children that pass `filter`, unsorted, and the node's stat. Fails with `NoNode`, or with
-    /// `NoAuth` if a filter is set and any child is unreadable.
+    /// Returns the names of the children that pass `filter`, unsorted, and the node's stat. Fails
+    /// with `NoNode`, or with `NoAuth` if a filter is set and any child is unreadable.
     ///
-    /// The fallback is not atomic: it lists the children, reads each of them, and leaves out those deleted meanwhile.
+    /// The fallback is not atomic: it lists the children, reads each of them, and leaves out those
+    /// deleted meanwhile.
     pub async fn children_filtered(
         &self,
         path: &str,
@@ -52,7 +55,8 @@ impl Client {
         Ok((admitted.map(|(name, _)| name).collect(), stat))
     }
 
-    /// Like [`Client::children_filtered`], with each child's data and stat. It needs READ on all children.
+    /// Like [`Client::children_filtered`], with each child's data and stat. It needs READ on all
+    /// children.
     pub async fn children_with_data(
         &self,
         path: &str,
@@ -76,8 +80,8 @@ impl Client {
         ))
     }
 
-    /// Creates a node unless it exists. An existing node keeps its data, ACL and owner. Fails like [`Client::create`],
-    /// and with `BadArguments` for a sequential mode.
+    /// Creates a node unless it exists. An existing node keeps its data, ACL and owner. Fails like
+    /// [`Client::create`], and with `BadArguments` for a sequential mode.
     pub async fn create_if_not_exists(
         &self,
         path: &str,

@@ -4,12 +4,14 @@ use super::Client;
 use crate::ClientError;
 
 impl Client {
-    /// Runs `read` once the server has caught up with a leader that a quorum has confirmed. The result is at least as
-    /// new as every write or read that completed before this call, on any client and any server.
+    /// Runs `read` once the server has caught up with a leader that a quorum has confirmed. The
+    /// result is at least as new as every write or read that completed before this call, on any
+    /// client and any server.
     ///
-    /// This costs one `sync`: nothing is written to disk, and concurrent calls share quorum confirmations. Without a
-    /// quorum it fails and never calls `read`. A ZooKeeper leader answers `sync` without confirmation, so the guarantee
-    /// needs an Oxkeeper leader. Nothing is sent until the future is polled. Cancel safe if `read` is.
+    /// This costs one `sync`: nothing is written to disk, and concurrent calls share quorum
+    /// confirmations. Without a quorum it fails and never calls `read`. A ZooKeeper leader answers
+    /// `sync` without confirmation, so the guarantee needs an Oxkeeper leader. Nothing is sent
+    /// until the future is polled. Cancel safe if `read` is.
     ///
     /// ```no_run
     /// # async fn example(client: oxkeeper_client::Client) -> Result<(), oxkeeper_client::ClientError> {
@@ -25,8 +27,9 @@ impl Client {
     where
         F: Future<Output = Result<T, ClientError>>,
     {
-        // A pipelined read would block later syncs on this connection, which could then not share a confirmation.
-        // A reconnect in between is safe: servers refuse a client that has seen a later zxid.
+        // A pipelined read would block later syncs on this connection, which could then not share a
+        // confirmation. A reconnect in between is safe: servers refuse a client that has seen a
+        // later zxid.
         self.sync("/").await?;
         read(self).await
     }

@@ -1,5 +1,6 @@
-//! A single-consumer queue that carries events from the connection task to a stream. It never blocks: the producer
-//! decides what happens when it is full. The consumer takes all items at once, to reduce lock contention.
+//! A single-consumer queue that carries events from the connection task to a stream. It never
+//! blocks: the producer decides what happens when it is full. The consumer takes all items at once,
+//! to reduce lock contention.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -50,7 +51,8 @@ impl<T> Mailbox<T> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Appends `item`, or applies `full` to the last item if `max` are queued. Returns the waker of a waiting consumer.
+    /// Appends `item`, or applies `full` to the last item if `max` are queued. Returns the waker of
+    /// a waiting consumer.
     #[must_use = "a reader that waits must be woken"]
     pub fn put(&self, item: T, max: usize, full: impl FnOnce(&mut T)) -> Option<Waker> {
         let mut inner = self.lock();

@@ -1,4 +1,5 @@
-//! The tokio [`Client`]: a cloneable handle with requests as futures, and watches as futures and streams.
+//! The tokio [`Client`]: a cloneable handle with requests as futures, and watches as futures and
+//! streams.
 
 mod builder;
 mod connection;
@@ -46,9 +47,9 @@ use std::time::{Duration, Instant};
 
 /// A session with a ZooKeeper ensemble.
 ///
-/// Clones are cheap and share the session. The client reconnects and fails over automatically until the session
-/// expires; after that, create a new client. Dropping the last clone and stream closes the session in the background.
-/// Use [`Client::close`] to wait for it.
+/// Clones are cheap and share the session. The client reconnects and fails over automatically until
+/// the session expires; after that, create a new client. Dropping the last clone and stream closes
+/// the session in the background. Use [`Client::close`] to wait for it.
 ///
 /// ```no_run
 /// use oxkeeper_client::{Client, CreateMode};
@@ -118,6 +119,7 @@ impl NodeOptions {
             ..mode.into()
         }
     }
+
     /// Replaces the default open ACL.
     pub fn acl(mut self, acl: Vec<Acl>) -> NodeOptions {
         self.acl = acl;
@@ -133,14 +135,17 @@ impl fmt::Debug for Client {
 
 /// Connection and session.
 impl Client {
-    /// Connects to `host:port[,host:port...][/chroot]` with default settings. See [`Builder::connect`].
+    /// Connects to `host:port[,host:port...][/chroot]` with default settings. See
+    /// [`Builder::connect`].
     pub async fn connect(servers: &str) -> Result<Client, ClientError> {
         Client::builder().connect(servers).await
     }
+
     /// Returns a builder for timeouts, credentials and other settings.
     pub fn builder() -> Builder {
         Builder::default()
     }
+
     /// Returns a view of the same session with `path` appended to the chroot.
     ///
     /// ```no_run
@@ -158,6 +163,7 @@ impl Client {
             chroot: chroot.into(),
         })
     }
+
     /// The same session without any chroot.
     pub fn root(&self) -> Client {
         Client {
@@ -165,6 +171,7 @@ impl Client {
             chroot: "".into(),
         }
     }
+
     /// The prefix added to every path, or an empty string.
     pub fn chroot(&self) -> &str {
         &self.chroot
@@ -174,11 +181,14 @@ impl Client {
     pub fn state(&self) -> StateStream {
         StateStream::new(self)
     }
+
     /// Returns a stream of all state changes and watch events of this session.
     pub fn events(&self) -> EventStream {
         EventStream::new(self)
     }
-    /// The kinds of watch that this session has on `path`, including those set through [`Client::call`].
+
+    /// The kinds of watch that this session has on `path`, including those set through
+    /// [`Client::call`].
     pub fn watches_at(&self, path: &str) -> Result<Vec<WatchKind>, ClientError> {
         let full = self.checked(path)?;
         let inner = self.shared().lock();
@@ -187,8 +197,9 @@ impl Client {
             .filter(|kind| inner.session.watches().has(*kind, &full))
             .collect())
     }
-    /// Removes watches locally. The server may keep sending their events until the next reconnect. For `watcher_type`,
-    /// see [`call::check_watches`].
+
+    /// Removes watches locally. The server may keep sending their events until the next reconnect.
+    /// For `watcher_type`, see [`call::check_watches`].
     pub fn forget_watches(&self, path: &str, watcher_type: i32) -> Result<(), ClientError> {
         let full = self.checked(path)?;
         self.shared()
@@ -197,10 +208,12 @@ impl Client {
             .forget_watches(watcher_type, &full);
         Ok(())
     }
+
     /// The current session state.
     pub fn current_state(&self) -> SessionState {
         self.shared().lock().session.state()
     }
+
     /// Waits until the client is connected. Fails if the session has ended. Cancel safe.
     pub async fn connected(&self) -> Result<(), ClientError> {
         let mut states = self.state();
@@ -211,7 +224,9 @@ impl Client {
         }
         Err(self.end_reason())
     }
-    /// Waits until the session ends and returns the error that all further requests fail with. Cancel safe.
+
+    /// Waits until the session ends and returns the error that all further requests fail with.
+    /// Cancel safe.
     ///
     /// ```no_run
     /// # async fn example(client: oxkeeper_client::Client) {
@@ -227,45 +242,55 @@ impl Client {
         while states.next().await.is_some() {}
         self.end_reason()
     }
-    /// The time until which the session is known to be alive. Do not rely on an ephemeral node after it.
+
+    /// The time until which the session is known to be alive. Do not rely on an ephemeral node
+    /// after it.
     ///
-    /// Each response from a server with a quorum extends it; responses from a read-only server do not. `None` until
-    /// such a server has confirmed the session, and after the session ends.
+    /// Each response from a server with a quorum extends it; responses from a read-only server do
+    /// not. `None` until such a server has confirmed the session, and after the session ends.
     pub fn lives_until(&self) -> Option<Instant> {
         let millis = self.shared().lock().session.lives_until();
         (millis.0 >= 0).then(|| self.shared().instant(millis))
     }
+
     /// The session id, or 0 before the first connection.
     pub fn session(&self) -> SessionId {
         self.shared().lock().session.id()
     }
+
     /// The session password, for [`Builder::resume`].
     pub fn password(&self) -> Password {
         self.shared().lock().session.password()
     }
+
     /// The negotiated session timeout.
     pub fn session_timeout(&self) -> Duration {
         Duration::from_millis(self.shared().lock().session.timeout_ms() as u64)
     }
+
     /// The last zxid that this client has seen.
     pub fn last_zxid(&self) -> Zxid {
         self.shared().lock().session.last_zxid()
     }
-    /// Closes the session for all clones, which deletes its ephemeral nodes. If no server is reachable, they remain
-    /// until the session expires. Fails if the session has already expired or failed authentication.
+
+    /// Closes the session for all clones, which deletes its ephemeral nodes. If no server is
+    /// reachable, they remain until the session expires. Fails if the session has already expired
+    /// or failed authentication.
     pub async fn close(&self) -> Result<(), ClientError> {
         match self.submit(call::close_session(), None, |_, ()| ()).await {
             Err(ClientError::Closed) => Ok(()),
             result => result,
         }
     }
-    /// Stops all clones without closing the session. The session and its ephemeral nodes remain until it times out, and
-    /// [`Builder::resume`] can resume it until then.
+
+    /// Stops all clones without closing the session. The session and its ephemeral nodes remain
+    /// until it times out, and [`Builder::resume`] can resume it until then.
     pub fn abandon(&self) {
         self.shared().abandon();
     }
 
-    /// The runtime that drives this session. Use it to spawn cleanup from a `Drop`, which may run on any thread.
+    /// The runtime that drives this session. Use it to spawn cleanup from a `Drop`, which may run
+    /// on any thread.
     pub fn runtime(&self) -> &tokio::runtime::Handle {
         &self.handle.runtime
     }
@@ -273,13 +298,14 @@ impl Client {
     fn end_reason(&self) -> ClientError {
         self.shared().lock().session.end_reason()
     }
+
     fn shared(&self) -> &Arc<Shared> {
         &self.handle.shared
     }
 }
 
-/// Requests. Each is queued when the method is called. [`Request`] lists the common errors, and each method names its
-/// specific [`ErrorCode`](crate::ErrorCode)s.
+/// Requests. Each is queued when the method is called. [`Request`] lists the common errors, and
+/// each method names its specific [`ErrorCode`](crate::ErrorCode)s.
 ///
 /// ```no_run
 /// use oxkeeper_client::{Acl, Client, CreateMode, ErrorCode, Id, Perms};
@@ -317,8 +343,8 @@ impl Client {
 /// # }
 /// ```
 impl Client {
-    /// Creates a node and returns its path, including any sequence number, and its stat. Fails with `NodeExists`,
-    /// `NoNode` (missing parent), `NoChildrenForEphemerals` or `InvalidAcl`.
+    /// Creates a node and returns its path, including any sequence number, and its stat. Fails with
+    /// `NodeExists`, `NoNode` (missing parent), `NoChildrenForEphemerals` or `InvalidAcl`.
     pub fn create(
         &self,
         path: &str,
@@ -339,93 +365,114 @@ impl Client {
             (local(chroot, path), stat)
         })
     }
+
     /// Deletes a node. Version -1 matches any. Fails with `NoNode`, `BadVersion` or `NotEmpty`.
     pub fn delete(&self, path: &str, version: i32) -> Request<()> {
         self.on(path, |path| call::delete(path, version))
     }
+
     /// Returns the node's stat, or `None` if it does not exist.
     pub fn exists(&self, path: &str) -> Request<Option<Stat>> {
         self.on(path, |path| call::exists(path, false))
     }
+
     /// Like [`Client::exists`], and watches for the node's creation, next data change or deletion.
     pub fn exists_and_watch(&self, path: &str) -> WatchRequest<Option<Stat>> {
         self.watching(path, OneShotKind::Node, |path| call::exists(path, true))
     }
+
     /// Returns the node's data and stat. Null data is returned as empty. Fails with `NoNode`.
     pub fn get(&self, path: &str) -> Request<(Vec<u8>, Stat)> {
         self.on(path, |path| call::get(path, false))
     }
+
     /// Like [`Client::get`], and watches for the node's next data change or deletion.
     pub fn get_and_watch(&self, path: &str) -> WatchRequest<(Vec<u8>, Stat)> {
         self.watching(path, OneShotKind::Node, |path| call::get(path, true))
     }
+
     /// Sets the node's data. Version -1 matches any. Fails with `NoNode` or `BadVersion`.
     pub fn set(&self, path: &str, data: impl AsRef<[u8]>, version: i32) -> Request<Stat> {
         self.on(path, |path| {
             call::set_data(path, Some(data.as_ref()), version)
         })
     }
+
     /// Returns the child names, unsorted, and the node's stat. Fails with `NoNode`.
     pub fn children(&self, path: &str) -> Request<(Vec<String>, Stat)> {
         self.on(path, |path| call::get_children2(path, false))
     }
+
     /// Like [`Client::children`], and watches for the next change to the list.
     pub fn children_and_watch(&self, path: &str) -> WatchRequest<(Vec<String>, Stat)> {
         self.watching(path, OneShotKind::Children, |path| {
             call::get_children2(path, true)
         })
     }
+
     /// Returns the node's ACL and stat. Fails with `NoNode`.
     pub fn get_acl(&self, path: &str) -> Request<(Vec<Acl>, Stat)> {
         self.on(path, call::get_acl)
     }
-    /// Sets the node's ACL. `version` is the ACL version (`aversion`); -1 matches any. Fails with `NoNode`,
-    /// `BadVersion` or `InvalidAcl`.
+
+    /// Sets the node's ACL. `version` is the ACL version (`aversion`); -1 matches any. Fails with
+    /// `NoNode`, `BadVersion` or `InvalidAcl`.
     pub fn set_acl(&self, path: &str, acl: &[Acl], version: i32) -> Request<Stat> {
         self.on(path, |path| call::set_acl(path, acl, version))
     }
+
     /// Waits until the connected server has applied everything committed before this call.
     pub fn sync(&self, path: &str) -> Request<()> {
         self.on(path, |path| call::sync(path).decoded(|_| Ok(())))
     }
+
     /// Starts building an atomic transaction (`multi`).
     pub fn transaction(&self) -> Transaction {
         Transaction::new(self)
     }
+
     /// Starts building a batch of reads (`multiRead`, ZooKeeper 3.6 and later).
     pub fn multi_read(&self) -> MultiRead {
         MultiRead::new(self)
     }
+
     /// Starts building a persistent watch. See [`WatchStream`].
     pub fn watch(&self, path: &str) -> Watch {
         Watch::new(self, path)
     }
+
     /// The ephemeral nodes of this session whose path starts with `prefix`.
     pub fn ephemerals(&self, prefix: &str) -> Request<Vec<String>> {
         self.localised(prefix, call::get_ephemerals, |chroot, paths| {
             paths.into_iter().map(|path| local(chroot, path)).collect()
         })
     }
+
     /// Returns the number of descendants of `path`.
     pub fn count_below(&self, path: &str) -> Request<i32> {
         self.on(path, call::get_all_children_number)
     }
+
     /// Returns the identities that the server has authenticated on this connection.
     pub fn who_am_i(&self) -> Request<Vec<Id>> {
         self.submit(call::who_am_i(), None, |_, ids| ids)
     }
-    /// Adds credentials, which are resent after each reconnect. If they are rejected, the client stops with
-    /// [`ClientError::AuthFailed`].
+
+    /// Adds credentials, which are resent after each reconnect. If they are rejected, the client
+    /// stops with [`ClientError::AuthFailed`].
     pub fn auth(&self, scheme: &str, data: &[u8]) -> Request<()> {
         self.submit(call::auth(scheme, data), None, |_, ()| ())
     }
+
     /// The configuration of the ensemble: a `server.N=` line for each member, and a version.
     pub fn config(&self) -> Request<(Vec<u8>, Stat)> {
         self.submit(call::get(paths::CONFIG, false), None, |_, value| value)
     }
-    /// Changes the membership incrementally and returns the new configuration. `joining` holds `server.N=` lines and
-    /// `leaving` server ids, both comma-separated. Version -1 matches any. Fails with `ReconfigDisabled`, `NoAuth`,
-    /// `BadVersion`, `NewConfigNoQuorum` or `ReconfigInProgress`.
+
+    /// Changes the membership incrementally and returns the new configuration. `joining` holds
+    /// `server.N=` lines and `leaving` server ids, both comma-separated. Version -1 matches any.
+    /// Fails with `ReconfigDisabled`, `NoAuth`, `BadVersion`, `NewConfigNoQuorum` or
+    /// `ReconfigInProgress`.
     pub fn reconfig(
         &self,
         joining: Option<&str>,
@@ -438,6 +485,7 @@ impl Client {
             |_, value| value,
         )
     }
+
     /// Like [`Client::reconfig`], but replaces the whole membership.
     pub fn reconfig_to(&self, members: &str, version: i64) -> Request<(Vec<u8>, Stat)> {
         self.submit(
@@ -446,6 +494,7 @@ impl Client {
             |_, value| value,
         )
     }
+
     /// Sends a low-level request from [`crate::call`]. The chroot is not applied.
     pub fn call<T>(&self, call: Call<T>) -> Request<T> {
         self.submit(call, None, |_, value| value)
@@ -454,6 +503,7 @@ impl Client {
     fn on<T>(&self, path: &str, call: impl FnOnce(&str) -> Call<T>) -> Request<T> {
         self.localised(path, call, |_, value| value)
     }
+
     fn localised<T>(
         &self,
         path: &str,
@@ -465,6 +515,7 @@ impl Client {
             Err(error) => Request::refused(error),
         }
     }
+
     fn watching<T>(
         &self,
         path: &str,
@@ -476,6 +527,7 @@ impl Client {
             Err(error) => WatchRequest::refused(error),
         }
     }
+
     fn submit<T>(
         &self,
         call: Call<T>,
@@ -493,6 +545,7 @@ impl Client {
     fn checked<'a>(&self, path: &'a str) -> Result<Cow<'a, str>, ClientError> {
         self.checked_for(path, false)
     }
+
     fn checked_for<'a>(
         &self,
         path: &'a str,

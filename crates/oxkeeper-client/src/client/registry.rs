@@ -17,8 +17,8 @@ const EVENTS_WAITING_MAX: usize = 1 << 16;
 pub enum Watched {
     /// A watched node changed.
     Event(WatchEvent),
-    /// Events may have been missed because of a reconnect or a slow consumer. Reread the nodes you depend on. Later
-    /// events are complete again.
+    /// Events may have been missed because of a reconnect or a slow consumer. Reread the nodes you
+    /// depend on. Later events are complete again.
     Gap,
 }
 
@@ -60,7 +60,8 @@ struct OneShot {
 /// The one-shot watches on one path.
 #[derive(Debug, Default)]
 struct OneShots {
-    /// The number of held or requested watches of each kind. Like `Registry::wanted`, it counts from the request.
+    /// The number of held or requested watches of each kind. Like `Registry::wanted`, it counts
+    /// from the request.
     wanted: [usize; 2],
     /// The watches that the server has registered and that have not fired.
     set: Vec<OneShot>,
@@ -70,8 +71,8 @@ struct OneShots {
 pub struct Registry {
     one_shots: HashMap<String, OneShots, RandomState>,
     streams: HashMap<String, Vec<(StreamKind, Mailbox<Watched>)>, RandomState>,
-    /// The number of streams by path and recursiveness. It counts from the request, because a removal sent after that
-    /// would remove the new watch too.
+    /// The number of streams by path and recursiveness. It counts from the request, because a
+    /// removal sent after that would remove the new watch too.
     wanted: HashMap<(String, bool), usize>,
     /// The server cannot remove watches (before 3.5), so no more removals are sent.
     pub keeps_watches: bool,
@@ -91,6 +92,7 @@ impl StreamKind {
     pub fn is_recursive(self) -> bool {
         self == StreamKind::Recursive
     }
+
     /// The watcher type for removeWatches.
     pub fn watcher_type(self) -> i32 {
         if self.is_recursive() { 5 } else { 4 }
@@ -175,8 +177,9 @@ impl Registry {
         }
     }
 
-    /// Forgets a dropped watch, and returns whether the server's watch can be removed: it was the last of its kind on
-    /// this path, and no stream is there, whose watch older servers would remove too.
+    /// Forgets a dropped watch, and returns whether the server's watch can be removed: it was the
+    /// last of its kind on this path, and no stream is there, whose watch older servers would
+    /// remove too.
     pub fn forget_one_shot(&mut self, path: &str, kind: OneShotKind) -> bool {
         let Some(one_shots) = self.one_shots.get_mut(path) else {
             return false;
@@ -228,14 +231,16 @@ impl Registry {
         is_last
     }
 
-    /// On the end of the session: closes the streams, and drops the senders of the one-shot watches.
+    /// On the end of the session: closes the streams, and drops the senders of the one-shot
+    /// watches.
     pub fn end(&mut self) {
         self.one_shots.clear();
         self.wanted.clear();
         self.drop_watches();
     }
 
-    /// Ends the registered watches. The counts stay, since handles and unsent requests still refer to them.
+    /// Ends the registered watches. The counts stay, since handles and unsent requests still refer
+    /// to them.
     pub fn drop_watches(&mut self) {
         self.one_shots
             .values_mut()

@@ -13,18 +13,19 @@ use tokio::time::{Sleep, sleep};
 
 /// A queued request. Await it for the response.
 ///
-/// Requests are sent in call order, regardless of when or whether their futures are polled. Dropping the future does
-/// not cancel the request.
+/// Requests are sent in call order, regardless of when or whether their futures are polled.
+/// Dropping the future does not cancel the request.
 ///
 /// # Errors
 ///
 /// * [`ClientError::Server`]: the server rejected the request. Test the code with [`ClientError::is`].
-/// * [`ClientError::ConnectionLost`], [`ClientError::Timeout`]: no response arrived. Reads can be retried; for writes,
-///   see [`ClientError::may_have_happened`].
-/// * [`ClientError::SessionExpired`], [`ClientError::AuthFailed`], [`ClientError::Closed`]: the session has ended, and
-///   all later requests fail the same way.
+/// * [`ClientError::ConnectionLost`], [`ClientError::Timeout`]: no response arrived. Reads can be
+///   retried; for writes, see [`ClientError::may_have_happened`].
+/// * [`ClientError::SessionExpired`], [`ClientError::AuthFailed`], [`ClientError::Closed`]: the
+///   session has ended, and all later requests fail the same way.
 /// * [`ClientError::Unreachable`]: an [impatient](crate::Builder::impatient) client found no server.
-/// * [`ClientError::Path`], [`ClientError::TooLarge`], [`ClientError::TooManyRequests`]: nothing was sent.
+/// * [`ClientError::Path`], [`ClientError::TooLarge`], [`ClientError::TooManyRequests`]: nothing
+///   was sent.
 /// * [`ClientError::Malformed`]: the response could not be decoded.
 ///
 /// ```no_run
@@ -90,8 +91,9 @@ impl<T> Request<T> {
         }
     }
 
-    /// Fails with [`ClientError::Timeout`] after this duration, or after the client's request timeout if that comes
-    /// first. A request that is still waiting for a connection by then is never sent.
+    /// Fails with [`ClientError::Timeout`] after this duration, or after the client's request
+    /// timeout if that comes first. A request that is still waiting for a connection by then is
+    /// never sent.
     ///
     /// ```no_run
     /// # use std::time::Duration;

@@ -1,7 +1,8 @@
-//! Emulates persistent watches on servers before 3.6, by setting each one-shot watch again after it fires.
+//! Emulates persistent watches on servers before 3.6, by setting each one-shot watch again after it
+//! fires.
 //!
-//! Changes between an event and the next watch are detected from versions and child lists. If several changes lie
-//! between two reads, the stream reports [`Watched::Gap`].
+//! Changes between an event and the next watch are detected from versions and child lists. If
+//! several changes lie between two reads, the stream reports [`Watched::Gap`].
 
 use super::Client;
 use super::mailbox::Mailbox;
@@ -28,7 +29,8 @@ struct Rewatch {
     stream: watch::Receiver<()>,
 }
 
-/// Sets the first watches. Background tasks then feed the mailbox until the returned sender is dropped.
+/// Sets the first watches. Background tasks then feed the mailbox until the returned sender is
+/// dropped.
 pub async fn start(
     client: &Client,
     path: &str,
@@ -51,6 +53,7 @@ pub async fn start(
 
 /// The watched children by name. Dropping a sender stops that child's task.
 type Followed = BTreeMap<String, watch::Sender<()>>;
+
 type Registering<'a> =
     Pin<Box<dyn Future<Output = Result<(Observation, Followed), ClientError>> + Send + 'a>>;
 
@@ -95,8 +98,8 @@ impl Rewatch {
         }
     }
 
-    /// Reads the node and, for a recursive stream, watches all descendants before it returns. If the node `is_new`,
-    /// they are reported as created.
+    /// Reads the node and, for a recursive stream, watches all descendants before it returns. If
+    /// the node `is_new`, they are reported as created.
     fn grow(&self, is_new: bool) -> Registering<'_> {
         Box::pin(async move {
             let (look, mut followed) = (self.look().await?, Followed::new());
@@ -105,8 +108,8 @@ impl Rewatch {
         })
     }
 
-    /// Runs until the stream or the session ends. A deleted child stays watched while its parent lists it, because it
-    /// may be recreated before the parent is read again.
+    /// Runs until the stream or the session ends. A deleted child stays watched while its parent
+    /// lists it, because it may be recreated before the parent is read again.
     fn follow(
         self,
         first: Observation,

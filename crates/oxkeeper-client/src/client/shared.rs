@@ -1,7 +1,8 @@
-//! The state that a client's clones share with its connection task: the session, the pending requests and the watches.
+//! The state that a client's clones share with its connection task: the session, the pending
+//! requests and the watches.
 //!
-//! Requests enter the session under one lock, so they are sent in call order. The task does all I/O; this module has no
-//! sockets.
+//! Requests enter the session under one lock, so they are sent in call order. The task does all
+//! I/O; this module has no sockets.
 
 use super::due::{Asker, Due};
 use super::mailbox::{Inbox, Mailbox};
@@ -19,6 +20,7 @@ use tokio::sync::{Notify, oneshot};
 
 /// The limit on a stream's unread states. Beyond it, the last one is replaced.
 const STATES_WAITING_MAX: usize = 64;
+
 /// The same limit for an event stream.
 const EVENTS_WAITING_MAX: usize = 1 << 16;
 
@@ -131,8 +133,9 @@ impl Shared {
         let _ = self.submit(request, None);
     }
 
-    /// Removes a stream, and the server's watch if it was the last of its kind. The lock is held until the removal is
-    /// queued, so that a concurrent request for the same watch is sent after it.
+    /// Removes a stream, and the server's watch if it was the last of its kind. The lock is held
+    /// until the removal is queued, so that a concurrent request for the same watch is sent after
+    /// it.
     pub fn forget_stream(
         &self,
         path: &str,
@@ -146,8 +149,8 @@ impl Shared {
         }
     }
 
-    /// Like [`Shared::forget_stream`], for a one-shot watch. Until its request `is_answered`, the server may have a
-    /// watch that the session has not recorded.
+    /// Like [`Shared::forget_stream`], for a one-shot watch. Until its request `is_answered`, the
+    /// server may have a watch that the session has not recorded.
     pub fn forget_one_shot(&self, path: &str, kind: OneShotKind, is_answered: bool) {
         let mut inner = self.lock();
         if inner.registry.forget_one_shot(path, kind) {

@@ -1,4 +1,5 @@
-//! Chooses the next server from a fixed list or from SRV records, which are resolved periodically and when all servers have failed.
+//! Chooses the next server from a fixed list or from SRV records, which are resolved periodically
+//! and when all servers have failed.
 
 use super::connection::Server;
 use super::srv::{SrvLookup, SrvRecord};
@@ -59,7 +60,8 @@ impl Source {
         }
     }
 
-    /// Returns the next server and the milliseconds to wait first, or why none is known. `limit` bounds an SRV lookup.
+    /// Returns the next server and the milliseconds to wait first, or why none is known. `limit`
+    /// bounds an SRV lookup.
     pub async fn next(&mut self, limit: Duration) -> Result<(Server, i64), String> {
         if let (Some(hosts), Ok(true)) = (&mut self.hosts, self.refreshed.has_changed()) {
             let found = self.refreshed.borrow_and_update();
@@ -113,8 +115,8 @@ impl Service {
         }
     }
 
-    /// Returns at least one server, by ascending priority and shuffled within each. Weights are ignored, as in Java's
-    /// `DnsSrvHostProvider`.
+    /// Returns at least one server, by ascending priority and shuffled within each. Weights are
+    /// ignored, as in Java's `DnsSrvHostProvider`.
     async fn find(&self, limit: Duration) -> Result<Vec<Server>, String> {
         let name = &self.name;
         let mut found = match timeout(limit, self.lookup.lookup(name)).await {

@@ -1,4 +1,5 @@
-//! Server discovery through SRV records (RFC 2782). The resolver is pluggable, and queries DNS by default.
+//! Server discovery through SRV records (RFC 2782). The resolver is pluggable, and queries DNS by
+//! default.
 
 use std::future::Future;
 use std::io;
@@ -18,8 +19,8 @@ pub struct SrvRecord {
 /// The future returned by [`SrvLookup::lookup`].
 pub type LookingUp<'a> = Pin<Box<dyn Future<Output = io::Result<Vec<SrvRecord>>> + Send + 'a>>;
 
-/// Resolves `dns-srv://NAME`. Called at startup and whenever no known server is reachable. The client enforces a
-/// timeout by dropping the future.
+/// Resolves `dns-srv://NAME`. Called at startup and whenever no known server is reachable. The
+/// client enforces a timeout by dropping the future.
 ///
 /// ```
 /// use oxkeeper_client::{LookingUp, SrvLookup, SrvRecord};
@@ -39,7 +40,8 @@ pub trait SrvLookup: Send + Sync + 'static {
     fn lookup<'a>(&'a self, name: &'a str) -> LookingUp<'a>;
 }
 
-/// Looks up SRV records in DNS, by default through the system's name servers. Requires the default feature `dns-srv`.
+/// Looks up SRV records in DNS, by default through the system's name servers. Requires the default
+/// feature `dns-srv`.
 ///
 /// ```
 /// use oxkeeper_client::{Client, Dns};
@@ -69,7 +71,8 @@ impl Dns {
 impl SrvLookup for Dns {
     fn lookup<'a>(&'a self, name: &'a str) -> LookingUp<'a> {
         let why = format!(
-            "cannot look up {name}: enable the dns-srv feature of oxkeeper-client, or supply a SrvLookup"
+            "cannot look up {name}: enable the dns-srv feature of oxkeeper-client, or supply a \
+             SrvLookup"
         );
         Box::pin(async { Err(io::Error::new(io::ErrorKind::Unsupported, why)) })
     }

@@ -8,7 +8,8 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-/// A stream of session states. It starts with the current state and ends after `Expired`, `AuthFailed` or `Closed`.
+/// A stream of session states. It starts with the current state and ends after `Expired`,
+/// `AuthFailed` or `Closed`.
 ///
 /// ```no_run
 /// # async fn example(client: oxkeeper_client::Client) {

@@ -145,6 +145,7 @@ impl Transaction {
             options,
         })
     }
+
     /// Adds a data update. See [`Client::set`].
     pub fn set(self, path: &str, data: impl AsRef<[u8]>, version: i32) -> Transaction {
         let data = data.as_ref().to_vec();
@@ -154,17 +155,19 @@ impl Transaction {
             version,
         })
     }
+
     /// Adds a delete. See [`Client::delete`].
     pub fn delete(self, path: &str, version: i32) -> Transaction {
         self.with(path, false, |path| Write::Delete { path, version })
     }
+
     /// Requires the node to exist with this version; -1 matches any.
     pub fn check(self, path: &str, version: i32) -> Transaction {
         self.with(path, false, |path| Write::Check { path, version })
     }
 
-    /// Sends the transaction and returns one result per operation. [`ClientError::Refused`] identifies the operation
-    /// that failed.
+    /// Sends the transaction and returns one result per operation. [`ClientError::Refused`]
+    /// identifies the operation that failed.
     pub fn commit(self) -> Committing {
         let Transaction {
             client,
@@ -269,6 +272,7 @@ impl MultiRead {
             wrong: None,
         }
     }
+
     fn with(mut self, path: &str, children: bool) -> MultiRead {
         match self.client.checked(path) {
             Ok(path) => self.reads.push((path.into_owned(), children)),
@@ -276,16 +280,20 @@ impl MultiRead {
         }
         self
     }
+
     /// Adds a read of a node's data and stat.
     pub fn get(self, path: &str) -> MultiRead {
         self.with(path, false)
     }
+
     /// Adds a read of a node's child names.
     pub fn children(self, path: &str) -> MultiRead {
         self.with(path, true)
     }
-    /// Sends the batch. Oxkeeper rejects it with `MarshallingError` if the response would exceed its size limit, or with
-    /// `BadArguments` on a connection that uses [Keeper's extensions](Client::children_filtered).
+
+    /// Sends the batch. Oxkeeper rejects it with `MarshallingError` if the response would exceed
+    /// its size limit, or with `BadArguments` on a connection that uses [Keeper's
+    /// extensions](Client::children_filtered).
     pub fn fetch(self) -> Request<Vec<ReadAnswer>> {
         let MultiRead {
             client,

@@ -9,6 +9,7 @@ use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
 
 /// A connection: anything that reads and writes bytes.
 pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
+
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
 /// The future returned by [`Transport::connect`].
@@ -40,8 +41,9 @@ pub trait Transport: Send + Sync + 'static {
     /// Connects to one server. After an error, the client tries the next.
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> Connecting<'a>;
 
-    /// Resolves a host name so that the client can try each address with [`Transport::connect_address`]. The default returns
-    /// no addresses, which leaves resolution to [`Transport::connect`].
+    /// Resolves a host name so that the client can try each address with
+    /// [`Transport::connect_address`]. The default returns no addresses, which leaves resolution to
+    /// [`Transport::connect`].
     fn addresses<'a>(&'a self, _host: &'a str, _port: u16) -> Resolving<'a> {
         Box::pin(async { Ok(Vec::new()) })
     }

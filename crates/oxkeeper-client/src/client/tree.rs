@@ -4,11 +4,11 @@ use super::Client;
 use crate::{ClientError, ErrorCode};
 use std::future::Future;
 
-/// Repeats a request for as long as it fails with [`ClientError::ConnectionLost`]. Use it only for reads and idempotent
-/// writes; for other writes, see [`ClientError::may_have_happened`].
+/// Repeats a request for as long as it fails with [`ClientError::ConnectionLost`]. Use it only for
+/// reads and idempotent writes; for other writes, see [`ClientError::may_have_happened`].
 ///
-/// If no server is reachable, it fails with [`ClientError::Timeout`] after the request timeout. Cancel safe if `ask`
-/// is.
+/// If no server is reachable, it fails with [`ClientError::Timeout`] after the request timeout.
+/// Cancel safe if `ask` is.
 ///
 /// ```no_run
 /// use oxkeeper_client::retry;
@@ -32,10 +32,11 @@ where
 }
 
 impl Client {
-    /// Deletes a node and all its descendants, including those created meanwhile. Succeeds if the node does not exist.
+    /// Deletes a node and all its descendants, including those created meanwhile. Succeeds if the
+    /// node does not exist.
     ///
-    /// This is not atomic: an error or cancellation leaves the rest of the subtree in place. Connection loss is
-    /// retried. Deleting the server's root fails with `BadArguments`.
+    /// This is not atomic: an error or cancellation leaves the rest of the subtree in place.
+    /// Connection loss is retried. Deleting the server's root fails with `BadArguments`.
     ///
     /// ```no_run
     /// # async fn example(client: oxkeeper_client::Client) -> Result<(), oxkeeper_client::ClientError> {

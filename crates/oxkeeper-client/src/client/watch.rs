@@ -14,10 +14,11 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::sync::{oneshot, watch};
 
-/// A watch that fires once. Await it for the event. It survives reconnects and fails when the session ends.
+/// A watch that fires once. Await it for the event. It survives reconnects and fails when the
+/// session ends.
 ///
-/// `(&mut watch).await` is cancel safe. Dropping the watch removes it from the server, unless this client has another
-/// of the same kind on the path.
+/// `(&mut watch).await` is cancel safe. Dropping the watch removes it from the server, unless this
+/// client has another of the same kind on the path.
 #[derive(Debug)]
 pub struct OneShotWatch {
     fired: oneshot::Receiver<WatchEvent>,
@@ -52,7 +53,8 @@ impl Future for OneShotWatch {
     }
 }
 
-/// A read that also sets a watch, and returns both. Fails like a [`Request`]. Dropping it removes the watch.
+/// A read that also sets a watch, and returns both. Fails like a [`Request`]. Dropping it removes
+/// the watch.
 #[must_use = "await this to get the result and the watch"]
 pub struct WatchRequest<T> {
     request: Request<T>,
@@ -78,6 +80,7 @@ impl<T> WatchRequest<T> {
             }),
         }
     }
+
     pub(super) fn refused(error: ClientError) -> WatchRequest<T> {
         WatchRequest {
             request: Request::refused(error),
@@ -105,9 +108,11 @@ impl<T> Future for WatchRequest<T> {
     }
 }
 
-/// A builder for a persistent watch, created by [`Client::watch`]. Await it to set the watch and get a [`WatchStream`].
+/// A builder for a persistent watch, created by [`Client::watch`]. Await it to set the watch and
+/// get a [`WatchStream`].
 ///
-/// The node need not exist. Fails like a [`Request`]. Cancel safe: dropping the future removes the watch.
+/// The node need not exist. Fails like a [`Request`]. Cancel safe: dropping the future removes the
+/// watch.
 #[must_use = "nothing is watched before this is awaited"]
 #[derive(Debug)]
 pub struct Watch {
@@ -124,11 +129,14 @@ impl Watch {
             kind: StreamKind::Node,
         }
     }
-    /// Also reports changes to the list of children ([`NodeChildrenChanged`](crate::EventType::NodeChildrenChanged)).
+
+    /// Also reports changes to the list of children
+    /// ([`NodeChildrenChanged`](crate::EventType::NodeChildrenChanged)).
     pub fn children(mut self) -> Watch {
         self.kind = StreamKind::Children;
         self
     }
+
     /// Also reports the creation, modification and deletion of every descendant.
     pub fn recursive(mut self) -> Watch {
         self.kind = StreamKind::Recursive;
@@ -157,7 +165,8 @@ impl Watch {
         match stream.client.submit(call, Some(new), |_, ()| ()).await {
             Ok(()) => Ok(stream),
             Err(error) if error.is(ErrorCode::Unimplemented) => {
-                // A server before 3.6 has only one-shot watches, and has closed the connection over this request.
+                // A server before 3.6 has only one-shot watches, and has closed the connection over
+                // this request.
                 stream.fed =
                     Some(rewatch::start(&stream.client, &stream.path, kind, &mailbox).await?);
                 Ok(stream)
@@ -176,8 +185,8 @@ impl IntoFuture for Watch {
     }
 }
 
-/// The events of a persistent watch. The stream survives reconnects, keeps the client alive, and ends with the session.
-/// Dropping it removes the watch.
+/// The events of a persistent watch. The stream survives reconnects, keeps the client alive, and
+/// ends with the session. Dropping it removes the watch.
 ///
 /// ```no_run
 /// # use oxkeeper_client::{Client, Watched};

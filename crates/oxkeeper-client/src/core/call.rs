@@ -1,5 +1,5 @@
-//! Low-level requests: one function per protocol operation. Each builds a [`Call`] without sending it. No chroot is
-//! applied.
+//! Low-level requests: one function per protocol operation. Each builds a [`Call`] without sending
+//! it. No chroot is applied.
 
 use super::watches::WatchKind;
 use crate::ClientError;
@@ -74,12 +74,14 @@ impl<T> Call<T> {
             absent: None,
         }
     }
+
     fn watching(mut self, watch: bool, effect: WatchEffect) -> Call<T> {
         if watch {
             self.request.watch = effect;
         }
         self
     }
+
     /// The same request with another decoder.
     pub(crate) fn decoded<U>(self, decode: Decode<U>) -> Call<U> {
         Call {
@@ -88,6 +90,7 @@ impl<T> Call<T> {
             absent: None,
         }
     }
+
     /// Returns the decoder for the response.
     pub fn reader(&self) -> ReplyReader<T> {
         ReplyReader {
@@ -135,22 +138,28 @@ impl<T> ReplyReader<T> {
 fn nothing(_: &mut Reader) -> Result<(), DecodeError> {
     Ok(())
 }
+
 fn text(r: &mut Reader) -> Result<String, DecodeError> {
     Ok(r.required_string()?.into_owned())
 }
+
 pub(super) fn texts(r: &mut Reader) -> Result<Vec<String>, DecodeError> {
     Ok(r.strings()?.into_iter().map(|s| s.into_owned()).collect())
 }
+
 fn text_and_stat(r: &mut Reader) -> Result<(String, Stat), DecodeError> {
     Ok((text(r)?, read_stat(r)?))
 }
+
 fn data_and_stat(r: &mut Reader) -> Result<(Option<Vec<u8>>, Stat), DecodeError> {
     Ok((r.buffer()?.map(<[u8]>::to_vec), read_stat(r)?))
 }
+
 pub(crate) fn data(r: &mut Reader) -> Result<(Vec<u8>, Stat), DecodeError> {
     let (data, stat) = data_and_stat(r)?;
     Ok((data.unwrap_or_default(), stat))
 }
+
 pub(super) fn create_body<'a>(
     path: &'a str,
     data: Option<&'a [u8]>,
@@ -174,6 +183,7 @@ pub fn create(path: &str, data: Option<&[u8]>, acl: &[Acl], mode: CreateMode) ->
         text,
     )
 }
+
 /// `create2` (15), or `createContainer` (19) for the container mode: path and stat.
 pub fn create2(
     path: &str,
@@ -188,7 +198,9 @@ pub fn create2(
         text_and_stat,
     )
 }
-/// The operation that creates a node of this mode and returns its stat. TTL modes use [`create_ttl`].
+
+/// The operation that creates a node of this mode and returns its stat. TTL modes use
+/// [`create_ttl`].
 pub(crate) fn create_op(mode: CreateMode) -> OpCode {
     if mode == CreateMode::Container {
         OpCode::CreateContainer
@@ -196,6 +208,7 @@ pub(crate) fn create_op(mode: CreateMode) -> OpCode {
         OpCode::Create2
     }
 }
+
 /// `createTTL` (21): `mode` must be one of the two TTL modes.
 pub fn create_ttl(
     path: &str,
@@ -213,6 +226,7 @@ pub fn create_ttl(
     };
     Call::new(OpCode::CreateTtl, path, |w| body.write(w), text_and_stat)
 }
+
 /// `version` -1 matches any.
 pub fn delete(path: &str, version: i32) -> Call<()> {
     Call::new(
@@ -228,6 +242,7 @@ pub fn delete(path: &str, version: i32) -> Call<()> {
         nothing,
     )
 }
+
 /// Returns `None` if the node does not exist. A watch is set in either case.
 pub fn exists(path: &str, watch: bool) -> Call<Option<Stat>> {
     let body = PathWatchRequest {
@@ -244,6 +259,7 @@ pub fn exists(path: &str, watch: bool) -> Call<Option<Stat>> {
     call.absent = Some((ErrorCode::NoNode, || None));
     call
 }
+
 pub fn get_data(path: &str, watch: bool) -> Call<(Option<Vec<u8>>, Stat)> {
     let body = PathWatchRequest {
         path: path.into(),
@@ -252,10 +268,12 @@ pub fn get_data(path: &str, watch: bool) -> Call<(Option<Vec<u8>>, Stat)> {
     Call::new(OpCode::GetData, path, |w| body.write(w), data_and_stat)
         .watching(watch, WatchEffect::Add(WatchKind::Data))
 }
+
 /// Like [`get_data`], but returns null data as empty.
 pub fn get(path: &str, watch: bool) -> Call<(Vec<u8>, Stat)> {
     get_data(path, watch).decoded(data)
 }
+
 pub fn set_data(path: &str, data: Option<&[u8]>, version: i32) -> Call<Stat> {
     Call::new(
         OpCode::SetData,
@@ -271,6 +289,7 @@ pub fn set_data(path: &str, data: Option<&[u8]>, version: i32) -> Call<Stat> {
         read_stat,
     )
 }
+
 pub fn get_acl(path: &str) -> Call<(Vec<Acl>, Stat)> {
     Call::new(
         OpCode::GetAcl,
@@ -279,6 +298,7 @@ pub fn get_acl(path: &str) -> Call<(Vec<Acl>, Stat)> {
         |r| Ok((read_acl_list(r)?.unwrap_or_default(), read_stat(r)?)),
     )
 }
+
 pub fn set_acl(path: &str, acl: &[Acl], version: i32) -> Call<Stat> {
     let body = SetAclRequest {
         path: path.into(),
@@ -287,6 +307,7 @@ pub fn set_acl(path: &str, acl: &[Acl], version: i32) -> Call<Stat> {
     };
     Call::new(OpCode::SetAcl, path, |w| body.write(w), read_stat)
 }
+
 /// `getChildren` (8): returns only the names.
 pub fn get_children(path: &str, watch: bool) -> Call<Vec<String>> {
     Call::new(
@@ -303,6 +324,7 @@ pub fn get_children(path: &str, watch: bool) -> Call<Vec<String>> {
     )
     .watching(watch, WatchEffect::Add(WatchKind::Child))
 }
+
 /// `getChildren2` (12): names and the node's stat.
 pub fn get_children2(path: &str, watch: bool) -> Call<(Vec<String>, Stat)> {
     let body = PathWatchRequest {
@@ -317,9 +339,11 @@ pub fn get_children2(path: &str, watch: bool) -> Call<(Vec<String>, Stat)> {
     )
     .watching(watch, WatchEffect::Add(WatchKind::Child))
 }
+
 pub fn sync(path: &str) -> Call<String> {
     Call::new(OpCode::Sync, path, |w| w.string(path), text)
 }
+
 /// An atomic transaction. A rejected one also decodes as `Ok`, so check [`multi_failure`].
 pub fn multi(ops: &[MultiOp]) -> Call<Vec<MultiResult>> {
     let path = ops.first().map_or("", |op| op.path());
@@ -330,6 +354,7 @@ pub fn multi(ops: &[MultiOp]) -> Call<Vec<MultiResult>> {
         |r: &mut Reader| read_multi_results(r),
     )
 }
+
 /// A batch of `getData` and `getChildren` operations that succeed or fail independently.
 pub fn multi_read(ops: &[MultiOp]) -> Call<Vec<MultiResult>> {
     let path = ops.first().map_or("", |op| op.path());
@@ -340,6 +365,7 @@ pub fn multi_read(ops: &[MultiOp]) -> Call<Vec<MultiResult>> {
         |r: &mut Reader| read_multi_results(r),
     )
 }
+
 /// The index and error code of the operation that failed a multi, or `None` if it succeeded.
 pub fn multi_failure(results: &[MultiResult]) -> Option<(usize, ErrorCode)> {
     results
@@ -353,6 +379,7 @@ pub fn multi_failure(results: &[MultiResult]) -> Option<(usize, ErrorCode)> {
             _ => None,
         })
 }
+
 /// `watcher_type`: 1 children, 2 data, 3 any, 4 persistent, 5 persistent recursive.
 pub fn check_watches(path: &str, watcher_type: i32) -> Call<()> {
     let body = WatchesRequest {
@@ -361,6 +388,7 @@ pub fn check_watches(path: &str, watcher_type: i32) -> Call<()> {
     };
     Call::new(OpCode::CheckWatches, path, |w| body.write(w), nothing)
 }
+
 pub fn remove_watches(path: &str, watcher_type: i32) -> Call<()> {
     let body = WatchesRequest {
         path: Some(path.into()),
@@ -369,7 +397,9 @@ pub fn remove_watches(path: &str, watcher_type: i32) -> Call<()> {
     Call::new(OpCode::RemoveWatches, path, |w| body.write(w), nothing)
         .watching(true, WatchEffect::Remove(watcher_type))
 }
-/// A persistent watch on the node and its list of children or, if `recursive`, on the whole subtree.
+
+/// A persistent watch on the node and its list of children or, if `recursive`, on the whole
+/// subtree.
 pub fn add_watch(path: &str, recursive: bool) -> Call<()> {
     let body = AddWatchRequest {
         path: Some(path.into()),
@@ -383,16 +413,19 @@ pub fn add_watch(path: &str, recursive: bool) -> Call<()> {
     Call::new(OpCode::AddWatch, path, |w| body.write(w), nothing)
         .watching(true, WatchEffect::Add(kind))
 }
+
 /// A raw `setWatches2`. The client does not track these watches; it restores its own automatically.
 pub fn set_watches(request: &SetWatches2Request) -> Call<()> {
     let mut call = Call::new(OpCode::SetWatches2, "", |w| request.write(w), nothing);
     call.request.xid = Some(XID_SET_WATCHES);
     call
 }
+
 /// The ephemeral nodes of this session whose path starts with `prefix`.
 pub fn get_ephemerals(prefix: &str) -> Call<Vec<String>> {
     Call::new(OpCode::GetEphemerals, prefix, |w| w.string(prefix), texts)
 }
+
 /// The number of descendants of `path`.
 pub fn get_all_children_number(path: &str) -> Call<i32> {
     Call::new(
@@ -402,6 +435,7 @@ pub fn get_all_children_number(path: &str) -> Call<i32> {
         |r: &mut Reader| r.int(),
     )
 }
+
 /// The identities that the server has authenticated on this connection.
 pub fn who_am_i() -> Call<Vec<Id>> {
     Call::new(
@@ -411,6 +445,7 @@ pub fn who_am_i() -> Call<Vec<Id>> {
         |r: &mut Reader| oxkeeper_proto::jute::read_id_list(r),
     )
 }
+
 pub fn auth(scheme: &str, auth: &[u8]) -> Call<()> {
     let body = AuthRequest {
         kind: 0,
@@ -421,6 +456,7 @@ pub fn auth(scheme: &str, auth: &[u8]) -> Call<()> {
     call.request.xid = Some(XID_AUTH);
     call
 }
+
 /// One step of a SASL exchange. Returns `None` if the server has no SASL support.
 pub fn sasl(token: &[u8]) -> Call<Option<Vec<u8>>> {
     Call::new(
@@ -430,8 +466,9 @@ pub fn sasl(token: &[u8]) -> Call<Option<Vec<u8>>> {
         |r| Ok(r.buffer()?.map(<[u8]>::to_vec)),
     )
 }
-/// Changes the membership incrementally (`joining`, `leaving`) or replaces it (`new_members`). Returns the new
-/// configuration.
+
+/// Changes the membership incrementally (`joining`, `leaving`) or replaces it (`new_members`).
+/// Returns the new configuration.
 pub fn reconfig(
     joining: Option<&str>,
     leaving: Option<&str>,
@@ -451,12 +488,14 @@ pub fn reconfig(
         data_and_stat,
     )
 }
+
 /// A ping, for measuring latency. Keep-alive pings are automatic.
 pub fn ping() -> Call<()> {
     let mut call = Call::new(OpCode::Ping, "", |_| {}, nothing);
     call.request.xid = Some(XID_PING);
     call
 }
+
 /// An arbitrary request, for tools and tests. `path` is used in error messages.
 pub fn raw(op: OpCode, path: &str, body: Vec<u8>) -> Call<Bytes> {
     Call::new(
@@ -466,6 +505,7 @@ pub fn raw(op: OpCode, path: &str, body: Vec<u8>) -> Call<Bytes> {
         |r| Ok(Bytes::copy_from_slice(r.remaining())),
     )
 }
+
 pub(crate) fn close_session() -> Call<()> {
     Call::new(OpCode::CloseSession, "", |_| {}, nothing)
 }

@@ -8,7 +8,8 @@ use std::str::FromStr;
 /// The port used when the connect string gives none.
 pub const DEFAULT_PORT: u16 = 2181;
 
-/// The prefix of a name whose SRV records list the servers (ZooKeeper's `ConnectStringParser`, from 3.10).
+/// The prefix of a name whose SRV records list the servers (ZooKeeper's `ConnectStringParser`, from
+/// 3.10).
 const SRV: &str = "dns-srv://";
 
 /// A parsed connect string: `host:port,host:port/chroot` or `dns-srv://NAME/chroot`.

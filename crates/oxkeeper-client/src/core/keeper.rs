@@ -1,5 +1,6 @@
-//! Low-level requests that use ClickHouse Keeper's extensions. Send [`read_flags`] first on each connection, and then
-//! pass them to [`Session::submit_extended`](super::session::Session::submit_extended). No chroot is applied.
+//! Low-level requests that use ClickHouse Keeper's extensions. Send [`read_flags`] first on each
+//! connection, and then pass them to
+//! [`Session::submit_extended`](super::session::Session::submit_extended). No chroot is applied.
 
 use super::call::{self, Call, ReplyReader, Request, WatchEffect};
 use super::watches::WatchKind;
@@ -36,7 +37,8 @@ pub fn read_flags() -> Call<(Vec<u8>, Stat)> {
     call::get(FLAGS_PATH, false)
 }
 
-/// The flags in the body of a response to [`read_flags`]. A stored node of that name announces nothing.
+/// The flags in the body of a response to [`read_flags`]. A stored node of that name announces
+/// nothing.
 pub(super) fn announced(body: &[u8]) -> Flags {
     match call::data(&mut Reader::unbounded(body)) {
         Ok((data, stat)) if stat.czxid == Zxid::ZERO => Flags::from_data(&data),

@@ -32,6 +32,7 @@ impl SessionState {
             SessionState::Expired | SessionState::AuthFailed | SessionState::Closed
         )
     }
+
     pub fn is_connected(self) -> bool {
         matches!(
             self,
@@ -40,8 +41,8 @@ impl SessionState {
     }
 }
 
-/// A watch notification. `zxid` identifies the change; it is -1 before ZooKeeper 3.9 and for events replayed on
-/// reconnect.
+/// A watch notification. `zxid` identifies the change; it is -1 before ZooKeeper 3.9 and for events
+/// replayed on reconnect.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WatchEvent {
     pub kind: EventType,
@@ -53,8 +54,9 @@ pub struct WatchEvent {
 pub enum Event {
     State(SessionState),
     Watch(WatchEvent),
-    /// The watches were restored after a reconnect. `missed` is true if the ensemble applied any transaction meanwhile.
-    /// One-shot watches receive the events they missed; persistent watches do not.
+    /// The watches were restored after a reconnect. `missed` is true if the ensemble applied any
+    /// transaction meanwhile. One-shot watches receive the events they missed; persistent watches
+    /// do not.
     Rewatched {
         missed: bool,
     },

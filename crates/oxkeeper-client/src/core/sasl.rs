@@ -4,8 +4,8 @@ use std::fmt;
 
 /// A SASL mechanism, which turns challenges into tokens. Its methods must not block.
 ///
-/// The exchange runs on every new connection, directly after the handshake. Requests wait until [`Sasl::answer`]
-/// returns `None`.
+/// The exchange runs on every new connection, directly after the handshake. Requests wait until
+/// [`Sasl::answer`] returns `None`.
 ///
 /// ```
 /// use oxkeeper_client::Sasl;
@@ -24,11 +24,13 @@ use std::fmt;
 /// # drop(builder);
 /// ```
 pub trait Sasl: Send {
-    /// Returns the initial token, which is empty for server-first mechanisms. An error ends the session with
-    /// [`AuthFailed`](crate::ClientError::AuthFailed).
+    /// Returns the initial token, which is empty for server-first mechanisms. An error ends the
+    /// session with [`AuthFailed`](crate::ClientError::AuthFailed).
     fn start(&mut self) -> Result<Vec<u8>, String>;
-    /// Returns the next token, or `None` when the exchange is complete. A server without SASL sends an empty challenge.
-    /// An error ends the session with [`AuthFailed`](crate::ClientError::AuthFailed).
+
+    /// Returns the next token, or `None` when the exchange is complete. A server without SASL sends
+    /// an empty challenge. An error ends the session with
+    /// [`AuthFailed`](crate::ClientError::AuthFailed).
     fn answer(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, String>;
 }
 

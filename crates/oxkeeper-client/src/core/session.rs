@@ -1,5 +1,5 @@
-//! The session state machine: handshake, request matching, pings and recovery after a reconnect. It consumes bytes and
-//! timestamps, and produces bytes and outcomes.
+//! The session state machine: handshake, request matching, pings and recovery after a reconnect. It
+//! consumes bytes and timestamps, and produces bytes and outcomes.
 
 use super::call::{self, Reply, Request, WatchEffect};
 use super::keeper::{self, Extended, Flags};
@@ -16,10 +16,13 @@ use std::collections::VecDeque;
 
 /// The maximum number of pending requests.
 pub const REQUESTS_WAITING_MAX: usize = 1 << 20;
+
 /// The default of `jute.maxbuffer`, in bytes.
 pub const REQUEST_BYTES_MAX: usize = 0xfffff;
+
 /// The size of a request header.
 const HEADER_BYTES: usize = 8;
+
 /// The largest frame accepted from a server, in bytes.
 const FRAME_BYTES_MAX: usize = 256 << 20;
 
@@ -101,11 +104,14 @@ pub struct Session {
     outcomes: Vec<Outcome>,
     last_sent: Millis,
     last_heard: Millis,
-    /// When the latest request with a response was sent. The server considered the session alive at that time.
+    /// When the latest request with a response was sent. The server considered the session alive at
+    /// that time.
     proven: Millis,
-    /// The timeout last granted by a server with a quorum; `None` until one has confirmed the session.
+    /// The timeout last granted by a server with a quorum; `None` until one has confirmed the
+    /// session.
     quorum_timeout_ms: Option<i32>,
-    /// A quorum has confirmed the session. One that a read-only server created is invalid on other servers.
+    /// A quorum has confirmed the session. One that a read-only server created is invalid on other
+    /// servers.
     is_global: bool,
     /// The last transaction seen before the watches were registered again.
     seen_before: Zxid,
@@ -166,16 +172,20 @@ impl Session {
     pub fn state(&self) -> SessionState {
         self.state
     }
+
     pub fn id(&self) -> SessionId {
         self.id
     }
+
     pub fn password(&self) -> Password {
         self.password
     }
+
     /// Whether a `closeSession` is queued or in flight.
     pub fn is_closing(&self) -> bool {
         self.closing
     }
+
     /// The error that requests fail with after the session has ended.
     pub fn end_reason(&self) -> ClientError {
         match self.state {
@@ -186,6 +196,7 @@ impl Session {
             _ => ClientError::Closed,
         }
     }
+
     /// The negotiated session timeout, or the requested one before the first handshake.
     pub fn timeout_ms(&self) -> i32 {
         if self.timeout_ms > 0 {
@@ -194,27 +205,34 @@ impl Session {
             self.options.timeout_ms.max(1)
         }
     }
+
     pub fn last_zxid(&self) -> Zxid {
         self.last_zxid
     }
+
     pub fn watches(&self) -> &Watches {
         &self.watches
     }
+
     /// Removes watches locally, so that they are not restored on reconnect.
     pub fn forget_watches(&mut self, watcher_type: i32, path: &str) {
         self.watches.on_removed(watcher_type, path);
     }
+
     pub fn take_output(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.output)
     }
+
     /// Like [`Session::take_output`], but reuses an empty buffer.
     pub fn swap_output(&mut self, empty: &mut Vec<u8>) {
         assert!(empty.is_empty(), "bytes in it would be lost");
         std::mem::swap(&mut self.output, empty);
     }
+
     pub fn has_output(&self) -> bool {
         !self.output.is_empty()
     }
+
     pub fn take_outcomes(&mut self) -> Vec<Outcome> {
         std::mem::take(&mut self.outcomes)
     }
@@ -269,7 +287,8 @@ impl Session {
         for entry in lists.into_iter().flat_map(|list| list.drain(..)) {
             let Some(ticket) = entry.ticket else { continue };
             let result = if entry.op == OpCode::CloseSession {
-                // The server closes the connection after its response, so losing that response is harmless.
+                // The server closes the connection after its response, so losing that response is
+                // harmless.
                 Ok(Reply {
                     zxid: self.last_zxid,
                     error: 0,
@@ -321,12 +340,14 @@ impl Session {
         Ok(())
     }
 
-    /// The extensions that this connection supports, once [`keeper::read_flags`] has had its response.
+    /// The extensions that this connection supports, once [`keeper::read_flags`] has had its
+    /// response.
     pub fn keeper_flags(&self) -> Option<Flags> {
         self.keeper_flags
     }
 
-    /// Sends a request if this connection supports it, and returns whether it does. It is never queued for a later one.
+    /// Sends a request if this connection supports it, and returns whether it does. It is never
+    /// queued for a later one.
     pub fn submit_extended(
         &mut self,
         ticket: Ticket,
@@ -384,17 +405,20 @@ impl Session {
         self.end(state);
     }
 
-    /// The read timeout in milliseconds: two thirds of the session timeout, as in ZooKeeper's client.
+    /// The read timeout in milliseconds: two thirds of the session timeout, as in ZooKeeper's
+    /// client.
     pub fn silence_ms_max(&self) -> i64 {
         i64::from(self.timeout_ms()) * 2 / 3
     }
+
     /// The idle time in milliseconds after which a ping is sent.
     pub fn ping_ms(&self) -> i64 {
         (i64::from(self.timeout_ms()) / 3).clamp(1, 10_000)
     }
 
-    /// The time until which the session is known to be alive, or `i64::MIN` if it is unconfirmed, closing or ended. A
-    /// third of the timeout is held in reserve, because followers report activity to the leader with a delay.
+    /// The time until which the session is known to be alive, or `i64::MIN` if it is unconfirmed,
+    /// closing or ended. A third of the timeout is held in reserve, because followers report
+    /// activity to the leader with a delay.
     pub fn lives_until(&self) -> Millis {
         match self.quorum_timeout_ms {
             Some(timeout_ms) if !self.state.is_final() && !self.closing => {
@@ -404,8 +428,8 @@ impl Session {
         }
     }
 
-    /// Sends a ping if one is due. Returns true if the read timeout has passed and the connection must be dropped. A
-    /// handshake gets half that time, which leaves time for other servers.
+    /// Sends a ping if one is due. Returns true if the read timeout has passed and the connection
+    /// must be dropped. A handshake gets half that time, which leaves time for other servers.
     pub fn on_tick(&mut self, now: Millis) -> bool {
         if self.state.is_connected() && (now - self.last_sent).0 >= self.ping_ms() {
             let ping = Request {
@@ -424,8 +448,8 @@ impl Session {
         }
     }
 
-    /// Whether a request is pending and the server has been silent for a third of the session timeout. Reconnecting at
-    /// this point leaves another third to reach a different server.
+    /// Whether a request is pending and the server has been silent for a third of the session
+    /// timeout. Reconnecting at this point leaves another third to reach a different server.
     pub fn is_stuck(&self, now: Millis) -> bool {
         let lists = [&self.in_flight, &self.pings, &self.auths, &self.set_watches];
         let oldest = lists

@@ -472,7 +472,8 @@ fn messages_say_what_to_do() {
     };
     assert_eq!(
         late.to_string(),
-        "no response to setData /a within 10 ms: it was never sent, so it is safe to retry; check that a server is reachable"
+        "no response to setData /a within 10 ms: it was never sent, so it is safe to retry; check \
+         that a server is reachable"
     );
 }
 
@@ -486,6 +487,7 @@ impl Sasl for TwoStepSasl {
         self.asked = 0;
         Ok(b"begin".to_vec())
     }
+
     fn answer(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, String> {
         self.asked += 1;
         match (challenge, self.asked) {

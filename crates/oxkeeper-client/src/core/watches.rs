@@ -7,8 +7,10 @@ use oxkeeper_types::{OpCode, Zxid};
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-/// The maximum bytes of paths per `setWatches2` request (ZooKeeper's `ClientCnxn.SET_WATCHES_MAX_LENGTH`).
+/// The maximum bytes of paths per `setWatches2` request (ZooKeeper's
+/// `ClientCnxn.SET_WATCHES_MAX_LENGTH`).
 pub const SET_WATCHES_BYTES_MAX: usize = 128 * 1024;
+
 /// The size of such a packet without its paths: header, zxid and the lengths of five lists.
 const PACKET_BYTES: usize = 36;
 
@@ -37,13 +39,15 @@ impl WatchKind {
     }
 }
 
-/// A bit for each registered kind, by path. The hash seed is fixed, to keep the session deterministic.
+/// A bit for each registered kind, by path. The hash seed is fixed, to keep the session
+/// deterministic.
 type Kinds = HashMap<String, u8, FixedState>;
 
 /// The watches of one client.
 #[derive(Clone, Debug, Default)]
 pub struct Watches {
-    /// One-shot watches are kept separately, so that a client without any skips the lookup for each event.
+    /// One-shot watches are kept separately, so that a client without any skips the lookup for each
+    /// event.
     once: Kinds,
     lasting: Kinds,
 }
@@ -82,6 +86,7 @@ impl Watches {
             &self.lasting
         }
     }
+
     pub fn add(&mut self, kind: WatchKind, path: &str) {
         let map = if kind.is_used_up() {
             &mut self.once
@@ -93,11 +98,13 @@ impl Watches {
             None => drop(map.insert(path.to_string(), bits(&[kind]))),
         }
     }
+
     pub fn has(&self, kind: WatchKind, path: &str) -> bool {
         self.of(kind)
             .get(path)
             .is_some_and(|kinds| kinds & bits(&[kind]) != 0)
     }
+
     pub fn len(&self) -> usize {
         self.once
             .values()
@@ -105,6 +112,7 @@ impl Watches {
             .map(|kinds| kinds.count_ones() as usize)
             .sum()
     }
+
     pub fn is_empty(&self) -> bool {
         self.once.is_empty() && self.lasting.is_empty()
     }
@@ -146,8 +154,9 @@ impl Watches {
         paths
     }
 
-    /// The requests that restore all watches, each limited to about 128 KiB and to `request_bytes_max`. They use
-    /// `setWatches`, which servers before 3.6 support, unless they contain persistent watches.
+    /// The requests that restore all watches, each limited to about 128 KiB and to
+    /// `request_bytes_max`. They use `setWatches`, which servers before 3.6 support, unless they
+    /// contain persistent watches.
     pub fn packets(&self, relative_zxid: Zxid, request_bytes_max: usize) -> Vec<(OpCode, Vec<u8>)> {
         let bytes_max = SET_WATCHES_BYTES_MAX.min(request_bytes_max.saturating_sub(PACKET_BYTES));
         let mut packets = Vec::new();

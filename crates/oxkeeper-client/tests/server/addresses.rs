@@ -16,9 +16,11 @@ impl Transport for Resolver {
     fn connect<'a>(&'a self, host: &'a str, _port: u16) -> Connecting<'a> {
         Tcp.connect_address(host, self.0[0])
     }
+
     fn addresses<'a>(&'a self, _host: &'a str, _port: u16) -> Resolving<'a> {
         Box::pin(async { Ok(self.0.clone()) })
     }
+
     fn connect_address<'a>(&'a self, host: &'a str, address: SocketAddr) -> Connecting<'a> {
         Tcp.connect_address(host, address)
     }
@@ -28,9 +30,11 @@ impl Connector for Resolver {
     fn connect(&self, host: &str, _port: u16, timeout: Duration) -> io::Result<Wire> {
         TcpConnector.connect_address(host, self.0[0], timeout)
     }
+
     fn addresses(&self, _host: &str, _port: u16) -> io::Result<Vec<SocketAddr>> {
         Ok(self.0.clone())
     }
+
     fn connect_address(
         &self,
         host: &str,

@@ -1,4 +1,5 @@
-//! The async client against a real server: request order, chroot views, watches and streams, also across outages.
+//! The async client against a real server: request order, chroot views, watches and streams, also
+//! across outages.
 
 use crate::common::*;
 use oxkeeper_client::{
@@ -43,6 +44,7 @@ async fn requests_are_queued_when_called() {
 
 /// A transport that buffers output until it is full or flushed, as TLS does.
 struct KeepsBack;
+
 impl Transport for KeepsBack {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> Connecting<'a> {
         Box::pin(async move {

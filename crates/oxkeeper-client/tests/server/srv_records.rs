@@ -80,7 +80,8 @@ async fn a_service_is_found_and_followed_to_where_it_moves() {
     );
     let (session, mut states) = (client.session(), client.state());
 
-    // The server moves while the registry is down. The client retries the known list until it gets a new one.
+    // The server moves while the registry is down. The client retries the known list until it gets
+    // a new one.
     registry.say(&[]);
     first.cut();
     until(&mut states, SessionState::Disconnected).await;
@@ -156,7 +157,8 @@ fn name_server(service: &'static str, port: u16) -> SocketAddr {
                 0,
                 0,
             ];
-            // A pointer to the name, SRV, IN, a minute; priority and weight of 0, the port, the target.
+            // A pointer to the name, SRV, IN, a minute; priority and weight of 0, the port, the
+            // target.
             let mut record = vec![0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 60, 0, 17, 0, 0, 0, 0];
             record.extend(port.to_be_bytes());
             record.extend(b"\x09localhost\x00");

@@ -1,4 +1,5 @@
-//! The differential test's command line: runs random programs on two servers and reports differences.
+//! The differential test's command line: runs random programs on two servers and reports
+//! differences.
 
 #![forbid(unsafe_code)]
 
@@ -13,10 +14,12 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Send the same random requests to ZooKeeper and to a candidate, and compare the responses byte for byte
+/// Send the same random requests to ZooKeeper and to a candidate, and compare the responses byte
+/// for byte
 ///
-/// java:VERSION needs the script that starts it: tests/reference/zookeeper, or the one that OXKEEPER_REFERENCE names.
-/// Exits with status 1 if something differs, and 2 if a server cannot be run.
+/// java:VERSION needs the script that starts it: tests/reference/zookeeper, or the one that
+/// OXKEEPER_REFERENCE names. Exits with status 1 if something differs, and 2 if a server cannot be
+/// run.
 #[derive(Parser)]
 #[command(name = "oxkeeper-differential", args_override_self = true)]
 struct Options {

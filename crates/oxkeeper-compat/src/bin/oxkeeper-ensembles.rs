@@ -19,8 +19,8 @@ use std::time::{Duration, Instant};
 
 /// Test ensembles of real servers, of one kind or mixed
 ///
-/// A kind is `ours` or java:VERSION. Prints `ok`, `FAIL` or `skip` for each check. Exits with status 1 if a check
-/// fails, and 2 on a usage error.
+/// A kind is `ours` or java:VERSION. Prints `ok`, `FAIL` or `skip` for each check. Exits with
+/// status 1 if a check fails, and 2 on a usage error.
 #[derive(Parser)]
 #[command(name = "oxkeeper-ensembles", args_override_self = true)]
 struct Args {
@@ -36,7 +36,8 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Scenario {
-    /// One Oxkeeper with two ZooKeepers and the reverse, with an observer: each kind leads, follows and rejoins
+    /// One Oxkeeper with two ZooKeepers and the reverse, with an observer: each kind leads, follows
+    /// and rejoins
     Mixed {
         /// ZooKeeper releases
         #[arg(long, default_value = "3.9.6,3.9.5,3.8.0", value_delimiter = ',')]
@@ -45,8 +46,8 @@ enum Scenario {
         #[arg(long, default_value = "")]
         only: String,
     },
-    /// Pipeline all operations on a mixed ensemble under kills, pauses and (as root) cut links. Every request must get a
-    /// response, and the history must be linearizable
+    /// Pipeline all operations on a mixed ensemble under kills, pauses and (as root) cut links.
+    /// Every request must get a response, and the history must be linearizable
     Pipelined {
         /// ZooKeeper releases
         #[arg(long, default_value = "3.9.6,3.9.5,3.8.0", value_delimiter = ',')]
@@ -58,7 +59,8 @@ enum Scenario {
         #[arg(long, default_value_t = 60)]
         seconds: u64,
     },
-    /// Pipeline malformed and valid writes while ZooKeeper leads Oxkeeper servers; all must serve again
+    /// Pipeline malformed and valid writes while ZooKeeper leads Oxkeeper servers; all must serve
+    /// again
     Unreadable {
         /// ZooKeeper releases
         #[arg(long, default_value = "3.9.6", value_delimiter = ',')]
@@ -76,7 +78,8 @@ enum Scenario {
         #[arg(long, default_value = "3.9.6,3.8.0", value_delimiter = ',')]
         versions: Vec<String>,
     },
-    /// Move a mixed ensemble to TLS server by server under load, then query it with ZooKeeper's shell
+    /// Move a mixed ensemble to TLS server by server under load, then query it with ZooKeeper's
+    /// shell
     Secured {
         /// ZooKeeper releases
         #[arg(long, default_value = "3.9.6", value_delimiter = ',')]
@@ -91,7 +94,8 @@ enum Scenario {
         #[arg(long, default_value = "ours,java:3.9.6", value_delimiter = ',')]
         kinds: Vec<String>,
     },
-    /// Change the membership with reconfig under load: members join, leave, and change roles and ports
+    /// Change the membership with reconfig under load: members join, leave, and change roles and
+    /// ports
     Reconfigure {
         /// Kinds of servers 2 and 4 of five; one run for each
         #[arg(long, default_value = "ours,java:3.9.6", value_delimiter = ',')]
@@ -103,7 +107,8 @@ enum Scenario {
         #[arg(long, default_value = "ours,java:3.9.6", value_delimiter = ',')]
         kinds: Vec<String>,
     },
-    /// Run our recipes and another library's on the same paths: step by step, then competing under faults
+    /// Run our recipes and another library's on the same paths: step by step, then competing under
+    /// faults
     Beside {
         /// The other libraries
         #[arg(long, default_value = "curator,kazoo", value_delimiter = ',')]
@@ -197,6 +202,7 @@ impl Report {
             }
         }
     }
+
     fn code(&self) -> ExitCode {
         ExitCode::from((self.failed > 0) as u8)
     }

@@ -11,8 +11,9 @@ use std::time::Instant;
 
 /// Kill one server while it writes and open its files with the other, in both directions
 ///
-/// Prints a line for each round. The moment of the kill depends on the machine, so a seed alone does not reproduce a
-/// failure; its files are kept. Exits with status 1 if something differs, and 2 if a server cannot be run.
+/// Prints a line for each round. The moment of the kill depends on the machine, so a seed alone
+/// does not reproduce a failure; its files are kept. Exits with status 1 if something differs, and
+/// 2 if a server cannot be run.
 #[derive(Parser)]
 #[command(name = "oxkeeper-files", args_override_self = true)]
 struct Options {
@@ -31,7 +32,8 @@ struct Options {
     /// Run only this direction
     #[arg(long, value_parser = ["to-reference", "to-candidate"])]
     only: Option<String>,
-    /// Instead, open directories that particular releases leave, with ZooKeeper and with the candidate
+    /// Instead, open directories that particular releases leave, with ZooKeeper and with the
+    /// candidate
     #[arg(long)]
     stories: bool,
     /// Run only this one of the stories

@@ -9,8 +9,9 @@ use std::process::ExitCode;
 
 /// Capture ZooKeeper's records, transaction logs and snapshots
 ///
-/// Rewrites tests/golden/VERSION in crates/oxkeeper-proto and crates/oxkeeper-storage. Needs a JDK and the script that
-/// starts ZooKeeper: tests/reference/zookeeper, or the one that OXKEEPER_REFERENCE names.
+/// Rewrites tests/golden/VERSION in crates/oxkeeper-proto and crates/oxkeeper-storage. Needs a JDK
+/// and the script that starts ZooKeeper: tests/reference/zookeeper, or the one that
+/// OXKEEPER_REFERENCE names.
 #[derive(Parser)]
 #[command(name = "oxkeeper-golden")]
 struct Options {

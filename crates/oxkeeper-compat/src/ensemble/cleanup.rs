@@ -1,4 +1,5 @@
-//! A registry of processes, directories and undo commands that are cleaned up after a signal or a panic.
+//! A registry of processes, directories and undo commands that are cleaned up after a signal or a
+//! panic.
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
@@ -27,17 +28,21 @@ fn registry() -> MutexGuard<'static, Registry> {
 pub fn add_process(pid: u32) {
     registry().processes.insert(pid);
 }
+
 /// Call before the process is waited for: afterwards its id may belong to another.
 pub fn remove_process(pid: u32) {
     registry().processes.remove(&pid);
 }
+
 pub fn add_directory(path: &Path) {
     registry().directories.insert(path.to_path_buf());
 }
+
 /// The directory is gone, or is to be kept.
 pub fn remove_directory(path: &Path) {
     registry().directories.remove(path);
 }
+
 /// `command` undoes something.
 pub fn add_command(command: &[&str]) {
     registry()

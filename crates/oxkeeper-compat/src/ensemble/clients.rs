@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 pub(super) const KEYS: usize = 4;
 pub(super) const TOP: &str = "/faults";
 pub(super) const ADDITIONS: &str = "/faults/additions";
+
 /// Longer than most faults, so that sessions survive them.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
@@ -42,9 +43,11 @@ impl Shared {
             trust_sync,
         }
     }
+
     pub(super) fn now(&self) -> Moment {
         self.started.elapsed().as_nanos() as Moment
     }
+
     pub(super) fn note(&self, operation: Operation) {
         if matches!(operation.answer, Answer::Written { .. }) {
             self.acknowledged.fetch_add(1, Ordering::Relaxed);
@@ -54,6 +57,7 @@ impl Shared {
             .unwrap_or_else(PoisonError::into_inner)
             .push(operation);
     }
+
     pub fn take(&self) -> Vec<Operation> {
         std::mem::take(
             &mut self
@@ -62,12 +66,15 @@ impl Shared {
                 .unwrap_or_else(PoisonError::into_inner),
         )
     }
+
     pub(super) fn fresh_value(&self) -> Value {
         self.values.fetch_add(1, Ordering::Relaxed) + 1
     }
+
     pub(super) fn new_session(&self) -> u64 {
         self.sessions.fetch_add(1, Ordering::Relaxed)
     }
+
     pub fn sessions(&self) -> u64 {
         self.sessions.load(Ordering::Relaxed)
     }
@@ -96,9 +103,11 @@ impl Shared {
 pub(super) fn path(key: Key) -> String {
     format!("{TOP}/key-{key}")
 }
+
 pub(super) fn data(value: Value) -> Vec<u8> {
     value.to_string().into_bytes()
 }
+
 pub(super) fn value(data: Option<&[u8]>) -> Value {
     let text = data.and_then(|bytes| std::str::from_utf8(bytes).ok());
     // No client writes this value, so the checker reports it.

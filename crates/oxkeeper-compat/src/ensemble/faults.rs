@@ -1,5 +1,5 @@
-//! Kills, pauses, restarts and partitions servers while sessions read and write a few nodes. [`crate::history`] checks
-//! the recorded operations.
+//! Kills, pauses, restarts and partitions servers while sessions read and write a few nodes.
+//! [`crate::history`] checks the recorded operations.
 
 use super::clients::{self, Shared};
 use super::load::agree;
@@ -13,8 +13,10 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 const CLIENTS: usize = 6;
+
 /// Writes that must succeed between two faults.
 const WRITES_BETWEEN: usize = 30;
+
 /// The ticks of silence after which a leader or a learner disconnects.
 const SYNC_LIMIT: u32 = 4;
 
@@ -52,6 +54,7 @@ pub(super) const ON_PROCESSES: &[Fault] = &[
     Fault::PauseLeader,
     Fault::PauseFollower,
 ];
+
 pub(super) const ON_LINKS: &[Fault] = &[
     Fault::CutLeaderFromPeers,
     Fault::CutLeaderFromPeers,
@@ -78,7 +81,8 @@ impl Faults {
     fn run_faults(&self, ensemble: &mut Ensemble) -> Result<String, EnsembleError> {
         let hosts = ensemble.hosts();
         clients::set_up(&hosts).map_err(during("creating the nodes"))?;
-        // A ZooKeeper leader responds to a sync without confirming its quorum, so a deposed one can return stale data.
+        // A ZooKeeper leader responds to a sync without confirming its quorum, so a deposed one can
+        // return stale data.
         let shared = Shared::new(!self.kind.is_java());
         let faults = std::thread::scope(|scope| {
             for n in 0..CLIENTS {
@@ -99,7 +103,8 @@ impl Faults {
             .filter(|op| op.answer == history::Answer::Unknown)
             .count();
         Ok(format!(
-            "{faults} faults, {} operations, {unknown} without an answer, {} sessions: linearizable; {} nodes alike at all three",
+            "{faults} faults, {} operations, {unknown} without an answer, {} sessions: \
+             linearizable; {} nodes alike at all three",
             operations.len(),
             shared.sessions(),
             tree.len()

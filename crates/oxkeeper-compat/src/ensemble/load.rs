@@ -103,8 +103,8 @@ impl Outcome {
         self.survivors.extend(other.survivors);
     }
 
-    /// Checks that all members have the same tree with every acknowledged write, and that every session is alive with
-    /// its ephemeral nodes.
+    /// Checks that all members have the same tree with every acknowledged write, and that every
+    /// session is alive with its ephemeral nodes.
     pub fn check(&self, ensemble: &Ensemble) -> Result<Tree, EnsembleError> {
         let tree = agree(ensemble)?;
         let mut lines = self.ledger.check(&tree);

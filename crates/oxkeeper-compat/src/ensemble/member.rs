@@ -1,4 +1,5 @@
-//! One ensemble member as a process: its files and ports, and starting, stopping, killing and pausing it.
+//! One ensemble member as a process: its files and ports, and starting, stopping, killing and
+//! pausing it.
 
 use super::cleanup;
 use crate::servers::{ServerError, ServerKind, ask};
@@ -12,8 +13,10 @@ use std::time::Duration;
 
 /// How long anything may take on a busy machine.
 pub const PATIENCE: Duration = oxkeeper_launcher::TIMEOUT;
+
 /// Short, because a starting ZooKeeper may accept a connection and never respond.
 const WORD_PATIENCE: Duration = Duration::from_millis(500);
+
 /// Lines of a server's output that an error shows.
 const OUTPUT_LINES_MAX: usize = 25;
 
@@ -80,12 +83,15 @@ impl Member {
             if self.observer { "o" } else { "" }
         )
     }
+
     pub fn data_dir(&self) -> PathBuf {
         self.dir.join("data")
     }
+
     pub fn is_running(&self) -> bool {
         self.child.is_some()
     }
+
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(|child| child.id())
     }
@@ -160,10 +166,12 @@ impl Member {
         self.send(Signal::STOP);
         self.paused = true;
     }
+
     pub fn resume(&mut self) {
         self.send(Signal::CONT);
         self.paused = false;
     }
+
     pub fn is_paused(&self) -> bool {
         self.paused
     }

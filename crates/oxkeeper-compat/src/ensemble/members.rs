@@ -1,7 +1,8 @@
-//! Membership changes with `reconfigEnabled=false`, by rolling restarts under write load. Members are added, removed
-//! and replaced, addresses become host names, and an observer becomes a voter. After each change some servers are
-//! killed, and the remaining quorum must elect a leader and serve (ZOOKEEPER-3829, ZOOKEEPER-3842). No acknowledged
-//! write or session may be lost, and each server must report the membership in its own files.
+//! Membership changes with `reconfigEnabled=false`, by rolling restarts under write load. Members
+//! are added, removed and replaced, addresses become host names, and an observer becomes a voter.
+//! After each change some servers are killed, and the remaining quorum must elect a leader and
+//! serve (ZOOKEEPER-3829, ZOOKEEPER-3842). No acknowledged write or session may be lost, and each
+//! server must report the membership in its own files.
 
 use super::load::{Load, Outcome};
 use super::{Ensemble, EnsembleError, Layout, Member, Role, during, patient_client, timed};
@@ -11,14 +12,17 @@ use std::fs;
 
 /// Acknowledged writes after each restart and each kill.
 const WRITES_BETWEEN: usize = 40;
+
 const VOTER: Seat = Seat {
     host: "127.0.0.1",
     observer: false,
 };
+
 const NAMED: Seat = Seat {
     host: "localhost",
     observer: false,
 };
+
 const OBSERVER: Seat = Seat {
     host: "localhost",
     observer: true,
@@ -116,7 +120,8 @@ impl Run {
         ))
     }
 
-    /// Stops the removed members, then restarts the others with the new membership: `first` first, the leader last.
+    /// Stops the removed members, then restarts the others with the new membership: `first` first,
+    /// the leader last.
     fn change_to(&mut self, next: &List, first: &[u8]) -> Result<(), EnsembleError> {
         let load = self.load();
         for gone in self
@@ -207,9 +212,9 @@ impl Run {
         files.iter().map(line).collect()
     }
 
-    /// Waits until there is one leader and every running server serves. As in ZooKeeper, a server may stay LOOKING
-    /// until its own restart if its files do not list the leader, or if the serving members are not a quorum of its
-    /// older membership.
+    /// Waits until there is one leader and every running server serves. As in ZooKeeper, a server
+    /// may stay LOOKING until its own restart if its files do not list the leader, or if the
+    /// serving members are not a quorum of its older membership.
     fn serves(&mut self) -> Result<(), EnsembleError> {
         let (files, running) = (self.files.clone(), self.ensemble.running());
         let is_quorum = |files: &List, up: &[u8]| {
@@ -256,7 +261,8 @@ impl Run {
             })
     }
 
-    /// `/zookeeper/config` must show the server's configured membership with version 0, wherever its tree came from.
+    /// `/zookeeper/config` must show the server's configured membership with version 0, wherever
+    /// its tree came from.
     fn check_list(&mut self, id: u8) -> Result<(), EnsembleError> {
         let Some(files) = self.files.get(&id).filter(|files| !files.is_empty()) else {
             return Ok(());
@@ -276,7 +282,11 @@ impl Run {
         }
         let name = self.ensemble.member(id).name();
         Err(EnsembleError::Wrong(format!(
-            "/zookeeper/config at {name}: expected\n{expected}\nin version -1, got\n{got}\nin version {}",
+            "/zookeeper/config at {name}: expected\n\
+             {expected}\n\
+             in version -1, got\n\
+             {got}\n\
+             in version {}",
             stat.version
         )))
     }

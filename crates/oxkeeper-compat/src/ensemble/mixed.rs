@@ -1,5 +1,5 @@
-//! A mixed ensemble under write load: each kind of server leads, follows and observes, and members rejoin by DIFF,
-//! TRUNC and SNAP. After each stage all members must have the same tree.
+//! A mixed ensemble under write load: each kind of server leads, follows and observes, and members
+//! rejoin by DIFF, TRUNC and SNAP. After each stage all members must have the same tree.
 
 use super::load::{Load, Outcome, agree};
 use super::member::Member;
@@ -18,13 +18,17 @@ use std::time::Duration;
 /// The only voter of its kind. It has the highest ID, so that it wins a tie.
 const SOLO: u8 = 3;
 const PAIR: [u8; 2] = [1, 2];
+
 /// More transactions than a leader keeps in memory for learners (commitLogCount).
 const BEYOND_MEMORY: usize = 700;
+
 /// Marks the uncommitted writes, so that they can be found in a log file.
 const TAIL: &str = "uncommitted-tail";
 const TAIL_WRITES: usize = 20;
+
 /// What both kinds of server log when they truncate.
 const TRUNCATED_MESSAGE: &str = "Truncating log to get in sync with the leader";
+
 /// What Oxkeeper logs when it cannot truncate.
 const CANNOT_TRUNCATE_MESSAGE: &str = "cannot truncate the log to the leader's zxid";
 
@@ -35,8 +39,8 @@ enum Rejoin {
     Truncated,
     /// There is a newer epoch with writes: it gets a snapshot (SNAP).
     Replaced,
-    /// Nothing was written meanwhile, but its oldest snapshot holds the tail, so it requests a snapshot instead of
-    /// truncating. ZooKeeper exits with status 13 here.
+    /// Nothing was written meanwhile, but its oldest snapshot holds the tail, so it requests a
+    /// snapshot instead of truncating. ZooKeeper exits with status 13 here.
     Kept,
 }
 
@@ -46,7 +50,8 @@ pub struct Mix {
     pub solo: ServerKind,
     pub pair: ServerKind,
     pub observer: ServerKind,
-    /// Whether a leader may send a long stretch of transactions from its log files, rather than a snapshot.
+    /// Whether a leader may send a long stretch of transactions from its log files, rather than a
+    /// snapshot.
     pub from_log: bool,
     pub seed: u64,
 }
@@ -200,8 +205,8 @@ impl Run {
         Ok(())
     }
 
-    /// Makes the leader log writes that no other member gets, and kills it. They must be gone after it rejoins. Returns
-    /// the interim leader.
+    /// Makes the leader log writes that no other member gets, and kills it. They must be gone after
+    /// it rejoins. Returns the interim leader.
     fn lose_a_tail(&mut self, leader: u8, back: Rejoin) -> Result<u8, EnsembleError> {
         self.ensemble.expect_leader(leader)?;
         let tail = format!("{TAIL}-{}-{}", leader, self.seed);

@@ -1,5 +1,6 @@
-//! Ensembles of real processes, of one implementation or mixed. [`Ensemble`] configures, starts and stops them, and finds the
-//! leader. The other modules are scenarios and their tools, which treat the servers as black boxes.
+//! Ensembles of real processes, of one implementation or mixed. [`Ensemble`] configures, starts and
+//! stops them, and finds the leader. The other modules are scenarios and their tools, which treat
+//! the servers as black boxes.
 
 pub mod beside;
 pub mod cleanup;
@@ -34,6 +35,7 @@ use std::time::{Duration, Instant};
 
 /// Milliseconds.
 pub const TICK_MS: u32 = 500;
+
 /// Suits processes that live for seconds: starts faster, and less memory.
 const QUICK_JVM: &str = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xshare:auto";
 
@@ -120,7 +122,8 @@ impl Layout {
         }
     }
 
-    /// Three servers of one kind that live long enough to be measured, with room for a tree of so many nodes.
+    /// Three servers of one kind that live long enough to be measured, with room for a tree of so
+    /// many nodes.
     pub fn measured(kind: &ServerKind, nodes: usize) -> Layout {
         Layout {
             // Snapshots of a large tree after every 100,000 transactions would fill the disk.
@@ -366,6 +369,7 @@ impl Ensemble {
             .map(|member| member.id)
             .collect()
     }
+
     /// Client addresses of the running members.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.members
@@ -374,6 +378,7 @@ impl Ensemble {
             .map(|member| member.address)
             .collect()
     }
+
     pub fn hosts(&self) -> String {
         self.addresses()
             .iter()
@@ -381,6 +386,7 @@ impl Ensemble {
             .collect::<Vec<_>>()
             .join(",")
     }
+
     pub fn names(&self) -> String {
         self.members
             .iter()
@@ -388,6 +394,7 @@ impl Ensemble {
             .collect::<Vec<_>>()
             .join(", ")
     }
+
     pub fn kinds(&self) -> BTreeSet<String> {
         self.members
             .iter()

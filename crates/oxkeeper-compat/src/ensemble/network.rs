@@ -1,5 +1,5 @@
-//! A private network for an ensemble on one machine. Each member has a namespace with one link to its peers and one to
-//! its clients, so that either can be cut. Needs root and `ip`.
+//! A private network for an ensemble on one machine. Each member has a namespace with one link to
+//! its peers and one to its clients, so that either can be cut. Needs root and `ip`.
 
 use super::cleanup;
 use std::net::Ipv4Addr;
@@ -80,15 +80,19 @@ impl Network {
     fn bridge(&self, side: char) -> String {
         format!("oxkb{side}{}", std::process::id())
     }
+
     fn link(&self, side: char, n: usize) -> String {
         format!("ox{side}{n}-{}", std::process::id())
     }
+
     pub fn namespace(&self, n: usize) -> String {
         format!("oxkeeper-{}-{n}", std::process::id())
     }
+
     pub fn peer_ip(&self, n: usize) -> Ipv4Addr {
         Ipv4Addr::new(10, 213, self.subnet, n as u8 + 1)
     }
+
     pub fn client_ip(&self, n: usize) -> Ipv4Addr {
         Ipv4Addr::new(10, 213, self.subnet + 1, n as u8 + 1)
     }
@@ -97,9 +101,11 @@ impl Network {
     pub fn cut_from_peers(&self, n: usize) -> Result<(), String> {
         ip(&format!("link set {} down", self.link('p', n)))
     }
+
     pub fn cut_from_clients(&self, n: usize) -> Result<(), String> {
         ip(&format!("link set {} down", self.link('c', n)))
     }
+
     /// Partitions two members from each other only.
     pub fn cut_pair(&self, a: usize, b: usize) -> Result<(), String> {
         for n in [a, b] {
@@ -110,6 +116,7 @@ impl Network {
         }
         Ok(())
     }
+
     /// Undoes every cut.
     pub fn heal(&self) -> Result<(), String> {
         for n in 0..self.members {

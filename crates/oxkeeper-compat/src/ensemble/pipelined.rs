@@ -1,7 +1,7 @@
-//! A stress test of a mixed ensemble. Sessions on every server pipeline writes, multis, syncs and reads, and close,
-//! expire and move, while servers are killed and paused and links are cut. Every request must get a response or a
-//! disconnect in time, every server must accept new sessions after each fault, and the history is checked as in
-//! [`super::faults`].
+//! A stress test of a mixed ensemble. Sessions on every server pipeline writes, multis, syncs and
+//! reads, and close, expire and move, while servers are killed and paused and links are cut. Every
+//! request must get a response or a disconnect in time, every server must accept new sessions after
+//! each fault, and the history is checked as in [`super::faults`].
 
 use super::clients::{self, KEYS, Shared, TOP};
 use super::faults::{Fault, ON_LINKS, ON_PROCESSES, check_history, heal, strike};
@@ -24,18 +24,24 @@ use std::time::{Duration, Instant};
 /// Sessions per server that stay, and that move.
 const SETTLED: usize = 2;
 const MOVING: usize = 1;
+
 /// Requests in flight per session.
 const WINDOW: usize = 8;
+
 /// Bounds the sequential nodes, which are all read at the end.
 const ADDITIONS_MAX: usize = 4000;
-/// A client disconnects after two thirds of this without input. It is long, so that reconnecting does not hide a server
-/// that has stopped responding.
+
+/// A client disconnects after two thirds of this without input. It is long, so that reconnecting
+/// does not hide a server that has stopped responding.
 const LONG: Duration = Duration::from_secs(180);
+
 /// The timeout of sessions that are left to expire.
 const SHORT: Duration = Duration::from_secs(4);
 const WRITES_BETWEEN: usize = 60;
+
 /// The ticks of silence after which a leader or a learner disconnects.
 const SYNC_LIMIT: u32 = 4;
+
 /// The only voter of its kind. It has the highest voter ID, so that it wins a tie.
 const SOLO: u8 = 3;
 
@@ -54,7 +60,8 @@ struct Knowledge {
     additions: AtomicUsize,
     /// Completed requests, by kind.
     answered: Mutex<BTreeMap<&'static str, usize>>,
-    /// Sessions whose close was acknowledged or followed by a disconnect; the client does not distinguish the two.
+    /// Sessions whose close was acknowledged or followed by a disconnect; the client does not
+    /// distinguish the two.
     closed: Mutex<BTreeSet<i64>>,
     stuck: Mutex<Vec<String>>,
 }
@@ -166,8 +173,8 @@ impl Pipelined {
             .map(|(kind, n)| format!("{kind} {n} times"))
             .collect();
         Ok(format!(
-            "{} faults{}, led by {}; {} answered, {unknown} writes without an answer, {} sessions, {} closed: linearizable; \
-             {} nodes alike at all five",
+            "{} faults{}, led by {}; {} answered, {unknown} writes without an answer, {} \
+             sessions, {} closed: linearizable; {} nodes alike at all five",
             injected.faults,
             if injected.links { ", on links too" } else { "" },
             led.join(" and "),

@@ -1,6 +1,7 @@
-//! Membership changes by `reconfig` under write load: servers join and leave (including the leader), voters become
-//! observers and back, and servers change ports. All servers must report the same membership, and survive the loss of a
-//! minority of voters. No acknowledged write or session may be lost, and a restart must read the last membership.
+//! Membership changes by `reconfig` under write load: servers join and leave (including the
+//! leader), voters become observers and back, and servers change ports. All servers must report the
+//! same membership, and survive the loss of a minority of voters. No acknowledged write or session
+//! may be lost, and a restart must read the last membership.
 
 use super::load::{Load, Outcome};
 use super::{Ensemble, EnsembleError, Layout, PATIENCE, Role, during, free_port, timed};
@@ -182,8 +183,8 @@ impl Run {
         })
     }
 
-    /// Sends a `reconfig`. `is_done` is also checked if the response is lost, because a server may change its role
-    /// before it responds.
+    /// Sends a `reconfig`. `is_done` is also checked if the response is lost, because a server may
+    /// change its role before it responds.
     fn reconfigure(
         &mut self,
         joining: &[String],

@@ -1,5 +1,5 @@
-//! Rolling replacement under write load: each server is replaced by another kind on the same files, and then back. No
-//! acknowledged write or session may be lost.
+//! Rolling replacement under write load: each server is replaced by another kind on the same files,
+//! and then back. No acknowledged write or session may be lost.
 
 use super::load::Load;
 use super::{Ensemble, EnsembleError, Layout};

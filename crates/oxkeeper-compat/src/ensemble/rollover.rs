@@ -1,6 +1,6 @@
-//! Zxid rollover in a mixed ensemble: the counter is exhausted under load, the leader steps down and a new epoch
-//! begins. ZooKeeper's hook `testingonly.initialZxid` starts the leader near the limit, which leaves a gap in the log
-//! that real files never have.
+//! Zxid rollover in a mixed ensemble: the counter is exhausted under load, the leader steps down
+//! and a new epoch begins. ZooKeeper's hook `testingonly.initialZxid` starts the leader near the
+//! limit, which leaves a gap in the log that real files never have.
 
 use super::load::{Load, Outcome};
 use super::member::Member;
@@ -12,10 +12,13 @@ use std::time::{Duration, Instant};
 /// Highest, so that it wins a tie.
 const LEADER: u8 = 3;
 const COUNTER_MAX: u32 = 0xffff_fffe;
+
 /// Transactions left in an epoch that the hook starts.
 const EPOCH_TXNS: u32 = 1500;
+
 /// Oxkeeper refuses a log with a gap unless a later snapshot covers it.
 const SNAP_COUNT: u32 = 100;
+
 /// Enough for every server to have a snapshot of the epoch.
 const WRITES_AFTER: usize = 400;
 
@@ -43,8 +46,8 @@ fn legs(
     step: &mut dyn FnMut(&str),
 ) -> Result<String, EnsembleError> {
     let mut outcome = Outcome::default();
-    // Followers that already have data sync by DIFF. A snapshot would be at the start of the epoch, and the proposals
-    // after the hook would not follow it.
+    // Followers that already have data sync by DIFF. A snapshot would be at the start of the epoch,
+    // and the proposals after the hook would not follow it.
     start_in_order(ensemble)?;
     write(ensemble, seed, 50, &mut outcome)?;
     ensemble.stop_level()?;

@@ -1,5 +1,6 @@
-//! Disk corruption under write load: data files are removed or have bits flipped, on one server at a time, while it is
-//! stopped or running. The server must recover unaided, with the same tree as the others and every acknowledged write.
+//! Disk corruption under write load: data files are removed or have bits flipped, on one server at
+//! a time, while it is stopped or running. The server must recover unaided, with the same tree as
+//! the others and every acknowledged write.
 
 use super::load::Load;
 use super::{Ensemble, EnsembleError, Layout};
@@ -30,7 +31,8 @@ enum When {
     Running,
 }
 
-/// Runs for `time` on three servers of kind `ours`, or two and one of `other`. Only the files of `ours` are damaged.
+/// Runs for `time` on three servers of kind `ours`, or two and one of `other`. Only the files of
+/// `ours` are damaged.
 pub fn run(
     ours: &ServerKind,
     other: Option<&ServerKind>,
@@ -127,7 +129,8 @@ fn lose_all(
         )));
     }
     Ok(format!(
-        "{rounds} losses, {} kinds of them, {healed} healed by the others, the longest start took {:.1} s; {} nodes alike at all; {}",
+        "{rounds} losses, {} kinds of them, {healed} healed by the others, the longest start took \
+         {:.1} s; {} nodes alike at all; {}",
         done.len(),
         longest.as_secs_f32(),
         tree.len(),
@@ -135,7 +138,8 @@ fn lose_all(
     ))
 }
 
-/// Every file that recovery may need, with its kind. The newest log and snapshot count as kinds of their own.
+/// Every file that recovery may need, with its kind. The newest log and snapshot count as kinds of
+/// their own.
 fn files_of(dir: &Path) -> Result<Vec<(String, PathBuf)>, EnsembleError> {
     let entries = fs::read_dir(dir).map_err(io("list", dir))?;
     let mut names: Vec<String> = entries

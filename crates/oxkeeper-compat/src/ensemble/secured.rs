@@ -1,5 +1,6 @@
-//! Migrates a running mixed ensemble to quorum TLS by rolling restarts, as in `docs/guide/tls.md`: all members accept
-//! TLS, then use it, then require it. Finally ZooKeeper's shell runs `whoami` on each member over TLS.
+//! Migrates a running mixed ensemble to quorum TLS by rolling restarts, as in `docs/guide/tls.md`:
+//! all members accept TLS, then use it, then require it. Finally ZooKeeper's shell runs `whoami` on
+//! each member over TLS.
 
 use super::load::Load;
 use super::{Ensemble, EnsembleError, Layout, free_port};
@@ -11,6 +12,7 @@ use std::time::Instant;
 /// Acknowledged writes between two restarts.
 const WRITES_BETWEEN: usize = 200;
 const STORES: &str = "crates/oxkeeper-tls/tests/stores";
+
 /// The subject of the shared certificate.
 const SUBJECT: &str = "CN=member,O=Example\\, Inc.";
 
@@ -39,7 +41,8 @@ fn secure(
     for (lines, what) in [
         (&["portUnification=true"][..], "understands TLS"),
         (&["portUnification=true", "sslQuorum=true"], "speaks TLS"),
-        // This round also leaves ZooKeeper's FIPS mode, and syncs each restarted member by snapshot.
+        // This round also leaves ZooKeeper's FIPS mode, and syncs each restarted member by
+        // snapshot.
         (
             &[
                 "sslQuorum=true",
@@ -118,11 +121,18 @@ fn check_tls_identity(ensemble: &mut Ensemble, id: u8) -> Result<(), EnsembleErr
         .map(|line| format!("-D{line}"))
         .collect();
     let output = Command::new(workspace_root().join("tests/reference/zookeeper"))
-        .args(["3.9.6", "--cli", "-server", &format!("localhost:{port}"), "whoami"])
+        .args([
+            "3.9.6",
+            "--cli",
+            "-server",
+            &format!("localhost:{port}"),
+            "whoami",
+        ])
         .env(
             "CLIENT_JVMFLAGS",
             format!(
-                "-Dzookeeper.client.secure=true -Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty {}",
+                "-Dzookeeper.client.secure=true \
+                 -Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty {}",
                 flags.join(" ")
             ),
         )

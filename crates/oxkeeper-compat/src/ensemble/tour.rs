@@ -1,5 +1,5 @@
-//! Performs every kind of write through one member and checks the result through another, for every pair. It covers
-//! watches, failed requests and session moves, and removes its nodes afterwards.
+//! Performs every kind of write through one member and checks the result through another, for every
+//! pair. It covers watches, failed requests and session moves, and removes its nodes afterwards.
 
 use super::{Ensemble, EnsembleError, PATIENCE, during};
 use crate::ensemble::Member;
@@ -16,6 +16,7 @@ use std::time::Instant;
 
 const TOP: &str = "/tour";
 const TTL_MS: i64 = 3_600_000;
+
 const MODES: [CreateMode; 7] = [
     CreateMode::Persistent,
     CreateMode::PersistentSequential,
@@ -86,9 +87,10 @@ fn done<T>(what: &str, result: Result<T, ClientError>) -> Result<T, String> {
     result.map_err(|e| format!("{what}: {e}"))
 }
 
-/// Makes a member apply everything acknowledged so far. A ZooKeeper leader serves its own client's sync like a read
-/// (its `CommitProcessor` does not match syncs), possibly before it applies a commit that a follower has already
-/// reported. A write, even a failed one, is ordered after all earlier ones.
+/// Makes a member apply everything acknowledged so far. A ZooKeeper leader serves its own client's
+/// sync like a read (its `CommitProcessor` does not match syncs), possibly before it applies a
+/// commit that a follower has already reported. A write, even a failed one, is ordered after all
+/// earlier ones.
 fn catch_up(client: &Client, member: &Member) -> Checked {
     done("sync", client.sync("/"))?;
     if matches!(member.kind, ServerKind::Java { .. }) {
@@ -354,7 +356,8 @@ impl<'a> Pair<'a> {
         event(reader, EventType::NodeDeleted, &path)
     }
 
-    /// A session moves from the writer's member to the reader's, misses no watch event, and closes there.
+    /// A session moves from the writer's member to the reader's, misses no watch event, and closes
+    /// there.
     fn moved_session(&self) -> Checked {
         let (own, watched) = (self.path("own"), self.path("multi-a"));
         let server = |member: &Member| member.address.to_string();

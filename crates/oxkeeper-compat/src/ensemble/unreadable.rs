@@ -1,10 +1,12 @@
-//! Sends malformed writes among valid ones to an ensemble led by ZooKeeper 3.9.0 to 3.9.6. Such a leader logs and
-//! proposes them under a zxid that it has already used, and then commits nothing until it is restarted, whatever its
-//! followers run. Oxkeeper must skip and log them, lose no acknowledged write, and keep its files recoverable.
+//! Sends malformed writes among valid ones to an ensemble led by ZooKeeper 3.9.0 to 3.9.6. Such a
+//! leader logs and proposes them under a zxid that it has already used, and then commits nothing
+//! until it is restarted, whatever its followers run. Oxkeeper must skip and log them, lose no
+//! acknowledged write, and keep its files recoverable.
 //!
-//! The leader is restarted before it disconnects followers for a missing ACK. A follower that reconnects would truncate
-//! its log to the commit point and receive the failed writes in place of valid ones. The leader's observers get them
-//! too while such writes are pipelined. Oxkeeper cannot detect that, so its observer is stopped for that phase.
+//! The leader is restarted before it disconnects followers for a missing ACK. A follower that
+//! reconnects would truncate its log to the commit point and receive the failed writes in place of
+//! valid ones. The leader's observers get them too while such writes are pipelined. Oxkeeper cannot
+//! detect that, so its observer is stopped for that phase.
 
 use super::load::agree;
 use super::{Ensemble, EnsembleError, Layout, PATIENCE, during};
@@ -22,12 +24,16 @@ const JAVA: u8 = 3;
 const OURS: [u8; 2] = [1, 2];
 const OBSERVER: u8 = 4;
 const TOP: &str = "/unreadable";
+
 /// Valid writes per session in each pipeline.
 const WRITES: usize = 12;
+
 /// What Oxkeeper's learners log for such a proposal.
 const SKIPPED_MESSAGE: &str = "skipped a failed transaction that reuses zxid";
+
 /// The timeout for responses that a ZooKeeper leader may never send.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// In ticks, a minute.
 const SYNC_LIMIT: u32 = 120;
 
@@ -90,7 +96,8 @@ impl Run {
         self.ensemble.start_all()?;
         let (name, skipped) = (self.name(JAVA), self.skip_counts());
         step(&format!(
-            "{name} was sent pipelines with some, owed {unanswered} answers and was restarted; ours passed over {skipped:?}, {leader} leads"
+            "{name} was sent pipelines with some, owed {unanswered} answers and was restarted; \
+             ours passed over {skipped:?}, {leader} leads"
         ));
 
         for id in OURS.into_iter().chain([OBSERVER, JAVA]) {
@@ -134,6 +141,7 @@ impl Run {
     fn name(&mut self, id: u8) -> String {
         self.ensemble.member(id).name()
     }
+
     /// How many such writes each Oxkeeper member has skipped.
     fn skip_counts(&self) -> Vec<usize> {
         let ours = self
@@ -195,7 +203,8 @@ impl Run {
             if unanswered > 0 || started.elapsed() > PATIENCE {
                 let skipped = self.skip_counts();
                 return Err(EnsembleError::Wrong(format!(
-                    "{unanswered} good writes had no answer; passed over by our voters and observer: {skipped:?}"
+                    "{unanswered} good writes had no answer; passed over by our voters and \
+                     observer: {skipped:?}"
                 )));
             }
             std::thread::sleep(Duration::from_millis(20));
@@ -204,7 +213,8 @@ impl Run {
         Ok(())
     }
 
-    /// Pipelines valid and malformed writes through each server. Returns how many lacked the expected response.
+    /// Pipelines valid and malformed writes through each server. Returns how many lacked the
+    /// expected response.
     fn pipelined(&mut self, patience: Duration) -> Result<usize, EnsembleError> {
         let running = self
             .ensemble

@@ -1,5 +1,5 @@
-//! The checker's rules, over the writes in zxid order. Together they require that writes and reads after a sync are
-//! linearizable, and that each session sees its own order.
+//! The checker's rules, over the writes in zxid order. Together they require that writes and reads
+//! after a sync are linearizable, and that each session sees its own order.
 
 use super::{Answer, Call, Final, Key, Moment, Operation, Value};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -16,6 +16,7 @@ impl std::fmt::Display for Violation {
 
 /// The value that a node is created with, before the history begins.
 pub const FIRST_VALUE: Value = 0;
+
 /// The maximum number of violations reported per rule.
 const LINES_MAX: usize = 5;
 
@@ -76,7 +77,8 @@ fn value_of(call: &Call) -> Option<Value> {
     }
 }
 
-/// A key's writes in zxid order: the acknowledged ones, and unacknowledged ones that a read has seen.
+/// A key's writes in zxid order: the acknowledged ones, and unacknowledged ones that a read has
+/// seen.
 fn place(
     history: &[Operation],
     key: Key,
@@ -170,7 +172,8 @@ fn place(
     by_zxid.into_values().collect()
 }
 
-/// Each set increments the version, so versions can be skipped only as often as there are unobserved writes.
+/// Each set increments the version, so versions can be skipped only as often as there are
+/// unobserved writes.
 fn versions_follow_the_order(
     key: Key,
     writes: &[Placed],
@@ -207,7 +210,8 @@ fn versions_follow_the_order(
     }
     if hidden > unseen {
         let text = format!(
-            "key {key}: {hidden} versions that nobody asked for, {unseen} writes are without an answer"
+            "key {key}: {hidden} versions that nobody asked for, {unseen} writes are without an \
+             answer"
         );
         found.add("every version has its write", text);
     }
@@ -307,7 +311,8 @@ fn nothing_is_lost(key: Key, writes: &[Placed], last: (Value, i32, i64), found: 
         && write.zxid > mzxid
     {
         let text = format!(
-            "key {key} ends with value {value}, version {version}, {mzxid:#x}; written was {write:?}"
+            "key {key} ends with value {value}, version {version}, {mzxid:#x}; written was \
+             {write:?}"
         );
         found.add("no acknowledged write is lost", text);
     }
@@ -332,7 +337,8 @@ fn order_agrees_with_time(history: &[Operation], per_key: &[Vec<Placed>], found:
             found.add("one write has one zxid", format!("{:#x} twice", pair[0].0));
         }
     }
-    // In reverse zxid order: no operation with a higher zxid may have ended before this one started.
+    // In reverse zxid order: no operation with a higher zxid may have ended before this one
+    // started.
     let mut earliest: Option<(Moment, i64)> = None;
     for (zxid, start, end) in all.iter().rev() {
         if let Some((end, later)) = earliest
@@ -347,7 +353,8 @@ fn order_agrees_with_time(history: &[Operation], per_key: &[Vec<Placed>], found:
     }
 }
 
-/// Within a session, zxids never decrease: in its writes, in the data it reads, and in response headers.
+/// Within a session, zxids never decrease: in its writes, in the data it reads, and in response
+/// headers.
 fn sessions_keep_their_order(history: &[Operation], found: &mut Found) {
     let mut sessions: BTreeMap<u64, Vec<&Operation>> = BTreeMap::new();
     for op in history {
@@ -411,7 +418,8 @@ fn sessions_keep_their_order(history: &[Operation], found: &mut Found) {
     }
 }
 
-/// Every acknowledged addition exists with its sequence number, and every node comes from an addition.
+/// Every acknowledged addition exists with its sequence number, and every node comes from an
+/// addition.
 fn additions_stay(history: &[Operation], last: &Final, found: &mut Found) {
     let there: HashMap<Value, u64> = last.added.iter().copied().collect();
     if there.len() != last.added.len() {

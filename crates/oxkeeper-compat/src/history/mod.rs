@@ -1,8 +1,8 @@
-//! A consistency checker for client histories. An [`Operation`] is one call with its start and end times, and [`check`]
-//! decides whether a correct service could have produced a history.
+//! A consistency checker for client histories. An [`Operation`] is one call with its start and end
+//! times, and [`check`] decides whether a correct service could have produced a history.
 //!
-//! Zxids give the order of writes, so no search like Wing and Gong's is needed: the zxid order must agree with real
-//! time, with each session's order, and with what reads saw.
+//! Zxids give the order of writes, so no search like Wing and Gong's is needed: the zxid order must
+//! agree with real time, with each session's order, and with what reads saw.
 
 mod check;
 #[cfg(test)]

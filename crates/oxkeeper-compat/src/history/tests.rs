@@ -11,6 +11,7 @@ fn op(session: u64, start: Moment, end: Moment, call: Call, answer: Answer) -> O
         end,
     }
 }
+
 fn write(
     session: u64,
     start: Moment,
@@ -26,6 +27,7 @@ fn write(
     };
     op(session, start, end, call, Answer::Written { zxid, version })
 }
+
 fn unknown(session: u64, start: Moment, value: Value) -> Operation {
     op(
         session,
@@ -39,6 +41,7 @@ fn unknown(session: u64, start: Moment, value: Value) -> Operation {
         Answer::Unknown,
     )
 }
+
 fn conditional(start: Moment, expected: i32, answer: Answer) -> Operation {
     op(
         9,
@@ -52,6 +55,7 @@ fn conditional(start: Moment, expected: i32, answer: Answer) -> Operation {
         answer,
     )
 }
+
 fn read(
     session: u64,
     start: Moment,
@@ -69,12 +73,14 @@ fn read(
     };
     op(session, start, end, Call::Read { key: 0, synced }, answer)
 }
+
 fn ends(value: Value, version: i32, mzxid: i64) -> Final {
     Final {
         nodes: vec![(value, version, mzxid)],
         added: Vec::new(),
     }
 }
+
 fn add(start: Moment, value: Value, zxid: i64, number: u64) -> Operation {
     op(
         5,
@@ -89,6 +95,7 @@ fn add(start: Moment, value: Value, zxid: i64, number: u64) -> Operation {
 fn good(history: &[Operation], last: &Final) {
     assert_eq!(check(history, last), Vec::new());
 }
+
 #[track_caller]
 fn bad(history: &[Operation], last: &Final, rule: &str) {
     let found = check(history, last);

@@ -5,15 +5,18 @@ use super::*;
 /// The class names of the known metrics providers. The simple name is accepted too.
 pub(crate) const METRICS_DEFAULT: &str = "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider";
 pub(crate) const METRICS_NULL: &str = "org.apache.zookeeper.metrics.impl.NullMetricsProvider";
+
 pub(crate) const METRICS_PROMETHEUS: &str =
     "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 
 /// Log levels, from least to most verbose.
 pub(crate) const LEVELS: &[&str] = &["off", "error", "warn", "info", "debug", "trace", "all"];
+
 const LEVEL: Kind = Kind::Choice {
     allowed: LEVELS,
     default: "info",
 };
+
 const ALL_LEVELS: Kind = Kind::Choice {
     allowed: LEVELS,
     default: "all",
@@ -26,7 +29,8 @@ pub(super) const ROWS: &[OptionDef] = &[
             word: "false",
             sets: false,
         },
-        "Enable the HTTP AdminServer. Difference: If its port is taken, the server starts without it.",
+        "Enable the HTTP AdminServer. Difference: If its port is taken, the server starts without \
+         it.",
     ),
     g(
         "admin.serverAddress",
@@ -56,12 +60,14 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "admin.console.requireLogin",
         flag(false),
-        "Require a console login on loopback too; set it behind a proxy. Difference: Oxkeeper only.",
+        "Require a console login on loopback too; set it behind a proxy. Difference: Oxkeeper \
+         only.",
     ),
     g(
         "admin.console.users",
         Kind::Secret,
-        "Digest IDs (user:hash) that may log in to the console, separated by commas. Difference: Oxkeeper only.",
+        "Digest IDs (user:hash) that may log in to the console, separated by commas. Difference: \
+         Oxkeeper only.",
     ),
     g(
         "admin.console.hosts",
@@ -97,7 +103,8 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "admin.rateLimiterIntervalInMS",
         int(Unit::Ms, 0, 300_000),
-        "Minimum time between restore commands. Snapshot commands wait a thousandth of it, as in 3.9.6.",
+        "Minimum time between restore commands. Snapshot commands wait a thousandth of it, as in \
+         3.9.6.",
     ),
     g(
         "admin.snapshot.enabled",
@@ -122,9 +129,9 @@ pub(super) const ROWS: &[OptionDef] = &[
     z(
         "metricsProvider.className",
         text(METRICS_DEFAULT),
-        "Class name of the metrics provider. PrometheusMetricsProvider opens metricsProvider.httpPort. \
-         NullMetricsProvider limits `mntr` and `monitor` to the version and state. \
-         Difference: Custom classes are refused.",
+        "Class name of the metrics provider. PrometheusMetricsProvider opens \
+         metricsProvider.httpPort. NullMetricsProvider limits `mntr` and `monitor` to the version \
+         and state. Difference: Custom classes are refused.",
     ),
     z(
         "metricsProvider.httpPort",
@@ -151,18 +158,20 @@ pub(super) const ROWS: &[OptionDef] = &[
             default: Some(-1),
             unset: "",
         },
-        "HTTPS port of the Prometheus endpoint. Plain HTTP then needs an explicit metricsProvider.httpPort.",
+        "HTTPS port of the Prometheus endpoint. Plain HTTP then needs an explicit \
+         metricsProvider.httpPort.",
     ),
     z(
         "metricsProvider.ssl.*",
         TEXT,
-        "For httpsPort: location, password and type of keyStore and trustStore; need.client.auth and \
-         want.client.auth (both true); enabledProtocols; ciphersuites.",
+        "For httpsPort: location, password and type of keyStore and trustStore; need.client.auth \
+         and want.client.auth (both true); enabledProtocols; ciphersuites.",
     ),
     z(
         "metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds",
         int(Unit::Seconds, 1, 60),
-        "Time window of summary quantiles. Difference: ten minutes unless set, as in ZooKeeper 3.9.",
+        "Time window of summary quantiles. Difference: ten minutes unless set, as in ZooKeeper \
+         3.9.",
     ),
     z(
         "metricsProvider.exportJvmInfo",
@@ -202,12 +211,14 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "slowRequestThresholdMs",
         long(Unit::Ms, 0, crate::config::SLOW_REQUEST_MS_DEFAULT),
-        "Log requests that take at least this long, with the time of each stage; 0 disables the log. Difference: Oxkeeper only.",
+        "Log requests that take at least this long, with the time of each stage; 0 disables the \
+         log. Difference: Oxkeeper only.",
     ),
     g(
         "incidentCommands",
         flag(true),
-        "Serve `top clients`, `sessions`, `kill-session`, `changes`, `events` and the like, and keep the records that they need. Difference: Oxkeeper only.",
+        "Serve `top clients`, `sessions`, `kill-session`, `changes`, `events` and the like, and \
+         keep the records that they need. Difference: Oxkeeper only.",
     ),
     z(
         "jvm.pause.monitor",
@@ -278,8 +289,8 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "root.logger",
         TEXT,
-        "Level and appenders, as before ZooKeeper 3.8: `INFO,CONSOLE`. \
-         Difference: `log.file` decides whether there is a file; without `CONSOLE`, the console then gets only errors.",
+        "Level and appenders, as before ZooKeeper 3.8: `INFO,CONSOLE`. Difference: `log.file` \
+         decides whether there is a file; without `CONSOLE`, the console then gets only errors.",
     ),
     g(
         "request.timeout",

@@ -3,23 +3,62 @@
 use super::*;
 
 pub(super) const ROWS: &[OptionDef] = &[
-    z("clientPort", port_unset(), "Plaintext client port; 0 picks a free port."),
-    z("clientPortAddress", Kind::Host { default: "all addresses" }, "Address that clientPort binds to."),
-    z("secureClientPort", port_unset(), "TLS client port; 0 picks a free port."),
-    z("secureClientPortAddress", Kind::Host { default: "all addresses" }, "Address that secureClientPort binds to."),
+    z(
+        "clientPort",
+        port_unset(),
+        "Plaintext client port; 0 picks a free port.",
+    ),
+    z(
+        "clientPortAddress",
+        Kind::Host {
+            default: "all addresses",
+        },
+        "Address that clientPort binds to.",
+    ),
+    z(
+        "secureClientPort",
+        port_unset(),
+        "TLS client port; 0 picks a free port.",
+    ),
+    z(
+        "secureClientPortAddress",
+        Kind::Host {
+            default: "all addresses",
+        },
+        "Address that secureClientPort binds to.",
+    ),
     z(
         "observerMasterPort",
-        Kind::Int { unit: Unit::Port, min: MIN_INT, max: 65535, default: Some(0), unset: "" },
-        "Port on which followers serve observers; 0 disables it. Difference: An observer that reaches no follower uses the leader.",
+        Kind::Int {
+            unit: Unit::Port,
+            min: MIN_INT,
+            max: 65535,
+            default: Some(0),
+            unset: "",
+        },
+        "Port on which followers serve observers; 0 disables it. Difference: An observer that \
+         reaches no follower uses the leader.",
     ),
-    z("clientPortListenBacklog", int(Unit::Count, -1, -1), "Accept backlog of the client ports; -1 uses the default."),
+    z(
+        "clientPortListenBacklog",
+        int(Unit::Count, -1, -1),
+        "Accept backlog of the client ports; -1 uses the default.",
+    ),
     z(
         "dataDir",
         Kind::Path { unset: "required" },
         "Directory for snapshots and myid. Difference: Locked against a second Oxkeeper server.",
     ),
-    z("dataLogDir", Kind::Path { unset: "dataDir" }, "Directory for transaction logs."),
-    z("tickTime", int(Unit::Ms, 1, 3000), "Length of a tick, the unit of heartbeats and timeouts."),
+    z(
+        "dataLogDir",
+        Kind::Path { unset: "dataDir" },
+        "Directory for transaction logs.",
+    ),
+    z(
+        "tickTime",
+        int(Unit::Ms, 1, 3000),
+        "Length of a tick, the unit of heartbeats and timeouts.",
+    ),
     z(
         "minSessionTimeout",
         int_unset(Unit::Ms, -1, "2 x tickTime"),
@@ -30,19 +69,32 @@ pub(super) const ROWS: &[OptionDef] = &[
         int_unset(Unit::Ms, -1, "20 x tickTime"),
         "Highest session timeout that a client can negotiate.",
     ),
-    z("maxClientCnxns", int(Unit::Count, MIN_INT, 60), "Maximum connections per client IP address; 0 is unlimited."),
-    g("maxCnxns", int(Unit::Count, MIN_INT, 0), "Maximum client connections in total; 0 is unlimited."),
+    z(
+        "maxClientCnxns",
+        int(Unit::Count, MIN_INT, 60),
+        "Maximum connections per client IP address; 0 is unlimited.",
+    ),
+    g(
+        "maxCnxns",
+        int(Unit::Count, MIN_INT, 0),
+        "Maximum client connections in total; 0 is unlimited.",
+    ),
     g(
         "globalOutstandingLimit",
         int(Unit::Count, 1, 1000),
         "Requests in flight before clients are throttled; divided among the followers.",
     ),
-    g("preAllocSize", long(Unit::Kib, 0, 65536), "Step by which a transaction log is preallocated; 0 disables it."),
+    g(
+        "preAllocSize",
+        long(Unit::Kib, 0, 65536),
+        "Step by which a transaction log is preallocated; 0 disables it.",
+    ),
     g(
         "snapCount",
         int(Unit::Count, 2, 100_000),
-        "Transactions between snapshots, randomised between half and all of this value. Unless this key or `snapSizeLimitInKb` is \
-         set, a large tree also waits until the log has grown to over half the snapshot's size.",
+        "Transactions between snapshots, randomised between half and all of this value. Unless \
+         this key or `snapSizeLimitInKb` is set, a large tree also waits until the log has grown \
+         to over half the snapshot's size.",
     )
     .clamped(),
     g(
@@ -61,8 +113,12 @@ pub(super) const ROWS: &[OptionDef] = &[
         "Committed transactions kept in memory to catch up followers and observers. \
          Difference: Also limited to 32 MiB.",
     ),
-    g("fsync.warningthresholdms", long(Unit::Ms, 0, 1000), "Log a warning when an fsync takes longer than this.")
-        .also(&["fsync.warningthresholdms"]),
+    g(
+        "fsync.warningthresholdms",
+        long(Unit::Ms, 0, 1000),
+        "Log a warning when an fsync takes longer than this.",
+    )
+    .also(&["fsync.warningthresholdms"]),
     z(
         "autopurge.snapRetainCount",
         int(Unit::Count, 3, 3),
@@ -72,19 +128,24 @@ pub(super) const ROWS: &[OptionDef] = &[
     z(
         "autopurge.purgeInterval",
         Kind::Hours { default_ms: 0 },
-        "Hours between purges of old files; 0 disables them. Difference: Also accepts a unit: ms, s, m, h or d.",
+        "Hours between purges of old files; 0 disables them. Difference: Also accepts a unit: ms, \
+         s, m, h or d.",
     ),
     g(
         "memoryLimitInMb",
         int_unset(Unit::Count, 0, "the cgroup's limit, else the host's memory"),
-        "Memory that the server stays within, in MiB or with a unit (512m, 2Gi): at least 32, or 0 for no limit. Near it, \
-         writes that grow the tree are refused. Difference: Oxkeeper only.",
-    ).strict(),
+        "Memory that the server stays within, in MiB or with a unit (512m, 2Gi): at least 32, or \
+         0 for no limit. Near it, writes that grow the tree are refused. Difference: Oxkeeper \
+         only.",
+    )
+    .strict(),
     g(
         "diskMarginInMb",
         int_unset(Unit::Count, 1, "by the size of the data"),
-        "Free disk space, in MiB or with a unit, below which creates and updates are refused. Difference: Oxkeeper only.",
-    ).strict(),
+        "Free disk space, in MiB or with a unit, below which creates and updates are refused. \
+         Difference: Oxkeeper only.",
+    )
+    .strict(),
     g(
         "maxSessionWatches",
         int(Unit::Count, 0, 0),
@@ -93,16 +154,21 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "maxSessionEphemerals",
         int(Unit::Count, 0, 0),
-        "Ephemeral nodes that one session may own; 0 is unlimited. The leader's value applies. Difference: Oxkeeper only.",
+        "Ephemeral nodes that one session may own; 0 is unlimited. The leader's value applies. \
+         Difference: Oxkeeper only.",
     ),
     g(
         "scrubRateInKb",
         long(Unit::Kib, 0, 1024),
-        "Data read per second by the background corruption scan; 0 disables it. Also accepts a unit (4m). Difference: Oxkeeper only.",
+        "Data read per second by the background corruption scan; 0 disables it. Also accepts a \
+         unit (4m). Difference: Oxkeeper only.",
     ),
     g(
         "snapshot.compression.method",
-        Kind::Choice { allowed: &["", "gz", "snappy"], default: "" },
+        Kind::Choice {
+            allowed: &["", "gz", "snappy"],
+            default: "",
+        },
         "Compression of snapshots.",
     ),
     g(
@@ -112,14 +178,39 @@ pub(super) const ROWS: &[OptionDef] = &[
     ),
     g(
         "snapshotSizeFactor",
-        Kind::Float { min: f64::MIN, max: 1.0, default: 0.33 },
-        "Catch up a learner from on-disk logs up to this fraction of the snapshot size; negative disables it.",
+        Kind::Float {
+            min: f64::MIN,
+            max: 1.0,
+            default: 0.33,
+        },
+        "Catch up a learner from on-disk logs up to this fraction of the snapshot size; negative \
+         disables it.",
     ),
-    g("forceSnapshotSync", flag(false), "Always send learners a snapshot; for tests."),
-    g("serializeLastProcessedZxid.enabled", flag(true), "End snapshots with the last zxid."),
-    g("digest.enabled", flag(true), "Maintain a digest of the data tree to detect divergence."),
-    g("closeSessionTxn.enabled", flag(true), "List the deleted paths in the transaction that closes a session."),
-    g("datadir.autocreate", flag(true), "Create missing data directories."),
+    g(
+        "forceSnapshotSync",
+        flag(false),
+        "Always send learners a snapshot; for tests.",
+    ),
+    g(
+        "serializeLastProcessedZxid.enabled",
+        flag(true),
+        "End snapshots with the last zxid.",
+    ),
+    g(
+        "digest.enabled",
+        flag(true),
+        "Maintain a digest of the data tree to detect divergence.",
+    ),
+    g(
+        "closeSessionTxn.enabled",
+        flag(true),
+        "List the deleted paths in the transaction that closes a session.",
+    ),
+    g(
+        "datadir.autocreate",
+        flag(true),
+        "Create missing data directories.",
+    ),
     g(
         "db.autocreate",
         flag(true),
@@ -134,14 +225,31 @@ pub(super) const ROWS: &[OptionDef] = &[
     .also(&["zookeeper.observer.syncEnabled"]),
     g(
         "forceSync",
-        Kind::Word { word: "no", sets: false },
+        Kind::Word {
+            word: "no",
+            sets: false,
+        },
         "Fsync the log before acknowledging a write; `no` risks data loss.",
     ),
-    g("flushDelay", long(Unit::Ms, 0, 0), "Maximum delay of an fsync to batch more transactions; 0 adapts the delay to the disk."),
+    g(
+        "flushDelay",
+        long(Unit::Ms, 0, 0),
+        "Maximum delay of an fsync to batch more transactions; 0 adapts the delay to the disk.",
+    ),
     g(
         "maxWriteQueuePollTime",
-        Kind::Int { unit: Unit::Ms, min: 0, max: i64::MAX, default: None, unset: "flushDelay / 3" },
+        Kind::Int {
+            unit: Unit::Ms,
+            min: 0,
+            max: i64::MAX,
+            default: None,
+            unset: "flushDelay / 3",
+        },
         "Idle time after which a delayed batch is flushed.",
     ),
-    g("maxBatchSize", int(Unit::Count, 0, 1000), "Maximum transactions per fsync; 0 is unlimited."),
+    g(
+        "maxBatchSize",
+        int(Unit::Count, 0, 1000),
+        "Maximum transactions per fsync; 0 is unlimited.",
+    ),
 ];

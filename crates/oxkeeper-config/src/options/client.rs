@@ -37,7 +37,8 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "keeperExtensions",
         flag(false),
-        "Offer ClickHouse Keeper's protocol extensions to clients that ask for them. Difference: Oxkeeper only.",
+        "Offer ClickHouse Keeper's protocol extensions to clients that ask for them. Difference: \
+         Oxkeeper only.",
     ),
     g(
         "emulate353TTLNodes",
@@ -252,8 +253,8 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "nio.numSelectorThreads",
         int_unset(Unit::Count, 1, "by cores"),
-        "The most client I/O threads; the server uses as many as the load needs. Difference: They also serve reads, and the \
-         default differs.",
+        "The most client I/O threads; the server uses as many as the load needs. Difference: They \
+         also serve reads, and the default differs.",
     ),
     g(
         "nio.numWorkerThreads",

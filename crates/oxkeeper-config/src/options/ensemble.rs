@@ -5,7 +5,8 @@ use super::*;
 pub(super) const ROWS: &[OptionDef] = &[
     m(
         "server.*",
-        "An ensemble member: `server.ID=host:quorumPort:electionPort[:role][;[address:]clientPort]`.",
+        "An ensemble member: \
+         `server.ID=host:quorumPort:electionPort[:role][;[address:]clientPort]`.",
     ),
     m(
         "group.*",
@@ -65,7 +66,8 @@ pub(super) const ROWS: &[OptionDef] = &[
     z(
         "reconfigEnabled",
         flag(false),
-        "Allow membership changes at run time. Difference: The directory of zoo.cfg must be writable.",
+        "Allow membership changes at run time. Difference: The directory of zoo.cfg must be \
+         writable.",
     ),
     g(
         "leaderServes",
@@ -78,7 +80,8 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "keepConnectionsOnLeaderLoss",
         flag(true),
-        "Keep client connections open while a new leader is elected. Difference: Oxkeeper only; ZooKeeper closes them.",
+        "Keep client connections open while a new leader is elected. Difference: Oxkeeper only; \
+         ZooKeeper closes them.",
     ),
     g(
         "cnxTimeout",
@@ -88,7 +91,8 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "quorumCnxnTimeoutMs",
         int(Unit::Ms, MIN_INT, -1),
-        "Time for a greeting or a response on an election connection; -1 means tickTime x syncLimit.",
+        "Time for a greeting or a response on an election connection; -1 means tickTime x \
+         syncLimit.",
     ),
     g(
         "electionPortBindRetry",
@@ -276,6 +280,7 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "ensembleAuthName",
         Kind::List { default: "" },
-        "Names accepted by the `ensemble` authentication scheme. Difference: Setting it also enables the scheme.",
+        "Names accepted by the `ensemble` authentication scheme. Difference: Setting it also \
+         enables the scheme.",
     ),
 ];

@@ -34,17 +34,19 @@ macro_rules! tls_rows {
                 Kind::Choice { allowed: STORE_TYPES, default: "" },
                 "Trust store format; by default taken from the file extension.",
             ),
-            g(concat!($prefix, "protocol"), text("TLSv1.3"), "Newest TLS version between servers. Clients may use 1.2 or 1.3, unless ssl.protocol=TLSv1.3 is set explicitly."),
+            g(concat!($prefix, "protocol"), text("TLSv1.3"), "Newest TLS version between servers. Clients may use 1.2 or 1.3, unless \
+                     ssl.protocol=TLSv1.3 is set explicitly."),
             g(
                 concat!($prefix, "enabledProtocols"),
                 Kind::List { default: "" },
-                "Accepted TLS versions; by default derived from the protocol key. Difference: TLS 1.2 and 1.3 only.",
+                "Accepted TLS versions; by default derived from the protocol key. Difference: TLS \
+                 1.2 and 1.3 only.",
             ),
             g(
                 concat!($prefix, "ciphersuites"),
                 Kind::List { default: "" },
-                "Accepted cipher suites, separated by commas. \
-         Difference: AEAD suites only; CBC suites are skipped with a warning.",
+                "Accepted cipher suites, separated by commas. Difference: AEAD suites only; CBC \
+                 suites are skipped with a warning.",
             ),
             g(
                 concat!($prefix, "clientAuth"),
@@ -60,36 +62,38 @@ macro_rules! tls_rows {
             g(
                 concat!($prefix, "allowReverseDnsLookup"),
                 flag($names_of_clients),
-                "Use reverse DNS in hostname verification. \
-         Difference: No reverse lookup is made. Between servers, a member's name or one that resolves to the peer counts.",
+                "Use reverse DNS in hostname verification. Difference: No reverse lookup is made. \
+                 Between servers, a member's name or one that resolves to the peer counts.",
             ),
             g(
                 concat!($prefix, "crl"),
                 flag(false),
                 "Check certificates against the revocation lists at their distribution points. \
-         Difference: http and file URLs only.",
+                 Difference: http and file URLs only.",
             ),
             g(
                 concat!($prefix, "crl.location"),
                 path(),
-                "File with revocation lists, reloaded when it changes; implies crl=true. Difference: Oxkeeper only.",
+                "File with revocation lists, reloaded when it changes; implies crl=true. \
+                 Difference: Oxkeeper only.",
             ),
             g(
                 concat!($prefix, "ocsp"),
                 flag(false),
-                "Check revocation with OCSP, and with revocation lists if that fails. \
-         Difference: Queries run in the background, so the first handshake with a certificate fails.",
+                "Check revocation with OCSP, and with revocation lists if that fails. Difference: \
+                 Queries run in the background, so the first handshake with a certificate fails.",
             ),
             g(
                 concat!($prefix, "context.supplier.class"),
                 TEXT,
-                "Java class that supplies the TLS context. \
-         Difference: Unsupported: it stops a server that uses TLS from starting.",
+                "Java class that supplies the TLS context. Difference: Unsupported: it stops a \
+                 server that uses TLS from starting.",
             ),
             g(
                 concat!($prefix, "handshakeDetectionTimeoutMillis"),
                 int(Unit::Ms, 1, 5000),
-                "Timeout for detecting TLS on a unified port. Difference: Unused: detection does not block.",
+                "Timeout for detecting TLS on a unified port. Difference: Unused: detection does \
+                 not block.",
             ),
         ]
     };
@@ -114,8 +118,8 @@ const REST: [OptionDef; 47] = [
     g(
         "DigestAuthenticationProvider.digestAlg",
         text("SHA1"),
-        "Hash algorithm of digest IDs. \
-         Difference: SHA1, SHA-256, SHA-512, SHA3-256 or MD5; the server refuses to start with any other.",
+        "Hash algorithm of digest IDs. Difference: SHA1, SHA-256, SHA-512, SHA3-256 or MD5; the \
+         server refuses to start with any other.",
     ),
     g(
         "DigestAuthenticationProvider.superDigest",

@@ -147,7 +147,8 @@ impl Metrics {
             let allowed = format!("one of {METRICS_DEFAULT}, {METRICS_NULL}, {METRICS_PROMETHEUS}");
             return Err(wrong(row, &found, allowed));
         };
-        // ZooKeeper ignores these settings with other providers, so an invalid one does not prevent the start.
+        // ZooKeeper ignores these settings with other providers, so an invalid one does not prevent
+        // the start.
         let port = match r.int("metricsProvider.httpPort") {
             Err(error) if provider != MetricsProvider::Prometheus => {
                 r.warn_all(format!("{error}; ignored because {class} has no port"));
@@ -177,7 +178,8 @@ impl Audit {
             class.filter(|class| enabled && !AUDIT_CLASSES.contains(&class.as_str()))
         {
             r.warn_all(format!(
-                "audit.impl.class={class} is a Java class and cannot be loaded: zookeeper_audit.log is written instead"
+                "audit.impl.class={class} is a Java class and cannot be loaded: \
+                 zookeeper_audit.log is written instead"
             ));
         }
         // The name is that in ZooKeeper's `conf/logback.xml`; scripts and images set the directory.

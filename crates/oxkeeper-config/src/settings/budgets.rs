@@ -6,6 +6,7 @@ use crate::reader::Reader;
 use crate::sources::Found;
 
 const MIB: u64 = 1 << 20;
+
 /// An empty server needs about half of this.
 const MEMORY_MIB_MIN: u64 = 32;
 
@@ -29,7 +30,8 @@ impl Budgets {
             let row = r.row("memoryLimitInMb");
             let Found { at, value, .. } = r.sources.find(row).expect("it has a value");
             let text = format!(
-                "memoryLimitInMb={value} is too small: give at least {MEMORY_MIB_MIN} (MiB), or 0 for no limit"
+                "memoryLimitInMb={value} is too small: give at least {MEMORY_MIB_MIN} (MiB), or 0 \
+                 for no limit"
             );
             return Err(ConfigError::Conflict { at, text });
         }

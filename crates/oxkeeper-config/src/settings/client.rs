@@ -12,7 +12,8 @@ use crate::report::{At, ConfigError};
 /// The client ports and their connections.
 #[derive(Clone, Debug)]
 pub struct ClientEdge {
-    /// The plaintext client address; port 0 selects a free one. If `is_any()`, listen on IPv4 and IPv6.
+    /// The plaintext client address; port 0 selects a free one. If `is_any()`, listen on IPv4 and
+    /// IPv6.
     pub client_address: Option<HostPort>,
     /// Where TLS clients are served.
     pub secure_client_address: Option<HostPort>,
@@ -153,8 +154,8 @@ impl ClientEdge {
     }
 }
 
-/// ZooKeeper ignores this key in zoo.cfg. If it is set only there, Java members and tools, and this server after a
-/// rollback, have a different limit.
+/// ZooKeeper ignores this key in zoo.cfg. If it is set only there, Java members and tools, and this
+/// server after a rollback, have a different limit.
 fn warn_if_only_in_file(r: &mut Reader, name: &'static str) {
     let row = r.row(name);
     if let Some(found) = r.sources.entry(name)
@@ -165,8 +166,9 @@ fn warn_if_only_in_file(r: &mut Reader, name: &'static str) {
         r.warn(
             &found,
             format!(
-                "{key}={value} is applied, but ZooKeeper ignores it in zoo.cfg: Java servers cannot read records above their \
-                 own limit, 1048575 by default; set -D{key}={value} in the flags of every server and client"
+                "{key}={value} is applied, but ZooKeeper ignores it in zoo.cfg: Java servers \
+                 cannot read records above their own limit, 1048575 by default; set \
+                 -D{key}={value} in the flags of every server and client"
             ),
         );
     }
@@ -208,7 +210,8 @@ impl ConnectionThrottle {
 }
 
 impl FourLetterWords {
-    /// `srvr` is always allowed, and `isro` with read-only mode (ZooKeeper's `FourLetterCommands.isEnabled`).
+    /// `srvr` is always allowed, and `isro` with read-only mode (ZooKeeper's
+    /// `FourLetterCommands.isEnabled`).
     fn read(r: &mut Reader, read_only_mode: bool) -> FourLetterWords {
         let mut words: BTreeSet<String> = r.list("4lw.commands.whitelist").into_iter().collect();
         let is_valid = |word: &str| {
@@ -216,7 +219,8 @@ impl FourLetterWords {
         };
         for word in words.iter().filter(|word| !is_valid(word)) {
             r.warn_all(format!(
-                "4lw.commands.whitelist: {word:?} is not a four-letter word; use lower case and commas"
+                "4lw.commands.whitelist: {word:?} is not a four-letter word; use lower case and \
+                 commas"
             ));
         }
         words.insert("srvr".to_string());
@@ -245,8 +249,8 @@ impl Sessions {
         );
         if timeout_min_ms > timeout_max_ms {
             let text = format!(
-                "minSessionTimeout is {timeout_min_ms}, more than maxSessionTimeout, which is {timeout_max_ms}; unset, they are \
-                 2 and 20 times tickTime"
+                "minSessionTimeout is {timeout_min_ms}, more than maxSessionTimeout, which is \
+                 {timeout_max_ms}; unset, they are 2 and 20 times tickTime"
             );
             return Err(ConfigError::Conflict {
                 at: place(r, &["minSessionTimeout", "maxSessionTimeout"]),

@@ -1,6 +1,7 @@
 //! The membership, this server's entry in it, and the quorum and election settings.
 //!
-//! Follows ZooKeeper's `QuorumPeerConfig.setupQuorumPeerConfig`: membership, myid, client port, role, validation.
+//! Follows ZooKeeper's `QuorumPeerConfig.setupQuorumPeerConfig`: membership, myid, client port,
+//! role, validation.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,8 +23,8 @@ pub struct EnsembleConfig {
     /// This server's role in the membership.
     pub role: Role,
     pub members: Ensemble,
-    /// A membership that was proposed but not activated before the last stop (`<zoo.cfg>.dynamic.next`). Only with
-    /// `reconfigEnabled`.
+    /// A membership that was proposed but not activated before the last stop
+    /// (`<zoo.cfg>.dynamic.next`). Only with `reconfigEnabled`.
     pub last_seen: Option<Ensemble>,
     /// `None` if the membership is in the configuration file itself.
     pub dynamic_config_file: Option<PathBuf>,
@@ -38,7 +39,8 @@ pub struct EnsembleConfig {
     /// Whether an observer writes logs and snapshots.
     pub sync_enabled: bool,
     pub leader_serves: bool,
-    /// How long a leader waits for a quorum to accept its epoch; `None`: as long as `init_limit_ticks`.
+    /// How long a leader waits for a quorum to accept its epoch; `None`: as long as
+    /// `init_limit_ticks`.
     pub epoch_wait_ms_max: Option<u64>,
     /// Observers that are synced at a time.
     pub snapshot_syncs_max: u32,
@@ -99,7 +101,8 @@ pub(crate) struct Membership {
 type Result<T> = std::result::Result<T, ConfigError>;
 
 impl Membership {
-    /// Reads the membership and myid, and reconciles the client addresses with this server's own line.
+    /// Reads the membership and myid, and reconciles the client addresses with this server's own
+    /// line.
     pub(crate) fn read(
         r: &mut Reader,
         main: &MainSource,
@@ -160,14 +163,16 @@ impl Membership {
     }
 }
 
-/// As in ZooKeeper's `QuorumPeerConfig.parse`, the file has only members. The version is in its name.
+/// As in ZooKeeper's `QuorumPeerConfig.parse`, the file has only members. The version is in its
+/// name.
 fn dynamic_entries(r: &mut Reader, path: &Path, read_file: &mut ReadFile) -> Result<Vec<Entry>> {
     let is_member = |key: &str| {
         key.starts_with("server.") || key.starts_with("group") || key.starts_with("weight")
     };
     if let Some(entry) = r.sources.entries.iter().find(|entry| is_member(&entry.key)) {
         let text = format!(
-            "{} cannot be combined with dynamicConfigFile; members, groups and weights belong in {}",
+            "{} cannot be combined with dynamicConfigFile; members, groups and weights belong in \
+             {}",
             entry.key,
             path.display()
         );
@@ -176,7 +181,8 @@ fn dynamic_entries(r: &mut Reader, path: &Path, read_file: &mut ReadFile) -> Res
             text,
         });
     }
-    let advice = "create the file, or remove dynamicConfigFile and list the members in the configuration file";
+    let advice = "create the file, or remove dynamicConfigFile and list the members in the \
+                  configuration file";
     let text = read(path, read_file, advice)?
         .ok_or_else(|| no_file(path, "there is no such file", advice))?;
     let entries = parse_entries(path, &text)?;
@@ -189,7 +195,9 @@ fn dynamic_entries(r: &mut Reader, path: &Path, read_file: &mut ReadFile) -> Res
         };
         if entry.key == "version" {
             let text =
-                "version does not belong here: it is the hexadecimal number at the end of the file's name".to_string();
+                "version does not belong here: it is the hexadecimal number at the end of the \
+                 file's name"
+                    .to_string();
             return Err(ConfigError::Conflict { at, text });
         }
         if !is_member(&entry.key) {
@@ -271,17 +279,24 @@ fn check_voters(
     };
     match voters {
         0 if !standalone_enabled => {
-            return conflict("standaloneEnabled=false needs at least one server.N line of a participant");
+            return conflict(
+                "standaloneEnabled=false needs at least one server.N line of a participant",
+            );
         }
         0 | 1 if observers > 0 && (voters == 0 || standalone_enabled) => {
-            return conflict("observers need an ensemble to observe: add the server.N lines of the participants");
+            return conflict(
+                "observers need an ensemble to observe: add the server.N lines of the participants",
+            );
         }
         0 => {}
         1 if standalone_enabled => r.warn_all(
-            "only one server.N line: running in standalone mode; standaloneEnabled=false makes it an ensemble of one"
+            "only one server.N line: running in standalone mode; standaloneEnabled=false makes it \
+             an ensemble of one"
                 .to_string(),
         ),
-        1 | 2 => r.warn_all("an ensemble with fewer than three voters cannot tolerate a server failure".to_string()),
+        1 | 2 => r.warn_all(
+            "an ensemble with fewer than three voters cannot tolerate a server failure".to_string(),
+        ),
         even if even % 2 == 0 => r.warn_all(format!(
             "{even} voters tolerate no more failures than {}; an odd number of voters is better",
             even - 1
@@ -291,8 +306,8 @@ fn check_voters(
     Ok(voters)
 }
 
-/// Reads the first line of `myid` in the data directory. As in ZooKeeper, a standalone server may have any number; a
-/// member's must be in the membership.
+/// Reads the first line of `myid` in the data directory. As in ZooKeeper, a standalone server may
+/// have any number; a member's must be in the membership.
 fn read_my_id(
     r: &mut Reader,
     data_dir: &Path,
@@ -328,8 +343,9 @@ fn read_my_id(
     }
 }
 
-/// A client address that is set in both places must be the same (ZooKeeper's `setupClientPort`); the member's line
-/// wins. Names are not resolved here, so if either side is a name, only the ports are compared.
+/// A client address that is set in both places must be the same (ZooKeeper's `setupClientPort`);
+/// the member's line wins. Names are not resolved here, so if either side is a name, only the ports
+/// are compared.
 fn share_address(
     r: &mut Reader,
     at: &At,
@@ -346,7 +362,8 @@ fn share_address(
         let comparable = own.is_literal() && listed.is_literal();
         if own.port() != listed.port() || (!same_host && comparable) {
             let text = format!(
-                "server.{} has the {what} address {listed}, but {} says {own}; set it in one place only",
+                "server.{} has the {what} address {listed}, but {} says {own}; set it in one \
+                 place only",
                 id.0, r.sources.main_name
             );
             return Err(ConfigError::Conflict {
@@ -382,14 +399,17 @@ fn role(r: &mut Reader, members: &Ensemble, my_id: Option<ServerId>) -> Result<R
     if let Some(found) = r.sources.entry("peerType").filter(|_| by_key != by_list) {
         r.warn(
             &found,
-            format!("peerType={by_key}, but this server's server.N line says {by_list}; using the server.N line"),
+            format!(
+                "peerType={by_key}, but this server's server.N line says {by_list}; using the \
+                 server.N line"
+            ),
         );
     }
     Ok(by_list)
 }
 
-/// `<zoo.cfg>.dynamic.next`, read only if there is a dynamic file. Without reconfiguration it is stale, and would count
-/// in every quorum (ZOOKEEPER-3829).
+/// `<zoo.cfg>.dynamic.next`, read only if there is a dynamic file. Without reconfiguration it is
+/// stale, and would count in every quorum (ZOOKEEPER-3829).
 fn last_seen(
     main: &MainSource,
     rules: MemberRules,
@@ -511,7 +531,8 @@ pub(crate) fn oracle_path(
     };
     if ensemble.members.hierarchy().is_some() {
         // Counting differently from ZooKeeper peers could form two quorums.
-        let text = "oraclePath cannot be combined with groups and weights, which ZooKeeper then ignores; remove one of them";
+        let text = "oraclePath cannot be combined with groups and weights, which ZooKeeper then \
+                    ignores; remove one of them";
         return Err(ConfigError::Conflict {
             at: found.at,
             text: text.into(),
@@ -584,8 +605,8 @@ fn counter_initial(r: &mut Reader) -> Result<u32> {
         && let Some(found) = r.sources.find(row)
     {
         let text = format!(
-            "{}={value} is for tests only: each epoch starts after that counter, and the resulting gap \
-             prevents a restart without a later snapshot; remove the key",
+            "{}={value} is for tests only: each epoch starts after that counter, and the \
+             resulting gap prevents a restart without a later snapshot; remove the key",
             row.name
         );
         r.warn(&found, text);

@@ -103,8 +103,9 @@ pub enum ClientAuth {
 const X509_PROVIDER: &str = "org.apache.zookeeper.server.auth.X509AuthenticationProvider";
 
 impl Security {
-    /// Whether this authentication scheme is enabled (ZooKeeper's `ProviderRegistry`), by its own switch or by a class
-    /// in `authProvider.*`. Third-party classes cannot be loaded, so their schemes do not exist.
+    /// Whether this authentication scheme is enabled (ZooKeeper's `ProviderRegistry`), by its own
+    /// switch or by a class in `authProvider.*`. Third-party classes cannot be loaded, so their
+    /// schemes do not exist.
     pub fn knows_scheme(&self, scheme: &str) -> bool {
         let has = |class: &str| {
             self.auth_providers
@@ -139,8 +140,8 @@ impl Security {
             return Ok(());
         };
         let text = format!(
-            "{key} requires the authentication scheme {scheme}, which is not available here; authProvider.{scheme} names its \
-             class, or remove the scheme from {key}"
+            "{key} requires the authentication scheme {scheme}, which is not available here; \
+             authProvider.{scheme} names its class, or remove the scheme from {key}"
         );
         Err(ConfigError::Conflict {
             at: super::client::place(r, &[key]),
@@ -159,9 +160,9 @@ impl Security {
         let enforced = r.security_flag("enforce.auth.enabled")?;
         let schemes = r.list("enforce.auth.schemes");
         if enforced && schemes.is_empty() {
-            let text =
-                "enforce.auth.enabled is true but enforce.auth.schemes is empty; name the schemes, as in digest,sasl"
-                    .to_string();
+            let text = "enforce.auth.enabled is true but enforce.auth.schemes is empty; name the \
+                        schemes, as in digest,sasl"
+                .to_string();
             return Err(ConfigError::Conflict {
                 at: super::client::place(r, &["enforce.auth.enabled"]),
                 text,
@@ -196,14 +197,16 @@ impl Security {
     }
 }
 
-/// Stores the Kerberos settings under their property names, which is how `oxkeeper-sasl` takes them.
+/// Stores the Kerberos settings under their property names, which is how `oxkeeper-sasl` takes
+/// them.
 pub(crate) fn read_kerberos(r: &mut Reader, properties: &mut BTreeMap<String, String>) {
     for key in [
         "kerberos.removeHostFromPrincipal",
         "kerberos.removeRealmFromPrincipal",
         "requireKerberosConfig",
     ] {
-        // ZooKeeper compares these case-sensitively, and reading `True` as true would change the IDs in ACLs.
+        // ZooKeeper compares these case-sensitively, and reading `True` as true would change the
+        // IDs in ACLs.
         let row = r.row(key);
         match r.sources.find(row) {
             Some(found) if found.value == "true" => {
@@ -229,8 +232,8 @@ pub(crate) fn read_kerberos(r: &mut Reader, properties: &mut BTreeMap<String, St
     }
 }
 
-/// As in ZooKeeper's `QuorumPeerConfig.configureSSLAuth`, x509 is registered automatically, and any other scheme needs
-/// its class.
+/// As in ZooKeeper's `QuorumPeerConfig.configureSSLAuth`, x509 is registered automatically, and any
+/// other scheme needs its class.
 fn check_tls_scheme(
     r: &Reader,
     scheme: &str,
@@ -245,7 +248,8 @@ fn check_tls_scheme(
         return Ok(());
     }
     let text = format!(
-        "ssl.authProvider is {scheme}, but authProvider.{scheme} is not set; set it, or leave both unset for x509"
+        "ssl.authProvider is {scheme}, but authProvider.{scheme} is not set; set it, or leave \
+         both unset for x509"
     );
     Err(ConfigError::Conflict {
         at: super::client::place(r, &["ssl.authProvider", "secureClientPort"]),

@@ -115,7 +115,8 @@ impl Storage {
         let force_sync = r.flag("forceSync")?;
         if !force_sync {
             r.warn_all(
-                "forceSync=no: writes are acknowledged before they reach the disk and can be lost in a power failure"
+                "forceSync=no: writes are acknowledged before they reach the disk and can be lost \
+                 in a power failure"
                     .to_string(),
             );
         }
@@ -160,7 +161,8 @@ impl Storage {
     }
 }
 
-/// As in ZooKeeper's `VerifyingFileFactory.warnForRelativePath`, `./` shows that a relative path is intended.
+/// As in ZooKeeper's `VerifyingFileFactory.warnForRelativePath`, `./` shows that a relative path is
+/// intended.
 pub(crate) fn warn_if_relative(r: &mut Reader, key: &str, path: &Path) {
     let Some(found) = r.sources.entry(key) else {
         return;

@@ -16,12 +16,16 @@ fn unknown_keys_are_warned_of_with_the_nearest_name() {
     );
     let mut inputs = inputs(&base(""));
     inputs.server_jvmflags =
-        "-Dzookeeper.clientPort=1 -Dzookeeper.jute.maxbuffer=2 -Dzookeeper.snapCont=3 -Dcom.sun.x=4".to_string();
+        "-Dzookeeper.clientPort=1 -Dzookeeper.jute.maxbuffer=2 -Dzookeeper.snapCont=3 \
+         -Dcom.sun.x=4"
+            .to_string();
     assert_eq!(
         warnings(&ServerConfig::load(&inputs, &|_| None, &mut reading(&[])).unwrap()),
         [
-            "SERVER_JVMFLAGS: -Dzookeeper.clientPort has no effect: clientPort is read from the configuration file only",
-            "SERVER_JVMFLAGS: -Dzookeeper.jute.maxbuffer has no effect: the name of the property is jute.maxbuffer",
+            "SERVER_JVMFLAGS: -Dzookeeper.clientPort has no effect: clientPort is read from the \
+             configuration file only",
+            "SERVER_JVMFLAGS: -Dzookeeper.jute.maxbuffer has no effect: the name of the property \
+             is jute.maxbuffer",
             "SERVER_JVMFLAGS: unknown key -Dzookeeper.snapCont; did you mean snapCount?",
         ]
     );
@@ -30,13 +34,17 @@ fn unknown_keys_are_warned_of_with_the_nearest_name() {
 #[test]
 fn keys_without_effect_yet_are_named_in_one_warning_and_java_ones_in_none() {
     let mut inputs = inputs(&base(
-        "authProvider.1=com.x.One\nnio.numWorkerThreads=4\nsasl.client=false\njmx.log4j.disable=true",
+        "authProvider.1=com.x.One\n\
+         nio.numWorkerThreads=4\n\
+         sasl.client=false\n\
+         jmx.log4j.disable=true",
     ));
     inputs.jvmflags = "-Dzookeeper.authProvider.2=com.x.Two".to_string();
     assert_eq!(
         warnings(&ServerConfig::load(&inputs, &|_| None, &mut reading(&[])).unwrap()),
         [
-            "ignored, because Java classes cannot be loaded: -Dzookeeper.authProvider.2, authProvider.1"
+            "ignored, because Java classes cannot be loaded: -Dzookeeper.authProvider.2, \
+             authProvider.1"
         ]
     );
 }
@@ -174,7 +182,8 @@ fn a_custom_audit_logger_gets_a_warning() {
         )))
     };
     assert_eq!(told("org.apache.zookeeper.audit.Slf4jAuditLogger"), [""; 0]);
-    let expected = "audit.impl.class=com.x.Auditor is a Java class and cannot be loaded: zookeeper_audit.log is written instead";
+    let expected = "audit.impl.class=com.x.Auditor is a Java class and cannot be loaded: \
+                    zookeeper_audit.log is written instead";
     assert_eq!(told("com.x.Auditor"), [expected]);
     assert_eq!(warnings(&load("audit.impl.class=com.x.Auditor")), [""; 0]);
 }
@@ -202,7 +211,12 @@ fn every_key_marked_as_used_is_read() {
 
 #[test]
 fn an_observer_that_may_become_a_voter_is_warned_that_it_still_writes() {
-    let members = "initLimit=10\nsyncLimit=5\nserver.1=a:1:2:observer\nserver.2=b:1:2\nserver.3=c:1:2\nsyncEnabled=false";
+    let members = "initLimit=10\n\
+                   syncLimit=5\n\
+                   server.1=a:1:2:observer\n\
+                   server.2=b:1:2\n\
+                   server.3=c:1:2\n\
+                   syncEnabled=false";
     let told = |more: &str| {
         let config = ServerConfig::load(
             &inputs(&base(&format!("{members}\n{more}"))),

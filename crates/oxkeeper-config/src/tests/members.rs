@@ -28,7 +28,11 @@ fn server_lines_make_an_ensemble() {
     );
     assert_eq!(
         e.members.to_string(),
-        "server.1=a:1:2:participant\nserver.2=b:1:2:participant\nserver.3=c:1:2:observer\nserver.4=d:1:2:participant\nversion=0"
+        "server.1=a:1:2:participant\n\
+         server.2=b:1:2:participant\n\
+         server.3=c:1:2:observer\n\
+         server.4=d:1:2:participant\n\
+         version=0"
     );
     assert_eq!(
         (
@@ -43,7 +47,13 @@ fn server_lines_make_an_ensemble() {
 
 #[test]
 fn the_rollover_test_hook_applies_with_a_warning() {
-    let members = "dataDir=/data\nclientPort=1\ninitLimit=1\nsyncLimit=1\nserver.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n";
+    let members = "dataDir=/data\n\
+                   clientPort=1\n\
+                   initLimit=1\n\
+                   syncLimit=1\n\
+                   server.1=a:1:2\n\
+                   server.2=b:1:2\n\
+                   server.3=c:1:2\n";
     let with = |line: &str| {
         let c = load_with(&format!("{members}{line}"), &[("/data/myid", "1")]).unwrap();
         (c.ensemble.as_ref().unwrap().counter_initial, warnings(&c))
@@ -72,7 +82,8 @@ fn one_voter_is_standalone_unless_that_is_disabled() {
     assert!(c.ensemble.is_none() && c.client.client_address.is_none());
     assert_eq!(
         warnings(&c)[0],
-        "only one server.N line: running in standalone mode; standaloneEnabled=false makes it an ensemble of one"
+        "only one server.N line: running in standalone mode; standaloneEnabled=false makes it an \
+         ensemble of one"
     );
     let c = load_with(one, MYID).unwrap();
     assert_eq!(
@@ -94,7 +105,8 @@ fn voters_are_counted() {
         ensemble_refused("standaloneEnabled=false", files),
         "zoo.cfg: standaloneEnabled=false needs at least one server.N line of a participant"
     );
-    let lonely = "zoo.cfg: observers need an ensemble to observe: add the server.N lines of the participants";
+    let lonely = "zoo.cfg: observers need an ensemble to observe: add the server.N lines of the \
+                  participants";
     assert_eq!(ensemble_refused("server.1=a:1:2:observer", files), lonely);
     assert_eq!(
         ensemble_refused("server.1=a:1:2\nserver.2=b:1:2:observer", files),
@@ -122,7 +134,8 @@ fn limits_and_myid_are_required_in_an_ensemble() {
     let servers = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n";
     assert_eq!(
         ensemble_refused(&format!("{servers}syncLimit=1"), MYID),
-        "zoo.cfg: initLimit is not set; set it to the ticks a follower may take to connect and catch up, such as 10"
+        "zoo.cfg: initLimit is not set; set it to the ticks a follower may take to connect and \
+         catch up, such as 10"
     );
     assert_eq!(
         ensemble_refused(&format!("{servers}initLimit=1\nsyncLimit=0"), MYID),
@@ -131,11 +144,13 @@ fn limits_and_myid_are_required_in_an_ensemble() {
     let fine = format!("{servers}initLimit=1\nsyncLimit=1");
     assert_eq!(
         ensemble_refused(&fine, &[]),
-        "/data/myid: cannot be read (there is no such file); create it with this server's ID, one of 1, 2, 3"
+        "/data/myid: cannot be read (there is no such file); create it with this server's ID, one \
+         of 1, 2, 3"
     );
     assert_eq!(
         ensemble_refused(&fine, &[("/data/myid", "7")]),
-        "/data/myid: this server is 7, but the membership has only 1, 2, 3; add server.7, or correct myid"
+        "/data/myid: this server is 7, but the membership has only 1, 2, 3; add server.7, or \
+         correct myid"
     );
     assert_eq!(
         ensemble_refused(&fine, &[("/data/myid", "one\n")]),
@@ -160,7 +175,8 @@ fn a_standalone_server_accepts_any_id() {
     let members = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\ninitLimit=1\nsyncLimit=1";
     assert_eq!(
         ensemble_refused(members, &[("/data/myid", "-1")]),
-        "/data/myid: this server is -1, but the membership has only 1, 2, 3; add server.-1, or correct myid"
+        "/data/myid: this server is -1, but the membership has only 1, 2, 3; add server.-1, or \
+         correct myid"
     );
 }
 
@@ -188,11 +204,13 @@ fn errors_of_server_lines_name_the_line() {
     );
     assert_eq!(
         refused("server.1=a:1:2|b:1:2"),
-        "zoo.cfg:1: server.1=a:1:2|b:1:2: several addresses for one server; set multiAddress.enabled=true to allow that"
+        "zoo.cfg:1: server.1=a:1:2|b:1:2: several addresses for one server; set \
+         multiAddress.enabled=true to allow that"
     );
     assert_eq!(
         refused("server.1=a:1:2\nserver.2=a:1:2\ngroup.1=1"),
-        "zoo.cfg:2: server.2 is in no group: with group.N or weight.N lines, every voter stands in exactly one group.N line"
+        "zoo.cfg:2: server.2 is in no group: with group.N or weight.N lines, every voter stands \
+         in exactly one group.N line"
     );
     load("multiAddress.enabled=true\nserver.1=a:1:2|b:1:2");
     with_property(
@@ -204,7 +222,12 @@ fn errors_of_server_lines_name_the_line() {
 
 #[test]
 fn the_memberships_client_address_wins_and_must_agree() {
-    let lines = "initLimit=1\nsyncLimit=1\nserver.1=a:1:2;127.0.0.1:2199\nserver.2=b:1:2\nserver.3=c:1:2\ndataDir=/data\n";
+    let lines = "initLimit=1\n\
+                 syncLimit=1\n\
+                 server.1=a:1:2;127.0.0.1:2199\n\
+                 server.2=b:1:2\n\
+                 server.3=c:1:2\n\
+                 dataDir=/data\n";
     let c = load_with(lines, MYID).unwrap();
     assert_eq!(
         c.client.client_address.unwrap().to_string(),
@@ -225,14 +248,16 @@ fn the_memberships_client_address_wins_and_must_agree() {
     );
     assert_eq!(
         ensemble_refused(&format!("{lines}clientPort=2198"), MYID),
-        "zoo.cfg: server.1 has the client address 127.0.0.1:2199, but zoo.cfg says 0.0.0.0:2198; set it in one place only"
+        "zoo.cfg: server.1 has the client address 127.0.0.1:2199, but zoo.cfg says 0.0.0.0:2198; \
+         set it in one place only"
     );
     assert_eq!(
         ensemble_refused(
             &format!("{lines}clientPort=2199\nclientPortAddress=10.0.0.1"),
             MYID
         ),
-        "zoo.cfg: server.1 has the client address 127.0.0.1:2199, but zoo.cfg says 10.0.0.1:2199; set it in one place only"
+        "zoo.cfg: server.1 has the client address 127.0.0.1:2199, but zoo.cfg says 10.0.0.1:2199; \
+         set it in one place only"
     );
     let c = load_with(
         &format!("{lines}clientPort=2199\nclientPortAddress=localhost"),
@@ -242,7 +267,8 @@ fn the_memberships_client_address_wins_and_must_agree() {
     assert_eq!(
         warnings(&c),
         [
-            "zoo.cfg: server.1 has the client address 127.0.0.1:2199; it is used instead of localhost:2199"
+            "zoo.cfg: server.1 has the client address 127.0.0.1:2199; it is used instead of \
+             localhost:2199"
         ]
     );
 }
@@ -258,7 +284,8 @@ fn the_memberships_role_overrides_peer_type() {
     assert_eq!(
         warnings(&c),
         [
-            "zoo.cfg:7: peerType=participant, but this server's server.N line says observer; using the server.N line"
+            "zoo.cfg:7: peerType=participant, but this server's server.N line says observer; \
+             using the server.N line"
         ]
     );
     let c = load_with(
@@ -289,6 +316,7 @@ fn ensemble_settings_are_validated_on_a_standalone_server() {
 // The dynamic file
 
 const DYNAMIC: &str = "server.1=a:1:2;2181\nserver.2=b:1:2;2181\nserver.3=c:1:2;2181\n";
+
 const POINTER: &str =
     "dataDir=/data\ninitLimit=1\nsyncLimit=1\ndynamicConfigFile=/c/zoo.cfg.dynamic.10000000a\n";
 
@@ -364,7 +392,8 @@ fn what_does_not_belong_in_the_dynamic_file_is_refused() {
     };
     check(
         "server.1=a:1:2\nversion=1",
-        "2: version does not belong here: it is the hexadecimal number at the end of the file's name",
+        "2: version does not belong here: it is the hexadecimal number at the end of the file's \
+         name",
     );
     check(
         "tickTime=1",
@@ -372,7 +401,9 @@ fn what_does_not_belong_in_the_dynamic_file_is_refused() {
     );
     check(
         "server.1=a:1",
-        "1: server.1=a:1: expected host:quorumPort:electionPort[:participant|:observer][;[clientAddress:]clientPort], an IPv6 address in brackets",
+        "1: server.1=a:1: expected \
+         host:quorumPort:electionPort[:participant|:observer][;[clientAddress:]clientPort], an \
+         IPv6 address in brackets",
     );
     check(
         "a=\\uxyzt",
@@ -387,8 +418,8 @@ fn what_does_not_belong_in_the_dynamic_file_is_refused() {
         load_with(&format!("{POINTER}server.1=a:1:2"), &[])
             .unwrap_err()
             .to_string(),
-        "zoo.cfg:5: server.1 cannot be combined with dynamicConfigFile; members, groups and weights belong in \
-         /c/zoo.cfg.dynamic.10000000a"
+        "zoo.cfg:5: server.1 cannot be combined with dynamicConfigFile; members, groups and \
+         weights belong in /c/zoo.cfg.dynamic.10000000a"
     );
 }
 
@@ -399,7 +430,8 @@ fn a_file_that_cannot_be_read_is_named() {
         ServerConfig::load(&inputs(&base("")), &|_| None, &mut broken)
             .unwrap_err()
             .to_string(),
-        "/data/myid: cannot be read (permission denied); it must be a readable text file with this server's ID"
+        "/data/myid: cannot be read (permission denied); it must be a readable text file with \
+         this server's ID"
     );
 }
 

@@ -121,7 +121,8 @@ fn an_unsupported_digest_algorithm_is_refused() {
 
 #[test]
 fn properties_in_the_jvms_own_variables_are_applied_and_checked() {
-    let flags = "-Dzookeeper.enforce.auth.enabled=true -Dzookeeper.enforce.auth.schemes=digest, ip -DsnapCount=5";
+    let flags = "-Dzookeeper.enforce.auth.enabled=true -Dzookeeper.enforce.auth.schemes=digest, \
+                 ip -DsnapCount=5";
     for name in ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"] {
         let variable = |asked: &str| (asked == name).then(|| flags.to_owned());
         let config = ServerConfig::load(&inputs(&base("")), &variable, &mut reading(&[])).unwrap();
@@ -130,7 +131,8 @@ fn properties_in_the_jvms_own_variables_are_applied_and_checked() {
             Some(vec!["digest".to_owned()])
         );
         let expected = [
-            "-Dzookeeper.enforce.auth.schemes: the value ends at the first space, and the rest is ignored",
+            "-Dzookeeper.enforce.auth.schemes: the value ends at the first space, and the rest is \
+             ignored",
             "-DsnapCount: has no effect; the property is named zookeeper.snapCount",
         ];
         assert_eq!(

@@ -85,7 +85,13 @@ fn with_property(text: &str, key: &str, value: &str) -> Config {
         .base
 }
 
-const THREE: &str = "initLimit=10\nsyncLimit=5\nserver.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2:observer\nserver.4=d:1:2\n";
+const THREE: &str = "initLimit=10\n\
+                     syncLimit=5\n\
+                     server.1=a:1:2\n\
+                     server.2=b:1:2\n\
+                     server.3=c:1:2:observer\n\
+                     server.4=d:1:2\n";
+
 const MYID: Files = &[("/data/myid", "1\n")];
 
 fn ensemble(text: &str) -> Config {

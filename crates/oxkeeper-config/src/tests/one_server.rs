@@ -23,7 +23,8 @@ fn relative_paths_get_a_warning_unless_explicit() {
     assert_eq!(
         warnings(&load("dataDir=data")),
         [
-            "zoo.cfg:1: dataDir=data is relative to the working directory; write ./data if this is intended"
+            "zoo.cfg:1: dataDir=data is relative to the working directory; write ./data if this \
+             is intended"
         ]
     );
     assert!(load("dataDir=./data").warnings.is_empty());
@@ -32,7 +33,10 @@ fn relative_paths_get_a_warning_unless_explicit() {
 #[test]
 fn listeners_take_an_address_and_any_free_port() {
     let c = load(
-        "clientPort=0\nclientPortAddress=::1\nsecureClientPort=2281\nsecureClientPortAddress=zk.example.com",
+        "clientPort=0\n\
+         clientPortAddress=::1\n\
+         secureClientPort=2281\n\
+         secureClientPortAddress=zk.example.com",
     );
     let plain = c.client.client_address.unwrap();
     assert_eq!(
@@ -66,7 +70,8 @@ fn an_address_without_its_port_is_refused() {
     );
     assert_eq!(
         refused("secureClientPortAddress=::1"),
-        "zoo.cfg:1: secureClientPortAddress is set but secureClientPort is not; set secureClientPort too"
+        "zoo.cfg:1: secureClientPortAddress is set but secureClientPort is not; set \
+         secureClientPort too"
     );
 }
 
@@ -79,8 +84,8 @@ fn session_timeouts_follow_the_tick_and_must_be_in_order() {
     );
     assert_eq!(
         refused("minSessionTimeout=70000"),
-        "zoo.cfg:1: minSessionTimeout is 70000, more than maxSessionTimeout, which is 60000; unset, they are 2 and 20 times \
-         tickTime"
+        "zoo.cfg:1: minSessionTimeout is 70000, more than maxSessionTimeout, which is 60000; \
+         unset, they are 2 and 20 times tickTime"
     );
     assert_eq!(
         load("tickTime=2147483647").sessions.timeout_max_ms,
@@ -111,7 +116,8 @@ fn four_letter_words_are_a_list_or_all() {
 #[test]
 fn metrics_providers_go_by_their_class_names() {
     let c = load(
-        "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\nmetricsProvider.httpPort=0",
+        "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n\
+         metricsProvider.httpPort=0",
     );
     assert_eq!(c.metrics.provider, MetricsProvider::Prometheus);
     assert_eq!(
@@ -138,8 +144,8 @@ fn metrics_providers_go_by_their_class_names() {
     assert_eq!(
         warnings(&load(&wrong.replace("Prometheus", "Null"))),
         [
-            "zoo.cfg:2: metricsProvider.httpPort=x: expected a whole number (a port) from -1 to 65535; ignored because \
-          NullMetricsProvider has no port"
+            "zoo.cfg:2: metricsProvider.httpPort=x: expected a whole number (a port) from -1 to \
+             65535; ignored because NullMetricsProvider has no port"
         ]
     );
 }
@@ -163,7 +169,8 @@ fn super_users_and_providers_are_families() {
 fn a_tls_scheme_other_than_x509_needs_its_provider() {
     assert_eq!(
         refused("secureClientPort=1\nssl.authProvider=other"),
-        "zoo.cfg:2: ssl.authProvider is other, but authProvider.other is not set; set it, or leave both unset for x509"
+        "zoo.cfg:2: ssl.authProvider is other, but authProvider.other is not set; set it, or \
+         leave both unset for x509"
     );
     load("secureClientPort=1\nssl.authProvider=other\nauthProvider.other=x.Y");
     load("ssl.authProvider=other");
@@ -173,7 +180,8 @@ fn a_tls_scheme_other_than_x509_needs_its_provider() {
 fn enforced_authentication_needs_schemes() {
     assert_eq!(
         refused("enforce.auth.enabled=true"),
-        "zoo.cfg:1: enforce.auth.enabled is true but enforce.auth.schemes is empty; name the schemes, as in digest,sasl"
+        "zoo.cfg:1: enforce.auth.enabled is true but enforce.auth.schemes is empty; name the \
+         schemes, as in digest,sasl"
     );
     let c = load("enforce.auth.enabled=true\nenforce.auth.schemes=digest, ip");
     assert_eq!(c.security.enforced_schemes.unwrap(), ["digest", "ip"]);
@@ -191,8 +199,9 @@ fn enforced_schemes_need_their_providers() {
         |schemes: &str| format!("enforce.auth.enabled=true\nenforce.auth.schemes={schemes}");
     assert_eq!(
         refused(&enforced("digest,other")),
-        "zoo.cfg:2: enforce.auth.schemes requires the authentication scheme other, which is not available here; \
-         authProvider.other names its class, or remove the scheme from enforce.auth.schemes"
+        "zoo.cfg:2: enforce.auth.schemes requires the authentication scheme other, which is not \
+         available here; authProvider.other names its class, or remove the scheme from \
+         enforce.auth.schemes"
     );
     assert!(refused(&enforced("world")).contains("the authentication scheme world"));
     assert!(
@@ -225,7 +234,10 @@ fn enforced_schemes_need_their_providers() {
 #[test]
 fn tls_settings_exist_for_clients_and_for_servers() {
     let c = load(
-        "ssl.clientAuth=WANT\nssl.quorum.clientAuth=none\nssl.trustStore.type=pem\nssl.quorum.keyStore.location=/k.p12",
+        "ssl.clientAuth=WANT\n\
+         ssl.quorum.clientAuth=none\n\
+         ssl.trustStore.type=pem\n\
+         ssl.quorum.keyStore.location=/k.p12",
     );
     assert_eq!(
         (

@@ -4,7 +4,14 @@ use super::*;
 
 fn with_oracle(lines: &str) -> Result<ServerConfig, String> {
     let text = format!(
-        "dataDir=/d\nclientPort=1\ninitLimit=5\nsyncLimit=5\noraclePath=/o\nserver.1=a:2:3\nserver.2=b:2:3\n{lines}"
+        "dataDir=/d\n\
+         clientPort=1\n\
+         initLimit=5\n\
+         syncLimit=5\n\
+         oraclePath=/o\n\
+         server.1=a:2:3\n\
+         server.2=b:2:3\n\
+         {lines}"
     );
     load_all(&text, &[("/d/myid", "1")]).map_err(|error| format!("refused: {error}"))
 }

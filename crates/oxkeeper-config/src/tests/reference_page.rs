@@ -1,4 +1,5 @@
-//! Generates the tables of docs/reference/configuration.md from the option table, and checks that the page is current.
+//! Generates the tables of docs/reference/configuration.md from the option table, and checks that
+//! the page is current.
 
 use crate::options::{self, Kind, OptionDef, Place, SECTIONS, Status, Unit};
 use std::path::Path;
@@ -80,7 +81,11 @@ fn tables() -> String {
     }
     for (status, title, introduction) in WITHOUT_EFFECT {
         text += &format!(
-            "\n## {title}\n\n{introduction}\n\n| Key | Default | Meaning in ZooKeeper |\n|---|---|---|\n"
+            "\n\
+             ## {title}\n\n\
+             {introduction}\n\n\
+             | Key | Default | Meaning in ZooKeeper |\n\
+             |---|---|---|\n"
         );
         for row in options::all().filter(|row| row.status == status) {
             text += &format!(

@@ -139,7 +139,8 @@ fn the_short_form_takes_two_to_four_words() {
     );
     assert_eq!(
         load(&["1"]).unwrap_err().to_string(),
-        "command line: 1 arguments; expected a configuration file, or: port dataDir [tickTime] [maxClientCnxns]"
+        "command line: 1 arguments; expected a configuration file, or: port dataDir [tickTime] \
+         [maxClientCnxns]"
     );
 }
 
@@ -165,8 +166,13 @@ fn the_file_beats_properties_and_the_command_line_beats_the_environment() {
 #[test]
 fn property_only_keys_are_accepted_in_the_file() {
     let c = load(
-        "jute.maxbuffer=4194304\nreadonlymode.enabled=true\nznode.container.checkIntervalMs=5\nznode.container.maxPerMinute=6\n\
-         znode.container.maxNeverUsedIntervalMs=7\njava.security.auth.login.config=/jaas.conf\nfsync.warningthresholdms=8",
+        "jute.maxbuffer=4194304\n\
+         readonlymode.enabled=true\n\
+         znode.container.checkIntervalMs=5\n\
+         znode.container.maxPerMinute=6\n\
+         znode.container.maxNeverUsedIntervalMs=7\n\
+         java.security.auth.login.config=/jaas.conf\n\
+         fsync.warningthresholdms=8",
     );
     assert_eq!(
         (c.client.request_bytes_max, c.client.request_extra_bytes),
@@ -301,7 +307,8 @@ fn wrong_values_of_the_file_stop_the_start() {
     check("electionAlg=0", "zoo.cfg:1: electionAlg=0: expected 3");
     check(
         "autopurge.purgeInterval=1w",
-        "zoo.cfg:1: autopurge.purgeInterval=1w: expected a whole number of hours, or a number with one of ms, s, m, h, d",
+        "zoo.cfg:1: autopurge.purgeInterval=1w: expected a whole number of hours, or a number \
+         with one of ms, s, m, h, d",
     );
     check(
         "clientPort=1\nclientPortAddress=a b",
@@ -314,7 +321,8 @@ fn wrong_values_of_the_file_stop_the_start() {
     check(
         "metricsProvider.className=my.Provider",
         "zoo.cfg:1: metricsProvider.className=my.Provider: expected one of \
-         org.apache.zookeeper.metrics.impl.DefaultMetricsProvider, org.apache.zookeeper.metrics.impl.NullMetricsProvider, \
+         org.apache.zookeeper.metrics.impl.DefaultMetricsProvider, \
+         org.apache.zookeeper.metrics.impl.NullMetricsProvider, \
          org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
     );
     check(
@@ -332,7 +340,8 @@ fn wrong_values_of_generic_keys_are_warned_of_and_the_default_is_used() {
     };
     let c = check(
         "snapCount=many",
-        "zoo.cfg:1: snapCount=many: expected a whole number from 2 to 2147483647; the default is used: 100000",
+        "zoo.cfg:1: snapCount=many: expected a whole number from 2 to 2147483647; the default is \
+         used: 100000",
     );
     assert_eq!(c.storage.snap_count, 100_000);
     let c = check(
@@ -342,24 +351,29 @@ fn wrong_values_of_generic_keys_are_warned_of_and_the_default_is_used() {
     assert_eq!(c.storage.snap_count, 2);
     let c = check(
         "autopurge.snapRetainCount=1",
-        "zoo.cfg:1: autopurge.snapRetainCount=1 is not a whole number from 3 to 2147483647; 3 is used",
+        "zoo.cfg:1: autopurge.snapRetainCount=1 is not a whole number from 3 to 2147483647; 3 is \
+         used",
     );
     assert_eq!(c.storage.snap_retain_count, 3);
     check(
         "commitLogCount=0",
-        "zoo.cfg:1: commitLogCount=0: expected a whole number from 1 to 2147483647; the default is used: 500",
+        "zoo.cfg:1: commitLogCount=0: expected a whole number from 1 to 2147483647; the default \
+         is used: 500",
     );
     check(
         "snapshotSizeFactor=2",
-        "zoo.cfg:1: snapshotSizeFactor=2: expected a number of at most 1; the default is used: 0.33",
+        "zoo.cfg:1: snapshotSizeFactor=2: expected a number of at most 1; the default is used: \
+         0.33",
     );
     check(
         "snapshotSizeFactor=big",
-        "zoo.cfg:1: snapshotSizeFactor=big: expected a number of at most 1; the default is used: 0.33",
+        "zoo.cfg:1: snapshotSizeFactor=big: expected a number of at most 1; the default is used: \
+         0.33",
     );
     check(
         "snapshot.compression.method=zip",
-        "zoo.cfg:1: snapshot.compression.method=zip: expected one of nothing, gz, snappy; the default is used: nothing",
+        "zoo.cfg:1: snapshot.compression.method=zip: expected one of nothing, gz, snappy; the \
+         default is used: nothing",
     );
     check(
         "enforceQuota=yes",
@@ -368,7 +382,8 @@ fn wrong_values_of_generic_keys_are_warned_of_and_the_default_is_used() {
     assert_eq!(
         warnings(&load("admin.serverPort=x")),
         [
-            "zoo.cfg:1: admin.serverPort=x: expected a whole number (a port) from 0 to 65535; the default is used: 8080"
+            "zoo.cfg:1: admin.serverPort=x: expected a whole number (a port) from 0 to 65535; the \
+             default is used: 8080"
         ]
     );
     let c = with_property("", "zookeeper.maxCnxns", "1,5");
@@ -401,7 +416,8 @@ fn switch_words_must_match_exactly() {
     assert_eq!(
         warnings(&c),
         [
-            "forceSync=no: writes are acknowledged before they reach the disk and can be lost in a power failure"
+            "forceSync=no: writes are acknowledged before they reach the disk and can be lost in \
+             a power failure"
         ]
     );
     assert!(
@@ -414,8 +430,10 @@ fn switch_words_must_match_exactly() {
     assert_eq!(
         warnings(&c),
         [
-            "zoo.cfg:2: forceSync=false has no effect: expected 'no' to switch it off; anything else leaves it on",
-            "zoo.cfg:1: skipACL=true has no effect: expected 'yes' to switch it on; anything else leaves it off",
+            "zoo.cfg:2: forceSync=false has no effect: expected 'no' to switch it off; anything \
+             else leaves it on",
+            "zoo.cfg:1: skipACL=true has no effect: expected 'yes' to switch it on; anything else \
+             leaves it off",
         ]
     );
     assert!(!load("admin.enableServer=false").admin.enabled);
@@ -467,7 +485,12 @@ fn log_keys_set_the_destination_and_level() {
             && log.console_threshold == LogLevel::Trace
     );
     let c = load(
-        "log.dir=/var/log/zk\nlog.file=zk.log\nlog.threshold=WARN\nlog.maxfilesize=10MB\nlog.maxbackupindex=0\nlog.level=Debug",
+        "log.dir=/var/log/zk\n\
+         log.file=zk.log\n\
+         log.threshold=WARN\n\
+         log.maxfilesize=10MB\n\
+         log.maxbackupindex=0\n\
+         log.level=Debug",
     );
     let file = c.log.file.as_ref().unwrap();
     assert_eq!(
@@ -512,9 +535,10 @@ fn log_keys_set_the_destination_and_level() {
     assert_eq!(
         warnings(&c),
         [
-            "zoo.cfg:1: log.maxfilesize=big: expected a whole number of bytes above 0, or a number with one of KB, MB, GB; \
-             the default is used: 256MB",
-            "root.logger=loud: expected one of off, error, warn, info, debug, trace, all first; info is used",
+            "zoo.cfg:1: log.maxfilesize=big: expected a whole number of bytes above 0, or a \
+             number with one of KB, MB, GB; the default is used: 256MB",
+            "root.logger=loud: expected one of off, error, warn, info, debug, trace, all first; \
+             info is used",
         ]
     );
 }

@@ -1,5 +1,5 @@
-//! What an undo of a recursive delete leaves out. It restores one point in time, but the delete took a while, and may have
-//! needed several attempts.
+//! What an undo of a recursive delete leaves out. It restores one point in time, but the delete
+//! took a while, and may have needed several attempts.
 
 use super::files::Files;
 use super::replay::Operation;
@@ -90,16 +90,21 @@ pub(super) fn check(
     if count > 0 {
         let (time, command) = (time_text(time), recover_command("-R ", top, zxid));
         export.notes.push(format!(
-            "{count} node(s) there were deleted earlier, from {time} on. If that was part of the mistake, also run: {command}"
+            "{count} node(s) there were deleted earlier, from {time} on. If that was part of the \
+             mistake, also run: {command}"
         ));
     }
     if is_cut {
-        export
-            .lacks("the deletion may have begun before the oldest log; try another member or a backup archive".into());
+        export.lacks(
+            "the deletion may have begun before the oldest log; try another member or a backup \
+             archive"
+                .into(),
+        );
     }
     if is_deleted && writes > 0 {
         export.lacks(format!(
-            "{writes} write(s) during the deletion are not restored; `changes -R --since {before}` lists them with their values"
+            "{writes} write(s) during the deletion are not restored; `changes -R --since \
+             {before}` lists them with their values"
         ));
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! Reads the transactions that follow a snapshot, in a data directory or a backup archive. The files may change meanwhile.
+//! Reads the transactions that follow a snapshot, in a data directory or a backup archive. The
+//! files may change meanwhile.
 
 use oxkeeper_storage::log::{LogReader, RawRecord};
 use oxkeeper_storage::names::{Dirs, LogFile, SnapshotFile, list_logs, list_snapshots};
@@ -104,7 +105,8 @@ impl Files {
         }
     }
 
-    /// Visits the consecutive transactions after `last`, which it advances, until `visit` returns false.
+    /// Visits the consecutive transactions after `last`, which it advances, until `visit` returns
+    /// false.
     pub(super) fn read_after(
         &self,
         last: &mut Zxid,

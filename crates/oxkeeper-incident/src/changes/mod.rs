@@ -1,7 +1,8 @@
 //! The history of a node or subtree, from snapshots and transaction logs.
 //!
-//! A first pass (`select`) finds the newest changes. A second replays only their nodes from the snapshot before them, which
-//! yields the old values and the ACLs of the time. Memory therefore depends on the limit, not on the size of the tree.
+//! A first pass (`select`) finds the newest changes. A second replays only their nodes from the
+//! snapshot before them, which yields the old values and the ACLs of the time. Memory therefore
+//! depends on the limit, not on the size of the tree.
 
 mod coverage;
 mod files;
@@ -29,11 +30,16 @@ use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 
 pub const LIMIT_DEFAULT: usize = 100;
 pub const LIMIT_MAX: usize = 10_000;
-/// The xids of the web console's writes. It deletes a subtree in a series of sessions, which count as one.
+
+/// The xids of the web console's writes. It deletes a subtree in a series of sessions, which count
+/// as one.
 pub const CONSOLE_XIDS: std::ops::Range<i32> = 0x4f58_0000..0x4f59_0000;
+
 /// A row shows this much of a value.
 const VALUE_BYTES_MAX: usize = 1024;
-const FUZZY: &str = "ZooKeeper was still writing the oldest usable snapshot then; try another member or a backup archive";
+
+const FUZZY: &str = "ZooKeeper was still writing the oldest usable snapshot then; try another \
+                     member or a backup archive";
 
 #[derive(Clone, Debug)]
 pub struct Request {
@@ -47,8 +53,10 @@ pub struct Request {
 /// What the reader may see.
 pub trait Access {
     fn allows(&self, acl: &[Acl], perms: Perms) -> bool;
+
     /// The ACL as `getAcl` would return it.
     fn visible_acl(&self, acl: &[Acl]) -> Vec<Acl>;
+
     /// The ACL as a row of `changes` shows it.
     fn listed_acl(&self, acl: &[Acl]) -> Vec<Acl> {
         self.visible_acl(acl)
@@ -62,6 +70,7 @@ impl Access for FullAccess {
     fn allows(&self, _: &[Acl], _: Perms) -> bool {
         true
     }
+
     fn visible_acl(&self, acl: &[Acl]) -> Vec<Acl> {
         acl.to_vec()
     }
@@ -350,8 +359,8 @@ fn data_json(Data { start, length }: &Data) -> Value {
     }
 }
 
-/// Loads the newest readable snapshot from `base` on that was complete before `zxid`, or else the oldest that was begun
-/// before it. Returns its zxid and the result of [`Nodes::load`].
+/// Loads the newest readable snapshot from `base` on that was complete before `zxid`, or else the
+/// oldest that was begun before it. Returns its zxid and the result of [`Nodes::load`].
 fn load_before(
     files: &Files,
     nodes: &mut Nodes<impl Fn(&str) -> bool>,
@@ -379,7 +388,8 @@ fn load_before(
     loaded
 }
 
-/// Visits the transactions after `start` that mention `top`, and fails unless the logs hold all of them up to `last`.
+/// Visits the transactions after `start` that mention `top`, and fails unless the logs hold all of
+/// them up to `last`.
 fn replay(
     files: &Files,
     mut start: Zxid,
@@ -428,9 +438,11 @@ impl Export {
     }
 }
 
-/// The state just before the transaction `before`, without ephemeral nodes. Of the request, only the path and recursion count.
+/// The state just before the transaction `before`, without ephemeral nodes. Of the request, only
+/// the path and recursion count.
 ///
-/// With a `bytes_max`, the document is at most a third larger than that, even once it is escaped as a JSON string.
+/// With a `bytes_max`, the document is at most a third larger than that, even once it is escaped as
+/// a JSON string.
 pub fn export(
     files: &Files,
     request: &Request,
@@ -457,7 +469,8 @@ pub fn export(
     })?;
     if nodes.is_too_large() {
         return Err(format!(
-            "{top} held more than {} MiB; recover smaller subtrees, or run `oxkeeper changes --export-before` on the server's files",
+            "{top} held more than {} MiB; recover smaller subtrees, or run `oxkeeper changes \
+             --export-before` on the server's files",
             bytes_max >> 20
         ));
     }

@@ -54,7 +54,8 @@ impl Operation {
     }
 }
 
-/// Visits each change of a node that a transaction makes, with the part of the transaction that makes it.
+/// Visits each change of a node that a transaction makes, with the part of the transaction that
+/// makes it.
 pub(super) fn for_each_change(txn: &Txn, visit: &mut impl FnMut(Operation, &str, &Txn)) {
     match txn {
         Txn::Create { path, .. }
@@ -112,8 +113,8 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
         self.bytes > self.bytes_max
     }
 
-    /// Returns the last transaction that may have affected the snapshot. ZooKeeper writes its snapshots while the tree
-    /// changes, so the nodes are exact only once that has been applied.
+    /// Returns the last transaction that may have affected the snapshot. ZooKeeper writes its
+    /// snapshots while the tree changes, so the nodes are exact only once that has been applied.
     pub fn load(&mut self, files: &Files, snapshot: &SnapshotFile) -> Result<Zxid, Break> {
         let mut end = snapshot.zxid;
         (self.nodes, self.bytes) = Default::default();
@@ -190,7 +191,8 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
         old
     }
 
-    /// Applies one change. Returns `None` if the node is not tracked, and otherwise its previous state.
+    /// Applies one change. Returns `None` if the node is not tracked, and otherwise its previous
+    /// state.
     pub fn apply(&mut self, session: SessionId, path: &str, txn: &Txn) -> Option<Option<Node>> {
         if let Txn::Create {
             parent_cversion, ..

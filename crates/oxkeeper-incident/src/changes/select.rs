@@ -41,7 +41,8 @@ struct Selector<'a> {
     request: &'a Request,
     selection: Selection,
     deletions: HashMap<String, Deletion>,
-    /// For each session: the zxid of the first delete since its last pause, and the time of the latest.
+    /// For each session: the zxid of the first delete since its last pause, and the time of the
+    /// latest.
     runs: HashMap<SessionId, (Zxid, i64)>,
 }
 
@@ -84,8 +85,8 @@ pub(super) fn select(
     Ok((selector.selection, scanned))
 }
 
-/// Visits the changes within `top` from the snapshot `base` to the end, each with whether `since` has been reached. After a
-/// gap it continues at the next snapshot.
+/// Visits the changes within `top` from the snapshot `base` to the end, each with whether `since`
+/// has been reached. After a gap it continues at the next snapshot.
 pub(super) fn scan(
     files: &Files,
     top: &str,

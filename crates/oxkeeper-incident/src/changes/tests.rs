@@ -162,6 +162,7 @@ impl Access for Anonymous {
         acl.iter()
             .any(|entry| entry.id == Id::anyone() && entry.perms.grants_any(perms))
     }
+
     fn visible_acl(&self, acl: &[Acl]) -> Vec<Acl> {
         acl.to_vec()
     }

@@ -1,4 +1,5 @@
-//! TCP sockets and polling in the style of `std::net` and `mio`, real or simulated. TLS is transparent to the users of a stream.
+//! TCP sockets and polling in the style of `std::net` and `mio`, real or simulated. TLS is
+//! transparent to the users of a stream.
 
 mod poll;
 mod reserved;
@@ -74,6 +75,7 @@ impl TcpStream {
             Some(machine) => Stream::Simulated(Simulated::new(machine.connect(address)?, true)),
         }))
     }
+
     pub fn connect_timeout(address: &SocketAddr, duration: Duration) -> io::Result<TcpStream> {
         Ok(TcpStream(match simulation() {
             None => Stream::Real(std::net::TcpStream::connect_timeout(address, duration)?),
@@ -86,13 +88,16 @@ impl TcpStream {
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         of_any!(&self.0, socket => socket.local_addr())
     }
+
     /// Fails with `NotConnected` while connecting.
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
         of_any!(&self.0, socket => socket.peer_addr())
     }
+
     pub fn take_error(&self) -> io::Result<Option<io::Error>> {
         of_any!(&self.0, socket => socket.take_error())
     }
+
     pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {
         match &self.0 {
             Stream::Real(socket) => socket.shutdown(how),
@@ -100,6 +105,7 @@ impl TcpStream {
             Stream::Secured(secured) => secured.shutdown(how),
         }
     }
+
     pub fn set_nonblocking(&self, nonblocking: bool) -> io::Result<()> {
         match &self.0 {
             Stream::Real(socket) => socket.set_nonblocking(nonblocking),
@@ -110,6 +116,7 @@ impl TcpStream {
             }
         }
     }
+
     /// A read that waits longer fails with `WouldBlock`.
     pub fn set_read_timeout(&self, duration: Option<Duration>) -> io::Result<()> {
         match &self.0 {
@@ -121,6 +128,7 @@ impl TcpStream {
             }
         }
     }
+
     /// A write that waits longer fails with `WouldBlock`.
     pub fn set_write_timeout(&self, duration: Option<Duration>) -> io::Result<()> {
         match &self.0 {
@@ -132,6 +140,7 @@ impl TcpStream {
             }
         }
     }
+
     pub fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
         match &self.0 {
             Stream::Real(socket) => socket.set_nodelay(nodelay),
@@ -139,6 +148,7 @@ impl TcpStream {
             Stream::Secured(secured) => secured.socket().set_nodelay(nodelay),
         }
     }
+
     pub fn set_keepalive(&self, keepalive: bool) -> io::Result<()> {
         match &self.0 {
             Stream::Real(socket) => SockRef::from(socket).set_keepalive(keepalive),
@@ -146,8 +156,10 @@ impl TcpStream {
             Stream::Secured(secured) => SockRef::from(secured.socket()).set_keepalive(keepalive),
         }
     }
-    /// Has the kernel fail the connection once the peer's host has acknowledged nothing for about `limit`. An idle connection
-    /// is probed with keep-alives, in whole seconds. Only Linux also limits retransmissions; a simulated machine does neither.
+
+    /// Has the kernel fail the connection once the peer's host has acknowledged nothing for about
+    /// `limit`. An idle connection is probed with keep-alives, in whole seconds. Only Linux also
+    /// limits retransmissions; a simulated machine does neither.
     pub fn set_silence_limit(&self, limit: Duration) -> io::Result<()> {
         /// The kernel's limit for the keep-alive timers.
         const SECONDS_MAX: u64 = 32_767;
@@ -166,8 +178,9 @@ impl TcpStream {
                 .with_retries(PROBES),
         )
     }
-    /// Makes the close a reset if the kernel holds output that it cannot deliver yet, which a normal close would have to follow.
-    /// It has an effect only on Linux.
+
+    /// Makes the close a reset if the kernel holds output that it cannot deliver yet, which a
+    /// normal close would have to follow. It has an effect only on Linux.
     #[doc(hidden)]
     pub fn discard_unsent_on_close(&self) -> io::Result<()> {
         let Some(socket) = self.kernel_socket() else {
@@ -180,17 +193,21 @@ impl TcpStream {
             Ok(())
         }
     }
+
     /// Whether the peer's acknowledgements are overdue. It is known only on Linux.
     #[doc(hidden)]
     pub fn is_retransmitting(&self) -> bool {
         self.kernel_socket()
             .is_some_and(|socket| send_queue::is_retransmitting(socket).unwrap_or(false))
     }
-    /// Whether the kernel has sent all output, or some of it within `period`. False where it cannot tell.
+
+    /// Whether the kernel has sent all output, or some of it within `period`. False where it cannot
+    /// tell.
     pub fn is_draining(&self, period: Duration) -> bool {
         self.kernel_socket()
             .is_some_and(|socket| send_queue::is_draining(socket, period).unwrap_or(false))
     }
+
     fn kernel_socket(&self) -> Option<&std::net::TcpStream> {
         match &self.0 {
             Stream::Real(socket) => Some(socket),
@@ -207,6 +224,7 @@ impl TcpStream {
             Stream::Secured(secured) => secured.wait_readable(),
         }
     }
+
     /// If no data has arrived, this blocks with `waits`, and fails with `WouldBlock` without.
     pub fn receive(&self, into: &mut [u8], waits: bool) -> io::Result<usize> {
         match &self.0 {
@@ -222,6 +240,7 @@ impl TcpStream {
             Stream::Secured(secured) => secured.receive(into, waits),
         }
     }
+
     /// Writes as much as possible without blocking.
     pub fn send_now(&self, bytes: &[u8]) -> io::Result<usize> {
         match &self.0 {
@@ -230,6 +249,7 @@ impl TcpStream {
             Stream::Secured(secured) => secured.send_now(bytes),
         }
     }
+
     /// Like [`TcpStream::receive`], but appends at most `bytes_max` to `buffer`.
     pub fn receive_into(
         &self,
@@ -258,6 +278,7 @@ impl TcpStream {
         unsafe { buffer.set_len(start + received) };
         Ok(received)
     }
+
     /// Like [`TcpStream::send_now`], for the concatenation of `parts`.
     pub fn send_now_vectored(&self, parts: &[IoSlice]) -> io::Result<usize> {
         /// The kernel's `IOV_MAX`.
@@ -274,9 +295,12 @@ impl TcpStream {
             _ => self.send_now(&Vec::from_iter(parts.iter().map(|part| &**part)).concat()),
         }
     }
-    /// Like [`TcpStream::send_now_vectored`], but copies little under TLS. A short write does not mean that the socket is full.
+
+    /// Like [`TcpStream::send_now_vectored`], but copies little under TLS. A short write does not
+    /// mean that the socket is full.
     pub fn send_prefix(&self, parts: &[IoSlice]) -> io::Result<usize> {
-        /// Small parts are gathered, because each would otherwise cost a TLS record and a system call.
+        /// Small parts are gathered, because each would otherwise cost a TLS record and a system
+        /// call.
         const GATHERED_BYTES_MAX: usize = 64 << 10;
 
         match (&self.0, parts) {
@@ -292,6 +316,7 @@ impl TcpStream {
             }
         }
     }
+
     /// Bytes that have arrived and were not read.
     pub fn arrived(&self) -> usize {
         match &self.0 {
@@ -300,7 +325,9 @@ impl TcpStream {
             Stream::Secured(secured) => secured.arrived(),
         }
     }
-    /// Whether a read of `n` bytes out of `requested` drained the socket, so that more data will raise an event.
+
+    /// Whether a read of `n` bytes out of `requested` drained the socket, so that more data will
+    /// raise an event.
     #[inline]
     pub fn is_emptied(&self, n: usize, requested: usize) -> bool {
         match &self.0 {
@@ -311,8 +338,9 @@ impl TcpStream {
 
     // ---- TLS. A simulated machine has none.
 
-    /// Wraps an accepted connection in TLS; the handshake runs within the first reads. With `plain_too`, the peer may use
-    /// plaintext instead. For `hosts`, see [`Secured::with_client_hosts`].
+    /// Wraps an accepted connection in TLS; the handshake runs within the first reads. With
+    /// `plain_too`, the peer may use plaintext instead. For `hosts`, see
+    /// [`Secured::with_client_hosts`].
     pub fn secured(self, context: &Arc<Context>, plain_too: bool, hosts: Vec<String>) -> TcpStream {
         match self.0 {
             Stream::Real(socket) => {
@@ -322,6 +350,7 @@ impl TcpStream {
             other => TcpStream(other),
         }
     }
+
     /// Wraps an outgoing connection to `host` in TLS; see [`TcpStream::shake_hands`].
     pub fn securing(
         self,
@@ -337,6 +366,7 @@ impl TcpStream {
             other => Ok(TcpStream(other)),
         }
     }
+
     /// Advances the handshake without blocking. Returns true once it is complete.
     pub fn shake_hands(&self) -> io::Result<bool> {
         match &self.0 {
@@ -344,6 +374,7 @@ impl TcpStream {
             _ => Ok(true),
         }
     }
+
     /// Blocks until the handshake is complete, for at most `timeout`.
     pub fn finish_handshake(&self, timeout: Duration) -> io::Result<()> {
         match &self.0 {
@@ -351,6 +382,7 @@ impl TcpStream {
             _ => Ok(()),
         }
     }
+
     /// See [`Secured::check_client_hosts`].
     #[doc(hidden)]
     pub fn check_client_hosts(&self, hosts: &[String]) -> io::Result<()> {
@@ -359,6 +391,7 @@ impl TcpStream {
             _ => Ok(()),
         }
     }
+
     pub fn protection(&self) -> Protection {
         match &self.0 {
             Stream::Secured(secured) => match secured.stage() {
@@ -382,6 +415,7 @@ impl Read for &TcpStream {
         }
     }
 }
+
 impl Write for &TcpStream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &self.0 {
@@ -390,6 +424,7 @@ impl Write for &TcpStream {
             Stream::Secured(secured) => (&**secured).write(bytes),
         }
     }
+
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
@@ -406,8 +441,8 @@ enum Listener {
 }
 
 impl TcpListener {
-    /// Binds and listens. An unspecified IPv6 address accepts IPv4 peers too, as Java's wildcard does. The kernel limits
-    /// `backlog` to `net.core.somaxconn`.
+    /// Binds and listens. An unspecified IPv6 address accepts IPv4 peers too, as Java's wildcard
+    /// does. The kernel limits `backlog` to `net.core.somaxconn`.
     pub fn listen(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
         if let Some(machine) = simulation() {
             return Ok(TcpListener(Listener::Simulated(machine.listen(address)?)));
@@ -428,6 +463,7 @@ impl TcpListener {
             mio::net::TcpListener::from_std(socket.into()),
         )))
     }
+
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match &self.0 {
             Listener::Real(listener) => listener.local_addr(),
@@ -436,6 +472,7 @@ impl TcpListener {
                 .own(*id),
         }
     }
+
     pub fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         match &self.0 {
             Listener::Real(listener) => {

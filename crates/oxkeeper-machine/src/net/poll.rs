@@ -1,4 +1,5 @@
-//! Edge-triggered polling: after a readable event, the caller must read until the socket would block.
+//! Edge-triggered polling: after a readable event, the caller must read until the socket would
+//! block.
 
 use super::{Event, Listener, Stream, TcpListener, TcpStream};
 use crate::simulation::{PollId, SocketId, simulation};
@@ -52,6 +53,7 @@ impl Source for TcpStream {
         }
     }
 }
+
 impl Source for TcpListener {
     fn place(&self) -> Place {
         match &self.0 {
@@ -77,9 +79,11 @@ impl Poll {
             registry,
         })
     }
+
     pub fn registry(&self) -> &Registry {
         &self.registry
     }
+
     /// Waits for at most `timeout`, and replaces the content of `events`.
     pub fn poll(&mut self, events: &mut Vec<Event>, timeout: Duration) -> io::Result<()> {
         events.clear();
@@ -114,12 +118,14 @@ impl Registry {
             Interest::READABLE,
         )
     }
+
     pub fn deregister_poll(&self, poll: &Poll) -> io::Result<()> {
         let (Kind::Real(registry), Some((poll, _))) = (&self.0, &poll.real) else {
             return Err(io::ErrorKind::Unsupported.into());
         };
         registry.deregister(&mut SourceFd(&poll.as_raw_fd()))
     }
+
     pub fn register(&self, source: &impl Source, token: usize) -> io::Result<()> {
         match (&self.0, source.place()) {
             (Kind::Real(registry), Place::Real(fd, interest)) => {
@@ -134,6 +140,7 @@ impl Registry {
             _ => unreachable!("a machine is simulated or not"),
         }
     }
+
     pub fn deregister(&self, source: &impl Source) -> io::Result<()> {
         match (&self.0, source.place()) {
             (Kind::Real(registry), Place::Real(fd, _)) => registry.deregister(&mut SourceFd(&fd)),
@@ -165,6 +172,7 @@ impl Waker {
             Kind::Simulated(poll) => Wake::Simulated(*poll, token),
         }))
     }
+
     pub fn wake(&self) -> io::Result<()> {
         match &self.0 {
             Wake::Real(waker) => waker.wake(),

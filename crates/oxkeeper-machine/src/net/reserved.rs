@@ -6,8 +6,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 /// A socket that is bound but never listens.
 ///
-/// Linux does not pick its port for another socket and refuses connections to it, yet lets a listener with `SO_REUSEADDR` bind it.
-/// Other systems allow no second bind, so there the port is only known to have been free.
+/// Linux does not pick its port for another socket and refuses connections to it, yet lets a
+/// listener with `SO_REUSEADDR` bind it. Other systems allow no second bind, so there the port is
+/// only known to have been free.
 #[derive(Debug)]
 pub struct ReservedPort {
     port: u16,

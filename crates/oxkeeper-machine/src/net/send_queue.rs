@@ -1,4 +1,5 @@
-//! The state of a TCP socket's send queue in the kernel. Other systems than Linux report it as empty.
+//! The state of a TCP socket's send queue in the kernel. Other systems than Linux report it as
+//! empty.
 
 use std::io;
 use std::net::TcpStream;

@@ -1,8 +1,9 @@
 //! Keeps a connection's backlog out of the network.
 //!
-//! TCP fills the queue of a slow link with up to a whole socket buffer, which delays every other connection on that link by
-//! seconds. A sender that asks [`SendWindow`] first leaves only as much unacknowledged as the link has recently delivered.
-//! While the link keeps up, that amount doubles with each round trip.
+//! TCP fills the queue of a slow link with up to a whole socket buffer, which delays every other
+//! connection on that link by seconds. A sender that asks [`SendWindow`] first leaves only as much
+//! unacknowledged as the link has recently delivered. While the link keeps up, that amount doubles
+//! with each round trip.
 
 use super::TcpStream;
 use super::send_queue::{self, Delivery};
@@ -12,9 +13,12 @@ use std::collections::VecDeque;
 /// The queueing delay on a saturated link, apart from one round trip.
 const DELAY: Duration = Duration::from_millis(150);
 const WINDOW_BYTES_MIN: usize = 64 << 10;
+
 /// With fewer segments in flight, the sender would wait for delayed acknowledgements.
 const WINDOW_SEGMENTS_MIN: usize = 4;
-/// The most that is sent on the strength of an earlier measurement, because the link may have slowed since.
+
+/// The most that is sent on the strength of an earlier measurement, because the link may have
+/// slowed since.
 const CREDIT_BYTES_MAX: usize = 128 << 10;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -28,7 +32,8 @@ pub struct SendWindow {
 }
 
 impl SendWindow {
-    /// Returns how many of `wanted` bytes may be written now. No event announces more room, so a caller that gets 0 must poll.
+    /// Returns how many of `wanted` bytes may be written now. No event announces more room, so a
+    /// caller that gets 0 must poll.
     pub fn reserve(&mut self, socket: &TcpStream, wanted: usize) -> usize {
         if wanted > self.credit {
             let delivery = socket.kernel_socket().and_then(send_queue::delivery);
@@ -54,7 +59,8 @@ impl SendWindow {
         }
         let recent = (delivery.acked_bytes - self.samples[0].1) as usize;
 
-        // The kernel remembers the rate while the connection is idle, so a long link need not ramp up again.
+        // The kernel remembers the rate while the connection is idle, so a long link need not ramp
+        // up again.
         let path_capacity =
             (delivery.bytes_per_second as f64 * delivery.rtt_min.as_secs_f64()) as usize;
         let floor = WINDOW_BYTES_MIN.max(WINDOW_SEGMENTS_MIN * delivery.segment_bytes);
@@ -72,8 +78,9 @@ impl SendWindow {
 mod tests {
     use super::*;
 
-    /// Saturates a link with an unbounded queue for ten seconds, in steps of a millisecond. Returns the longest queueing
-    /// delay in milliseconds, and the percentage of the link that was used in the second half.
+    /// Saturates a link with an unbounded queue for ten seconds, in steps of a millisecond. Returns
+    /// the longest queueing delay in milliseconds, and the percentage of the link that was used in
+    /// the second half.
     fn saturate(bytes_per_ms: usize, rtt_ms: usize) -> (usize, usize) {
         let start = Instant::now();
         let mut window = SendWindow::default();

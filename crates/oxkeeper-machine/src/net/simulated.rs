@@ -30,6 +30,7 @@ impl Simulated {
             write_timeout,
         }
     }
+
     /// Waits until it is connected.
     pub fn connect(id: SocketId, duration: Duration) -> io::Result<Simulated> {
         let (socket, until) = (Simulated::new(id, false), machine().now() + duration);
@@ -50,16 +51,19 @@ impl Simulated {
     pub fn waits(&self) -> bool {
         !self.nonblocking.load(Relaxed)
     }
+
     pub fn receive(&self, into: &mut [u8], keeps: bool, waits: bool) -> io::Result<usize> {
         self.retry(waits, &self.read_timeout, || {
             machine().receive(self.id, into, keeps)
         })
     }
+
     pub fn send(&self, bytes: &[u8], waits: bool) -> io::Result<usize> {
         self.retry(waits, &self.write_timeout, || {
             machine().send(self.id, bytes)
         })
     }
+
     fn retry(
         &self,
         waits: bool,
@@ -85,23 +89,29 @@ impl Simulated {
     pub fn arrived(&self) -> usize {
         machine().arrived(self.id)
     }
+
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         machine().own(self.id)
     }
+
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
         machine().peer(self.id)
     }
+
     pub fn take_error(&self) -> io::Result<Option<io::Error>> {
         Ok(machine().take_error(self.id))
     }
+
     pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {
         machine().shut_down(self.id, how);
         Ok(())
     }
+
     pub fn set_nonblocking(&self, nonblocking: bool) -> io::Result<()> {
         self.nonblocking.store(nonblocking, Relaxed);
         Ok(())
     }
+
     pub fn set_read_timeout(&self, duration: Option<Duration>) -> io::Result<()> {
         self.read_timeout.store(
             duration.map_or(0, |duration| duration.as_micros() as u64),
@@ -109,6 +119,7 @@ impl Simulated {
         );
         Ok(())
     }
+
     pub fn set_write_timeout(&self, duration: Option<Duration>) -> io::Result<()> {
         self.write_timeout.store(
             duration.map_or(0, |duration| duration.as_micros() as u64),

@@ -31,8 +31,9 @@ fn wait_for<G>(machine: &dyn Simulation, try_lock: impl Fn() -> TryLockResult<G>
 
 /// Counts the threads that are blocked on a lock.
 ///
-/// The standard locks are unfair: a thread that unlocks and locks again in a loop wins every time, because a blocked thread
-/// takes far longer to wake up. Such loops call `yield_to_waiters` in between.
+/// The standard locks are unfair: a thread that unlocks and locks again in a loop wins every time,
+/// because a blocked thread takes far longer to wake up. Such loops call `yield_to_waiters` in
+/// between.
 #[derive(Debug, Default)]
 struct Waiters(atomic::AtomicU32);
 
@@ -85,14 +86,17 @@ impl<T> Mutex<T> {
             Waiters(atomic::AtomicU32::new(0)),
         )
     }
+
     #[inline]
     pub fn lock(&self) -> LockResult<MutexGuard<'_, T>> {
         self.guarded(self.1.acquire(|| self.0.try_lock(), || self.0.lock()))
     }
+
     /// Lets blocked threads take the lock first. The caller must not hold it.
     pub fn yield_to_waiters(&self) {
         self.1.let_in();
     }
+
     #[inline]
     fn guarded<'a>(
         &'a self,
@@ -106,6 +110,7 @@ impl<T> Mutex<T> {
             })),
         }
     }
+
     /// Whether any thread holds the lock.
     pub fn is_locked(&self) -> bool {
         matches!(self.0.try_lock(), Err(TryLockError::WouldBlock))
@@ -114,10 +119,12 @@ impl<T> Mutex<T> {
 
 impl<T> Deref for MutexGuard<'_, T> {
     type Target = T;
+
     fn deref(&self) -> &T {
         &self.guard
     }
 }
+
 impl<T> DerefMut for MutexGuard<'_, T> {
     fn deref_mut(&mut self) -> &mut T {
         &mut self.guard
@@ -134,17 +141,21 @@ impl<T> RwLock<T> {
             Waiters(atomic::AtomicU32::new(0)),
         )
     }
+
     #[inline]
     pub fn read(&self) -> LockResult<RwLockReadGuard<'_, T>> {
         self.1.acquire(|| self.0.try_read(), || self.0.read())
     }
+
     pub fn try_read(&self) -> TryLockResult<RwLockReadGuard<'_, T>> {
         self.0.try_read()
     }
+
     #[inline]
     pub fn write(&self) -> LockResult<RwLockWriteGuard<'_, T>> {
         self.1.acquire(|| self.0.try_write(), || self.0.write())
     }
+
     /// Lets blocked threads take the lock first. The caller must not hold it.
     pub fn yield_to_waiters(&self) {
         self.1.let_in();
@@ -165,12 +176,14 @@ impl Condvar {
             waiting: std::sync::Mutex::new(Vec::new()),
         }
     }
+
     pub fn wait<'a, T>(&self, guard: MutexGuard<'a, T>) -> LockResult<MutexGuard<'a, T>> {
         match simulation() {
             None => guard.mutex.guarded(self.real.wait(guard.guard)),
             Some(machine) => self.wait_simulated(machine, guard, None),
         }
     }
+
     /// Waits for a notification or the timeout, and may return spuriously.
     pub fn wait_timeout<'a, T>(
         &self,
@@ -188,6 +201,7 @@ impl Condvar {
             Some(machine) => self.wait_simulated(machine, guard, Some(machine.now() + duration)),
         }
     }
+
     fn wait_simulated<'a, T>(
         &self,
         machine: &dyn Simulation,
@@ -201,6 +215,7 @@ impl Condvar {
         self.waiting().retain(|waiting| *waiting != current);
         mutex.lock()
     }
+
     fn waiting(&self) -> std::sync::MutexGuard<'_, Vec<ThreadId>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -217,6 +232,7 @@ impl Condvar {
             }
         }
     }
+
     pub fn notify_all(&self) {
         match simulation() {
             None => self.real.notify_all(),

@@ -56,6 +56,7 @@ impl<T> Sender<T> {
         self.wake_receiver();
         sent
     }
+
     fn wake_receiver(&self) {
         if let Some(machine) = simulation()
             && let Some(thread) = self
@@ -84,12 +85,14 @@ impl<T> Receiver<T> {
             Some(_) => self.receive(None).map_err(|_| RecvError),
         }
     }
+
     pub fn recv_timeout(&self, duration: Duration) -> Result<T, RecvTimeoutError> {
         match simulation() {
             None => self.inner.recv_timeout(duration),
             Some(machine) => self.receive(Some(machine.now() + duration)),
         }
     }
+
     fn receive(&self, until: Option<Duration>) -> Result<T, RecvTimeoutError> {
         let machine = simulation().expect("only simulated threads call this");
         loop {

@@ -1,6 +1,7 @@
 //! Threads that are cancelled and joined together.
 //!
-//! The bookkeeping uses the standard library's locks and never parks under them, so it adds no scheduling point to a simulation.
+//! The bookkeeping uses the standard library's locks and never parks under them, so it adds no
+//! scheduling point to a simulation.
 
 use super::{JoinHandle, Kind};
 use crate::simulation::simulation;
@@ -58,7 +59,8 @@ impl Group {
         !self.lock().is_cancelled
     }
 
-    /// Registers an action that wakes a blocked thread. It runs at once if the group is already cancelled.
+    /// Registers an action that wakes a blocked thread. It runs at once if the group is already
+    /// cancelled.
     pub fn on_cancel(&self, action: impl FnOnce() + Send + 'static) {
         let mut state = self.lock();
         if state.is_cancelled {

@@ -30,6 +30,7 @@ impl JoinHandle {
     pub fn name(&self) -> &str {
         &self.name
     }
+
     pub fn join(self) -> Result<(), Panicked> {
         match self.kind {
             Kind::Real(thread) => thread.join().map_err(|_| Panicked),
@@ -70,7 +71,8 @@ pub fn spawn(
     Ok(JoinHandle { name, kind })
 }
 
-/// Describes a panic in `work`. A simulation catches nothing, because it kills threads by unwinding them.
+/// Describes a panic in `work`. A simulation catches nothing, because it kills threads by unwinding
+/// them.
 pub fn catch_panic<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     if simulation().is_some() {
         return Ok(work());

@@ -37,6 +37,7 @@ impl ConnectRequest {
             },
         })
     }
+
     pub fn write(&self, w: &mut Writer) {
         w.int(self.protocol_version);
         w.long(self.last_zxid_seen.0);
@@ -70,6 +71,7 @@ impl ConnectResponse {
             read_only,
         }
     }
+
     pub fn read(r: &mut Reader) -> Result<ConnectResponse, DecodeError> {
         Ok(ConnectResponse {
             protocol_version: r.int()?,
@@ -93,6 +95,7 @@ impl ConnectResponse {
             },
         })
     }
+
     pub fn write(&self, w: &mut Writer) {
         w.int(self.protocol_version);
         w.int(self.timeout_ms);

@@ -1,4 +1,5 @@
-//! ClickHouse Keeper's extensions: the feature flags, the requests, and the envelope that takes a write to the leader.
+//! ClickHouse Keeper's extensions: the feature flags, the requests, and the envelope that takes a
+//! write to the leader.
 
 use super::multi::{MultiHeader, read_one};
 use super::{CheckVersionRequest, CreateRequest, MultiOp, PathWatchRequest};
@@ -60,8 +61,10 @@ pub struct Flags(u16);
 
 impl Flags {
     pub const NONE: Flags = Flags(0);
+
     /// Filtered list, multi-read and list-with-data.
     pub const READS: Flags = Flags(0xc020);
+
     /// Check-not-exists, create-if-not-exists and check-stat.
     pub const WRITES: Flags = Flags(0x3200);
     pub const ALL: Flags = Flags::READS.union(Flags::WRITES);
@@ -104,7 +107,8 @@ impl ChildFilter {
     }
 }
 
-/// A read, alone or in a multiRead: exists, getData or one of the four lists. Fields that `op` lacks have no effect.
+/// A read, alone or in a multiRead: exists, getData or one of the four lists. Fields that `op`
+/// lacks have no effect.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Read<'a> {
     pub op: i32,
@@ -309,7 +313,8 @@ impl<'a> Writes<'a> {
     }
 }
 
-/// Begins a part of a multi or multiRead. `error` is -1 in a request, and the part's error code in a response.
+/// Begins a part of a multi or multiRead. `error` is -1 in a request, and the part's error code in
+/// a response.
 pub fn write_part_header(op: i32, error: i32, w: &mut Writer) {
     MultiHeader::write(op, false, error, w);
 }
@@ -319,13 +324,16 @@ pub fn write_parts_end(w: &mut Writer) {
     MultiHeader::write(-1, true, -1, w);
 }
 
-/// The start of a multi header with a private type, so that every other decoder rejects an envelope.
+/// The start of a multi header with a private type, so that every other decoder rejects an
+/// envelope.
 const MARKER: &[u8] = b"OX\x00\x20\x00";
 
-/// Replaces a multi that looks like an envelope but comes from a client. It is just as undecodable to ZooKeeper.
+/// Replaces a multi that looks like an envelope but comes from a client. It is just as undecodable
+/// to ZooKeeper.
 pub const NOT_AN_ENVELOPE: &[u8] = b"OX\x00\x21\x00\xff\xff\xff\xff";
 
-/// Wraps a request that uses a write extension. It then travels between servers as the body of a multi.
+/// Wraps a request that uses a write extension. It then travels between servers as the body of a
+/// multi.
 pub fn envelope(op: i32, body: &[u8]) -> Vec<u8> {
     [MARKER, &op.to_be_bytes(), body].concat()
 }

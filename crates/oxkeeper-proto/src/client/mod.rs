@@ -18,10 +18,13 @@ use oxkeeper_types::Xid;
 
 /// Header xid of a watch event.
 pub const XID_EVENT: Xid = Xid(-1);
+
 /// Header xid of a ping and its response.
 pub const XID_PING: Xid = Xid(-2);
+
 /// Header xid of an auth request and its response.
 pub const XID_AUTH: Xid = Xid(-4);
+
 /// Header xid of setWatches as clients send it after a reconnect.
 pub const XID_SET_WATCHES: Xid = Xid(-8);
 

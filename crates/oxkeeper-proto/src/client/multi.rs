@@ -1,4 +1,5 @@
-//! Multi and multiRead: a list of operations framed by headers (ZooKeeper's `MultiOperationRecord`, `MultiResponse`).
+//! Multi and multiRead: a list of operations framed by headers (ZooKeeper's `MultiOperationRecord`,
+//! `MultiResponse`).
 
 use super::request::{
     CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, PathWatchRequest,
@@ -7,7 +8,8 @@ use super::request::{
 use crate::jute::{DecodeError, Reader, Writer};
 use oxkeeper_types::{CreateMode, OpCode, Stat};
 
-/// One operation inside a multi, its type as ZooKeeper re-derives it from the create flag (`Op.Create.getOpcode`).
+/// One operation inside a multi, its type as ZooKeeper re-derives it from the create flag
+/// (`Op.Create.getOpcode`).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MultiOp<'a> {
     /// `op` is create, create2 or createContainer; the flag is a known one.
@@ -35,6 +37,7 @@ impl MultiOp<'_> {
             MultiOp::GetChildren(_) => OpCode::GetChildren,
         }
     }
+
     pub fn path(&self) -> &str {
         match self {
             MultiOp::Create { request, .. } => &request.path,
@@ -45,9 +48,11 @@ impl MultiOp<'_> {
             MultiOp::GetData(r) | MultiOp::GetChildren(r) => &r.path,
         }
     }
+
     pub fn is_read(&self) -> bool {
         matches!(self, MultiOp::GetData(_) | MultiOp::GetChildren(_))
     }
+
     pub(super) fn write(&self, w: &mut Writer) {
         match self {
             MultiOp::Create { request, .. } => request.write(w),
@@ -78,6 +83,7 @@ impl MultiHeader {
             error: r.int()?,
         })
     }
+
     pub fn write(op: i32, done: bool, error: i32, w: &mut Writer) {
         w.int(op);
         w.boolean(done);
@@ -85,8 +91,8 @@ impl MultiHeader {
     }
 }
 
-/// Decodes the operations of a multi or multiRead. Every error that ZooKeeper finds while decoding (an invalid flag or
-/// type, or reads mixed with writes) fails the whole request.
+/// Decodes the operations of a multi or multiRead. Every error that ZooKeeper finds while decoding
+/// (an invalid flag or type, or reads mixed with writes) fails the whole request.
 pub fn read_multi<'a>(r: &mut Reader<'a>) -> Result<MultiOps<'a>, DecodeError> {
     let mut ops: MultiOps<'a> = Vec::new();
     loop {

@@ -21,6 +21,7 @@ impl ReplyHeader {
             error: r.int()?,
         })
     }
+
     pub fn write(&self, w: &mut Writer) {
         w.int(self.xid.0);
         w.long(self.zxid.0);
@@ -79,6 +80,7 @@ impl WatcherEvent {
             path: r.required_string()?.into_owned(),
         })
     }
+
     pub fn write(kind: EventType, path: &str, w: &mut Writer) {
         w.int(kind as i32);
         w.int(EventState::SyncConnected as i32);

@@ -1,5 +1,5 @@
-//! Request header and request bodies. Bodies borrow from the frame. A null in a required field is a decode error,
-//! because ZooKeeper responds to it with the same `MarshallingError`.
+//! Request header and request bodies. Bodies borrow from the frame. A null in a required field is a
+//! decode error, because ZooKeeper responds to it with the same `MarshallingError`.
 
 use crate::jute::{DecodeError, Reader, Strings, Writer, read_acl_list};
 use oxkeeper_types::{Acl, Xid, Zxid};
@@ -19,6 +19,7 @@ impl RequestHeader {
             op: r.int()?,
         })
     }
+
     pub fn write(&self, w: &mut Writer) {
         w.int(self.xid.0);
         w.int(self.op);
@@ -71,7 +72,8 @@ macro_rules! requests {
 }
 
 requests! {
-    /// create, create2 and createContainer. `flags` is a [`oxkeeper_types::CreateMode`] number, unchecked.
+    /// create, create2 and createContainer. `flags` is a [`oxkeeper_types::CreateMode`] number,
+    /// unchecked.
     CreateRequest { path: path, data: data, acl: acl, flags: int }
     CreateTtlRequest { path: path, data: data, acl: acl, flags: int, ttl_ms: long }
     /// `version` -1 matches any.
@@ -86,11 +88,11 @@ requests! {
     /// sync: the path is echoed, null included.
     SyncRequest { path: optional_string }
     GetEphemeralsRequest { prefix: optional_string }
-    /// checkWatches, removeWatches: `watcher_type` is 1 children, 2 data, 3 any, 4 persistent, 5 recursive. ZooKeeper
-    /// accepts a null path, which has no watches.
+    /// checkWatches, removeWatches: `watcher_type` is 1 children, 2 data, 3 any, 4 persistent, 5
+    /// recursive. ZooKeeper accepts a null path, which has no watches.
     WatchesRequest { path: optional_string, watcher_type: int }
-    /// `mode` is 0 for persistent, 1 for persistent recursive. ZooKeeper accepts a null path, and closes the connection
-    /// later.
+    /// `mode` is 0 for persistent, 1 for persistent recursive. ZooKeeper accepts a null path, and
+    /// closes the connection later.
     AddWatchRequest { path: optional_string, mode: int }
     SetWatchesRequest { relative_zxid: zxid, data: strings, exist: strings, child: strings }
     SetWatches2Request {

@@ -1,5 +1,6 @@
-//! Messages of the election port: the greeting of a connection, then length-prefixed notifications (ZooKeeper's
-//! `QuorumCnxManager.InitialMessage`, `FastLeaderElection.buildMsg` and its `WorkerReceiver`).
+//! Messages of the election port: the greeting of a connection, then length-prefixed notifications
+//! (ZooKeeper's `QuorumCnxManager.InitialMessage`, `FastLeaderElection.buildMsg` and its
+//! `WorkerReceiver`).
 
 use crate::jute::{DecodeError, Reader, Writer};
 use oxkeeper_types::limits::{ELECTION_ADDRESS_BYTES_MAX, ELECTION_FRAME_BYTES_MAX};
@@ -7,13 +8,17 @@ use oxkeeper_types::{Epoch, ServerId, Zxid};
 
 /// First word of a greeting that carries one address.
 const PROTOCOL_V1: i64 = -65536;
+
 /// First word of a greeting that carries several addresses, joined by `|`.
 const PROTOCOL_V2: i64 = -65535;
-/// First word of a member's request for lost transactions. ZooKeeper closes such a connection: later releases reject
-/// the version, and 3.4 the length that follows.
+
+/// First word of a member's request for lost transactions. ZooKeeper closes such a connection:
+/// later releases reject the version, and 3.4 the length that follows.
 const LOST_TXNS: i64 = -0x6f78_6b70;
+
 /// Version of the notification format that we write: with the sender's configuration.
 const NOTIFICATION_VERSION: i32 = 2;
+
 /// The id that an observer without one sends. The receiver assigns one (ZooKeeper's `OBSERVER_ID`).
 pub const OBSERVER_WITHOUT_ID: ServerId = ServerId(i64::MAX);
 
@@ -41,8 +46,8 @@ pub enum GreetingRead {
     Partial,
 }
 
-/// Requests the transactions between two zxids. The response has a frame for each, and then an empty one. Without that,
-/// it is incomplete.
+/// Requests the transactions between two zxids. The response has a frame for each, and then an
+/// empty one. Without that, it is incomplete.
 pub fn write_lost(server: ServerId, after: Zxid, before: Zxid, out: &mut Vec<u8>) {
     let mut w = Writer::new(out);
     w.long(LOST_TXNS);
@@ -128,7 +133,8 @@ impl Greeting {
     }
 }
 
-/// A server's state as it reports it to its peers (the ordinals of ZooKeeper's `QuorumPeer.ServerState`).
+/// A server's state as it reports it to its peers (the ordinals of ZooKeeper's
+/// `QuorumPeer.ServerState`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(i32)]
 pub enum PeerState {
@@ -183,8 +189,8 @@ impl Notification {
         });
     }
 
-    /// Decodes the body of a frame. `Ok(None)` for a message that is skipped without closing the connection: an unknown
-    /// state, or an invalid configuration length.
+    /// Decodes the body of a frame. `Ok(None)` for a message that is skipped without closing the
+    /// connection: an unknown state, or an invalid configuration length.
     pub fn read(body: &[u8]) -> Result<Option<Notification>, DecodeError> {
         let mut r = Reader::unbounded(body);
         let state = r.int()?;

@@ -1,5 +1,5 @@
-//! Bits of the protocol version in FOLLOWERINFO, OBSERVERINFO and LEADERINFO, which keep extensions from peers that would
-//! reject them. ZooKeeper only checks that the version is at least 0x10000.
+//! Bits of the protocol version in FOLLOWERINFO, OBSERVERINFO and LEADERINFO, which keep extensions
+//! from peers that would reject them. ZooKeeper only checks that the version is at least 0x10000.
 
 /// A set of capability bits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -7,18 +7,27 @@ pub struct Capabilities(i32);
 
 /// The peer takes part in leader transfers.
 pub const TRANSFER: Capabilities = Capabilities(0x1);
+
 /// The peer can keep connections open through a change of leader.
 pub const FAILOVER: Capabilities = Capabilities(0x2);
+
 /// The learner prefers TRUNC to SNAP even if a later epoch follows the truncation point.
 pub const TRUNCATES_ACROSS_EPOCHS: Capabilities = Capabilities(0x4);
+
 /// The peer exchanges [disk space reports](super::message::SpaceReport).
 pub const DISK_SPACE: Capabilities = Capabilities(0x10);
-/// A leader or observer master accepts the envelopes of Keeper's writes. A learner forwards no client's imitation of one.
+
+/// A leader or observer master accepts the envelopes of Keeper's writes. A learner forwards no
+/// client's imitation of one.
 pub const KEEPER_WRITES: Capabilities = Capabilities(0x20);
+
 /// The peer knows leases. As a follower, it reports that it still follows while it synchronises.
 pub const LEASES: Capabilities = Capabilities(0x40);
-/// The peer ties leases to session timeouts. Between two such peers, that replaces most of [`LEASES`].
+
+/// The peer ties leases to session timeouts. Between two such peers, that replaces most of
+/// [`LEASES`].
 pub const SESSION_LEASES: Capabilities = Capabilities(0x80);
+
 /// The learner obeys a [`WritePause`](super::flow_control::WritePause).
 pub const FLOW_CONTROL: Capabilities = Capabilities(0x100);
 
@@ -35,6 +44,7 @@ impl Capabilities {
 
 impl std::ops::BitOr for Capabilities {
     type Output = Capabilities;
+
     fn bitor(self, other: Capabilities) -> Capabilities {
         Capabilities(self.0 | other.0)
     }

@@ -1,6 +1,7 @@
 //! Commands that a client sends as the path of a `sync`. None is a valid znode path.
 //!
-//! The response carries the result in place of the path. A server without the command echoes the request and does nothing.
+//! The response carries the result in place of the path. A server without the command echoes the
+//! request and does nothing.
 
 use super::TransferError;
 use crate::jute::Reader;
@@ -47,14 +48,17 @@ impl MoveLeader {
     }
 }
 
-/// An incident query, `query NAME?PARAMETERS`. It holds what follows the first word. The result is JSON.
+/// An incident query, `query NAME?PARAMETERS`. It holds what follows the first word. The result is
+/// JSON.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct IncidentQuery<'a>(pub &'a [u8]);
 
 impl IncidentQuery<'_> {
     const PREFIX: &'static str = "query ";
-    /// A client that "resumes" this session gets a connection without one, even from a server without a quorum. It can only
-    /// authenticate and query. Other servers take it for an expired session.
+
+    /// A client that "resumes" this session gets a connection without one, even from a server
+    /// without a quorum. It can only authenticate and query. Other servers take it for an expired
+    /// session.
     pub const SESSIONLESS: (SessionId, [u8; 16]) = (SessionId(-1), *b"oxkeeper queries");
 
     /// `parameters` are form-encoded.

@@ -8,8 +8,9 @@ use oxkeeper_types::Xid;
 /// The op of a REQUEST packet that carries a [`WritePause`] as its xid.
 const OP: i32 = 0x4f58_0100;
 
-/// Which client writes must wait. It is sent only to a learner with [`FLOW_CONTROL`](super::capability::FLOW_CONTROL), and
-/// holds until the next one or the end of the connection.
+/// Which client writes must wait. It is sent only to a learner with
+/// [`FLOW_CONTROL`](super::capability::FLOW_CONTROL), and holds until the next one or the end of
+/// the connection.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum WritePause {
     #[default]

@@ -8,6 +8,7 @@ use oxkeeper_types::{Epoch, Millis, ServerId, SessionId, Zxid};
 
 /// A request for lost transactions with this impossible range opens a lease connection.
 pub const RANGE: (Zxid, Zxid) = (Zxid::NONE, Zxid(-3));
+
 /// The accepting member's first bytes on a lease connection.
 pub const READY: [u8; 8] = *b"OXLEASE1";
 
@@ -189,7 +190,8 @@ fn time(millis: i64) -> Millis {
     Millis(millis.clamp(LONG_AGO.0, -LONG_AGO.0))
 }
 
-/// The body of a frame on a lease connection: each message's type, field count and fields, as longs.
+/// The body of a frame on a lease connection: each message's type, field count and fields, as
+/// longs.
 pub fn encode_all(messages: &[LeaseMessage]) -> Vec<u8> {
     let mut longs = Vec::new();
     for (kind, fields) in messages.iter().map(LeaseMessage::to_fields) {

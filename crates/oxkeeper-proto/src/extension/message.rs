@@ -1,5 +1,6 @@
-//! The private messages on the quorum port: those of leader transfer, failover and leases, and disk space reports. Each travels
-//! as a REQUEST packet, and only to a peer with its [capability](super::capability).
+//! The private messages on the quorum port: those of leader transfer, failover and leases, and disk
+//! space reports. Each travels as a REQUEST packet, and only to a peer with its
+//! [capability](super::capability).
 
 use super::TransferError;
 use super::lease::LeaseMessage;
@@ -8,10 +9,14 @@ use bytes::Bytes;
 use oxkeeper_types::{Epoch, Millis, ServerId, SessionId, Xid, Zxid};
 use std::sync::Arc;
 
-/// The op of a REQUEST packet that carries a [`Message`]. The xid is its type, and the body a list of longs.
+/// The op of a REQUEST packet that carries a [`Message`]. The xid is its type, and the body a list
+/// of longs.
 const OP: i32 = 0x4f58_0001;
-/// The op of a REQUEST packet that carries a [`SpaceReport`]. The xid is 1 for "full" and 0 for "has room".
+
+/// The op of a REQUEST packet that carries a [`SpaceReport`]. The xid is 1 for "full" and 0 for
+/// "has room".
 const SPACE_OP: i32 = 0x4f58_0010;
+
 /// Keeps a message below 1 KiB, whatever the peer's `jute.maxbuffer`.
 pub const SESSIONS_PER_MESSAGE: usize = 60;
 
@@ -35,21 +40,23 @@ pub enum Message {
     },
     /// The sessions connected to the learner.
     Connected(SessionList),
-    /// The same after a hold, when the learner has closed the connections that the history shows to be stale.
+    /// The same after a hold, when the learner has closed the connections that the history shows to
+    /// be stale.
     Claim(SessionList),
     Drained {
         attempt: i64,
         applied: Zxid,
     },
-    /// Requests a lease. `sent` is on the learner's clock. All activity before `reported`, on the grantor's clock, has been
-    /// reported.
+    /// Requests a lease. `sent` is on the learner's clock. All activity before `reported`, on the
+    /// grantor's clock, has been reported.
     Renew {
         sent: Millis,
         reported: Millis,
     },
     /// Precedes a claim: the time for which each session stays alive without further activity.
     Remaining(SessionList),
-    /// From a follower that is synchronising, and gets no PINGs: the time since it received LEADERINFO.
+    /// From a follower that is synchronising, and gets no PINGs: the time since it received
+    /// LEADERINFO.
     StillFollowing(Millis),
     /// From an observer master: this observer has joined the epoch.
     Joined(ServerId),
@@ -59,7 +66,8 @@ pub enum Message {
         end: Millis,
         sent: Millis,
     },
-    /// The leader has accepted the session's oldest `count` revalidations, whose responses wait for a commit.
+    /// The leader has accepted the session's oldest `count` revalidations, whose responses wait for
+    /// a commit.
     SessionAlive {
         session: SessionId,
         count: usize,
@@ -85,7 +93,8 @@ pub enum Message {
     Switch {
         target: ServerId,
     },
-    /// In either direction, between peers with [`SESSION_LEASES`](super::capability::SESSION_LEASES).
+    /// In either direction, between peers with
+    /// [`SESSION_LEASES`](super::capability::SESSION_LEASES).
     #[doc(hidden)]
     Lease(LeaseMessage),
 }
@@ -225,7 +234,8 @@ impl SpaceReport {
     }
 }
 
-/// A [`SpaceReport`] with its cause, in order of severity. Older peers ignore the cause, and take both for a full disk.
+/// A [`SpaceReport`] with its cause, in order of severity. Older peers ignore the cause, and take
+/// both for a full disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 #[non_exhaustive]
 pub enum Shortage {

@@ -1,6 +1,7 @@
 //! Oxkeeper's additions to ZooKeeper's protocols. `docs/FORMATS.md` gives the layouts.
 //!
-//! The status trailer is in [`crate::status`], and Keeper's requests are in [`crate::client::keeper`].
+//! The status trailer is in [`crate::status`], and Keeper's requests are in
+//! [`crate::client::keeper`].
 
 pub mod capability;
 pub mod command;

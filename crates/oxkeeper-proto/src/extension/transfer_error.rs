@@ -48,26 +48,38 @@ impl TransferError {
 impl fmt::Display for TransferError {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         f.write_str(match self {
-            Self::Interrupted => "the transfer was interrupted or timed out; check which server leads now",
-            Self::UnknownServer => "the target is not a member of the ensemble; use the N of a server.N line",
+            Self::Interrupted => {
+                "the transfer was interrupted or timed out; check which server leads now"
+            }
+            Self::UnknownServer => {
+                "the target is not a member of the ensemble; use the N of a server.N line"
+            }
             Self::Observer => "the target is an observer; choose a voter",
             Self::ZeroWeight => "the target has weight 0; choose another voter",
-            Self::Down => "the target is down or not connected to the leader; start it or choose another voter",
+            Self::Down => {
+                "the target is down or not connected to the leader; start it or choose another \
+                 voter"
+            }
             Self::Lagging => "the target is lagging or not responding; retry once it has caught up",
             Self::Unsupported => {
-                "the target and a quorum must support transfers, which ZooKeeper and older Oxkeeper servers do not; \
-                 stopping the leader starts an ordinary election"
+                "the target and a quorum must support transfers, which ZooKeeper and older \
+                 Oxkeeper servers do not; stopping the leader starts an ordinary election"
             }
             Self::NoQuorum => "too few voters are caught up and responding; check the followers",
             Self::Reconfiguring => "a membership change is in progress; retry when it has finished",
             Self::InProgress => "another transfer is in progress; retry when it has finished",
-            Self::Overloaded => "too many forwarded writes queued up during the pause; retry under a lighter write load",
+            Self::Overloaded => {
+                "too many forwarded writes queued up during the pause; retry under a lighter \
+                 write load"
+            }
             Self::NoLeader => "this server has no leader; retry after the election",
             Self::Standalone => "this server is standalone, so there is no leader to move",
-            Self::NotAuthorised => "not authorised; authenticate as a user with all permissions on /",
+            Self::NotAuthorised => {
+                "not authorised; authenticate as a user with all permissions on /"
+            }
             Self::LeaderUnsupported => {
-                "this server follows ZooKeeper, an older Oxkeeper or an observer master; send the request to the leader, \
-                 or stop the leader to start an ordinary election"
+                "this server follows ZooKeeper, an older Oxkeeper or an observer master; send the \
+                 request to the leader, or stop the leader to start an ordinary election"
             }
         })
     }

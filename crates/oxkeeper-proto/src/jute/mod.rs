@@ -1,5 +1,5 @@
-//! Jute, the serialization of ZooKeeper: big-endian numbers, counted buffers, -1 for null (ZooKeeper's
-//! `BinaryInputArchive`, `BinaryOutputArchive`). No tags, no padding.
+//! Jute, the serialization of ZooKeeper: big-endian numbers, counted buffers, -1 for null
+//! (ZooKeeper's `BinaryInputArchive`, `BinaryOutputArchive`). No tags, no padding.
 
 mod reader;
 mod records;

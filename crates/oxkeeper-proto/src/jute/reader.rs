@@ -1,10 +1,11 @@
-//! Reads jute values from a slice that is already in memory. Never allocates more than the slice holds.
+//! Reads jute values from a slice that is already in memory. Never allocates more than the slice
+//! holds.
 
 use super::DecodeError;
 use std::borrow::Cow;
 
-/// A cursor over one record. Buffers and strings longer than its budget are refused, as by `jute.maxbuffer` +
-/// `jute.maxbuffer.extrasize` in ZooKeeper.
+/// A cursor over one record. Buffers and strings longer than its budget are refused, as by
+/// `jute.maxbuffer` + `jute.maxbuffer.extrasize` in ZooKeeper.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
     bytes: &'a [u8],
@@ -21,16 +22,20 @@ impl<'a> Reader<'a> {
             length_max,
         }
     }
+
     /// For bytes whose size was already bounded: a buffer can be as long as the slice.
     pub fn unbounded(bytes: &'a [u8]) -> Reader<'a> {
         Reader::new(bytes, usize::MAX)
     }
+
     pub fn position(&self) -> usize {
         self.at
     }
+
     pub fn remaining(&self) -> &'a [u8] {
         &self.bytes[self.at..]
     }
+
     pub fn is_empty(&self) -> bool {
         self.at == self.bytes.len()
     }
@@ -48,15 +53,19 @@ impl<'a> Reader<'a> {
         self.at += n;
         Ok(taken)
     }
+
     fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         Ok(self.take(N)?.try_into().expect("take returned N bytes"))
     }
+
     pub fn int(&mut self) -> Result<i32, DecodeError> {
         Ok(i32::from_be_bytes(self.array()?))
     }
+
     pub fn long(&mut self) -> Result<i64, DecodeError> {
         Ok(i64::from_be_bytes(self.array()?))
     }
+
     /// Any byte but 0 is true.
     pub fn boolean(&mut self) -> Result<bool, DecodeError> {
         Ok(self.take(1)?[0] != 0)
@@ -79,10 +88,12 @@ impl<'a> Reader<'a> {
         self.take(length as usize).map(Some)
     }
 
-    /// A string, `None` where it is null. Malformed UTF-8 becomes U+FFFD, never an error (ZooKeeper's `readString`).
+    /// A string, `None` where it is null. Malformed UTF-8 becomes U+FFFD, never an error
+    /// (ZooKeeper's `readString`).
     pub fn string(&mut self) -> Result<Option<Cow<'a, str>>, DecodeError> {
         Ok(self.buffer()?.map(text))
     }
+
     /// A string that must not be null, because ZooKeeper fails the request otherwise.
     pub fn required_string(&mut self) -> Result<Cow<'a, str>, DecodeError> {
         let at = self.at;
@@ -98,12 +109,14 @@ impl<'a> Reader<'a> {
             Some(n.max(0) as usize)
         })
     }
+
     /// A vector of strings; a null vector or null items fail like any bad record.
     pub fn strings(&mut self) -> Result<Strings<'a>, DecodeError> {
         let at = self.at;
         let n = self.count()?.ok_or(DecodeError::Null { at })?;
         self.items(n, |r| r.required_string())
     }
+
     /// Reads `n` items. Memory grows with the input, not with the claimed count.
     pub fn items<T>(
         &mut self,
@@ -118,8 +131,9 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Text as Java decodes it: malformed bytes become U+FFFD, as many as `String::from_utf8_lossy` puts there; but an encoded
-/// surrogate (three bytes from ED A0 80 on), also one that is cut short, becomes a single one.
+/// Text as Java decodes it: malformed bytes become U+FFFD, as many as `String::from_utf8_lossy`
+/// puts there; but an encoded surrogate (three bytes from ED A0 80 on), also one that is cut short,
+/// becomes a single one.
 pub fn text(bytes: &[u8]) -> Cow<'_, str> {
     let fault = match std::str::from_utf8(bytes) {
         Ok(text) => return Cow::Borrowed(text),

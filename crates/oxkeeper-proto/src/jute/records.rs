@@ -4,7 +4,8 @@ use super::{DecodeError, Reader};
 use oxkeeper_types::{Acl, Id, Perms, Stat, StatPersisted, Zxid};
 
 fn read_id(r: &mut Reader) -> Result<Id, DecodeError> {
-    // A null scheme or id becomes text that no rule accepts. ZooKeeper stores null and finds no provider.
+    // A null scheme or id becomes text that no rule accepts. ZooKeeper stores null and finds no
+    // provider.
     let scheme = r.string()?.unwrap_or_default().into_owned();
     let id = r.string()?.unwrap_or_default().into_owned();
     Ok(Id { scheme, id })

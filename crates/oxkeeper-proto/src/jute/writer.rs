@@ -12,15 +12,19 @@ impl<'a> Writer<'a> {
     pub fn new(out: &'a mut Vec<u8>) -> Writer<'a> {
         Writer { out }
     }
+
     pub fn int(&mut self, v: i32) {
         self.out.extend_from_slice(&v.to_be_bytes());
     }
+
     pub fn long(&mut self, v: i64) {
         self.out.extend_from_slice(&v.to_be_bytes());
     }
+
     pub fn boolean(&mut self, v: bool) {
         self.out.push(v as u8);
     }
+
     pub fn buffer(&mut self, v: Option<&[u8]>) {
         match v {
             None => self.int(-1),
@@ -30,8 +34,10 @@ impl<'a> Writer<'a> {
             }
         }
     }
-    /// A string as ZooKeeper writes it: UTF-8, but characters beyond the basic plane as two three-byte surrogates (it
-    /// encodes UTF-16 units one by one, `BinaryOutputArchive.stringToByteBuffer`).
+
+    /// A string as ZooKeeper writes it: UTF-8, but characters beyond the basic plane as two
+    /// three-byte surrogates (it encodes UTF-16 units one by one,
+    /// `BinaryOutputArchive.stringToByteBuffer`).
     pub fn string(&mut self, v: &str) {
         if v.is_ascii() || v.bytes().all(|b| b < 0xf0) {
             self.buffer(Some(v.as_bytes()));
@@ -58,26 +64,31 @@ impl<'a> Writer<'a> {
         let written = length(self.out.len() - start - 4);
         self.out[start..start + 4].copy_from_slice(&written.to_be_bytes());
     }
+
     pub fn optional_string(&mut self, v: Option<&str>) {
         match v {
             None => self.int(-1),
             Some(text) => self.string(text),
         }
     }
+
     /// The count in front of a vector's items.
     pub fn count(&mut self, n: usize) {
         self.int(length(n));
     }
+
     pub fn strings<S: AsRef<str>>(&mut self, items: &[S]) {
         self.count(items.len());
         for item in items {
             self.string(item.as_ref());
         }
     }
+
     pub fn id(&mut self, id: &Id) {
         self.string(&id.scheme);
         self.string(&id.id);
     }
+
     pub fn acl_list(&mut self, acl: &[Acl]) {
         self.count(acl.len());
         for entry in acl {
@@ -85,6 +96,7 @@ impl<'a> Writer<'a> {
             self.id(&entry.id);
         }
     }
+
     /// 68 bytes.
     pub fn stat(&mut self, s: &Stat) {
         let mut b = [0; 68];
@@ -101,6 +113,7 @@ impl<'a> Writer<'a> {
         b[60..68].copy_from_slice(&s.pzxid.0.to_be_bytes());
         self.out.extend_from_slice(&b);
     }
+
     /// 60 bytes.
     pub fn stat_persisted(&mut self, s: &StatPersisted) {
         self.long(s.czxid.0);

@@ -25,6 +25,7 @@ impl LearnerInfo {
         w.long(self.config_version.0);
         out
     }
+
     pub(super) fn read(r: &mut Reader) -> Result<LearnerInfo, DecodeError> {
         let left = r.remaining().len();
         Ok(LearnerInfo {
@@ -46,17 +47,19 @@ impl LearnerInfo {
 /// The response to LEADERINFO.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AckEpoch {
-    /// `None` (-1 on the wire): this learner had accepted the epoch before, so it does not vote for it again.
+    /// `None` (-1 on the wire): this learner had accepted the epoch before, so it does not vote for
+    /// it again.
     pub current_epoch: Option<Epoch>,
     /// The end of the history that the leader may extend. [`Zxid::NONE`] requests a snapshot.
     pub last_zxid: Zxid,
-    /// The end of the learner's history, if it requests a snapshot despite having one. These eight bytes follow the
-    /// epoch; ZooKeeper neither reads nor sends them.
+    /// The end of the learner's history, if it requests a snapshot despite having one. These eight
+    /// bytes follow the epoch; ZooKeeper neither reads nor sends them.
     pub kept: Option<Zxid>,
 }
 
 impl AckEpoch {
-    /// The end of the learner's history, whether or not the leader may extend it. `None` if it has none.
+    /// The end of the learner's history, whether or not the leader may extend it. `None` if it has
+    /// none.
     pub fn end_of_history(&self) -> Option<Zxid> {
         if self.last_zxid == Zxid::NONE {
             self.kept
@@ -64,6 +67,7 @@ impl AckEpoch {
             Some(self.last_zxid)
         }
     }
+
     pub(super) fn to_bytes(self) -> Vec<u8> {
         let mut out = Vec::with_capacity(12);
         let mut w = Writer::new(&mut out);
@@ -73,6 +77,7 @@ impl AckEpoch {
         }
         out
     }
+
     pub(super) fn read(last_zxid: Zxid, r: &mut Reader) -> Result<AckEpoch, DecodeError> {
         let epoch = r.int()?;
         let current_epoch = (epoch != -1).then_some(Epoch(i64::from(epoch)));
@@ -106,6 +111,7 @@ impl Forwarded {
         w.int(self.op);
         out.extend_from_slice(&self.body);
     }
+
     pub(super) fn read(data: &Bytes) -> Result<Forwarded, DecodeError> {
         let mut r = Reader::unbounded(data);
         Ok(Forwarded {
@@ -143,6 +149,7 @@ impl Revalidate {
         }
         out
     }
+
     /// Query and response differ only in length.
     pub(super) fn read(r: &mut Reader) -> Result<Revalidate, DecodeError> {
         let session = SessionId(r.long()?);
@@ -177,6 +184,7 @@ impl SessionTouch {
         }
         out
     }
+
     pub(super) fn read_all(r: &mut Reader) -> Result<Vec<SessionTouch>, DecodeError> {
         let mut all = Vec::with_capacity(r.remaining().len() / 12);
         while !r.is_empty() {

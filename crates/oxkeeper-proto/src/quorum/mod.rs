@@ -1,5 +1,5 @@
-//! Packets between a leader and its learners, sent without a length prefix (ZooKeeper's `QuorumPacket`). [`Packet`] is
-//! the typed form, and [`read`] decodes the next one from a stream.
+//! Packets between a leader and its learners, sent without a length prefix (ZooKeeper's
+//! `QuorumPacket`). [`Packet`] is the typed form, and [`read`] decodes the next one from a stream.
 
 mod learner;
 
@@ -31,8 +31,9 @@ pub enum Packet {
     Commit {
         zxid: Zxid,
     },
-    /// The leader's has no session list. The response lists the touched sessions and echoes the zxid. A ZooKeeper
-    /// leader closes the link if that list is missing rather than empty (`LearnerHandler.run`).
+    /// The leader's has no session list. The response lists the touched sessions and echoes the
+    /// zxid. A ZooKeeper leader closes the link if that list is missing rather than empty
+    /// (`LearnerHandler.run`).
     Ping {
         zxid: Zxid,
         touched: Option<Vec<SessionTouch>>,
@@ -91,6 +92,7 @@ pub enum Packet {
 macro_rules! packet_types {
     ($($name:ident = $number:literal;)*) => { $(const $name: i32 = $number;)* };
 }
+
 packet_types! {
     REQUEST = 1; PROPOSAL = 2; ACK = 3; COMMIT = 4; PING = 5; REVALIDATE = 6; SYNC = 7; INFORM = 8; COMMITANDACTIVATE = 9;
     NEWLEADER = 10; FOLLOWERINFO = 11; UPTODATE = 12; DIFF = 13; TRUNC = 14; SNAP = 15; OBSERVERINFO = 16; LEADERINFO = 17;
@@ -127,7 +129,8 @@ impl Packet {
         }
     }
 
-    /// Like [`Packet::write`], but leaves out a proposal's transaction of at least `bytes_min`. Returns it with its position.
+    /// Like [`Packet::write`], but leaves out a proposal's transaction of at least `bytes_min`.
+    /// Returns it with its position.
     pub fn write_around_payload(
         &self,
         out: &mut Vec<u8>,
@@ -256,15 +259,18 @@ pub enum PacketRead {
     Partial,
 }
 
-/// Room for a packet's identities. Only a count precedes them, so without a limit a packet could grow for ever.
+/// Room for a packet's identities. Only a count precedes them, so without a limit a packet could
+/// grow for ever.
 const IDENTITIES_BYTES_MAX: usize = 1 << 20;
 
-/// Decodes the first packet of `stream`. `length_max` bounds its data (`jute.maxbuffer` + extrasize).
+/// Decodes the first packet of `stream`. `length_max` bounds its data (`jute.maxbuffer` +
+/// extrasize).
 pub fn read(stream: &Bytes, length_max: usize) -> Result<PacketRead, DecodeError> {
     PacketReader::default().read(stream, length_max)
 }
 
-/// Reads the packets of one stream. Consecutive requests with the same identities share one decoded list.
+/// Reads the packets of one stream. Consecutive requests with the same identities share one decoded
+/// list.
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct PacketReader {
@@ -281,7 +287,8 @@ impl PacketReader {
                 packet,
                 consumed: r.position(),
             }),
-            // Truncation at the end of the buffer means that more bytes are needed. Inside the data it is an error.
+            // Truncation at the end of the buffer means that more bytes are needed. Inside the data
+            // it is an error.
             Err(DecodeError::Truncated { at, .. }) if at == stream.len() => {
                 let max = length_max.saturating_add(IDENTITIES_BYTES_MAX);
                 let too_long = DecodeError::UnreasonableLength {

@@ -1,5 +1,5 @@
-//! Transactions as they are proposed, logged and replayed: a `TxnHeader`, the record and an optional digest
-//! (ZooKeeper's `SerializeUtils.deserializeTxn`).
+//! Transactions as they are proposed, logged and replayed: a `TxnHeader`, the record and an
+//! optional digest (ZooKeeper's `SerializeUtils.deserializeTxn`).
 
 use crate::jute::{DecodeError, Reader, Writer, read_acl_list};
 use bytes::Bytes;
@@ -19,8 +19,8 @@ pub struct TxnHeader {
     pub time: i64,
 }
 
-/// The body of a transaction. Where two request kinds leave the same record (create and create2, setData and reconfig)
-/// the type in the header still tells them apart, so it is kept.
+/// The body of a transaction. Where two request kinds leave the same record (create and create2,
+/// setData and reconfig) the type in the header still tells them apart, so it is kept.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Txn {
     /// `op` is create or create2.
@@ -243,7 +243,8 @@ pub fn is_refusal(bytes: &[u8]) -> bool {
     bytes.get(28..32) == Some(&OpCode::Error.number().to_be_bytes())
 }
 
-/// Whether a transaction of this type writes to nodes, unlike the start or end of a session and a refusal.
+/// Whether a transaction of this type writes to nodes, unlike the start or end of a session and a
+/// refusal.
 #[doc(hidden)]
 #[inline]
 pub fn is_node_write(op: OpCode) -> bool {
@@ -266,7 +267,8 @@ pub fn write_time(bytes: &[u8]) -> Option<i64> {
     is_node_write(op).then_some(time)
 }
 
-/// The membership that an encoded reconfig transaction proposes. `None` for other or undecodable transactions.
+/// The membership that an encoded reconfig transaction proposes. `None` for other or undecodable
+/// transactions.
 pub fn proposed_members(bytes: &Bytes) -> Option<String> {
     if bytes.get(28..32) != Some(&OpCode::Reconfig.number().to_be_bytes()) {
         return None;
@@ -310,7 +312,8 @@ fn read_record(
                 read_acl_list(r)?.unwrap_or_default(),
                 r.boolean()?,
             );
-            // Logs from before 3.4 end here; -1 makes the tree count the parent's version itself (`CreateTxnV0`).
+            // Logs from before 3.4 end here; -1 makes the tree count the parent's version itself
+            // (`CreateTxnV0`).
             let parent_cversion = if r.is_empty() && op == OpCode::Create {
                 -1
             } else {
@@ -367,8 +370,8 @@ fn read_record(
 }
 
 /// A closeSession may have no record, with or without a digest: writers before 3.6, and those with
-/// `closeSessionTxn.enabled=false`, omit it. Exactly 12 bytes are a digest, since a list of paths with the digest's
-/// version as its count would be longer.
+/// `closeSessionTxn.enabled=false`, omit it. Exactly 12 bytes are a digest, since a list of paths
+/// with the digest's version as its count would be longer.
 fn read_close_session(r: &mut Reader) -> Result<Option<Vec<String>>, DecodeError> {
     let left = r.remaining();
     let digest_only = left.len() == 12 && left[..4] == DIGEST_VERSION.to_be_bytes();

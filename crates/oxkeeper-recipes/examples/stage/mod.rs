@@ -1,5 +1,5 @@
-//! Scaffolding for the examples: parses the arguments, creates and removes a parent node for the run, and sets the exit
-//! status. None of it is needed to use the client.
+//! Scaffolding for the examples: parses the arguments, creates and removes a parent node for the
+//! run, and sets the exit status. None of it is needed to use the client.
 
 use oxkeeper_client::{Client, ClientError, CreateMode};
 use std::fmt::Display;
@@ -20,7 +20,8 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// Pauses for the seconds in the second argument, which leaves time to inspect nodes or stop a server.
+    /// Pauses for the seconds in the second argument, which leaves time to inspect nodes or stop a
+    /// server.
     pub async fn pause(&self) {
         tokio::time::sleep(self.pause).await;
     }

@@ -1,8 +1,8 @@
-//! The cache's background task: it receives watch events, reads the changed nodes, and reports whether the cache is
-//! current.
+//! The cache's background task: it receives watch events, reads the changed nodes, and reports
+//! whether the cache is current.
 //!
-//! An event only marks a node as changed. The data comes from reads, so a burst of changes costs one read. After a gap,
-//! everything is read again.
+//! An event only marks a node as changed. The data comes from reads, so a burst of changes costs
+//! one read. After a gap, everything is read again.
 
 use super::shared::Shared;
 use super::{CacheState, Extent};
@@ -18,12 +18,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// At ZooKeeper's limit of about 1 MiB per node, a response is under half of the client's frame limit.
+/// At ZooKeeper's limit of about 1 MiB per node, a response is under half of the client's frame
+/// limit.
 const NODES_PER_READ: usize = 100;
+
 /// The limit on requests in flight.
 const READS_AT_ONCE: usize = 8;
+
 /// The delay before a request that could not be queued is retried.
 const PAUSE: Duration = Duration::from_millis(10);
+
 /// The limit on events per batch.
 const EVENTS_PER_TURN: usize = 4096;
 
@@ -44,7 +48,8 @@ pub struct Refresher {
 struct Due {
     everything: bool,
     paths: BTreeSet<String>,
-    /// Any response is needed: the first one on a connection shows whether the watches have missed events.
+    /// Any response is needed: the first one on a connection shows whether the watches have missed
+    /// events.
     answer: bool,
 }
 
@@ -143,8 +148,8 @@ impl Refresher {
         }
     }
 
-    /// The stream has ended, with the session or because a read of its emulation was rejected. In the second case the
-    /// watch is set again, which returns the server's error.
+    /// The stream has ended, with the session or because a read of its emulation was rejected. In
+    /// the second case the watch is set again, which returns the server's error.
     async fn ended(&self) -> Result<(), ClientError> {
         match self.client.current_state().is_final() {
             true => Err(self.client.ended().await),
@@ -175,7 +180,8 @@ impl Refresher {
         true
     }
 
-    /// Reads the pending nodes until the session state changes. Returns false if the input has ended.
+    /// Reads the pending nodes until the session state changes. Returns false if the input has
+    /// ended.
     async fn read_due(&mut self, states: &mut StateStream) -> Result<bool, ClientError> {
         let due = take(&mut self.due);
         let result = tokio::select! {

@@ -1,6 +1,8 @@
-//! The state that a cache's task shares with its readers: the tree, the cache state, and an event queue per subscriber.
+//! The state that a cache's task shares with its readers: the tree, the cache state, and an event
+//! queue per subscriber.
 //!
-//! One lock keeps a subscriber's events consistent with its reads. This module does not know where changes come from.
+//! One lock keeps a subscriber's events consistent with its reads. This module does not know where
+//! changes come from.
 
 use super::tree::Tree;
 use super::{CacheEvent, CacheState};

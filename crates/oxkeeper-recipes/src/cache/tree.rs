@@ -1,6 +1,7 @@
 //! A cache's nodes by path, and how each server response updates them. Does no I/O.
 //!
-//! A response may be older than the cached node, or describe a node that has since been replaced. Zxids decide.
+//! A response may be older than the cached node, or describe a node that has since been replaced.
+//! Zxids decide.
 
 use super::{CacheEvent, CachedNode};
 use crate::paths::{child, split};
@@ -28,9 +29,11 @@ impl Tree {
             nodes: BTreeMap::new(),
         }
     }
+
     pub fn get(&self, path: &str) -> Option<&Arc<CachedNode>> {
         self.nodes.get(path).map(|known| &known.node)
     }
+
     /// Sorted by name; `None` if the node is not cached.
     pub fn children(&self, path: &str) -> Option<Vec<Arc<CachedNode>>> {
         let known = self.nodes.get(path)?;
@@ -42,6 +45,7 @@ impl Tree {
                 .collect(),
         )
     }
+
     /// Sorted by path.
     pub fn all(&self) -> Vec<Arc<CachedNode>> {
         self.nodes
@@ -49,6 +53,7 @@ impl Tree {
             .map(|known| known.node.clone())
             .collect()
     }
+
     pub fn len(&self) -> usize {
         self.nodes.len()
     }
@@ -76,7 +81,8 @@ impl Tree {
         };
         let before = known.node.clone();
         if stat.czxid > before.stat.czxid {
-            // The node was recreated. Cached descendants that are older than it belonged to its predecessor.
+            // The node was recreated. Cached descendants that are older than it belonged to its
+            // predecessor.
             self.forget_below(path, |below| below.stat.czxid < stat.czxid, &mut events);
             events.push(CacheEvent::Deleted(before));
             events.push(CacheEvent::Created(node.clone()));
@@ -98,8 +104,8 @@ impl Tree {
         events
     }
 
-    /// Adds the node to its parent. Returns false if the parent is not cached: it was created after it was read, and
-    /// its own event will load this child too.
+    /// Adds the node to its parent. Returns false if the parent is not cached: it was created after
+    /// it was read, and its own event will load this child too.
     fn adopt(&mut self, path: &str) -> bool {
         if path == self.root {
             return true;

@@ -3,16 +3,19 @@
 use super::step::{Answer, Ask, Input, Machine, Step};
 use oxkeeper_client::{ClientError, CreateMode, ErrorCode};
 
-/// Creates a path and its missing ancestors as container nodes, or as persistent nodes on servers before 3.5.
+/// Creates a path and its missing ancestors as container nodes, or as persistent nodes on servers
+/// before 3.5.
 ///
-/// It starts at the full path and moves up only on `NoNode`, so it needs no permissions above the deepest existing ancestor.
+/// It starts at the full path and moves up only on `NoNode`, so it needs no permissions above the
+/// deepest existing ancestor.
 #[derive(Clone, Debug)]
 pub struct Directory {
     path: String,
     /// The length of the prefix of `path` that is being created.
     end: usize,
     mode: CreateMode,
-    /// A `NoAuth` to report unless the node turns out to exist: servers check permissions before existence.
+    /// A `NoAuth` to report unless the node turns out to exist: servers check permissions before
+    /// existence.
     denied: Option<ClientError>,
 }
 

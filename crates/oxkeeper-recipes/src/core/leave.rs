@@ -1,15 +1,18 @@
-//! Releases or withdraws a contender by deleting all its nodes, including those whose creation had no response.
+//! Releases or withdraws a contender by deleting all its nodes, including those whose creation had
+//! no response.
 
 use super::step::{Answer, Ask, Input, Machine, Step};
 use crate::paths::child;
 use oxkeeper_client::{ClientError, ErrorCode};
 
-/// Deletes all nodes of one contender, found by their name prefix. Also completes if the session has ended.
+/// Deletes all nodes of one contender, found by their name prefix. Also completes if the session
+/// has ended.
 #[derive(Clone, Debug)]
 pub struct Leave {
     dir: String,
     prefix: String,
-    /// A create had no response. A server that has not applied it yet would not list its node; see [`super::Turn`].
+    /// A create had no response. A server that has not applied it yet would not list its node; see
+    /// [`super::Turn`].
     unanswered: bool,
     /// The names to delete. The last one is being deleted.
     doomed: Vec<String>,
@@ -28,8 +31,8 @@ impl Leave {
         }
     }
 
-    /// The barrier deletes the bare prefix, which never exists. A sync would not do, because a ZooKeeper leader that has lost
-    /// its quorum still responds to one.
+    /// The barrier deletes the bare prefix, which never exists. A sync would not do, because a
+    /// ZooKeeper leader that has lost its quorum still responds to one.
     fn begin(&mut self) -> Step<()> {
         self.awaits_barrier = self.unanswered;
         if self.unanswered {

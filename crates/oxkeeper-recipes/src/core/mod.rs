@@ -1,7 +1,8 @@
-//! The lock protocol as state machines without I/O or clocks, shared by the recipes and the simulator.
+//! The lock protocol as state machines without I/O or clocks, shared by the recipes and the
+//! simulator.
 //!
-//! [`Turn`] acquires a lock, [`Vigil`] monitors it, and [`Leave`] releases it. A driver executes one [`Ask`] at a time
-//! and feeds the result back as an [`Input`].
+//! [`Turn`] acquires a lock, [`Vigil`] monitors it, and [`Leave`] releases it. A driver executes
+//! one [`Ask`] at a time and feeds the result back as an [`Input`].
 
 mod directory;
 mod leave;

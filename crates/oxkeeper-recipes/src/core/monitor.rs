@@ -3,7 +3,8 @@
 use super::step::{Answer, Ask, Input, Machine, Step};
 use oxkeeper_client::{ClientError, EventType, Zxid};
 
-/// Completes when a node is deleted or replaced. Fails if the session ends or the server rejects a request.
+/// Completes when a node is deleted or replaced. Fails if the session ends or the server rejects a
+/// request.
 #[derive(Clone, Debug)]
 pub struct Vigil {
     node: String,

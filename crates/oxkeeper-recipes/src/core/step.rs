@@ -70,8 +70,9 @@ pub trait Machine {
     type Output;
     fn step(&mut self, input: Input) -> Result<Step<Self::Output>, ClientError>;
 
-    /// Whether the driver must set a child watch with each [`Ask::Children`] and end a [`Step::Wait`] when that watch fires.
-    /// A semaphore needs this, because any holder may be the first to release.
+    /// Whether the driver must set a child watch with each [`Ask::Children`] and end a
+    /// [`Step::Wait`] when that watch fires. A semaphore needs this, because any holder may be the
+    /// first to release.
     fn watches_children(&self) -> bool {
         false
     }

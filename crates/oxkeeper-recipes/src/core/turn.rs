@@ -1,26 +1,28 @@
-//! Waiting in a queue of ephemeral sequential nodes, the protocol shared by locks, elections and semaphores.
+//! Waiting in a queue of ephemeral sequential nodes, the protocol shared by locks, elections and
+//! semaphores.
 //!
-//! The node's name contains a unique id, so that it can be found after a lost response. It counts as ours only if our
-//! session owns it. Each contender watches one predecessor, which avoids a thundering herd.
+//! The node's name contains a unique id, so that it can be found after a lost response. It counts
+//! as ours only if our session owns it. Each contender watches one predecessor, which avoids a
+//! thundering herd.
 //!
 //! # A create without a response
 //!
-//! It was sent on the old connection, and we read on the new one, possibly at another server. It may be applied
-//! already, in flight, or applied later. Three rules make the read reliable:
+//! It was sent on the old connection, and we read on the new one, possibly at another server. It
+//! may be applied already, in flight, or applied later. Three rules make the read reliable:
 //!
-//! * **It cannot arrive late.** From the new handshake on, the leader knows the session's server and rejects writes
-//!   from any other (SessionMoved). A server to which the session returns closes the old connection, and orders what it
-//!   read there before the new connection's requests. A new leader does not know the session's server, but servers drop
-//!   their clients when they change leader. So the lost create precedes every request on the new connection, or is
-//!   never applied.
-//! * **Order.** The new server may not have applied it yet, so an empty listing proves nothing, and a second create
-//!   follows. A server responds to a write only after applying it and all earlier ones. After that response, every
-//!   listing shows all the nodes that we will ever have.
-//! * **The duplicate is deleted.** If both creates were applied, the node with the lower number counts, because no
-//!   later node can precede it. The others are deleted.
+//! * **It cannot arrive late.** From the new handshake on, the leader knows the session's server
+//!   and rejects writes from any other (SessionMoved). A server to which the session returns closes
+//!   the old connection, and orders what it read there before the new connection's requests. A new
+//!   leader does not know the session's server, but servers drop their clients when they change
+//!   leader. So the lost create precedes every request on the new connection, or is never applied.
+//! * **Order.** The new server may not have applied it yet, so an empty listing proves nothing, and
+//!   a second create follows. A server responds to a write only after applying it and all earlier
+//!   ones. After that response, every listing shows all the nodes that we will ever have.
+//! * **The duplicate is deleted.** If both creates were applied, the node with the lower number
+//!   counts, because no later node can precede it. The others are deleted.
 //!
-//! A contender that withdraws before its create has a response cannot create another node. [`Leave`] then sends a write
-//! that fails, whose response has the same effect.
+//! A contender that withdraws before its create has a response cannot create another node.
+//! [`Leave`] then sends a write that fails, whose response has the same effect.
 
 use super::directory::Directory;
 use super::leave::Leave;
@@ -75,8 +77,9 @@ enum State {
 }
 
 impl Turn {
-    /// `prefix` is the [`super::protection`] of an id that is unique to this attempt. Never reuse one: sequence numbers
-    /// restart when the parent is recreated, so two nodes could get the same name.
+    /// `prefix` is the [`super::protection`] of an id that is unique to this attempt. Never reuse
+    /// one: sequence numbers restart when the parent is recreated, so two nodes could get the same
+    /// name.
     pub fn new(dir: &str, prefix: &str, kind: &'static str, data: &[u8], rule: Rule) -> Turn {
         let (dir, prefix, data) = (dir.to_string(), prefix.to_string(), data.to_vec());
         Turn {
@@ -90,7 +93,8 @@ impl Turn {
         }
     }
 
-    /// Returns the machine that deletes this contender's nodes. Valid at any point, even with a request in flight.
+    /// Returns the machine that deletes this contender's nodes. Valid at any point, even with a
+    /// request in flight.
     pub fn leave(&self) -> Leave {
         Leave::new(&self.dir, &self.prefix, self.unanswered)
     }

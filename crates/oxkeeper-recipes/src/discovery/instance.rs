@@ -1,5 +1,5 @@
-//! A service instance and its JSON form, which matches Curator's byte for byte, except for fractional numbers and
-//! control characters.
+//! A service instance and its JSON form, which matches Curator's byte for byte, except for
+//! fractional numbers and control characters.
 
 use crate::address;
 use serde::de::DeserializeOwned;
@@ -45,7 +45,8 @@ pub struct ServiceInstance<T> {
     /// The template for [`ServiceInstance::uri`].
     pub uri_spec: Option<UriSpec>,
     /// Providers skip disabled instances. Stored only with
-    /// [`ServiceDiscovery::writing_enabled`](super::ServiceDiscovery::writing_enabled), and true if absent.
+    /// [`ServiceDiscovery::writing_enabled`](super::ServiceDiscovery::writing_enabled), and true if
+    /// absent.
     pub enabled: bool,
 }
 
@@ -66,9 +67,9 @@ pub enum ServiceType {
 
 /// A URI template with `{variables}`.
 ///
-/// `{scheme}` is `https` if the instance has an `ssl_port`, otherwise `http`. The other variables are `{name}`, `{id}`,
-/// `{address}`, `{port}`, `{ssl-port}`, `{registration-time-utc}` and `{service-type}`. `{[}` and `{]}` produce literal
-/// braces.
+/// `{scheme}` is `https` if the instance has an `ssl_port`, otherwise `http`. The other variables
+/// are `{name}`, `{id}`, `{address}`, `{port}`, `{ssl-port}`, `{registration-time-utc}` and
+/// `{service-type}`. `{[}` and `{]}` produce literal braces.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UriSpec {
@@ -178,6 +179,7 @@ impl ServiceType {
             ServiceType::DynamicSequential => "dynamic_sequential",
         }
     }
+
     /// Whether the instance is removed when its session ends.
     pub fn is_dynamic(self) -> bool {
         matches!(self, ServiceType::Dynamic | ServiceType::DynamicSequential)
@@ -279,8 +281,8 @@ impl Codec {
         })
     }
 
-    /// An object has its class name as its first member. Any other value follows the class name in an array (Jackson's
-    /// `JsonTypeInfo.Id.CLASS`).
+    /// An object has its class name as its first member. Any other value follows the class name in
+    /// an array (Jackson's `JsonTypeInfo.Id.CLASS`).
     fn write_payload<T: Serialize>(&self, payload: &T) -> Result<Box<RawValue>, serde_json::Error> {
         let text = serde_json::to_string(payload)?;
         let Some(class) = self.payload_class.as_ref().filter(|_| text != "null") else {

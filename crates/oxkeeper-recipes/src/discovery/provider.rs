@@ -28,7 +28,8 @@ pub enum Strategy {
 
 /// Selects instances of one service from a local [`TreeCache`] (Curator's `ServiceProvider`).
 ///
-/// It skips instances that are disabled or temporarily marked down by [`ServiceProvider::note_error`].
+/// It skips instances that are disabled or temporarily marked down by
+/// [`ServiceProvider::note_error`].
 ///
 /// ```no_run
 /// use oxkeeper_client::Client;
@@ -96,8 +97,9 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
             inner: Mutex::new(inner),
         }
     }
-    /// Marks an instance down after `errors` errors, until `window` has passed since the first (default: 2 errors, 30
-    /// s).
+
+    /// Marks an instance down after `errors` errors, until `window` has passed since the first
+    /// (default: 2 errors, 30 s).
     pub fn down_after(mut self, errors: u32, window: Duration) -> ServiceProvider<T> {
         (self.errors_until_down, self.errors_count_for) = (errors, window);
         self
@@ -107,10 +109,12 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
     pub async fn ready(&self) -> Result<(), ClientError> {
         self.cache.ready().await
     }
+
     /// The cache's state. While it may be stale, the provider serves the last known instances.
     pub fn state(&self) -> CacheState {
         self.cache.state()
     }
+
     /// Returns a stream of changes to the service's nodes.
     pub fn events(&self) -> CacheEvents {
         self.cache.events()

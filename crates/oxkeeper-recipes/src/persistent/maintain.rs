@@ -1,5 +1,5 @@
-//! The task that maintains a persistent node: it creates, watches and updates the node, and deletes it when the handle
-//! is dropped.
+//! The task that maintains a persistent node: it creates, watches and updates the node, and deletes
+//! it when the handle is dropped.
 
 use super::NodeState;
 use crate::paths::{child, name, split_prefix};
@@ -93,10 +93,12 @@ impl Maintainer {
             unsure: false,
         }
     }
+
     /// Marks the name as unique, so that the node can be found after a lost response.
     pub fn with_unique_name(self) -> Maintainer {
         Maintainer { own: true, ..self }
     }
+
     pub fn without_deletion(self) -> Maintainer {
         Maintainer {
             stays: true,
@@ -104,7 +106,8 @@ impl Maintainer {
         }
     }
 
-    /// Runs until the handle is dropped or the node cannot be maintained. Fails if the node could not be deleted.
+    /// Runs until the handle is dropped or the node cannot be maintained. Fails if the node could
+    /// not be deleted.
     pub async fn run(
         self,
         wished: watch::Receiver<Desired>,
@@ -182,8 +185,8 @@ impl Maintainer {
         Ok(ours.map(|name| child(self.parent(), name)).collect())
     }
 
-    /// Deletes duplicates. A server may apply a request of a lost connection after those of the next one, so one
-    /// listing is not enough.
+    /// Deletes duplicates. A server may apply a request of a lost connection after those of the
+    /// next one, so one listing is not enough.
     async fn remove_duplicates(&self) -> Result<(), ClientError> {
         for path in self.found().await? {
             if self.node.as_ref().is_some_and(|node| *node != path) {
@@ -328,8 +331,8 @@ impl Running {
         Ok(Next::Create)
     }
 
-    /// Writes the requested data, unless it is written already. If the node is missing, that happens after it is
-    /// recreated.
+    /// Writes the requested data, unless it is written already. If the node is missing, that
+    /// happens after it is recreated.
     async fn write(&mut self, node: &str) -> Result<(), ClientError> {
         let (data, version) = match self.wished.borrow() {
             wish if wish.version == self.settled => return Ok(()),

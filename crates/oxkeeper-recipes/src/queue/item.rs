@@ -1,14 +1,18 @@
-//! The data format and node names of Curator's queues (`ItemSerializer`, `DistributedPriorityQueue`,
-//! `DistributedDelayQueue`, `DistributedIdQueue`). Does no I/O.
+//! The data format and node names of Curator's queues (`ItemSerializer`,
+//! `DistributedPriorityQueue`, `DistributedDelayQueue`, `DistributedIdQueue`). Does no I/O.
 
 /// The prefix of every node name.
 pub const NAME: &str = "queue-";
+
 /// The first four bytes of a node.
 const VERSION: u32 = 0x0001_0001;
+
 /// Precedes each item's length and bytes.
 const ITEM: u8 = 1;
+
 /// Follows the last item.
 const END: u8 = 2;
+
 /// Delimits the id or due time in a name.
 const BAR: char = '|';
 

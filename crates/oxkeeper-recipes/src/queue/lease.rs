@@ -1,5 +1,5 @@
-//! Leases on queue items. The item stays in the queue, and an ephemeral node of the same name under the lock path
-//! excludes other consumers.
+//! Leases on queue items. The item stays in the queue, and an ephemeral node of the same name under
+//! the lock path excludes other consumers.
 
 use super::QueueError;
 use super::item;
@@ -12,7 +12,8 @@ use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode};
 use std::time::Instant;
 use uuid::Uuid;
 
-/// An exclusive claim on a queue node. The node becomes available again if the lease is dropped or the session ends.
+/// An exclusive claim on a queue node. The node becomes available again if the lease is dropped or
+/// the session ends.
 ///
 /// ```no_run
 /// # async fn example(client: oxkeeper_client::Client) -> Result<(), oxkeeper_recipes::QueueError> {
@@ -33,7 +34,8 @@ pub struct Lease {
     items: Vec<Vec<u8>>,
 }
 
-/// A lock node that we have created or may have created. Dropping this deletes it in the background.
+/// A lock node that we have created or may have created. Dropping this deletes it in the
+/// background.
 #[derive(Debug)]
 struct Held {
     client: Client,
@@ -43,8 +45,8 @@ struct Held {
     is_gone: bool,
 }
 
-/// Waits for an unleased item and leases it. It also watches the lock path, because releasing a lease does not change
-/// the queue.
+/// Waits for an unleased item and leases it. It also watches the lock path, because releasing a
+/// lease does not change the queue.
 pub async fn wait(line: &Line, locks: &str) -> Result<Lease, QueueError> {
     loop {
         let (_, freed) = watch_children(&line.client, locks).await?;
@@ -121,7 +123,8 @@ impl Held {
 
     /// Deletes the node only if it is ours. Waits first for a create that is still in flight.
     async fn remove(&self) -> Result<(), ClientError> {
-        // Every retry rechecks ownership: after a lost response, the name may already be another consumer's lock.
+        // Every retry rechecks ownership: after a lost response, the name may already be another
+        // consumer's lock.
         until_answered(|| async {
             self.client.sync(&self.path).await?;
             if !self.is_ours().await? {
@@ -147,9 +150,9 @@ impl Lease {
         is_certain(Instant::now(), self.held.client.lives_until())
     }
 
-    /// Removes the node from the queue. Fails with [`ErrorCode::NoNode`] if the node or its lock no longer exists.
-    /// After cancellation, or an error for which [`ClientError::may_have_happened`] is true, the node is either removed
-    /// or delivered again.
+    /// Removes the node from the queue. Fails with [`ErrorCode::NoNode`] if the node or its lock no
+    /// longer exists. After cancellation, or an error for which [`ClientError::may_have_happened`]
+    /// is true, the node is either removed or delivered again.
     pub async fn done(mut self) -> Result<(), ClientError> {
         self.held
             .client
@@ -162,7 +165,8 @@ impl Lease {
         Ok(())
     }
 
-    /// Releases the lease and waits until the node is available again. If cancelled, it is released in the background.
+    /// Releases the lease and waits until the node is available again. If cancelled, it is released
+    /// in the background.
     pub async fn put_back(mut self) -> Result<(), ClientError> {
         self.held.remove().await?;
         self.held.is_gone = true;

@@ -72,7 +72,8 @@ impl Line {
         child(&self.dir, name)
     }
 
-    /// Creates a sequential node with this prefix. It is never retried, so a lost response is an error.
+    /// Creates a sequential node with this prefix. It is never retried, so a lost response is an
+    /// error.
     pub async fn put(&self, name: &str, data: &[u8]) -> Result<(), ClientError> {
         loop {
             match self
@@ -139,7 +140,8 @@ impl Line {
     }
 
     async fn take_out(&self, name: &str) -> Result<Option<Taken>, ClientError> {
-        // If only the item's data changed, no child watch would wake the consumer for it, so retry here.
+        // If only the item's data changed, no child watch would wake the consumer for it, so retry
+        // here.
         while let Some((data, stat)) = self.read(name).await? {
             if self.remove(name, stat.version).await? {
                 return Ok(Some(Taken {
@@ -159,8 +161,8 @@ impl Line {
         }
     }
 
-    /// Splits sorted names into those that are due and the next one to wait for. Deciding both at once ensures that an item
-    /// which falls due during the scan is not missed.
+    /// Splits sorted names into those that are due and the next one to wait for. Deciding both at
+    /// once ensures that an item which falls due during the scan is not missed.
     pub fn split_due(&self, mut names: Vec<String>) -> (Vec<String>, Option<String>) {
         let due = names
             .iter()

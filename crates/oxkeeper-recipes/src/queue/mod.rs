@@ -1,14 +1,16 @@
-//! ZooKeeper's simple queue, and Curator's queues with batches, priorities, delays and ids. `item` has the formats,
-//! `line` the operations on child nodes that all of them share, and `lease` the claims on items.
+//! ZooKeeper's simple queue, and Curator's queues with batches, priorities, delays and ids. `item`
+//! has the formats, `line` the operations on child nodes that all of them share, and `lease` the
+//! claims on items.
 //!
 //! # Guarantees
 //!
-//! `take` removes an item and returns it. If the response to the removal is lost and the item is gone, it is still
-//! returned. So a connection loss loses no item, but two consumers may receive the same one. To survive a crash of the
-//! consumer, use a [`Lease`]: the item stays until it is [done](Lease::done).
+//! `take` removes an item and returns it. If the response to the removal is lost and the item is
+//! gone, it is still returned. So a connection loss loses no item, but two consumers may receive
+//! the same one. To survive a crash of the consumer, use a [`Lease`]: the item stays until it is
+//! [done](Lease::done).
 //!
-//! If the response to a put is lost, the error reports that ([`ClientError::may_have_happened`]). Retrying may queue
-//! the item twice.
+//! If the response to a put is lost, the error reports that ([`ClientError::may_have_happened`]).
+//! Retrying may queue the item twice.
 
 mod item;
 mod lease;
@@ -29,7 +31,8 @@ pub enum QueueError {
     Client(ClientError),
     /// A node was not in Curator's item format. It was removed so that it does not block the queue.
     #[error(
-        "{path} is not a valid queue item: its data {reason}; the node was removed, and this error holds its {} bytes",
+        "{path} is not a valid queue item: its data {reason}; the node was removed, and this \
+         error holds its {} bytes",
         data.len()
     )]
     Damaged {
@@ -48,7 +51,8 @@ impl From<ClientError> for QueueError {
     }
 }
 
-/// A FIFO queue with one raw item per node (ZooKeeper's queue recipe, Curator's `SimpleDistributedQueue`).
+/// A FIFO queue with one raw item per node (ZooKeeper's queue recipe, Curator's
+/// `SimpleDistributedQueue`).
 ///
 /// ```no_run
 /// # async fn example(client: oxkeeper_client::Client) -> Result<(), oxkeeper_client::ClientError> {
@@ -74,22 +78,27 @@ impl SimpleQueue {
             line: Line::new(client, path, Self::NAME, Order::Name),
         }
     }
-    /// Appends an item. After cancellation, or an error for which [`ClientError::may_have_happened`] is true, the item
-    /// may or may not be queued.
+
+    /// Appends an item. After cancellation, or an error for which
+    /// [`ClientError::may_have_happened`] is true, the item may or may not be queued.
     pub async fn offer(&self, item: impl AsRef<[u8]>) -> Result<(), ClientError> {
         self.line.put(Self::NAME, item.as_ref()).await
     }
-    /// Returns the first item without removing it, or `None` if the queue is empty. Fails if the session ends or the
-    /// server rejects a request. Cancel safe.
+
+    /// Returns the first item without removing it, or `None` if the queue is empty. Fails if the
+    /// session ends or the server rejects a request. Cancel safe.
     pub async fn peek(&self) -> Result<Option<Vec<u8>>, ClientError> {
         self.line.peek().await
     }
+
     /// Like [`SimpleQueue::take`], but returns `None` if the queue is empty.
     pub async fn poll(&self) -> Result<Option<Vec<u8>>, ClientError> {
         Ok(self.line.poll().await?.map(|taken| taken.data))
     }
-    /// Waits for an item and removes it. Fails like [`SimpleQueue::peek`]. After a connection loss, two consumers may
-    /// receive the same item. Not cancel safe: an item may be lost. [`Queue::lease`] avoids that.
+
+    /// Waits for an item and removes it. Fails like [`SimpleQueue::peek`]. After a connection loss,
+    /// two consumers may receive the same item. Not cancel safe: an item may be lost.
+    /// [`Queue::lease`] avoids that.
     pub async fn take(&self) -> Result<Vec<u8>, ClientError> {
         Ok(self.line.take().await?.data)
     }
@@ -113,7 +122,8 @@ pub struct Queue {
     line: Line,
 }
 
-/// A [`Queue`] that delivers the lowest priority number first (Curator's `DistributedPriorityQueue`).
+/// A [`Queue`] that delivers the lowest priority number first (Curator's
+/// `DistributedPriorityQueue`).
 ///
 /// ```no_run
 /// # async fn example(client: oxkeeper_client::Client) -> Result<(), oxkeeper_recipes::QueueError> {
@@ -129,8 +139,8 @@ pub struct PriorityQueue {
     line: Line,
 }
 
-/// A [`Queue`] whose items become available at a given time (Curator's `DistributedDelayQueue`). It relies on the
-/// producers' and consumers' clocks.
+/// A [`Queue`] whose items become available at a given time (Curator's `DistributedDelayQueue`). It
+/// relies on the producers' and consumers' clocks.
 ///
 /// ```no_run
 /// # use std::time::{Duration, SystemTime};
@@ -147,8 +157,8 @@ pub struct DelayQueue {
     line: Line,
 }
 
-/// A [`Queue`] whose items can be removed by id (Curator's `DistributedIdQueue`). In ids, `/` and `|` are replaced by
-/// `_`.
+/// A [`Queue`] whose items can be removed by id (Curator's `DistributedIdQueue`). In ids, `/` and
+/// `|` are replaced by `_`.
 ///
 /// ```no_run
 /// # async fn example(client: oxkeeper_client::Client) -> Result<(), oxkeeper_recipes::QueueError> {
@@ -170,8 +180,9 @@ impl Queue {
             line: Line::new(client, path, item::NAME, Order::Name),
         }
     }
-    /// Appends the items as one node. After cancellation, or an error for which [`ClientError::may_have_happened`] is
-    /// true, they may or may not be queued.
+
+    /// Appends the items as one node. After cancellation, or an error for which
+    /// [`ClientError::may_have_happened`] is true, they may or may not be queued.
     pub async fn put<I: AsRef<[u8]>>(
         &self,
         items: impl IntoIterator<Item = I>,
@@ -187,6 +198,7 @@ impl PriorityQueue {
             line: Line::new(client, path, item::NAME, Order::NewestFirst),
         }
     }
+
     /// Like [`Queue::put`]. Lower numbers are delivered first, and equal ones in insertion order.
     pub async fn put<I: AsRef<[u8]>>(
         &self,
@@ -206,6 +218,7 @@ impl DelayQueue {
             line: Line::new(client, path, item::NAME, Order::Due),
         }
     }
+
     /// Like [`Queue::put`]. The items become available at `due`, with millisecond precision.
     pub async fn put<I: AsRef<[u8]>>(
         &self,
@@ -228,6 +241,7 @@ impl IdQueue {
             line: Line::new(client, path, item::NAME, Order::WithoutId),
         }
     }
+
     /// Like [`Queue::put`], with an id for [`IdQueue::remove`].
     pub async fn put<I: AsRef<[u8]>>(
         &self,
@@ -238,8 +252,9 @@ impl IdQueue {
             .put(&item::with_id(id), &item::to_bytes(items))
             .await
     }
-    /// Removes all nodes with this id, even leased ones, and returns their number. If cancelled, some may have been
-    /// removed.
+
+    /// Removes all nodes with this id, even leased ones, and returns their number. If cancelled,
+    /// some may have been removed.
     pub async fn remove(&self, id: &str) -> Result<usize, ClientError> {
         let wanted = item::with_id(id);
         let mut removed = 0;
@@ -256,9 +271,10 @@ impl IdQueue {
 macro_rules! consumer {
     ($($queue:ident)*) => {$(
         impl $queue {
-            /// Waits for a node, removes it and returns its items. Fails if the session ends or the node is
-            /// [damaged](QueueError::Damaged). After a connection loss, two consumers may receive the same node. Not
-            /// cancel safe: a node may be lost. [`lease`](Self::lease) avoids that.
+            /// Waits for a node, removes it and returns its items. Fails if the session ends or the
+            /// node is [damaged](QueueError::Damaged). After a connection loss, two consumers may
+            /// receive the same node. Not cancel safe: a node may be lost. [`lease`](Self::lease)
+            /// avoids that.
             pub async fn take(&self) -> Result<Vec<Vec<u8>>, QueueError> {
                 self.line.take().await?.items()
             }
@@ -266,8 +282,8 @@ macro_rules! consumer {
             pub async fn poll(&self) -> Result<Option<Vec<Vec<u8>>>, QueueError> {
                 self.line.poll().await?.map(|taken| taken.items()).transpose()
             }
-            /// Waits for an unleased node and leases it. `locks` is Curator's lock path and must be the same for all
-            /// consumers. Cancel safe.
+            /// Waits for an unleased node and leases it. `locks` is Curator's lock path and must be
+            /// the same for all consumers. Cancel safe.
             pub async fn lease(&self, locks: &str) -> Result<Lease, QueueError> {
                 lease::wait(&self.line, locks).await
             }

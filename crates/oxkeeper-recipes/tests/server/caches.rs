@@ -1,5 +1,5 @@
-//! Caches against a real server: they match the tree through changes, outages and restarts, and report when they may be
-//! stale.
+//! Caches against a real server: they match the tree through changes, outages and restarts, and
+//! report when they may be stale.
 
 use crate::common::*;
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, SessionState, retry};
@@ -100,6 +100,7 @@ impl Follower {
             CacheEvent::State(state) => self.states.push(state),
         }
     }
+
     async fn until(&mut self, events: &mut CacheEvents, mut check: impl FnMut(&Follower) -> bool) {
         while !check(self) {
             self.take(soon("event", events.next()).await.expect("more events"));
@@ -448,7 +449,8 @@ async fn a_cache_fails_over_when_servers_are_killed() {
     other.close().await.unwrap();
 }
 
-/// A node may be recreated between two reads, one of which saw it missing. The cache must keep following it.
+/// A node may be recreated between two reads, one of which saw it missing. The cache must keep
+/// following it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_recreated_node_is_followed_without_persistent_watches() {
     let server = start("");

@@ -1,4 +1,5 @@
-//! Locks, leader election and shared values against a real server: mutual exclusion, fairness, and outages.
+//! Locks, leader election and shared values against a real server: mutual exclusion, fairness, and
+//! outages.
 
 use crate::common::*;
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, SessionState};
@@ -91,7 +92,8 @@ async fn a_lock_has_one_owner_at_a_time_and_fences_that_grow() {
     );
 }
 
-/// As with Curator, the data tells an operator which host waits. It is empty if the host has only a loopback address.
+/// As with Curator, the data tells an operator which host waits. It is empty if the host has only a
+/// loopback address.
 #[tokio::test]
 async fn a_lock_node_holds_the_hosts_address_by_default() {
     let server = start("");

@@ -1,5 +1,5 @@
-//! Persistent nodes, group membership and service discovery against a real server, through deletions, outages and
-//! session expiry.
+//! Persistent nodes, group membership and service discovery against a real server, through
+//! deletions, outages and session expiry.
 
 use crate::common::*;
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, SessionState};

@@ -1,5 +1,5 @@
-//! Failures known from other recipe libraries: two leaders, another session's node, a late callback, an unobserved
-//! state, a spurious wake-up, and leaked watches.
+//! Failures known from other recipe libraries: two leaders, another session's node, a late
+//! callback, an unobserved state, a spurious wake-up, and leaked watches.
 
 use crate::common::*;
 use oxkeeper_client::{Client, CreateMode, OneShotWatch, SessionState, Watched};
@@ -23,8 +23,8 @@ async fn through(proxy: &Proxy) -> Client {
         .unwrap()
 }
 
-/// CURATOR-1211, CURATOR-1137: a leader that reconnects in time continues or stops, and never leads at the same time as
-/// its successor.
+/// CURATOR-1211, CURATOR-1137: a leader that reconnects in time continues or stops, and never leads
+/// at the same time as its successor.
 #[tokio::test]
 async fn two_leaders_after_a_reconnect() {
     let server = start("tickTime=200");
@@ -37,7 +37,8 @@ async fn two_leaders_after_a_reconnect() {
             let election = election(round % 2);
             async move { election.lead().await.unwrap() }
         });
-        // It reconnects before its session expires. Whatever the outcome, there are never two leaders.
+        // It reconnects before its session expires. Whatever the outcome, there are never two
+        // leaders.
         let proxy = &gates[(round - 1) % 2];
         proxy.cut();
         tokio::time::sleep(Duration::from_millis(50 * (round as u64 % 4))).await;
@@ -61,8 +62,8 @@ async fn two_leaders_after_a_reconnect() {
     }
 }
 
-/// CURATOR-1018: after a create whose response was lost, the node with its ID belongs to a closing session, and must
-/// not be adopted.
+/// CURATOR-1018: after a create whose response was lost, the node with its ID belongs to a closing
+/// session, and must not be adopted.
 #[tokio::test]
 async fn a_protected_create_that_finds_the_node_of_the_closing_session() {
     let server = start("");
@@ -174,7 +175,8 @@ async fn an_abandoned_attempt_does_not_affect_the_next() {
     }
 }
 
-/// CURATOR-980: everything that depends on the session reports a lost connection before the session can expire.
+/// CURATOR-980: everything that depends on the session reports a lost connection before the session
+/// can expire.
 #[tokio::test]
 async fn suspended_is_not_ignored() {
     let server = start("tickTime=200");
@@ -261,7 +263,8 @@ async fn a_spurious_wake_up_at_a_barrier() {
     two.unwrap();
 }
 
-/// CURATOR GH-1292: a dropped watch is removed from the server, without removing one that is still awaited.
+/// CURATOR GH-1292: a dropped watch is removed from the server, without removing one that is still
+/// awaited.
 #[tokio::test]
 async fn a_dropped_watch_is_removed_from_the_server() {
     let server = start("");

@@ -43,7 +43,8 @@ pub(super) fn advise(
     let keep = |last: Zxid| format!("`oxkeeper resolve --keep {last} {config}`");
     let unchanged = "No data was changed. Check the data volumes and the server lines";
     let discard = format!(
-        "To give up this server's data, run `oxkeeper resolve --discard {config}`, which keeps a copy"
+        "To give up this server's data, run `oxkeeper resolve --discard {config}`, which keeps a \
+         copy"
     );
 
     let working = those(&|status| status.is_serving && !may_join(own, status));
@@ -55,8 +56,9 @@ pub(super) fn advise(
     {
         let keep = keep(own.last_logged);
         return Some(Advice::OtherHistory(format!(
-            "{}. A quorum serves the other history, so this server stays out. {unchanged}. {discard}. To serve it \
-             instead and lose the quorum's writes, stop the other servers, run {keep} and start them again",
+            "{}. A quorum serves the other history, so this server stays out. {unchanged}. \
+             {discard}. To serve it instead and lose the quorum's writes, stop the other servers, \
+             run {keep} and start them again",
             both(other)
         )));
     }
@@ -82,9 +84,9 @@ pub(super) fn advise(
         .collect();
     if !opaque.is_empty() && !absent.is_empty() {
         return Some(Advice::Waiting(format!(
-            "{} went back to ZooKeeper and reached an epoch that this server does not know, so the data there may be \
-             another ensemble's. Start {}. If that is not possible and the data is right, run `oxkeeper resolve \
-             --discard {config}` here, which keeps a copy",
+            "{} went back to ZooKeeper and reached an epoch that this server does not know, so \
+             the data there may be another ensemble's. Start {}. If that is not possible and the \
+             data is right, run `oxkeeper resolve --discard {config}` here, which keeps a copy",
             list(&opaque),
             list(&absent)
         )));
@@ -101,8 +103,8 @@ pub(super) fn advise(
     // It has not restarted by itself.
     if let Some(best) = verdict.resumes {
         return Some(Advice::Waiting(format!(
-            "server {} has the most data, but less than it had synced. Check its volumes. If the rest is lost for \
-             good, run {} there",
+            "server {} has the most data, but less than it had synced. Check its volumes. If the \
+             rest is lost for good, run {} there",
             best.0,
             keep(statuses[&best].last_logged)
         )));
@@ -110,19 +112,21 @@ pub(super) fn advise(
     if let Some(other) = forked.iter().find(|other| statuses[other].is_chosen) {
         let both = both(other);
         return Some(Advice::Waiting(format!(
-            "{both}. That server was kept, but so was another, or too few are running. Only one history can win. {discard}"
+            "{both}. That server was kept, but so was another, or too few are running. Only one \
+             history can win. {discard}"
         )));
     }
     if let Some(other) = forked.first() {
         return Some(Advice::OtherHistory(format!(
-            "{}. The two have forked. {unchanged}, and start every voter. {discard}. To serve it instead and lose \
-             the other history's writes, run {}",
+            "{}. The two have forked. {unchanged}, and start every voter. {discard}. To serve it \
+             instead and lose the other history's writes, run {}",
             both(other),
             keep(own.last_logged)
         )));
     }
     if verdict.is_fork {
-        let text = "the other servers hold histories that have forked. Their logs name the commands to choose one";
+        let text = "the other servers hold histories that have forked. Their logs name the \
+                    commands to choose one";
         return Some(Advice::Waiting(text.to_owned()));
     }
     let (best, status) = readable.max_by_key(|(_, status)| (!status.is_empty, rank(status)))?;
@@ -138,8 +142,8 @@ pub(super) fn advise(
         .any(|a| statuses.values().any(|b| faces_standalone(a, b)));
     ((!verdict.doubtful.is_empty() || any_standalone) && !absent.is_empty()).then(|| {
         Advice::Waiting(format!(
-            "{cause}, and {} may hold more than the others. Start or repair what is missing. If it is lost for good, \
-             run {} on server {}",
+            "{cause}, and {} may hold more than the others. Start or repair what is missing. If \
+             it is lost for good, run {} on server {}",
             list(&absent),
             keep(status.last_logged),
             best.0

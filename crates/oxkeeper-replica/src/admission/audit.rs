@@ -1,7 +1,8 @@
 //! Finds out whether this server has diverged.
 //!
-//! A digest mismatch does not show which server is wrong. So the server that detects one requests the statuses of all
-//! voters, and [`audit`] decides. The request makes them compare too, which is how a leader finds out.
+//! A digest mismatch does not show which server is wrong. So the server that detects one requests
+//! the statuses of all voters, and [`audit`] decides. The request makes them compare too, which is
+//! how a leader finds out.
 
 use super::ledger::{checkpoints_of, position_of};
 use super::verdict::Servers;
@@ -13,6 +14,7 @@ use std::collections::BTreeMap;
 
 /// A voter that is connected but frozen must not keep this server from admitting clients.
 const WITHHOLD_MAX: Millis = Millis(600);
+
 /// A voter that has not reported by then counts as absent. It is also the pause between two audits.
 const RESPONSE_MAX: Millis = Millis(2000);
 
@@ -45,7 +47,8 @@ pub(super) struct Auditor {
     is_suspicious: bool,
     /// A transaction's digest has differed in this role.
     has_mismatch: bool,
-    /// Clients are refused at most once per role, in case the mismatches are ZooKeeper's and never end.
+    /// Clients are refused at most once per role, in case the mismatches are ZooKeeper's and never
+    /// end.
     has_withheld: bool,
     pub is_withheld: bool,
     /// When the current audit began, and the voters that have reported since.
@@ -114,7 +117,8 @@ impl Auditor {
                 Some(status)
                     if status.is_degraded
                         || (status.is_empty && status.position.zxid.counter() == 0) => {}
-                // A voter that cannot join, as with wrong server lines, never reaches a comparable zxid.
+                // A voter that cannot join, as with wrong server lines, never reaches a comparable
+                // zxid.
                 Some(status) if is_late && !status.is_serving && agrees(&own, status).is_none() => {
                 }
                 Some(status) if status.position.digest != 0 => {

@@ -1,8 +1,8 @@
-//! Ends a `resolve --keep` that the ensemble has overtaken. The operator gave up the writes that existed at the time,
-//! and no later ones.
+//! Ends a `resolve --keep` that the ensemble has overtaken. The operator gave up the writes that
+//! existed at the time, and no later ones.
 //!
-//! Only the chosen server decides this. It sees the status of each learner before it leads, and any quorum includes a
-//! voter that has logged a committed write.
+//! Only the chosen server decides this. It sees the status of each learner before it leads, and any
+//! quorum includes a voter that has logged a committed write.
 
 use super::Admission;
 use super::verdict::Servers;

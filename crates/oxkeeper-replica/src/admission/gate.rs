@@ -1,4 +1,5 @@
-//! Records the peers' statuses, and keeps the notifications and handshakes that the verdict excludes away from Zab.
+//! Records the peers' statuses, and keeps the notifications and handshakes that the verdict
+//! excludes away from Zab.
 
 use super::joining::{self, Plan};
 use super::lineage::{Relation, is_other_cluster, may_join, relation};
@@ -17,9 +18,11 @@ use oxkeeper_zab::{Event, Input, LinkId, Zab};
 
 pub(super) const KEEPS_A_COPY: &str =
     "This server will copy the leader's data and keep its own files in a replaced-* directory";
+
 const OTHER_HISTORY: &str = "its data does not belong to this server's history";
 
-/// Remembered as the directory of a member that has none, once it has shown an epoch that this ensemble never had.
+/// Remembered as the directory of a member that has none, once it has shown an epoch that this
+/// ensemble never had.
 const STRAY_DIRECTORY: u64 = u64::MAX;
 
 /// Why an input does not reach Zab.
@@ -102,7 +105,8 @@ impl Admission {
                 self.check_leader(cx, zab, *epoch, status.as_ref())
                     .map_err(|why| refuse(cx, *link, why))
             }
-            // Creating a node needs a committed session, so only a leader that never had this history requests this.
+            // Creating a node needs a committed session, so only a leader that never had this
+            // history requests this.
             Input::Packet {
                 link,
                 packet: Packet::Trunc { zxid },
@@ -277,7 +281,8 @@ impl Admission {
             .map_or(Relation::Shared, |status| relation(&own, status));
         let is_looking = vote.state == PeerState::Looking;
         let is_admitted = match &status {
-            // With a leader, Zab only responds, and learns whether the voters have left that leader.
+            // With a leader, Zab only responds, and learns whether the voters have left that
+            // leader.
             _ if self.leader.is_some() => {
                 relation != Relation::Forked || status.as_ref().is_some_and(|s| may_join(s, &own))
             }
@@ -414,8 +419,9 @@ impl Admission {
         }
         if !std::mem::replace(&mut self.has_refused_emptying, true) {
             let text = format!(
-                "the leader would leave this server without any of its nodes, so this server stays out. Check the data \
-                 volumes. To give up this server's data, run `oxkeeper resolve --discard {}`, which keeps a copy",
+                "the leader would leave this server without any of its nodes, so this server \
+                 stays out. Check the data volumes. To give up this server's data, run `oxkeeper \
+                 resolve --discard {}`, which keeps a copy",
                 self.config_file
             );
             cx.signals

@@ -1,4 +1,5 @@
-//! Decides whether a learner follows the leader that has sent LEADERINFO, and how it must be synchronised.
+//! Decides whether a learner follows the leader that has sent LEADERINFO, and how it must be
+//! synchronised.
 
 use super::lineage::{Relation, may_join, relation};
 use super::verdict::Verdict;
@@ -9,13 +10,15 @@ use oxkeeper_zab::Participation::{Abstainer, Candidate, Supporter};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Plan {
-    /// The leader's transactions may not belong on top of the learner's, whatever their zxids suggest.
+    /// The leader's transactions may not belong on top of the learner's, whatever their zxids
+    /// suggest.
     pub needs_snapshot: bool,
     /// The learner's history has lost, and would otherwise keep the leader from being established.
     pub disowns: bool,
 }
 
-/// `None` if the learner must not follow. With `is_unverified`, another program may have written the end of its log.
+/// `None` if the learner must not follow. With `is_unverified`, another program may have written
+/// the end of its log.
 pub(super) fn plan(
     verdict: &Verdict,
     (me, own): (ServerId, &MemberStatus),
@@ -50,7 +53,8 @@ pub(super) fn plan(
         _ if own.is_degraded => false,
         Tail::Conflicting(_) => true,
         Tail::Unknown if !ours.matches(theirs) && may_differ => true,
-        // After a truncation, no transaction may follow whose digest would show that the rest differs too.
+        // After a truncation, no transaction may follow whose digest would show that the rest
+        // differs too.
         _ => is_unverified && own.last_logged > leader.last_logged,
     };
     let disowns = has_lost && !leader.is_serving && (own.is_degraded || outranks);

@@ -1,8 +1,9 @@
 //! This server's own [`Record`], and the terms and identity that spread with the history.
 //!
-//! A leader announces both in LEADERINFO. Each server stores them just before `currentEpoch`, so whichever server wins a
-//! later election has them. An ensemble that migrates from ZooKeeper gets its identity through the election port instead,
-//! as soon as the members that understand it are a quorum.
+//! A leader announces both in LEADERINFO. Each server stores them just before `currentEpoch`, so
+//! whichever server wins a later election has them. An ensemble that migrates from ZooKeeper gets
+//! its identity through the election port instead, as soon as the members that understand it are a
+//! quorum.
 
 use super::verdict::Servers;
 use crate::admission_io::{
@@ -64,9 +65,11 @@ pub(super) struct Ledger {
     /// The last transaction that this process knows to be committed.
     pub committed: Zxid,
     pub has_served: bool,
-    /// Kept until a repair completes, so that an interrupted one does not make the files count as corrupt.
+    /// Kept until a repair completes, so that an interrupted one does not make the files count as
+    /// corrupt.
     pub rolled_back_to: Option<Zxid>,
-    /// The time of the last write that this process has logged. It may be committed, although the tree lacks it.
+    /// The time of the last write that this process has logged. It may be committed, although the
+    /// tree lacks it.
     logged_write_time: Option<Millis>,
     has_no_files: bool,
     offer: Option<Offer>,
@@ -219,7 +222,8 @@ impl Ledger {
             .clone()
     }
 
-    /// Records a leader's LEADERINFO. With `replaces`, its snapshot replaces a history that it does not continue.
+    /// Records a leader's LEADERINFO. With `replaces`, its snapshot replaces a history that it does
+    /// not continue.
     pub fn on_offer(
         &mut self,
         epoch: Epoch,
@@ -327,7 +331,8 @@ impl Ledger {
         (self.has_served, *unverified_after, *is_trusted, *is_chosen) = (true, None, true, false);
     }
 
-    /// For a leader. Any identity that a quorum has stored is known to it or to one of its peers, so it prefers theirs.
+    /// For a leader. Any identity that a quorum has stored is known to it or to one of its peers,
+    /// so it prefers theirs.
     fn choose_identity(&mut self, origin: Position, company: &Company) -> Option<Identity> {
         let own = self.record.identity;
         let followers = company
@@ -354,7 +359,8 @@ impl Ledger {
             })
     }
 
-    /// While serving under `leader`: takes the next step towards a confirmed identity, and returns the peers to ask.
+    /// While serving under `leader`: takes the next step towards a confirmed identity, and returns
+    /// the peers to ask.
     pub fn advance_identity(
         &mut self,
         tree: &Tree,

@@ -1,4 +1,5 @@
-//! Compares the histories of two members. As long as no operator touches their files, every pair is [`Relation::Shared`].
+//! Compares the histories of two members. As long as no operator touches their files, every pair is
+//! [`Relation::Shared`].
 
 use oxkeeper_types::history::tail::last_common;
 use oxkeeper_types::history::{MemberStatus, Term, TermKind};
@@ -17,14 +18,16 @@ pub(super) enum Relation {
     Forked,
 }
 
-/// What is known to be committed in one history after it has parted from another, by increasing worth.
+/// What is known to be committed in one history after it has parted from another, by increasing
+/// worth.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Surplus {
     /// At most a tail whose fate is unknown, as after any failover.
     None,
     /// Transactions that changed no node.
     Sessions,
-    /// The same, known to a running server or held by a quorum, so their clients may still be there. Or a tail that may be more.
+    /// The same, known to a running server or held by a quorum, so their clients may still be
+    /// there. Or a tail that may be more.
     LiveSessions,
     Changes,
 }
@@ -38,7 +41,8 @@ struct Branch<'a> {
     shared: Zxid,
     /// One of the two has a term of its own. Otherwise one is a prefix of the other.
     has_parted: bool,
-    /// The other side has run standalone since, and this side's tail may still be committed. See [`faces_standalone`].
+    /// The other side has run standalone since, and this side's tail may still be committed. See
+    /// [`faces_standalone`].
     faces_standalone: bool,
 }
 
@@ -66,7 +70,8 @@ impl<'a> Branch<'a> {
         })
     }
 
-    /// The kinds of its own terms that hold a transaction. Only an established leader or a standalone server writes one.
+    /// The kinds of its own terms that hold a transaction. Only an established leader or a
+    /// standalone server writes one.
     fn writers(&self) -> impl Iterator<Item = TermKind> {
         let ends = self
             .terms
@@ -102,7 +107,8 @@ impl<'a> Branch<'a> {
     }
 }
 
-/// A member's place in Zab's order. Files that were rolled back or copied prove no epoch beyond their last transaction.
+/// A member's place in Zab's order. Files that were rolled back or copied prove no epoch beyond
+/// their last transaction.
 pub(super) fn rank(member: &MemberStatus) -> (Epoch, Zxid, bool) {
     let epoch = if member.is_degraded || member.is_doubtful {
         member.last_logged.epoch()
@@ -120,9 +126,11 @@ pub(super) fn ends_standalone(member: &MemberStatus) -> bool {
         .is_some_and(|term| term.kind == TermKind::Standalone)
 }
 
-/// Whether `other` has run standalone, and nothing since shows that the tail of `member` was abandoned.
+/// Whether `other` has run standalone, and nothing since shows that the tail of `member` was
+/// abandoned.
 ///
-/// Only an election shows that, and only until `member` enters a later epoch, whose leader commits the tail.
+/// Only an election shows that, and only until `member` enters a later epoch, whose leader commits
+/// the tail.
 pub(super) fn faces_standalone(member: &MemberStatus, other: &MemberStatus) -> bool {
     ends_standalone(other)
         || Branch::of(member, other).is_some_and(|branch| branch.faces_standalone)
@@ -171,7 +179,8 @@ fn decided_by(order: Ordering) -> Relation {
     }
 }
 
-/// One of them is new, restored or foreign, has run ZooKeeper, has lost its hidden files, or is many terms behind.
+/// One of them is new, restored or foreign, has run ZooKeeper, has lost its hidden files, or is
+/// many terms behind.
 fn without_common_term(a: &MemberStatus, b: &MemberStatus) -> Relation {
     let either = |test: fn(&MemberStatus, &MemberStatus) -> bool| test(a, b) || test(b, a);
     let id = |member: &MemberStatus| member.identity.map(|identity| identity.id);
@@ -222,8 +231,9 @@ fn without_common_term(a: &MemberStatus, b: &MemberStatus) -> Relation {
     }
 }
 
-/// Whether `empty` may continue the history of `other` without its nodes, which were never committed. ZooKeeper leaves no
-/// terms that would show it. An ensemble that Oxkeeper has started on empty volumes has its origin in epoch 0.
+/// Whether `empty` may continue the history of `other` without its nodes, which were never
+/// committed. ZooKeeper leaves no terms that would show it. An ensemble that Oxkeeper has started
+/// on empty volumes has its origin in epoch 0.
 fn may_have_dropped(empty: &MemberStatus, other: &MemberStatus) -> bool {
     let began_in_zookeeper = empty
         .identity
@@ -261,7 +271,8 @@ pub(super) fn leads(leader: &MemberStatus, follower: &MemberStatus) -> bool {
     }
 }
 
-/// Whether `member` joins the quorum with which `serving` serves. It does unless another quorum has committed more in it.
+/// Whether `member` joins the quorum with which `serving` serves. It does unless another quorum has
+/// committed more in it.
 pub(super) fn may_join(member: &MemberStatus, serving: &MemberStatus) -> bool {
     match (Branch::of(member, serving), relation(serving, member)) {
         (Some(branch), _) => {

@@ -1,7 +1,9 @@
-//! Decides which members may elect and follow each other after an operator has replaced, emptied or mixed up their files.
+//! Decides which members may elect and follow each other after an operator has replaced, emptied or
+//! mixed up their files.
 //!
-//! Zab assumes that nobody does, and cannot notice it, because every ensemble counts the same zxids. So members exchange a
-//! [`MemberStatus`]. A message that is not admitted is dropped, which Zab tolerates.
+//! Zab assumes that nobody does, and cannot notice it, because every ensemble counts the same
+//! zxids. So members exchange a [`MemberStatus`]. A message that is not admitted is dropped, which
+//! Zab tolerates.
 //!
 //! | Module | Job |
 //! |---|---|
@@ -51,6 +53,7 @@ use verdict::{Evidence, Servers, Verdict};
 /// The pause between two requests for statuses doubles within these limits.
 const POLL_MIN: Millis = Millis(10);
 const POLL_MAX: Millis = Millis(2000);
+
 /// Advice is given only if it holds for this long, because members start one after the other.
 const ADVICE_DELAY: Millis = Millis(1000);
 
@@ -79,7 +82,8 @@ pub(crate) struct Admission {
     with_handshake: Option<(LinkId, MemberStatus)>,
     verdict: Verdict,
     judged: Option<Judged>,
-    /// [`Verdict::may_lose`] when this server was elected. Its learners are repaired by the time it serves.
+    /// [`Verdict::may_lose`] when this server was elected. Its learners are repaired by the time it
+    /// serves.
     may_have_lost: bool,
     leader: Option<ServerId>,
     is_serving: bool,
@@ -224,8 +228,8 @@ impl Admission {
             && self.leader == Some(self.me)
         {
             let text = format!(
-                "this server leads with the data up to zxid {}. Later writes may have been lost with the data of other \
-                 servers, or were given up by the operator",
+                "this server leads with the data up to zxid {}. Later writes may have been lost \
+                 with the data of other servers, or were given up by the operator",
                 zab.last_logged()
             );
             actions.push(Action::Report(Finding::PossibleLoss, text));
@@ -256,8 +260,8 @@ impl Admission {
         self.is_due |= self.deadline.is_none();
     }
 
-    /// Zab has started the repair that was requested.
-    /// A snapshot that was requested for another reason does not replace a repair in which this server must abstain.
+    /// Zab has started the repair that was requested. A snapshot that was requested for another
+    /// reason does not replace a repair in which this server must abstain.
     pub fn on_repair_started(&mut self, is_degraded: bool) {
         self.repair.take_if(|abstain| is_degraded || !*abstain);
     }
@@ -489,8 +493,9 @@ impl Admission {
         let evidence = match outcome {
             None => return,
             Some(Outcome::BeyondRepair) => {
-                let text = "this server's tree differs from its quorum's again after a repair, so it refuses clients. Check \
-                            its memory, and compare its configuration with the leader's";
+                let text = "this server's tree differs from its quorum's again after a repair, so \
+                            it refuses clients. Check its memory, and compare its configuration \
+                            with the leader's";
                 return cx
                     .signals
                     .admission

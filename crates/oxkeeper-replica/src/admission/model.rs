@@ -1,9 +1,12 @@
-//! Checks [`judge`] and [`plan`] in every reachable state of a small ensemble, by breadth-first search.
+//! Checks [`judge`] and [`plan`] in every reachable state of a small ensemble, by breadth-first
+//! search.
 //!
-//! Servers crash and start in any order. Each running server judges the statuses of all that run, and votes for the best
-//! candidate that its verdict allows. Synchronisation compares only zxids, as Zab does, so a wrong plan blends two logs.
+//! Servers crash and start in any order. Each running server judges the statuses of all that run,
+//! and votes for the best candidate that its verdict allows. Synchronisation compares only zxids,
+//! as Zab does, so a wrong plan blends two logs.
 //!
-//! Longer than most: it is one test, whose properties are checked inside the steps that could break them.
+//! Longer than most: it is one test, whose properties are checked inside the steps that could break
+//! them.
 
 use super::joining::plan;
 use super::lineage::{Relation, relation};
@@ -65,6 +68,7 @@ enum Operation {
 }
 
 use Operation::*;
+
 const OPERATIONS: [Operation; 8] = [
     Wipe,
     MoveWithoutHiddenFiles,
@@ -433,7 +437,8 @@ impl Model {
             })
     }
 
-    /// What running servers do at once: they note each other's directories, and rolled-back files that win are accepted.
+    /// What running servers do at once: they note each other's directories, and rolled-back files
+    /// that win are accepted.
     fn settle(&self, world: &mut World) {
         let verdict = self.verdict(world);
         let serving = world.running(Member::is_serving);
@@ -497,7 +502,8 @@ impl Model {
         if is_snapshot || tail(&own.terms, own.last_logged, &leader.1.terms) != Tail::Expendable {
             member.copies |= dropped;
         }
-        // DIFF if the leader knows the last zxid; otherwise TRUNC or SNAP, which both end with the leader's log.
+        // DIFF if the leader knows the last zxid; otherwise TRUNC or SNAP, which both end with the
+        // leader's log.
         let known = theirs
             .log
             .iter()
@@ -672,8 +678,9 @@ impl Model {
             & world.committed
     }
 
-    /// All voters run, and the committed writes in their logs have not forked. Once a second quorum or a standalone server
-    /// has written, nothing shows whether a proposal was committed, so those count too.
+    /// All voters run, and the committed writes in their logs have not forked. Once a second quorum
+    /// or a standalone server has written, nothing shows whether a proposal was committed, so those
+    /// count too.
     fn must_elect(&self, world: &World) -> bool {
         let entries = || world.members.iter().flat_map(|member| &member.log);
         let all = entries().fold(0, |all, (_, write)| all | write)
@@ -892,8 +899,8 @@ impl Model {
         Ok(())
     }
 
-    /// Returns the number of states, or a shortest sequence of steps that breaks a property. The search starts after
-    /// `opening`, which counts towards the bounds.
+    /// Returns the number of states, or a shortest sequence of steps that breaks a property. The
+    /// search starts after `opening`, which counts towards the bounds.
     fn explore(&self, opening: &[Step]) -> Result<usize, String> {
         let mut start = self.initial();
         for step in opening {

@@ -1,4 +1,5 @@
-//! Decides what a learner must copy before its leader's history replaces it. Only a proof allows deletion.
+//! Decides what a learner must copy before its leader's history replaces it. Only a proof allows
+//! deletion.
 
 use crate::admission_io::Retention;
 use oxkeeper_tree::Tree;
@@ -7,15 +8,16 @@ use oxkeeper_types::Zxid;
 use oxkeeper_types::history::tail::Tail;
 
 impl Retention {
-    /// Before `snapshot` replaces `old`, or else before a truncation to `new_last`: the zxid after which the files must
-    /// be kept, if any. It may visit every node, so the disk thread calls it.
+    /// Before `snapshot` replaces `old`, or else before a truncation to `new_last`: the zxid after
+    /// which the files must be kept, if any. It may visit every node, so the disk thread calls it.
     pub fn kept_after(&self, old: &Tree, snapshot: Option<&Tree>, new_last: Zxid) -> Option<Zxid> {
         self.kept_after_with(old, snapshot, new_last, |new| {
             unproven_after(old, new, self.has_same_leader)
         })
     }
 
-    /// The same for a snapshot that may be an outline. `compare` takes the place of [`unproven_after`].
+    /// The same for a snapshot that may be an outline. `compare` takes the place of
+    /// [`unproven_after`].
     pub fn kept_after_with(
         &self,
         old: &Tree,
@@ -24,7 +26,8 @@ impl Retention {
         compare: impl FnOnce(&Tree) -> Option<Zxid>,
     ) -> Option<Zxid> {
         let shared = match (self.tail, snapshot) {
-            // Content outranks the terms. An uncommitted tail may have deleted a node, so only a prefix can be refuted.
+            // Content outranks the terms. An uncommitted tail may have deleted a node, so only a
+            // prefix can be refuted.
             (Tail::Expendable, Some(new)) if self.is_prefix && contradicts(old, new) => {
                 Some(Zxid::NONE)
             }

@@ -459,7 +459,8 @@ fn write_at(time: i64) -> TxnEntry {
     )
 }
 
-/// Whether server 2, which was kept, overrules the longer history of server 1. The arguments are times.
+/// Whether server 2, which was kept, overrules the longer history of server 1. The arguments are
+/// times.
 fn decision_holds(chosen_at: Option<i64>, own_write: i64, peer_write: Option<i64>) -> bool {
     let zab = zab_at(zxid(1, 5));
     let mut tree = Tree::new(Default::default());

@@ -1,5 +1,5 @@
-//! The rule that decides which history wins: one function of the statuses of the voters that are present. Members with
-//! the same evidence therefore agree. `docs/ZAB.md` gives the argument.
+//! The rule that decides which history wins: one function of the statuses of the voters that are
+//! present. Members with the same evidence therefore agree. `docs/ZAB.md` gives the argument.
 
 use super::lineage::{
     Relation, ends_standalone, faces_standalone, leads, rank, relation, shared_until,
@@ -16,7 +16,8 @@ pub(super) struct Evidence<'a> {
     pub voters: &'a Servers,
     pub is_quorum: &'a dyn Fn(&Servers) -> bool,
     pub statuses: BTreeMap<ServerId, &'a MemberStatus>,
-    /// ZooKeeper and release 0.1.0 report no status. This is the highest epoch that their votes allow.
+    /// ZooKeeper and release 0.1.0 report no status. This is the highest epoch that their votes
+    /// allow.
     pub opaque: BTreeMap<ServerId, Epoch>,
 }
 
@@ -160,9 +161,11 @@ fn is_doubtful(evidence: &Evidence, id: ServerId) -> bool {
     member.is_degraded || member.is_doubtful || witnesses().any(is_replaced)
 }
 
-/// Each status as it was reported, and with what the others add to it: a transaction that a quorum holds is committed.
+/// Each status as it was reported, and with what the others add to it: a transaction that a quorum
+/// holds is committed.
 ///
-/// A member gives up its history only if both agree, because its leader's handshake shows it only the former.
+/// A member gives up its history only if both agree, because its leader's handshake shows it only
+/// the former.
 struct Comparison<'a> {
     statuses: BTreeMap<ServerId, &'a MemberStatus>,
     completed: BTreeMap<ServerId, MemberStatus>,
@@ -176,7 +179,8 @@ impl<'a> Comparison<'a> {
             statuses,
             ..
         } = evidence;
-        // No quorum took part in a standalone run, so the tail that it overlaps may have been on any voter that is absent or replaced.
+        // No quorum took part in a standalone run, so the tail that it overlaps may have been on
+        // any voter that is absent or replaced.
         let complete = |member: &MemberStatus| {
             let any_standalone = statuses
                 .values()
@@ -276,7 +280,8 @@ impl<'a> Comparison<'a> {
         })
     }
 
-    /// The longest history, unless it has forked from a supporter of another. Then only a side that has been serving wins.
+    /// The longest history, unless it has forked from a supporter of another. Then only a side that
+    /// has been serving wins.
     fn best(&self, contenders: &Servers, pool: &Servers) -> Option<ServerId> {
         let merit = |id: &ServerId| {
             (
@@ -293,7 +298,8 @@ impl<'a> Comparison<'a> {
             let mut others = side
                 .iter()
                 .flat_map(|contender| self.supporters(*contender, pool));
-            // A copy without hidden files can seem to contain both sides of a fork, which no history does.
+            // A copy without hidden files can seem to contain both sides of a fork, which no
+            // history does.
             let own = self.supporters(best, pool);
             let spans_fork = own.iter().any(|a| own.iter().any(|b| are_forked(*a, *b)));
             !others.any(|other| are_forked(best, other))

@@ -6,14 +6,16 @@ use oxkeeper_types::acl::is_open_acl;
 use oxkeeper_types::{Acl, ErrorCode, Id, Perms};
 use std::collections::BTreeSet;
 
-/// With more identities and ACL entries than this, a check indexes the identities instead of comparing every pair.
+/// With more identities and ACL entries than this, a check indexes the identities instead of
+/// comparing every pair.
 const SCAN_MAX: usize = 8;
 
 fn is_anyone(id: &Id) -> bool {
     id.scheme == "world" && id.id == "anyone"
 }
 
-/// Whether `acl` grants `caller` any of `perms` (`ZooKeeperServer.checkACL`). A missing or empty ACL allows everything.
+/// Whether `acl` grants `caller` any of `perms` (`ZooKeeperServer.checkACL`). A missing or empty
+/// ACL allows everything.
 pub fn allowed(options: &Options, acl: Option<&[Acl]>, perms: Perms, caller: &[Id]) -> bool {
     let Some(acl) = acl else { return true };
     if options.skip_acl || acl.is_empty() {
@@ -36,7 +38,8 @@ pub fn allowed(options: &Options, acl: Option<&[Acl]>, perms: Perms, caller: &[I
     if caller.len().min(acl.len()) <= SCAN_MAX {
         return granted.any(|wanted| matches_caller(&options.auth, wanted, caller));
     }
-    // Digest is the only scheme in which a client can add many identities, and it matches by equality.
+    // Digest is the only scheme in which a client can add many identities, and it matches by
+    // equality.
     let (digests, others): (BTreeSet<&Id>, BTreeSet<&Id>) =
         caller.iter().partition(|id| id.scheme == "digest");
     granted.any(|wanted| {
@@ -61,9 +64,10 @@ fn matches_caller<'a>(
         .any(|id| id.scheme == wanted.scheme && scheme.matches(options, &id.id, &wanted.id))
 }
 
-/// The ACL to store for the one a client sent: duplicates are removed, and `auth` is replaced by the caller's authenticated
-/// identities. Fails with `InvalidAcl` for a null or empty list, an unknown scheme or a malformed id, and with
-/// `MarshallingError` if the expansion cannot fit in a transaction.
+/// The ACL to store for the one a client sent: duplicates are removed, and `auth` is replaced by
+/// the caller's authenticated identities. Fails with `InvalidAcl` for a null or empty list, an
+/// unknown scheme or a malformed id, and with `MarshallingError` if the expansion cannot fit in a
+/// transaction.
 pub fn fixup_acl(
     options: &Options,
     caller: &[Id],
@@ -73,8 +77,9 @@ pub fn fixup_acl(
     ValidAcl::new(options, caller, acl)?.expand(&mut budget)
 }
 
-/// A validated, deduplicated ACL whose `auth` entries are not expanded yet. ZooKeeper reports `InvalidAcl` before `NoAuth`,
-/// so validation must precede authorisation; the expansion, which multiplies the size, follows it.
+/// A validated, deduplicated ACL whose `auth` entries are not expanded yet. ZooKeeper reports
+/// `InvalidAcl` before `NoAuth`, so validation must precede authorisation; the expansion, which
+/// multiplies the size, follows it.
 pub(crate) struct ValidAcl<'a> {
     entries: Vec<Acl>,
     /// What each `auth` entry stands for. Empty if there is no such entry.
@@ -127,7 +132,8 @@ impl<'a> ValidAcl<'a> {
         })
     }
 
-    /// Expands the `auth` entries and charges their encoded size to `budget`. Fails before allocating if they exceed it.
+    /// Expands the `auth` entries and charges their encoded size to `budget`. Fails before
+    /// allocating if they exceed it.
     pub(crate) fn expand(self, budget: &mut usize) -> Result<Vec<Acl>, ErrorCode> {
         if self.identities.is_empty() {
             return Ok(self.entries);

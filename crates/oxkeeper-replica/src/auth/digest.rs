@@ -5,8 +5,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use sha2::Digest;
 
-/// Computes the digest ID for these credentials (`DigestAuthenticationProvider.generateDigest`). Text without a colon
-/// is both the user name and the hash input.
+/// Computes the digest ID for these credentials (`DigestAuthenticationProvider.generateDigest`).
+/// Text without a colon is both the user name and the hash input.
 pub fn digest_id(algorithm: DigestAlgorithm, user_password: &str) -> String {
     let user = user_password.split(':').next().unwrap_or_default();
     let bytes = user_password.as_bytes();

@@ -1,4 +1,5 @@
-//! The ip scheme: an address with an optional prefix length (ZooKeeper's `IPAuthenticationProvider`).
+//! The ip scheme: an address with an optional prefix length (ZooKeeper's
+//! `IPAuthenticationProvider`).
 
 use oxkeeper_types::Id;
 use oxkeeper_types::address::host_text;

@@ -1,7 +1,7 @@
 //! Caches expensive ACL checks for the duration of one request.
 //!
-//! A multi, multiRead or setWatches can name one node tens of thousands of times, and that node's ACL can have as many
-//! entries. With the cache the cost is their sum, not their product.
+//! A multi, multiRead or setWatches can name one node tens of thousands of times, and that node's
+//! ACL can have as many entries. With the cache the cost is their sum, not their product.
 
 use super::allowed;
 use crate::options::Options;
@@ -9,11 +9,13 @@ use hashbrown::HashMap;
 use oxkeeper_types::{Acl, AclList, Id, Perms};
 use std::cell::RefCell;
 
-/// A check with at most this many (entry, identity) pairs, none of them long, is cheaper to repeat than to cache.
+/// A check with at most this many (entry, identity) pairs, none of them long, is cheaper to repeat
+/// than to cache.
 const CHEAP_PAIRS_MAX: usize = 32;
 const CHEAP_ID_BYTES_MAX: usize = 256;
 
-/// Lists are identified by address, because comparing their contents would cost as much as the check.
+/// Lists are identified by address, because comparing their contents would cost as much as the
+/// check.
 type Key = (*const [Acl], Perms, *const [Id]);
 
 #[derive(Default)]
@@ -24,7 +26,8 @@ pub(crate) struct AclMemo {
 }
 
 impl AclMemo {
-    /// Like [`allowed`]. `acl` and `caller` must stay allocated and unchanged for as long as the memo is used.
+    /// Like [`allowed`]. `acl` and `caller` must stay allocated and unchanged for as long as the
+    /// memo is used.
     pub(crate) fn allowed(
         &self,
         options: &Options,
@@ -74,6 +77,7 @@ mod tests {
             .map(|n| Id::new("digest", format!("user{n}:hash")))
             .collect()
     }
+
     fn readable_by(ids: Vec<Id>) -> AclList {
         ids.into_iter()
             .map(|id| Acl::new(Perms::READ, id))

@@ -1,8 +1,8 @@
 //! Authentication schemes, ACL rules and session passwords.
 //!
-//! These are pure functions of [`Id`]s. The I/O layer performs the TLS and SASL exchanges and passes in the resulting
-//! subject or authorization ID. See ZooKeeper's `ProviderRegistry`, `ZooKeeperServer.checkACL` and
-//! `PrepRequestProcessor.fixupACL` (CW233-CW255).
+//! These are pure functions of [`Id`]s. The I/O layer performs the TLS and SASL exchanges and
+//! passes in the resulting subject or authorization ID. See ZooKeeper's `ProviderRegistry`,
+//! `ZooKeeperServer.checkACL` and `PrepRequestProcessor.fixupACL` (CW233-CW255).
 
 mod acl;
 mod digest;
@@ -27,8 +27,9 @@ use std::net::IpAddr;
 /// The scheme of an id that passes every ACL.
 const SUPER: &str = "super";
 
-/// The most that one connection's identities may total, encoded as ACL entries: about 600 typical digest users. They are
-/// copied into every forwarded write and every `auth` ACL entry. An addauth beyond this fails.
+/// The most that one connection's identities may total, encoded as ACL entries: about 600 typical
+/// digest users. They are copied into every forwarded write and every `auth` ACL entry. An addauth
+/// beyond this fails.
 pub(crate) const IDENTITY_BYTES_MAX: usize = 32 << 10;
 
 /// The outcome of an auth packet.
@@ -38,13 +39,13 @@ pub enum AuthVerdict {
     Accepted,
     /// Respond with `AuthFailed`, then close.
     Failed,
-    /// Close without a response, which would make the client give up instead of trying another server (ZooKeeper's
-    /// `EnsembleAuthenticationProvider`).
+    /// Close without a response, which would make the client give up instead of trying another
+    /// server (ZooKeeper's `EnsembleAuthenticationProvider`).
     CloseWithoutReply,
 }
 
-/// Handles an auth packet (xid -4) and adds the proven identities to the connection's `ids`. A null scheme or null auth
-/// data is `None`.
+/// Handles an auth packet (xid -4) and adds the proven identities to the connection's `ids`. A null
+/// scheme or null auth data is `None`.
 pub fn authenticate(
     options: &AuthOptions,
     scheme: Option<&str>,
@@ -80,7 +81,8 @@ pub fn authenticate(
             add_id(ids, ip_id(peer));
             AuthVerdict::Accepted
         }
-        // The TLS handshake has already added this identity if the client presented a valid certificate.
+        // The TLS handshake has already added this identity if the client presented a valid
+        // certificate.
         Scheme::X509 if ids.iter().any(|id| id.scheme == "x509") => AuthVerdict::Accepted,
         // SASL has a request type of its own.
         Scheme::X509 | Scheme::Sasl => AuthVerdict::Failed,
@@ -126,8 +128,9 @@ pub fn add_sasl_ids(options: &AuthOptions, authorization_id: &str, ids: &mut Vec
     }
 }
 
-/// Whether a connection may send requests other than auth packets. With `enforce.auth.enabled` it needs an identity in
-/// one of the enforced schemes (`AuthenticationHelper`); otherwise it gets error -124 and is closed.
+/// Whether a connection may send requests other than auth packets. With `enforce.auth.enabled` it
+/// needs an identity in one of the enforced schemes (`AuthenticationHelper`); otherwise it gets
+/// error -124 and is closed.
 pub fn meets_enforcement(options: &AuthOptions, ids: &[Id]) -> bool {
     options.enforced_schemes.is_empty()
         || ids
@@ -135,8 +138,8 @@ pub fn meets_enforcement(options: &AuthOptions, ids: &[Id]) -> bool {
             .any(|id| options.enforced_schemes.contains(&id.scheme))
 }
 
-/// The whoAmI response: the scheme and user name of each identity. The name is empty if the scheme has no provider,
-/// such as `super` (`AuthUtil.getClientInfos`).
+/// The whoAmI response: the scheme and user name of each identity. The name is empty if the scheme
+/// has no provider, such as `super` (`AuthUtil.getClientInfos`).
 pub fn user_names<'a>(options: &AuthOptions, ids: &'a [Id]) -> Vec<(&'a str, &'a str)> {
     ids.iter()
         .map(|id| {
@@ -148,9 +151,11 @@ pub fn user_names<'a>(options: &AuthOptions, ids: &'a [Id]) -> Vec<(&'a str, &'a
         .collect()
 }
 
-/// The user name of an identity, as other clients and log readers may see it. It is empty if the scheme has no provider.
+/// The user name of an identity, as other clients and log readers may see it. It is empty if the
+/// scheme has no provider.
 ///
-/// A digest credential without a colon or a password is its own user name, so anyone who read that name could log in with it.
+/// A digest credential without a colon or a password is its own user name, so anyone who read that
+/// name could log in with it.
 pub fn public_user_name<'a>(options: &AuthOptions, id: &'a Id) -> &'a str {
     let Some(scheme) = Scheme::known(options, &id.scheme) else {
         return "";
@@ -162,7 +167,8 @@ pub fn public_user_name<'a>(options: &AuthOptions, id: &'a Id) -> &'a str {
     if is_secret { "(hidden)" } else { name }
 }
 
-/// The comma-separated user names for the audit log, or `None` if there are none (`AuthUtil.getUsers`).
+/// The comma-separated user names for the audit log, or `None` if there are none
+/// (`AuthUtil.getUsers`).
 pub fn joined_user_names(options: &AuthOptions, ids: &[Id]) -> Option<String> {
     let names: Vec<&str> = ids
         .iter()

@@ -1,17 +1,19 @@
-//! Session IDs and passwords. Both use ZooKeeper's algorithms, so that a session can move between the servers of a
-//! mixed ensemble (CW039-CW043).
+//! Session IDs and passwords. Both use ZooKeeper's algorithms, so that a session can move between
+//! the servers of a mixed ensemble (CW039-CW043).
 
 use oxkeeper_proto::client::Password;
 use oxkeeper_types::node::{CONTAINER_OWNER, OwnerRules};
 use oxkeeper_types::{Millis, ServerId, SessionId};
 
-/// `ZooKeeperServer.superSecret`. It is public, so these passwords detect confused sessions but do not stop an
-/// attacker.
+/// `ZooKeeperServer.superSecret`. It is public, so these passwords detect confused sessions but do
+/// not stop an attacker.
 const SECRET: i64 = 0xb341_5c00;
+
 /// java.util.Random: a linear congruential generator of 48 bits.
 const MULTIPLIER: u64 = 0x5_deec_e66d;
 const INCREMENT: u64 = 0xb;
 const STATE_MASK: u64 = (1 << 48) - 1;
+
 /// The largest server ID allowed with extended types, where 0xff marks the owner of a TTL node.
 pub const EXTENDED_SERVER_ID_MAX: i64 = 0xfe;
 
@@ -31,8 +33,8 @@ pub fn is_session_password(session: SessionId, password: &[u8]) -> bool {
     session != SessionId::NONE && password == session_password(session)
 }
 
-/// Allocates this server's session IDs. They start from the wall clock, which may step back across a restart, so they
-/// also skip past known sessions that an earlier run may have created.
+/// Allocates this server's session IDs. They start from the wall clock, which may step back across
+/// a restart, so they also skip past known sessions that an earlier run may have created.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionIds {
     next: SessionId,
@@ -65,9 +67,9 @@ impl SessionIds {
         session
     }
 
-    /// Skips past an existing session of this server. An earlier run may also have issued the IDs just after it, to
-    /// sessions that have ended but whose clients still know the password. The next ID therefore jumps ahead, by a
-    /// different amount in each run.
+    /// Skips past an existing session of this server. An earlier run may also have issued the IDs
+    /// just after it, to sessions that have ended but whose clients still know the password. The
+    /// next ID therefore jumps ahead, by a different amount in each run.
     pub fn pass(&mut self, session: SessionId) {
         let server = |id: SessionId| id.0 >> SERVER_SHIFT;
         let next = skip_reserved((((session.0 >> SALT_BITS) + 1) << SALT_BITS) | self.salt);
@@ -82,15 +84,18 @@ impl SessionIds {
 
 /// A jump lands on one of 2^32 IDs, which span about 65 seconds of an ID's timestamp.
 const SALT_BITS: u32 = 32;
+
 /// The server ID is the byte above these bits.
 const SERVER_SHIFT: u32 = 56;
 
-/// The first ID after start-up: the server ID, then the time (`SessionTrackerImpl.initializeNextSessionId`). ZooKeeper
-/// uses the monotonic clock and can repeat IDs after a reboot, so we use the wall clock.
+/// The first ID after start-up: the server ID, then the time
+/// (`SessionTrackerImpl.initializeNextSessionId`). ZooKeeper uses the monotonic clock and can
+/// repeat IDs after a reboot, so we use the wall clock.
 pub(super) fn first_session_id(wall: Millis, server: ServerId, rules: OwnerRules) -> SessionId {
     assert!(
         !rules.extended_types || server.0 <= EXTENDED_SERVER_ID_MAX,
-        "server id {} with extendedTypesEnabled: at most {EXTENDED_SERVER_ID_MAX}, since 255 marks TTL nodes",
+        "server id {} with extendedTypesEnabled: at most {EXTENDED_SERVER_ID_MAX}, since 255 \
+         marks TTL nodes",
         server.0
     );
     let time = (((wall.0 as u64) << 24) >> 8) as i64;

@@ -1,9 +1,11 @@
-//! Authentication schemes: which are enabled, which IDs are valid, and which callers an ACL entry matches.
+//! Authentication schemes: which are enabled, which IDs are valid, and which callers an ACL entry
+//! matches.
 
 use super::{SUPER, ip};
 use crate::options::AuthOptions;
 
-/// A scheme that has a provider in ZooKeeper. `world` and `auth` occur only in ACLs, and `super` only as an identity.
+/// A scheme that has a provider in ZooKeeper. `world` and `auth` occur only in ACLs, and `super`
+/// only as an identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scheme {
     Digest,
@@ -27,7 +29,8 @@ impl Scheme {
         }
     }
 
-    /// Whether an identity in this scheme counts as authenticated. `auth` ACL entries expand to such identities.
+    /// Whether an identity in this scheme counts as authenticated. `auth` ACL entries expand to
+    /// such identities.
     pub const fn is_authenticated(self) -> bool {
         matches!(self, Scheme::Digest | Scheme::X509 | Scheme::Sasl)
     }
@@ -67,7 +70,8 @@ impl Scheme {
     }
 }
 
-/// Requires exactly one colon. Trailing colons do not count, because Java's `split` drops trailing empty parts.
+/// Requires exactly one colon. Trailing colons do not count, because Java's `split` drops trailing
+/// empty parts.
 fn is_valid_digest(id: &str) -> bool {
     id.trim_end_matches(':')
         .bytes()
@@ -76,8 +80,9 @@ fn is_valid_digest(id: &str) -> bool {
         == 1
 }
 
-/// A Kerberos name: `user` or `user/host`, optionally with `@REALM` (ZooKeeper's `KerberosName`). Any name without `@`
-/// is valid. Otherwise it needs exactly one `@`, with at most one slash before it and none after it.
+/// A Kerberos name: `user` or `user/host`, optionally with `@REALM` (ZooKeeper's `KerberosName`).
+/// Any name without `@` is valid. Otherwise it needs exactly one `@`, with at most one slash before
+/// it and none after it.
 fn is_valid_principal(id: &str) -> bool {
     match id.split_once('@') {
         None => true,
@@ -110,7 +115,8 @@ const DN_KEYWORDS: &[&str] = &[
     "SERIALNUMBER",
 ];
 
-/// Follows `X500Principal`: `TYPE=value` parts separated by `,`, `;` or `+`. The empty name is valid.
+/// Follows `X500Principal`: `TYPE=value` parts separated by `,`, `;` or `+`. The empty name is
+/// valid.
 fn is_valid_distinguished_name(name: &str) -> bool {
     name.is_empty()
         || split_unquoted(name)

@@ -1,6 +1,7 @@
 //! Session passwords that only holders of the ensemble's secret can compute.
 //!
-//! A client takes its password from every connect response, so rolling restarts move live sessions from one kind to the next.
+//! A client takes its password from every connect response, so rolling restarts move live sessions
+//! from one kind to the next.
 
 use super::password::{is_session_password, session_password};
 use hmac::{Hmac, KeyInit, Mac};
@@ -42,7 +43,8 @@ impl SessionPasswords {
         }
     }
 
-    /// Lets operators compare servers. No session has the ID that it is derived from, so it is part of no password.
+    /// Lets operators compare servers. No session has the ID that it is derived from, so it is part
+    /// of no password.
     pub fn fingerprints(&self) -> Vec<String> {
         let prefix = |key| {
             *mac(key, SessionId::NONE)
@@ -130,7 +132,8 @@ mod tests {
     fn a_password_is_the_truncated_hmac_of_the_session_id() {
         let passwords = SessionPasswords::new(Require, &["secret"]);
         let password = passwords.issue(SESSION);
-        // From Python's hmac module. Releases must agree on it, or a rolling upgrade loses sessions.
+        // From Python's hmac module. Releases must agree on it, or a rolling upgrade loses
+        // sessions.
         assert_eq!(
             u128::from_be_bytes(password),
             0x552b83d9d627d25f72c9078ab8a32e17

@@ -1,7 +1,8 @@
 //! Global sessions that ended recently.
 //!
-//! A learner can forward a write before it has applied the expiry of its session. With local sessions the leader accepts
-//! unknown sessions, so it needs this set to reject that write, whose client may have lost a lock.
+//! A learner can forward a write before it has applied the expiry of its session. With local
+//! sessions the leader accepts unknown sessions, so it needs this set to reject that write, whose
+//! client may have lost a lock.
 
 use oxkeeper_types::{Millis, SessionId};
 use std::collections::{BTreeSet, VecDeque};

@@ -1,7 +1,8 @@
 //! The requests that a learner has sent to its leader and that have no response yet.
 //!
-//! A session's requests travel in order over one link and are proposed in that order. So a transaction of one of our
-//! sessions belongs to that session's oldest pending request (ZooKeeper's `CommitProcessor.pendingRequests`).
+//! A session's requests travel in order over one link and are proposed in that order. So a
+//! transaction of one of our sessions belongs to that session's oldest pending request (ZooKeeper's
+//! `CommitProcessor.pendingRequests`).
 
 use crate::input::Submitted;
 use crate::pipeline::flight::Origin;
@@ -68,7 +69,8 @@ impl Forwarded {
         origin.unwrap_or(Origin::Elsewhere)
     }
 
-    /// The connection whose request became this transaction. During a suspension that need not be its oldest.
+    /// The connection whose request became this transaction. During a suspension that need not be
+    /// its oldest.
     pub fn connection_of(&self, entry: &TxnEntry) -> Option<ConnId> {
         if matches!(entry.txn, Txn::CreateSession { .. }) {
             return None;

@@ -23,7 +23,8 @@ pub(crate) enum Admission {
         session: SessionId,
         origin: Origin,
     },
-    /// Without move records, only a confirmation round shows that no later leader has a write of the session.
+    /// Without move records, only a confirmation round shows that no later leader has a write of
+    /// the session.
     Confirmation {
         session: SessionId,
         handshake: Handshake,
@@ -31,7 +32,8 @@ pub(crate) enum Admission {
 }
 
 impl Clients {
-    /// Returns what the primary must propose, if anything. This server has everything through `last`.
+    /// Returns what the primary must propose, if anything. This server has everything through
+    /// `last`.
     pub fn on_connect(
         &mut self,
         cx: &mut Step,
@@ -147,8 +149,8 @@ impl Clients {
             .forwards_to(upstream)
             .filter(|_| !self.sessions.is_local(session))
         {
-            // Unread requests of the old connection must not follow the revalidation. They could be applied after
-            // newer ones that the client has sent through another server.
+            // Unread requests of the old connection must not follow the revalidation. They could be
+            // applied after newer ones that the client has sent through another server.
             self.sessions.supersede(session, handshake.conn, cx.out);
             self.forwarded.push_revalidation(session, handshake);
             let request = Revalidate::Ask {
@@ -157,7 +159,8 @@ impl Clients {
             };
             self.send_to_leader(upstream, Packet::Revalidate(request), cx.out);
         } else if self.mode == Mode::ReadOnly && is_replicated(cx.tree, session) {
-            // Only a leader knows whether it is alive (ZooKeeper's `ReadOnlyZooKeeperServer.validateSession`).
+            // Only a leader knows whether it is alive (ZooKeeper's
+            // `ReadOnlyZooKeeperServer.validateSession`).
             cx.out.close(handshake.conn, CloseReason::SessionOfEnsemble);
         } else if self.mode == Mode::ReadOnly || !self.sessions.is_open(session) {
             self.refuse(handshake.conn, handshake.read_only, cx.out);

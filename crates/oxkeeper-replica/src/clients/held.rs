@@ -5,7 +5,8 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{ConnId, Id};
 use std::collections::{BTreeSet, VecDeque};
 
-/// Limits the held requests of learners. Their links cannot be stalled like a client's, because they also carry ACKs and PINGs.
+/// Limits the held requests of learners. Their links cannot be stalled like a client's, because
+/// they also carry ACKs and PINGs.
 const LEARNER_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Debug, Default)]
@@ -14,7 +15,8 @@ pub(crate) struct Held {
     inputs: VecDeque<Input>,
     /// The size of the learners' packets in `inputs`.
     learner_bytes: usize,
-    /// Closed connections. Their handshakes are not replayed, which could take a session from its current connection.
+    /// Closed connections. Their handshakes are not replayed, which could take a session from its
+    /// current connection.
     closed: BTreeSet<ConnId>,
 }
 

@@ -40,7 +40,8 @@ impl Clients {
         self.is_primary() && !self.is_holding()
     }
 
-    /// Ends the local sessions that have expired, and returns the global ones, for which the primary proposes a closeSession.
+    /// Ends the local sessions that have expired, and returns the global ones, for which the
+    /// primary proposes a closeSession.
     pub fn expire(&mut self, cx: &mut Step) -> Vec<SessionId> {
         if self.is_holding() {
             self.close_overdue(cx.now, cx.out);
@@ -62,7 +63,8 @@ impl Clients {
         global
     }
 
-    /// Ends a session ahead of its timeout. Returns the closeSession if this server must propose it.
+    /// Ends a session ahead of its timeout. Returns the closeSession if this server must propose
+    /// it.
     pub fn kill(
         &mut self,
         cx: &mut Step,
@@ -115,7 +117,8 @@ impl Clients {
         self.has_long_lease
     }
 
-    /// Without a lease, clients must move to another server. A leader cannot know who was active meanwhile.
+    /// Without a lease, clients must move to another server. A leader cannot know who was active
+    /// meanwhile.
     pub fn set_has_long_lease(&mut self, cx: &mut Step, has_long_lease: bool) {
         self.has_long_lease = has_long_lease;
         if !has_long_lease {
@@ -144,7 +147,8 @@ impl Clients {
         &mut self.sessions.long_leases
     }
 
-    /// On a new leader: no existing session expires before `end`, or before it has had a full timeout after that.
+    /// On a new leader: no existing session expires before `end`, or before it has had a full
+    /// timeout after that.
     pub fn inherit_sessions(&mut self, tree: &Tree, end: Millis) {
         self.sessions
             .long_leases

@@ -1,8 +1,8 @@
 //! Request ordering for local sessions (`localSessionsEnabled`), which only their own server knows.
 //!
-//! Opening, closing and expiring one takes no transaction. Its writes go to the leader like any other. Before its first
-//! ephemeral node it is upgraded: a createSession precedes the write on the same ordered path, and from then on the
-//! session is global.
+//! Opening, closing and expiring one takes no transaction. Its writes go to the leader like any
+//! other. Before its first ephemeral node it is upgraded: a createSession precedes the write on the
+//! same ordered path, and from then on the session is global.
 
 use crate::input::Submitted;
 use crate::output::Delivery;
@@ -35,8 +35,9 @@ struct InFlight {
 
 /// Finds out whether a leader accepts writes of sessions that it does not know.
 ///
-/// The protocol cannot express this, and during a rolling restart the leader may not have local sessions yet. The probe is a
-/// setData with an invalid path: it changes nothing, and every leader checks the session before the path.
+/// The protocol cannot express this, and during a rolling restart the leader may not have local
+/// sessions yet. The probe is a setData with an invalid path: it changes nothing, and every leader
+/// checks the session before the path.
 #[derive(Debug)]
 pub(super) struct Probe {
     link: LinkId,

@@ -1,11 +1,12 @@
 //! This server's clients: their connections, session ownership, and held and forwarded requests.
 //!
-//! [`Clients`] does not know consensus. Its owner reports role changes, names the link to the leader, and proposes the
-//! writes that it returns. When the leader goes away, [`Clients::disconnect_all`] closes every connection, as ZooKeeper
-//! does, unless [`Clients::suspend`] has kept them open.
+//! [`Clients`] does not know consensus. Its owner reports role changes, names the link to the
+//! leader, and proposes the writes that it returns. When the leader goes away,
+//! [`Clients::disconnect_all`] closes every connection, as ZooKeeper does, unless
+//! [`Clients::suspend`] has kept them open.
 //!
-//! During a suspension, and while a leader transfer has paused writes, clients' inputs queue up and no session expires.
-//! Afterwards the owner replays [`Clients::take_released`] in order.
+//! During a suspension, and while a leader transfer has paused writes, clients' inputs queue up and
+//! no session expires. Afterwards the owner replays [`Clients::take_released`] in order.
 
 mod closed;
 mod forwarded;
@@ -119,7 +120,8 @@ pub(crate) struct Clients {
     role_mode: Mode,
     /// Differs from `role_mode` during a suspension and in read-only mode.
     mode: Mode,
-    /// `keepConnectionsOnLeaderLoss`: unanswered requests are retained, and a leader logs session moves.
+    /// `keepConnectionsOnLeaderLoss`: unanswered requests are retained, and a leader logs session
+    /// moves.
     keeps_connections: bool,
     suspension: Option<Suspension>,
     sessions: Sessions,
@@ -133,7 +135,8 @@ pub(crate) struct Clients {
     resumptions: Resumptions,
     lease: ServerLease,
     has_long_lease: bool,
-    /// On a learner: the sessions that were active since the last PING response, with their timeouts.
+    /// On a learner: the sessions that were active since the last PING response, with their
+    /// timeouts.
     touched: BTreeMap<SessionId, Millis>,
     is_paused: bool,
     held: Held,
@@ -311,7 +314,8 @@ impl Clients {
         &self.held
     }
 
-    /// Returns the input unless it is a client's and has to wait. Nothing overtakes inputs that are still to be replayed.
+    /// Returns the input unless it is a client's and has to wait. Nothing overtakes inputs that are
+    /// still to be replayed.
     pub fn admit(&mut self, now: Now, input: Input) -> Option<Input> {
         // A request keeps its session alive even while it is held.
         if let Input::Submit(request) = &input {

@@ -1,11 +1,11 @@
 //! Gives each [`PipelinedRead`] its place among its connection's writes and syncs.
 //!
-//! A read is *due* once all earlier requests have their responses. It is served as late as possible: just before the
-//! connection's next write is applied or its next sync is answered, or else when nothing is left to apply. So it also sees
-//! every commit that arrived before it.
+//! A read is *due* once all earlier requests have their responses. It is served as late as
+//! possible: just before the connection's next write is applied or its next sync is answered, or
+//! else when nothing is left to apply. So it also sees every commit that arrived before it.
 //!
-//! During a suspension, a read is still evaluated before the next write is applied. Its response and its watch are deferred
-//! with that write, and it waits again if the write is truncated.
+//! During a suspension, a read is still evaluated before the next write is applied. Its response
+//! and its watch are deferred with that write, and it waits again if the write is truncated.
 
 use super::{Clients, Deferred};
 use crate::options::Options;
@@ -147,8 +147,8 @@ impl Clients {
         !self.reads.is_empty() && !self.reads.due.is_empty() && self.mode != Mode::Looking
     }
 
-    /// Counts the response to a write or sync. Returns false if it must be withheld, because it would overtake a read that
-    /// could not be served, as when the session has ended.
+    /// Counts the response to a write or sync. Returns false if it must be withheld, because it
+    /// would overtake a read that could not be served, as when the session has ended.
     #[inline]
     pub(super) fn admit_response(&mut self, conn: ConnId, out: &mut Outputs) -> bool {
         let Some(queue) = self.reads.queues.get_mut(&conn) else {
@@ -173,8 +173,8 @@ impl Clients {
         self.sessions.session_of(conn).is_some() && !out.withholds(conn)
     }
 
-    /// Serves the reads that precede the next due item of `flight`, or all due reads if there is none. It takes their work
-    /// from `budget`. If that reaches zero, some may be left.
+    /// Serves the reads that precede the next due item of `flight`, or all due reads if there is
+    /// none. It takes their work from `budget`. If that reaches zero, some may be left.
     pub fn serve_reads(&mut self, step: &mut ReadStep, flight: &Flight, budget: &mut usize) {
         if let Some(sync) = flight.due_sync() {
             return self.serve_reads_of(step, sync.request.conn, budget);
@@ -239,7 +239,8 @@ impl Clients {
         while *budget > 0
             && let Some(mut read) = self.reads.pop(conn, earlier as u64)
         {
-            // A view would not survive a truncation, and no client is being served that slices could help.
+            // A view would not survive a truncation, and no client is being served that slices
+            // could help.
             let work_max = std::mem::replace(&mut read.work_max, usize::MAX);
             let noted = NotedWatch::default();
             let (mut served, work) = read.serve(step.state, step.options, &noted, step.effects);
@@ -279,7 +280,8 @@ impl Clients {
                     .push((step.out.deliveries.len(), served));
             }
 
-            // The response to this sync was lost with the leader. The commit of a later write confirms it.
+            // The response to this sync was lost with the leader. The commit of a later write
+            // confirms it.
             let Some(request) = self.sessions.pop_unanswered_sync(conn) else {
                 return;
             };

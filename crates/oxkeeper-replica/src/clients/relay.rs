@@ -1,7 +1,9 @@
-//! An observer master's request path: the requests, revalidations and session activity of its observers share its link to the leader.
+//! An observer master's request path: the requests, revalidations and session activity of its
+//! observers share its link to the leader.
 //!
-//! The leader sees all of them as one learner, so it cannot tell when a session moves between them. The master tracks that itself.
-//! Otherwise a delayed write from a client's old connection could be applied after newer ones.
+//! The leader sees all of them as one learner, so it cannot tell when a session moves between them.
+//! The master tracks that itself. Otherwise a delayed write from a client's old connection could be
+//! applied after newer ones.
 
 use super::{Clients, Role};
 use crate::output::Outputs;
@@ -12,8 +14,9 @@ use oxkeeper_types::{ErrorCode, Millis, OpCode, SessionId, Xid};
 use oxkeeper_zab::LinkId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The body of the delete that replaces a write of a moved session, because the sender waits for a transaction. Its path is
-/// invalid, so it fails on any leader. An Oxkeeper leader recognises it and reports `SessionMoved`.
+/// The body of the delete that replaces a write of a moved session, because the sender waits for a
+/// transaction. Its path is invalid, so it fails on any leader. An Oxkeeper leader recognises it
+/// and reports `SessionMoved`.
 pub(crate) const MOVED: &[u8] = b"\0\0\0\x0dsession moved\xff\xff\xff\xff";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,7 +33,8 @@ pub(super) struct Relay {
     revalidations: VecDeque<(Sender, usize)>,
     /// Where each session was last created or revalidated.
     owners: BTreeMap<SessionId, Sender>,
-    /// Sessions known only from a pending revalidation. They may be local sessions, which cannot move.
+    /// Sessions known only from a pending revalidation. They may be local sessions, which cannot
+    /// move.
     unconfirmed: BTreeSet<SessionId>,
     /// Observers' writes that were replaced and have no transaction yet.
     replaced: VecDeque<(SessionId, Xid, LinkId)>,
@@ -39,7 +43,8 @@ pub(super) struct Relay {
 }
 
 impl Relay {
-    /// Records a packet for the leader. Returns its session if the packet was a stale write and has been replaced.
+    /// Records a packet for the leader. Returns its session if the packet was a stale write and has
+    /// been replaced.
     pub fn record(&mut self, sender: Sender, packet: &mut Packet) -> Option<SessionId> {
         if let Packet::Revalidate(Revalidate::Ask { session, .. }) = packet {
             if self.owners.insert(*session, sender).is_none() {
@@ -128,13 +133,15 @@ impl Relay {
 }
 
 impl Clients {
-    /// Sees each transaction that the leader proposes. Returns an observer that must not receive it.
+    /// Sees each transaction that the leader proposes. Returns an observer that must not receive
+    /// it.
     pub fn relay_proposal(&mut self, entry: &TxnEntry) -> Option<LinkId> {
         self.relay.on_proposal(entry);
         self.relay.take_misinformed()
     }
 
-    /// Passes an observer's request on to the leader. Returns false if the packet is for this server.
+    /// Passes an observer's request on to the leader. Returns false if the packet is for this
+    /// server.
     pub fn relay_request(
         &mut self,
         observer: LinkId,
@@ -181,7 +188,8 @@ impl Clients {
         true
     }
 
-    /// Sees an observer's claim, so that its writes are fenced from the moment that one of these sessions moves.
+    /// Sees an observer's claim, so that its writes are fenced from the moment that one of these
+    /// sessions moves.
     pub fn relay_claim(&mut self, observer: LinkId, listed: &[(SessionId, Millis)]) {
         for (session, _) in listed {
             self.relay.adopt(*session, Sender::Observer(observer));
@@ -189,7 +197,8 @@ impl Clients {
         }
     }
 
-    /// Whether revalidations of several senders are in flight, so that the leader's count of them does not tell whose they are.
+    /// Whether revalidations of several senders are in flight, so that the leader's count of them
+    /// does not tell whose they are.
     pub fn relays_mixed_revalidations(&self) -> bool {
         self.relay.revalidations.len() > 1
     }

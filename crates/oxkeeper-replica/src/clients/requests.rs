@@ -26,8 +26,8 @@ impl Clients {
         self.sessions.is_local(session)
     }
 
-    /// Takes a request of a local session. Returns it if it continues to [`Clients::on_request`], together with the
-    /// upgrade that the primary must propose first.
+    /// Takes a request of a local session. Returns it if it continues to [`Clients::on_request`],
+    /// together with the upgrade that the primary must propose first.
     pub fn on_local_request(
         &mut self,
         cx: &mut Step,
@@ -38,7 +38,8 @@ impl Clients {
             conn, session, op, ..
         } = request;
         self.sessions.touch(session, cx.now.monotonic);
-        // On failure the connection was superseded and closed, or will close after the response to its closeSession.
+        // On failure the connection was superseded and closed, or will close after the response to
+        // its closeSession.
         self.sessions.check(session, conn).ok()?;
         let is_write = !matches!(op, OpCode::Sync | OpCode::CloseSession);
         let is_ephemeral = local::creates_ephemeral(op, &request.body);
@@ -106,8 +107,9 @@ impl Clients {
             .end(request.session, CloseReason::SessionClosed, cx.out);
     }
 
-    /// Completes the closes of local sessions that waited for the responses in `deliveries[first..]`. Returns the requests
-    /// that waited for the probe, which the owner submits again.
+    /// Completes the closes of local sessions that waited for the responses in
+    /// `deliveries[first..]`. Returns the requests that waited for the probe, which the owner
+    /// submits again.
     pub fn resume_local_requests(&mut self, cx: &mut Step, first: usize) -> Vec<Submitted> {
         if !self.sessions.has_local() {
             return Vec::new();
@@ -130,7 +132,8 @@ impl Clients {
         match (self.forwards_to(upstream), self.mode) {
             (Some(upstream), _) => self.forward(cx, request, lacks_space, upstream),
             (None, Mode::ReadOnly) => self.refuse_write(cx, &request),
-            // The connection is being closed, or the role has ended on the upgrade that precedes this request.
+            // The connection is being closed, or the role has ended on the upgrade that precedes
+            // this request.
             (None, Mode::Looking) => self.retain(&request, request.op == OpCode::Sync),
             (None, _) => return self.accept(cx, request, lacks_space),
         }
@@ -148,7 +151,8 @@ impl Clients {
                 return None;
             }
             (OpCode::Sync, _) => session_check.err(),
-            // Like a sync, the refusal keeps its place among the responses and takes no space in the log.
+            // Like a sync, the refusal keeps its place among the responses and takes no space in
+            // the log.
             (_, Ok(())) if lacks_space => Some(NO_SPACE),
             _ => {
                 self.retain(&request, false);
@@ -230,7 +234,8 @@ impl Clients {
         if self.sessions.check(session, conn).is_err() {
             return cx.out.close(conn, CloseReason::SessionMoved);
         }
-        // A write that the leader would refuse travels as a sync, which keeps its place and takes no space in the log.
+        // A write that the leader would refuse travels as a sync, which keeps its place and takes
+        // no space in the log.
         let (op, body) = match lacks_space {
             true => (OpCode::Sync, SYNC_BODY),
             false => (op, request.body.clone()),
@@ -330,7 +335,8 @@ impl Clients {
         }
     }
 
-    /// Responds to the request or handshake that became this transaction, and ends a session that it closes.
+    /// Responds to the request or handshake that became this transaction, and ends a session that
+    /// it closes.
     #[inline]
     pub fn respond(
         &mut self,

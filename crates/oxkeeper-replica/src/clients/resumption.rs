@@ -1,7 +1,8 @@
 //! Keeps a session's requests in order across its connections.
 //!
-//! A resumed session gets its handshake response, but its requests wait until its earlier writes are applied. The response
-//! does not wait with them, because a client that hears nothing during a disk stall gives up its session.
+//! A resumed session gets its handshake response, but its requests wait until its earlier writes
+//! are applied. The response does not wait with them, because a client that hears nothing during a
+//! disk stall gives up its session.
 
 use super::Clients;
 use super::forwarded::Handshake;
@@ -44,7 +45,8 @@ impl Clients {
         }
     }
 
-    /// Establishes the connection once the session has no write in flight. `last_write` is the last one that is proposed.
+    /// Establishes the connection once the session has no write in flight. `last_write` is the last
+    /// one that is proposed.
     pub(crate) fn establish_in_order(
         &mut self,
         session: SessionId,
@@ -142,16 +144,17 @@ impl Clients {
         }
     }
 
-    /// The leader has ordered the session's oldest `count` handshakes, but the commit is slow. A later one gets no response yet:
-    /// its client could send a write, give up and move, all before the leader sees that handshake.
+    /// The leader has ordered the session's oldest `count` handshakes, but the commit is slow. A
+    /// later one gets no response yet: its client could send a write, give up and move, all before
+    /// the leader sees that handshake.
     pub fn on_session_alive(&mut self, session: SessionId, count: usize, out: &mut Outputs) {
         for handshake in self.forwarded.revalidations_of(session, count) {
             self.respond_to_handshake(session, handshake, out);
         }
     }
 
-    /// Closes those of the handshakes that have a response. Their clients may have sent writes and moved on, so they must not take
-    /// the session after a newer connection has.
+    /// Closes those of the handshakes that have a response. Their clients may have sent writes and
+    /// moved on, so they must not take the session after a newer connection has.
     pub(super) fn close_responded(&mut self, handshakes: Vec<Handshake>, out: &mut Outputs) {
         for Handshake { conn, .. } in handshakes {
             if self.resumptions.responded.contains(&conn) {

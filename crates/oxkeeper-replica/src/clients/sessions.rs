@@ -1,4 +1,5 @@
-//! Session liveness and ownership: which connection or learner may act for each session, and when it expires.
+//! Session liveness and ownership: which connection or learner may act for each session, and when
+//! it expires.
 
 mod expiry;
 
@@ -24,7 +25,8 @@ struct Connection {
     session: SessionId,
     /// Move records up to this zxid are this connection's own, or older.
     resumed_at: Zxid,
-    /// The session has a newer connection. As in ZooKeeper, this one stays open until it writes or the leader changes.
+    /// The session has a newer connection. As in ZooKeeper, this one stays open until it writes or
+    /// the leader changes.
     is_stale: bool,
     /// Oldest first. Empty unless connections are kept when the leader is lost.
     unanswered: VecDeque<Unanswered>,
@@ -63,7 +65,8 @@ pub(crate) struct Sessions {
     tick: Millis,
     /// From the handshake until the connection closes.
     connections: HashMap<ConnId, Connection, foldhash::fast::FixedState>,
-    /// On the primary, all global sessions. On a learner, those of its own connections, which do not expire here.
+    /// On the primary, all global sessions. On a learner, those of its own connections, which do
+    /// not expire here.
     global: Tracker,
     local: Tracker,
     has_local: bool,
@@ -167,7 +170,8 @@ impl Sessions {
         self.tracker_of(session).check(session, Speaker::Conn(conn))
     }
 
-    /// On the leader: whether a learner may write for the session. An unknown session is taken to be local to that learner.
+    /// On the leader: whether a learner may write for the session. An unknown session is taken to
+    /// be local to that learner.
     pub fn check_forwarded(&mut self, session: SessionId, link: LinkId) -> Result<(), ErrorCode> {
         if self.is_presumed_local(session) && !self.closed.contains(session) {
             return Ok(());
@@ -208,8 +212,9 @@ impl Sessions {
         }
     }
 
-    /// On the leader: gives a learner those of its listed sessions that have no owner, or whose owner's link `is_gone`.
-    /// An open connection does not show that its client is alive, so this renews only a session whose timeout has changed.
+    /// On the leader: gives a learner those of its listed sessions that have no owner, or whose
+    /// owner's link `is_gone`. An open connection does not show that its client is alive, so this
+    /// renews only a session whose timeout has changed.
     pub fn claim(
         &mut self,
         link: LinkId,
@@ -235,7 +240,8 @@ impl Sessions {
         }
     }
 
-    /// On the leader: a learner that has reconnected reports the time that each of its sessions has left.
+    /// On the leader: a learner that has reconnected reports the time that each of its sessions has
+    /// left.
     pub fn take_over(&mut self, link: LinkId, listed: &[(SessionId, Millis)], now: Millis) {
         for &(session, remaining) in listed {
             if self.open(session).is_some() {
@@ -288,7 +294,8 @@ impl Sessions {
             .track(session, timeout, Some(Speaker::Conn(conn)), now);
     }
 
-    /// Closes the session's connection unless it is `conn` (ZooKeeper's `DisconnectReason.CLIENT_RECONNECT`).
+    /// Closes the session's connection unless it is `conn` (ZooKeeper's
+    /// `DisconnectReason.CLIENT_RECONNECT`).
     pub(super) fn supersede(&mut self, session: SessionId, conn: ConnId, out: &mut Outputs) {
         if let Some(old) = self
             .tracker_of(session)
@@ -442,7 +449,8 @@ impl Sessions {
         unanswered.pop_front().map(|sync| sync.request)
     }
 
-    /// Counts a replay for each connection with an unanswered request. Returns those that have had more than `max`.
+    /// Counts a replay for each connection with an unanswered request. Returns those that have had
+    /// more than `max`.
     pub(super) fn count_replays(&mut self, max: u8) -> Vec<ConnId> {
         let exceeds = |(conn, connection): (&ConnId, &mut Connection)| {
             connection.replays = if connection.unanswered.is_empty() {
@@ -476,7 +484,8 @@ impl Sessions {
         all.map(|unanswered| unanswered.request.body.len()).sum()
     }
 
-    /// Undoes the closes and upgrades of local sessions that were in flight, because their requests are replayed.
+    /// Undoes the closes and upgrades of local sessions that were in flight, because their requests
+    /// are replayed.
     pub(super) fn rewind_local(&mut self, tree: &Tree, now: Millis) {
         for (&conn, &Connection { session, .. }) in
             self.connections.iter().filter(|_| self.has_local)
@@ -524,8 +533,8 @@ impl Sessions {
         self.connections.iter().filter_map(connected).collect()
     }
 
-    /// Tracks exactly the `known` global sessions and those connected here, each with a full timeout. Only the latter
-    /// have an owner.
+    /// Tracks exactly the `known` global sessions and those connected here, each with a full
+    /// timeout. Only the latter have an owner.
     pub fn restart(&mut self, known: impl Iterator<Item = (SessionId, Millis)>, now: Millis) {
         let connected = self.connected();
         self.global = Tracker::new(self.tick, known, now);
@@ -540,7 +549,8 @@ impl Sessions {
         }
     }
 
-    /// Forgets all sessions and returns their connections. Local sessions end, as in ZooKeeper when a server stops serving.
+    /// Forgets all sessions and returns their connections. Local sessions end, as in ZooKeeper when
+    /// a server stops serving.
     pub(super) fn clear(&mut self) -> Vec<ConnId> {
         (self.global, self.local) = (empty_tracker(self.tick), empty_tracker(self.tick));
         self.closed = ClosedSessions::default();

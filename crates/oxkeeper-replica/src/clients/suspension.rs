@@ -1,8 +1,9 @@
 //! Connections that stay open while this server has no leader.
 //!
-//! The I/O layer serves no request meanwhile, so no client sees the tree. Transactions are applied as usual, including
-//! uncommitted ones, but their watch events and responses are deferred until the next leader has committed them. Requests
-//! that the history does not hold by then are submitted again.
+//! The I/O layer serves no request meanwhile, so no client sees the tree. Transactions are applied
+//! as usual, including uncommitted ones, but their watch events and responses are deferred until
+//! the next leader has committed them. Requests that the history does not hold by then are
+//! submitted again.
 
 use super::forwarded::{Forwarded, Handshake};
 use super::{Clients, OwnWrite, Upstream};
@@ -16,9 +17,11 @@ use oxkeeper_tree::{Applied, Change};
 use oxkeeper_types::{ConnId, Millis, OpCode, SessionId, Zxid};
 use std::collections::BTreeSet;
 
-/// A client pings after a third of its session timeout, and gives up on a silent server after two thirds. A hold of at
-/// most a quarter therefore ends first, and leaves the client time to find another server.
+/// A client pings after a third of its session timeout, and gives up on a silent server after two
+/// thirds. A hold of at most a quarter therefore ends first, and leaves the client time to find
+/// another server.
 const TIMEOUT_DIVISOR: i64 = 4;
+
 /// A request may itself be what ends the link, as when it exceeds the leader's `jute.maxbuffer`.
 const REPLAYS_MAX: u8 = 3;
 
@@ -49,7 +52,8 @@ impl Clients {
         self.suspension.is_some()
     }
 
-    /// Stops serving, and keeps the connections. `in_flight` are the transactions that are logged but not applied.
+    /// Stops serving, and keeps the connections. `in_flight` are the transactions that are logged
+    /// but not applied.
     pub fn suspend<'a>(&mut self, cx: &mut Step, in_flight: impl Iterator<Item = &'a Proposed>) {
         let now = cx.now.monotonic;
         self.sessions.close_stale(cx.out);
@@ -200,7 +204,8 @@ impl Clients {
         deferred.any(|deferred| deferred.proposed.prepared.entry.header.zxid == zxid)
     }
 
-    /// Sends a sync of this server's own. Its response follows the commit of everything that the leader has proposed.
+    /// Sends a sync of this server's own. Its response follows the commit of everything that the
+    /// leader has proposed.
     pub fn send_barrier(&mut self, upstream: Upstream, out: &mut Outputs) {
         self.forward_own(
             upstream,
@@ -209,8 +214,9 @@ impl Clients {
         );
     }
 
-    /// Ends the suspension. For each transaction, the owner calls [`Clients::respond_before`], fires the watches and calls
-    /// [`Clients::respond_deferred`]. Then it calls [`Clients::resume`].
+    /// Ends the suspension. For each transaction, the owner calls [`Clients::respond_before`],
+    /// fires the watches and calls [`Clients::respond_deferred`]. Then it calls
+    /// [`Clients::resume`].
     pub fn take_deferred(&mut self) -> Vec<Deferred> {
         self.suspension
             .take()
@@ -232,7 +238,8 @@ impl Clients {
         self.send_response(now, entry, (origin, refused), &applied, out);
     }
 
-    /// Serves again. Handshakes and requests without a response are replayed ahead of the held inputs.
+    /// Serves again. Handshakes and requests without a response are replayed ahead of the held
+    /// inputs.
     pub fn resume(&mut self, cx: &mut Step) {
         self.reads.truncate(Zxid::ZERO);
         self.sessions.close_stale(cx.out);

@@ -13,10 +13,12 @@ use oxkeeper_tree::TreeOptions;
 use oxkeeper_types::{Epoch, ServerId, Xid, Zxid};
 
 const SESSION: SessionId = SessionId(7);
+
 const UPSTREAM: Option<Upstream> = Some(Upstream {
     link: LinkId(1),
     is_shared: false,
 });
+
 const FOLLOWING: RoleChange = RoleChange::Following {
     leader: ServerId(2),
     serving: true,

@@ -78,7 +78,8 @@ impl Ensemble {
         self.transfer.on_disconnect(cx, &mut service.clients);
     }
 
-    /// Runs under the write lock, so that the deferred watch events precede every read of the new state.
+    /// Runs under the write lock, so that the deferred watch events precede every read of the new
+    /// state.
     pub fn advance_failover(
         &mut self,
         cx: &mut Step,
@@ -118,7 +119,8 @@ impl Ensemble {
             .admit(now, self.consensus.zab(), &mut service.clients, input)
     }
 
-    /// Only a synchronised learner's packets are held, and they are dropped if it has left before the replay.
+    /// Only a synchronised learner's packets are held, and they are dropped if it has left before
+    /// the replay.
     pub fn is_from_non_learner(&self, input: &input::Input) -> bool {
         let &input::Input::Peer(Input::Packet { link, .. }) = input else {
             return false;
@@ -126,7 +128,8 @@ impl Ensemble {
         self.zab().learner_of(link).is_none() && !self.zab().serves_observer(link)
     }
 
-    /// Returns the result, or `None` if a transfer has started. `command` is the client's request for it, if any.
+    /// Returns the result, or `None` if a transfer has started. `command` is the client's request
+    /// for it, if any.
     pub fn request_transfer(
         &mut self,
         now: Now,

@@ -17,6 +17,7 @@ use oxkeeper_zab::{Event, LinkId, Standing};
 
 /// However short the sessions are, they cause no earlier suspicion than the sample zoo.cfg does.
 const SUSPICION_MIN: Millis = Millis(2500);
+
 /// However short the sessions are, a server waits this long for a quorum if `syncLimit` allows.
 const RESIGNATION_MIN: Millis = Millis(10_000);
 

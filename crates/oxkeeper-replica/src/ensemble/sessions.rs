@@ -18,7 +18,8 @@ use std::collections::BTreeSet;
 /// How long a handshake waits for a commit before it gets its response ahead of it.
 const HANDSHAKE_WAIT: Millis = Millis(200);
 
-/// On the leader: a handshake that waits for the commit of `zxid` and for confirmation round `round`, unless that is 0.
+/// On the leader: a handshake that waits for the commit of `zxid` and for confirmation round
+/// `round`, unless that is 0.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WaitingHandshake {
     pub due: Millis,
@@ -28,7 +29,8 @@ pub(super) struct WaitingHandshake {
 }
 
 impl Ensemble {
-    /// Responses keep their order, because observer masters match them by it. Without zxids the request is dropped.
+    /// Responses keep their order, because observer masters match them by it. Without zxids the
+    /// request is dropped.
     pub(super) fn on_revalidate(
         &mut self,
         cx: &mut Step,
@@ -53,7 +55,8 @@ impl Ensemble {
         } else if self.failover.logs_moves() {
             self.next_zxid(cx, service).map(|_| 0)
         } else if self.consensus.supports(link, LEASES) {
-            // An observer does not know which of the session's writes are proposed, and a later leader may have some.
+            // An observer does not know which of the session's writes are proposed, and a later
+            // leader may have some.
             let (round, last) = (
                 self.confirm_leadership(cx, service),
                 service.flight.last_prepared(),
@@ -129,7 +132,8 @@ impl Ensemble {
             }
             clients.touch(session, cx.now);
             match live.speaker {
-                // The client would trust a response for longer than a later leader keeps its session.
+                // The client would trust a response for longer than a later leader keeps its
+                // session.
                 _ if !clients.lease().covers(now, live.timeout) => {}
                 Some(Speaker::Learner(link))
                     if self.consensus.serves_learner(link)
@@ -144,14 +148,16 @@ impl Ensemble {
         }
     }
 
-    /// On the leader: pings the learners at once if an expiry has just been postponed for the reports of long leases.
+    /// On the leader: pings the learners at once if an expiry has just been postponed for the
+    /// reports of long leases.
     pub fn request_reports(&mut self, cx: &mut Step, service: &mut Service) {
         if service.clients.sessions_mut().take_report_request() {
             self.confirm_leadership(cx, service);
         }
     }
 
-    /// Handles the messages that [`LEASES`] announces. Returns false if the peer is in no position to send this one.
+    /// Handles the messages that [`LEASES`] announces. Returns false if the peer is in no position
+    /// to send this one.
     pub(super) fn on_lease_message(
         &mut self,
         cx: &mut Step,

@@ -15,10 +15,13 @@ use oxkeeper_types::{ErrorCode, OpCode, Perms, Stat};
 use std::borrow::Cow;
 
 const STAT_BYTES: usize = 68;
-/// For a response beyond the [`ResponseLimits`]. ClickHouse would take `MarshallingError` for a lost session and retry.
+
+/// For a response beyond the [`ResponseLimits`]. ClickHouse would take `MarshallingError` for a
+/// lost session and retry.
 const OVER_LIMIT: ErrorCode = ErrorCode::BadArguments;
 
-/// A read that ZooKeeper's code cannot serve. Its [`ReadRequest`] names the closest standard type, for the metrics.
+/// A read that ZooKeeper's code cannot serve. Its [`ReadRequest`] names the closest standard type,
+/// for the metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KeeperRead {
     /// `None` for a multiRead.
@@ -39,7 +42,8 @@ impl KeeperRead {
         is_extended.then_some(KeeperRead { list })
     }
 
-    /// Like [`State::read_within`]. If it has no room, continue with [`crate::read::SlicedRead::begin_keeper`].
+    /// Like [`State::read_within`]. If it has no room, continue with
+    /// [`crate::read::SlicedRead::begin_keeper`].
     pub fn serve(
         self,
         state: &State,
@@ -94,7 +98,8 @@ impl Job {
         }
     }
 
-    /// Begins a sliced read. Its watch must be as old as its view, so it stays even if a child proves unreadable.
+    /// Begins a sliced read. Its watch must be as old as its view, so it stays even if a child
+    /// proves unreadable.
     pub fn begin(
         read: KeeperRead,
         reading: &Reading<impl WatchAccess>,
@@ -131,7 +136,8 @@ impl Job {
         Ok(())
     }
 
-    /// `completed` receives the parts that succeeded and the sizes of their results, for the metrics.
+    /// `completed` receives the parts that succeeded and the sizes of their results, for the
+    /// metrics.
     fn run<'b>(
         &mut self,
         reading: &Reading<impl WatchAccess>,
@@ -164,7 +170,8 @@ impl Job {
         }
     }
 
-    /// Continues one part. Returns its size once it is complete. An error precedes all of the part's output.
+    /// Continues one part. Returns its size once it is complete. An error precedes all of the
+    /// part's output.
     fn answer(
         &mut self,
         reading: &Reading<impl WatchAccess>,
@@ -209,7 +216,8 @@ impl Job {
 /// The passes over a node's children, in order. All read the same view.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Pass {
-    /// Counts the children that pass the filter, and checks their ACLs and the size of the response.
+    /// Counts the children that pass the filter, and checks their ACLs and the size of the
+    /// response.
     Check,
     Names,
     Stats,
@@ -300,7 +308,8 @@ impl List {
         child: ViewNode,
         is_listed: bool,
     ) -> Result<(), ErrorCode> {
-        // The name counts even if it is not listed, so that the limits also bound the work of repeated empty lists.
+        // The name counts even if it is not listed, so that the limits also bound the work of
+        // repeated empty lists.
         let mut bytes = 4 + child.name().len();
         // Even leaving a child out would reveal its type.
         if read.filter != ChildFilter::All || read.with_stats || read.with_data {

@@ -1,7 +1,9 @@
-//! The long lease: a server closes all connections after `syncLimit` plus one tick without evidence of a quorum.
+//! The long lease: a server closes all connections after `syncLimit` plus one tick without evidence
+//! of a quorum.
 //!
-//! Release 0.1.2 has no other lease, so its members may serve for that long. They are granted what remains of their leader's
-//! or observer master's long lease, and [`crate::session::long_leases`] keeps their sessions meanwhile.
+//! Release 0.1.2 has no other lease, so its members may serve for that long. They are granted what
+//! remains of their leader's or observer master's long lease, and [`crate::session::long_leases`]
+//! keeps their sessions meanwhile.
 
 use crate::clients::Clients;
 use crate::consensus::Consensus;
@@ -32,9 +34,11 @@ pub(crate) struct LongLease {
     is_renewing: bool,
     /// On a new leader that does not wait for earlier long leases yet: when they would end.
     inherited_end: Option<Millis>,
-    /// On a learner: the grantor's clock minus ours at the last grant, which errs towards earlier times there.
+    /// On a learner: the grantor's clock minus ours at the last grant, which errs towards earlier
+    /// times there.
     clock_offset: Option<Millis>,
-    /// Limits renewals, because the leader also sends a PING for each `sync`. It also times the reports of `joining`.
+    /// Limits renewals, because the leader also sends a PING for each `sync`. It also times the
+    /// reports of `joining`.
     next_renewal: Millis,
     /// On an observer: when the requests that have no grant yet were sent.
     pending: Option<VecDeque<Millis>>,
@@ -68,8 +72,8 @@ impl LongLease {
         }
     }
 
-    /// When a hold must end at the latest: `syncLimit` after the leader's last evidence of a quorum. What a learner has been
-    /// granted may be one PING older than that.
+    /// When a hold must end at the latest: `syncLimit` after the leader's last evidence of a
+    /// quorum. What a learner has been granted may be one PING older than that.
     pub fn hold_limit(&self) -> Millis {
         let slack = if self.is_leading {
             self.tick
@@ -253,8 +257,9 @@ impl LongLease {
         }
     }
 
-    /// Whether grants are queued behind a backlog while PINGs still arrive. Such an observer serves as in ZooKeeper, since its
-    /// clients would lose their sessions otherwise. A follower that lags so much is disconnected.
+    /// Whether grants are queued behind a backlog while PINGs still arrive. Such an observer serves
+    /// as in ZooKeeper, since its clients would lose their sessions otherwise. A follower that lags
+    /// so much is disconnected.
     fn is_lagging(&self, now: Millis) -> bool {
         let Some((&first, &last)) = self
             .pending

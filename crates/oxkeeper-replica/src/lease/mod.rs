@@ -1,4 +1,5 @@
-//! Leases: a client is told of a problem before its session can expire. `docs/ZAB.md` gives the argument.
+//! Leases: a client is told of a problem before its session can expire. `docs/ZAB.md` gives the
+//! argument.
 //!
 //! | Module | Job |
 //! |---|---|

@@ -1,5 +1,5 @@
-//! The transactions between prep (on a learner, the proposal) and apply, in zxid order, and the syncs that wait between
-//! them.
+//! The transactions between prep (on a learner, the proposal) and apply, in zxid order, and the
+//! syncs that wait between them.
 
 use super::prep::Prepared;
 use crate::audit::Asked;
@@ -11,7 +11,8 @@ use oxkeeper_zab::LinkId;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Every client since ZooKeeper 3.4 knows this code. `QuotaExceeded` would end the connection thread of kazoo before 2.10.
+/// Every client since ZooKeeper 3.4 knows this code. `QuotaExceeded` would end the connection
+/// thread of kazoo before 2.10.
 pub(crate) const NO_SPACE: ErrorCode = ErrorCode::NotReadOnly;
 
 /// The xid of a move record. The protocol reserves it for watch events, so it matches no request.
@@ -45,7 +46,8 @@ pub enum Origin {
     },
     /// A client of the learner on this link, which sends the response.
     Learner(LinkId),
-    /// No client of this server: session expiry, the reaper or, on a learner, another server's client.
+    /// No client of this server: session expiry, the reaper or, on a learner, another server's
+    /// client.
     Elsewhere,
 }
 
@@ -65,14 +67,16 @@ pub struct ClientSync {
 }
 
 impl ClientSync {
-    /// A sync that the leader has confirmed. Any other request was forwarded as a sync for lack of space.
+    /// A sync that the leader has confirmed. Any other request was forwarded as a sync for lack of
+    /// space.
     pub(crate) fn answered(request: Submitted) -> ClientSync {
         let refused = (request.op != oxkeeper_types::OpCode::Sync).then_some(NO_SPACE);
         ClientSync { request, refused }
     }
 }
 
-/// A client's or a learner's sync. It waits for the transactions through `after`, and for confirmation round `confirm`.
+/// A client's or a learner's sync. It waits for the transactions through `after`, and for
+/// confirmation round `confirm`.
 #[derive(Debug)]
 struct WaitingSync<T> {
     origin: T,
@@ -97,12 +101,14 @@ pub struct Flight {
     learner_syncs: VecDeque<WaitingSync<(LinkId, Packet)>>,
     /// The number of REVALIDATE responses in `learner_syncs`.
     revalidations: BTreeMap<(LinkId, SessionId), usize>,
-    /// Each session's last write through `indexed`. Only [`Flight::last_write_of`] updates it, so writes do not pay for it.
+    /// Each session's last write through `indexed`. Only [`Flight::last_write_of`] updates it, so
+    /// writes do not pay for it.
     last_writes: BTreeMap<SessionId, Zxid>,
     indexed: Zxid,
     /// The zxid of the newest transaction pushed.
     last_prepared: Zxid,
-    /// Transactions through this zxid may be applied: they are committed or, in an election, logged. Never decreases.
+    /// Transactions through this zxid may be applied: they are committed or, in an election,
+    /// logged. Never decreases.
     released: Zxid,
     /// The zxid of the last transaction popped.
     applied: Zxid,
@@ -126,22 +132,28 @@ impl Flight {
             confirmed: 0,
         }
     }
+
     pub fn last_prepared(&self) -> Zxid {
         self.last_prepared
     }
+
     pub fn released(&self) -> Zxid {
         self.released
     }
+
     pub fn len(&self) -> usize {
         self.txns.len() + self.syncs.len() + self.learner_syncs.len()
     }
+
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
+
     /// A standalone server's next zxid. As in ZooKeeper, the counter carries into the epoch.
     pub fn next_zxid(&self) -> Zxid {
         Zxid(self.last_prepared.0 + 1)
     }
+
     #[inline]
     pub fn push(&mut self, proposed: Proposed) {
         let zxid = proposed.prepared.entry.header.zxid;
@@ -153,6 +165,7 @@ impl Flight {
         self.last_prepared = zxid;
         self.txns.push_back(proposed);
     }
+
     /// Queues a client's sync after all transactions in flight and confirmation round `confirm`.
     pub fn push_sync(&mut self, sync: ClientSync, confirm: u64) {
         self.syncs.push_back(WaitingSync {
@@ -161,7 +174,9 @@ impl Flight {
             confirm,
         });
     }
-    /// Queues a client's sync after the committed transactions, once the leader has responded to it.
+
+    /// Queues a client's sync after the committed transactions, once the leader has responded to
+    /// it.
     pub fn push_answered_sync(&mut self, request: Submitted) {
         let sync = ClientSync::answered(request);
         self.syncs.push_back(WaitingSync {
@@ -170,6 +185,7 @@ impl Flight {
             confirm: 0,
         });
     }
+
     /// Queues a learner's sync after all transactions in flight and confirmation round `confirm`.
     pub fn push_learner_sync(&mut self, link: LinkId, confirm: u64) {
         let origin = (link, Packet::Sync { zxid: Zxid::ZERO });
@@ -179,7 +195,9 @@ impl Flight {
             confirm,
         });
     }
-    /// Queues the response to a REVALIDATE like a sync, after all transactions in flight and confirmation round `confirm`.
+
+    /// Queues the response to a REVALIDATE like a sync, after all transactions in flight and
+    /// confirmation round `confirm`.
     pub(crate) fn push_revalidation(&mut self, link: LinkId, response: Revalidate, confirm: u64) {
         if let Revalidate::Answer { session, .. } = response {
             *self.revalidations.entry((link, session)).or_default() += 1;
@@ -192,12 +210,14 @@ impl Flight {
             confirm,
         });
     }
-    /// The next SYNC or REVALIDATE that is due. `reached` is the zxid of the next or the last COMMIT sent. A SYNC follows
-    /// the COMMITs of all earlier proposals and precedes those of later ones, because ZooKeeper's learners match both
-    /// to their requests by order.
+
+    /// The next SYNC or REVALIDATE that is due. `reached` is the zxid of the next or the last
+    /// COMMIT sent. A SYNC follows the COMMITs of all earlier proposals and precedes those of later
+    /// ones, because ZooKeeper's learners match both to their requests by order.
     pub(crate) fn pop_learner_response(&mut self, reached: Zxid) -> Option<(LinkId, Packet)> {
         let sync = self.learner_syncs.front()?;
-        // A quorum acknowledged a later proposal after the sync arrived, which also confirms the leadership.
+        // A quorum acknowledged a later proposal after the sync arrived, which also confirms the
+        // leadership.
         let is_due =
             sync.after < reached || (sync.after <= self.released && sync.confirm <= self.confirmed);
         if !is_due {
@@ -215,7 +235,9 @@ impl Flight {
         }
         Some((link, packet))
     }
-    /// The learners whose clients wait for the transactions that a commit through `zxid` newly commits.
+
+    /// The learners whose clients wait for the transactions that a commit through `zxid` newly
+    /// commits.
     pub fn asked_by(&self, zxid: Zxid) -> impl Iterator<Item = LinkId> {
         let of = |proposed: &Proposed| proposed.prepared.entry.header.zxid;
         let from = self
@@ -229,9 +251,11 @@ impl Flight {
                 _ => None,
             })
     }
+
     pub(crate) fn transactions(&self) -> impl Iterator<Item = &Proposed> {
         self.txns.iter()
     }
+
     /// The session's last transaction that is not applied yet, apart from move records.
     pub(crate) fn last_write_of(&mut self, session: SessionId) -> Option<Zxid> {
         // Rebuild the index once most of its writes are applied.
@@ -278,8 +302,9 @@ impl Flight {
         );
         self.released = self.released.max(zxid);
     }
-    /// On entering an election: releases all transactions, since they are logged, and drops their origins and all
-    /// syncs.
+
+    /// On entering an election: releases all transactions, since they are logged, and drops their
+    /// origins and all syncs.
     pub fn give_up(&mut self) {
         self.released = self.last_prepared;
         self.confirmed = 0;
@@ -290,13 +315,16 @@ impl Flight {
             .iter_mut()
             .for_each(|proposed| proposed.origin = Origin::Elsewhere);
     }
+
     /// Records a completed confirmation round.
     pub fn confirm(&mut self, number: u64) {
         self.confirmed = self.confirmed.max(number);
     }
+
     pub(crate) fn is_confirmed(&self, round: u64) -> bool {
         round <= self.confirmed
     }
+
     /// Whether the oldest sync is next. No later transaction is applied before it.
     fn sync_is_due(&self) -> bool {
         let Some(sync) = self.syncs.front() else {
@@ -305,17 +333,19 @@ impl Flight {
         if sync.after > self.applied {
             return false;
         }
-        // A later proposal that is committed was acknowledged by a quorum after the sync arrived, which also confirms
-        // the leadership.
+        // A later proposal that is committed was acknowledged by a quorum after the sync arrived,
+        // which also confirms the leadership.
         let overtaken = self
             .txns
             .front()
             .is_some_and(|next| next.prepared.entry.header.zxid <= self.released);
         sync.confirm <= self.confirmed || overtaken
     }
+
     pub fn has_due(&self) -> bool {
         self.due_txn().is_some() || self.sync_is_due()
     }
+
     /// What [`Flight::pop_due`] returns next, if that is a sync.
     pub(crate) fn due_sync(&self) -> Option<&ClientSync> {
         self.syncs
@@ -323,12 +353,14 @@ impl Flight {
             .filter(|_| self.sync_is_due())
             .map(|sync| &sync.origin)
     }
+
     /// The oldest transaction, if it may be applied.
     pub(crate) fn due_txn(&self) -> Option<&Proposed> {
         self.txns
             .front()
             .filter(|next| next.prepared.entry.header.zxid <= self.released)
     }
+
     /// The next item that may be applied or responded to.
     #[inline]
     pub fn pop_due(&mut self) -> Option<Due> {

@@ -1,4 +1,5 @@
-//! Keeper's check-not-exists, create-if-not-exists and check-stat: their transaction records and their responses.
+//! Keeper's check-not-exists, create-if-not-exists and check-stat: their transaction records and
+//! their responses.
 
 use crate::pipeline::prep::{Context, Prep};
 use crate::pipeline::reply::multi_result;
@@ -11,8 +12,8 @@ use oxkeeper_proto::txn::Txn;
 use oxkeeper_tree::Applied;
 use oxkeeper_types::{CreateMode, ErrorCode, OpCode, Perms, Stat, Xid};
 
-/// Decides one part of a multi. An extension that changes nothing becomes a check record, which ZooKeeper applies
-/// without looking at the tree.
+/// Decides one part of a multi. An extension that changes nothing becomes a check record, which
+/// ZooKeeper applies without looking at the tree.
 #[inline]
 pub(crate) fn prepare(
     prep: &mut Prep,
@@ -25,7 +26,8 @@ pub(crate) fn prepare(
     let path = match part {
         Write::Standard(op) => return prep.part(cx, op),
         Write::CheckNotExists(check) => {
-            // Like the create that it replaces in ClickHouse, a test of mere existence needs no READ.
+            // Like the create that it replaces in ClickHouse, a test of mere existence needs no
+            // READ.
             let perms = (check.version != -1).then_some(Perms::READ);
             if prep
                 .pending_stat(cx, &check.path, perms)?
@@ -71,8 +73,8 @@ fn create_if_not_exists(
     if !exists {
         return prep.create(cx, op, create);
     }
-    // Keeper needs CREATE on the parent even now. But ClickHouse sends this for every ancestor of a path, so a protected root
-    // would stop it, although it works there without the extensions.
+    // Keeper needs CREATE on the parent even now. But ClickHouse sends this for every ancestor of a
+    // path, so a protected root would stop it, although it works there without the extensions.
     Ok(Txn::Check {
         path: create.path.into_owned(),
         version: -1,

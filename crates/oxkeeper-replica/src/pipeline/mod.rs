@@ -1,4 +1,5 @@
-//! The stages of a request. Each has its own type, so that an uncommitted transaction cannot be applied.
+//! The stages of a request. Each has its own type, so that an uncommitted transaction cannot be
+//! applied.
 //!
 //! | Stage | Input | Output | Location |
 //! |---|---|---|---|

@@ -12,8 +12,8 @@ use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_tree::Applied;
 use oxkeeper_types::{ConnId, ErrorCode, OpCode, Stat, Xid, Zxid};
 
-/// Responds to a write, or closes the connection and returns false if its session has moved. `extended` is the
-/// request, if it uses Keeper's extensions.
+/// Responds to a write, or closes the connection and returns false if its session has moved.
+/// `extended` is the request, if it uses Keeper's extensions.
 pub(crate) fn send_reply(
     conn: ConnId,
     xid: Xid,
@@ -29,7 +29,8 @@ pub(crate) fn send_reply(
             .iter()
             .any(|part| part.error == ErrorCode::SessionMoved);
     if moved {
-        // A response would suggest to the client that its old connection is still valid (ZOOKEEPER-710).
+        // A response would suggest to the client that its old connection is still valid
+        // (ZOOKEEPER-710).
         out.close(conn, CloseReason::SessionMoved);
         return false;
     }
@@ -101,8 +102,8 @@ pub(crate) fn send_failure(request: &Submitted, zxid: Zxid, failure: Failure, ou
     });
 }
 
-/// Encodes the response to a request whose transaction was applied. `refused` is prep's error. A multi carries it in its
-/// results instead, and its header reports success.
+/// Encodes the response to a request whose transaction was applied. `refused` is prep's error. A
+/// multi carries it in its results instead, and its header reports success.
 pub fn write_reply(
     xid: Xid,
     txn: &TxnEntry,
@@ -111,8 +112,8 @@ pub fn write_reply(
     out: &mut Vec<u8>,
 ) {
     let mut w = Writer::new(out);
-    // A failed multi succeeds as a request: its results show which part failed. One that could not be decoded became an
-    // error transaction.
+    // A failed multi succeeds as a request: its results show which part failed. One that could not
+    // be decoded became an error transaction.
     let error = if applied.op == OpCode::Multi {
         ErrorCode::Ok
     } else {
@@ -170,7 +171,8 @@ fn stat(applied: &Applied) -> Stat {
 
 pub(crate) fn multi_result(part: &Applied) -> MultiResult {
     match part.op {
-        // Within the span of a leader's fuzzy snapshot, a learner's tree may already contain the transaction.
+        // Within the span of a leader's fuzzy snapshot, a learner's tree may already contain the
+        // transaction.
         _ if part.is_refused() => MultiResult::Error(part.error.number()),
         OpCode::Create => MultiResult::Create {
             path: path(part).to_owned(),

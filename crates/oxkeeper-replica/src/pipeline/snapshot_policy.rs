@@ -1,5 +1,6 @@
-//! Decides when to roll the log and take a snapshot. The thresholds are randomised so that an ensemble's servers do not
-//! all snapshot at once (ZooKeeper's `SyncRequestProcessor.shouldSnapshot`).
+//! Decides when to roll the log and take a snapshot. The thresholds are randomised so that an
+//! ensemble's servers do not all snapshot at once (ZooKeeper's
+//! `SyncRequestProcessor.shouldSnapshot`).
 
 /// Counts what was logged since the last snapshot.
 #[derive(Debug)]

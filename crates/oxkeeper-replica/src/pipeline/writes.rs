@@ -1,4 +1,5 @@
-//! Turns requests into encoded transactions, and applies committed transactions to the tree and the watches.
+//! Turns requests into encoded transactions, and applies committed transactions to the tree and the
+//! watches.
 
 use super::prep::{Prep, PrepRequest, Prepared};
 use crate::audit;

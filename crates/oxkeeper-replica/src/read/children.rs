@@ -87,7 +87,8 @@ impl<W: WatchAccess> Reading<'_, W> {
     ) -> Result<(), Refusal> {
         let request = PathRequest::read(r)?;
         self.node_with(&request.path, Perms::READ)?;
-        // ZooKeeper stores the root under both "" and "/", and counts it when it is queried by the former.
+        // ZooKeeper stores the root under both "" and "/", and counts it when it is queried by the
+        // former.
         let root_itself = usize::from(request.path.is_empty());
         let total = self.state.tree.descendants(&request.path) + root_itself;
         w.int(i32::try_from(total).unwrap_or(i32::MAX));

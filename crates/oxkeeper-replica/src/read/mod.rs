@@ -1,11 +1,12 @@
-//! Serves reads from [`State`] under the read lock, on the thread that received them. Each appends its response frame;
-//! setWatches puts the missed events before it. Reading and setting a watch are atomic.
+//! Serves reads from [`State`] under the read lock, on the thread that received them. Each appends
+//! its response frame; setWatches puts the missed events before it. Reading and setting a watch are
+//! atomic.
 //!
-//! The checks follow ZooKeeper's order (`FinalRequestProcessor.processRequest`): decoding, existence, ACL. The common
-//! paths do not allocate.
+//! The checks follow ZooKeeper's order (`FinalRequestProcessor.processRequest`): decoding,
+//! existence, ACL. The common paths do not allocate.
 //!
-//! Work is measured in bytes: what a read copies, plus a weight for each node that it visits. A read that needs more than
-//! its caller allows becomes a [`SlicedRead`].
+//! Work is measured in bytes: what a read copies, plus a weight for each node that it visits. A
+//! read that needs more than its caller allows becomes a [`SlicedRead`].
 
 mod acl;
 mod children;
@@ -33,8 +34,10 @@ use std::cell::{Cell, RefCell};
 
 /// The work of visiting a node, which is mostly a cache miss.
 pub(crate) const ITEM_WORK: usize = 96;
+
 /// The work per byte of a request that consists of paths to look up.
 pub(crate) const PATH_WORK: usize = 12;
+
 /// Copying fewer bytes is cheaper than another part in a vectored write.
 const SPLICED_BYTES_MIN: usize = 1 << 10;
 
@@ -46,7 +49,8 @@ pub(crate) enum Refusal {
     Code(ErrorCode),
     /// Reported as `MarshallingError`; the connection stays open.
     Malformed(DecodeError),
-    /// Like a malformed request, but ZooKeeper has already begun its response: an empty result list follows the header.
+    /// Like a malformed request, but ZooKeeper has already begun its response: an empty result list
+    /// follows the header.
     WritesInMultiRead,
 }
 
@@ -55,6 +59,7 @@ impl From<ErrorCode> for Refusal {
         Refusal::Code(code)
     }
 }
+
 impl From<DecodeError> for Refusal {
     fn from(error: DecodeError) -> Refusal {
         Refusal::Malformed(error)
@@ -130,7 +135,8 @@ impl State {
             .0
     }
 
-    /// Serves one read, and also returns the work that it did on lists. `None` if it must become a [`SlicedRead`].
+    /// Serves one read, and also returns the work that it did on lists. `None` if it must become a
+    /// [`SlicedRead`].
     #[inline]
     pub fn read_within(
         &self,
@@ -141,7 +147,8 @@ impl State {
         self.read_shared(context, request, out, None)
     }
 
-    /// Like [`State::read_within`]. Given the `splices` of `out`, it adds large values and listings there without a copy.
+    /// Like [`State::read_within`]. Given the `splices` of `out`, it adds large values and listings
+    /// there without a copy.
     #[inline]
     pub fn read_shared(
         &self,
@@ -239,7 +246,8 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
         }
     }
 
-    /// Appends the response whose body `answer` writes, or its error. Returns what [`State::read_within`] does.
+    /// Appends the response whose body `answer` writes, or its error. Returns what
+    /// [`State::read_within`] does.
     #[inline]
     pub fn respond(
         &self,
@@ -289,7 +297,8 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
         Ok(())
     }
 
-    /// Writes a node's data, which it has as `shared` too if it is large. Returns the number of bytes that it copied.
+    /// Writes a node's data, which it has as `shared` too if it is large. Returns the number of
+    /// bytes that it copied.
     #[inline]
     pub fn write_data(
         &self,

@@ -1,4 +1,5 @@
-//! multiRead: several getData and getChildren in one request. Each has an error of its own; watch flags are ignored.
+//! multiRead: several getData and getChildren in one request. Each has an error of its own; watch
+//! flags are ignored.
 
 use super::children::Listing;
 use super::{ITEM_WORK, PATH_WORK, Reading, Refusal};
@@ -13,11 +14,16 @@ use oxkeeper_tree::ViewNode;
 use oxkeeper_types::ErrorCode;
 use std::collections::BTreeSet;
 
-/// The most data and child names that one response may carry. Admits the `TreeCache` recipe's batches of 100 full nodes.
+/// The most data and child names that one response may carry. Admits the `TreeCache` recipe's
+/// batches of 100 full nodes.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
-/// How much of that may come from repeated reads, which would otherwise turn one large node into a huge response.
+
+/// How much of that may come from repeated reads, which would otherwise turn one large node into a
+/// huge response.
 const REPEATED_BYTES_MAX: usize = 4 << 20;
-/// The same as [`RESPONSE_BYTES_MAX`] for Keeper's reads. ClickHouse never splits one, and could read that much node by node.
+
+/// The same as [`RESPONSE_BYTES_MAX`] for Keeper's reads. ClickHouse never splits one, and could
+/// read that much node by node.
 const KEEPER_BYTES_MAX: usize = 1 << 30;
 
 /// Bounds the size of a response that combines many nodes.
@@ -32,7 +38,8 @@ pub(crate) struct ResponseLimits {
 }
 
 impl ResponseLimits {
-    /// Exempts these bytes from the standard limit, up to [`KEEPER_BYTES_MAX`]. The tree's size bounds them.
+    /// Exempts these bytes from the standard limit, up to [`KEEPER_BYTES_MAX`]. The tree's size
+    /// bounds them.
     pub fn allow(&mut self, bytes: usize) {
         self.allowance = (self.allowance + bytes).min(KEEPER_BYTES_MAX - RESPONSE_BYTES_MAX);
     }

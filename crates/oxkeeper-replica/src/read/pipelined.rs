@@ -1,5 +1,6 @@
-//! Reads that arrive while their connection has a write or sync in flight. The core serves them during apply, so that the
-//! connection's later writes need not wait. `clients::reads` decides when.
+//! Reads that arrive while their connection has a write or sync in flight. The core serves them
+//! during apply, so that the connection's later writes need not wait. `clients::reads` decides
+//! when.
 
 use super::{ReadContext, ReadDone, ReadRequest, SlicedRead, write_refusal};
 use crate::input::Submitted;
@@ -17,8 +18,8 @@ use std::cell::Cell;
 /// Holds a stat and a small value without growing.
 const FRAME_BYTES_TYPICAL: usize = 256;
 
-/// Any read but setWatches. It must reach the replica before the connection's next write or sync, and be served before
-/// its closeSession is submitted.
+/// Any read but setWatches. It must reach the replica before the connection's next write or sync,
+/// and be served before its closeSession is submitted.
 #[derive(Debug)]
 pub struct PipelinedRead {
     pub submitted: Submitted,
@@ -38,7 +39,8 @@ pub enum Response {
         frame: Vec<u8>,
         splices: Splices,
     },
-    /// The I/O layer preserves the view, runs the slices, and withholds the connection's later output meanwhile.
+    /// The I/O layer preserves the view, runs the slices, and withholds the connection's later
+    /// output meanwhile.
     Sliced { read: Box<SlicedRead>, view: ViewId },
 }
 
@@ -120,7 +122,8 @@ impl PipelinedRead {
         })
     }
 
-    /// Roughly the size of its response on the current tree. `None` if it is large and only slices could tell.
+    /// Roughly the size of its response on the current tree. `None` if it is large and only slices
+    /// could tell.
     pub fn estimate(&self, state: &State, options: &Options) -> Option<usize> {
         let ReadRequest { op, body, .. } = self.request();
         let node = || {
@@ -198,8 +201,9 @@ impl PipelinedRead {
         ))
     }
 
-    /// Serves the read from the current tree, and also returns its work. That of a sliced read exceeds any limit, because the
-    /// tree must not change until the I/O layer has preserved the view.
+    /// Serves the read from the current tree, and also returns its work. That of a sliced read
+    /// exceeds any limit, because the tree must not change until the I/O layer has preserved the
+    /// view.
     pub(crate) fn serve(
         self,
         state: &State,
@@ -241,7 +245,8 @@ impl PipelinedRead {
 }
 
 impl ServedRead {
-    /// For a read that was served with a [`NotedWatch`]: does its work on the real table, which may change the response.
+    /// For a read that was served with a [`NotedWatch`]: does its work on the real table, which may
+    /// change the response.
     pub(crate) fn settle_watch(
         &mut self,
         noted: Option<(String, WatchKind)>,

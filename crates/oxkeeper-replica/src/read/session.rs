@@ -7,7 +7,8 @@ use oxkeeper_proto::client::GetEphemeralsRequest;
 use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_tree::ListCursor;
 
-/// The session's own ephemeral nodes that match a plain text prefix (not a path prefix), as they are being encoded.
+/// The session's own ephemeral nodes that match a plain text prefix (not a path prefix), as they
+/// are being encoded.
 #[derive(Debug)]
 pub(super) struct Ephemerals {
     cursor: ListCursor,

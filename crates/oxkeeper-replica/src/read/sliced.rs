@@ -1,7 +1,8 @@
 //! Reads that take several acquisitions of the read lock.
 //!
-//! The response shows the tree as it was when the read began, and a watch is registered at that moment. The connection must
-//! send nothing else until the response is complete, so that it precedes the events of all later changes.
+//! The response shows the tree as it was when the read began, and a watch is registered at that
+//! moment. The connection must send nothing else until the response is complete, so that it
+//! precedes the events of all later changes.
 
 use super::children::Listing;
 use super::multi::MultiRead;
@@ -19,8 +20,8 @@ use oxkeeper_types::{ErrorCode, OpCode, Xid, Zxid};
 /// The size of a response's xid, zxid and error.
 const HEADER_BYTES: usize = 16;
 
-/// A read for which [`State::read_within`] had no room. The owner must keep the view of its beginning alive
-/// ([`oxkeeper_tree::Tree::keep_views`]).
+/// A read for which [`State::read_within`] had no room. The owner must keep the view of its
+/// beginning alive ([`oxkeeper_tree::Tree::keep_views`]).
 #[derive(Debug)]
 pub struct SlicedRead {
     view: ViewId,
@@ -29,7 +30,8 @@ pub struct SlicedRead {
     op: OpCode,
     body: Vec<u8>,
     job: Result<Job, Refusal>,
-    /// The output so far, without the response's header. Separate buffers, because growing one would copy it.
+    /// The output so far, without the response's header. Separate buffers, because growing one
+    /// would copy it.
     chunks: Vec<Vec<u8>>,
     /// One for each chunk.
     splices: Vec<Splices>,
@@ -107,7 +109,8 @@ impl SlicedRead {
         }
     }
 
-    /// Whether each slice reads the current tree instead of the view. It must then wait while the server has no leader.
+    /// Whether each slice reads the current tree instead of the view. It must then wait while the
+    /// server has no leader.
     pub fn reads_current_tree(&self) -> bool {
         matches!(self.job, Ok(Job::Watches(_)))
     }
@@ -130,12 +133,14 @@ impl SlicedRead {
         }
     }
 
-    /// Does about [`ReadContext::work_max`] of work. Must not be called again once it has returned anything but `More`.
+    /// Does about [`ReadContext::work_max`] of work. Must not be called again once it has returned
+    /// anything but `More`.
     pub fn advance(&mut self, state: &State, context: ReadContext<impl WatchAccess>) -> Slice {
         self.run_slice(state, context, false)
     }
 
-    /// Like [`SlicedRead::advance`], but the chunks leave out large values and listings; see [`SlicedRead::take_splices`].
+    /// Like [`SlicedRead::advance`], but the chunks leave out large values and listings; see
+    /// [`SlicedRead::take_splices`].
     pub fn advance_shared(
         &mut self,
         state: &State,

@@ -12,8 +12,8 @@ use oxkeeper_types::{Acl, ErrorCode, Id, OpCode, Perms, Zxid};
 /// Restoring a watch also updates the watch table.
 const RESTORE_WORK: usize = 2 * PATH_WORK;
 
-/// The progress of a sliced setWatches. Each watch is restored atomically against the current tree, as if the client had
-/// split its request, which ZooKeeper's clients do too.
+/// The progress of a sliced setWatches. Each watch is restored atomically against the current tree,
+/// as if the client had split its request, which ZooKeeper's clients do too.
 #[derive(Debug)]
 pub(super) struct Restore {
     relative_zxid: Zxid,
@@ -109,7 +109,8 @@ fn read_set_watches(op: OpCode, body: &[u8]) -> Result<SetWatches2Request<'_>, D
 }
 
 impl<W: WatchAccess> Reading<'_, W> {
-    /// A successful response carries the error code 0 as its body. ACLs are checked when events fire, not here.
+    /// A successful response carries the error code 0 as its body. ACLs are checked when events
+    /// fire, not here.
     pub(super) fn add_watch(&self, r: &mut Reader, w: &mut Writer) -> Result<(), Refusal> {
         let request = AddWatchRequest::read(r)?;
         let kind = match request.mode {
@@ -158,7 +159,8 @@ impl<W: WatchAccess> Reading<'_, W> {
         }
     }
 
-    /// Registers what a client had before it reconnected, and appends an event for each thing it missed.
+    /// Registers what a client had before it reconnected, and appends an event for each thing it
+    /// missed.
     pub(super) fn restore_watches(
         &self,
         op: OpCode,
@@ -171,7 +173,8 @@ impl<W: WatchAccess> Reading<'_, W> {
         Ok(())
     }
 
-    /// A client ignores the error of a setWatches, so the I/O layer must close its connection instead of responding.
+    /// A client ignores the error of a setWatches, so the I/O layer must close its connection
+    /// instead of responding.
     fn admit_restore<'b>(
         &self,
         op: OpCode,

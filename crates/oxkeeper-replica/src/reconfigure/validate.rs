@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// With `extendedTypesEnabled`, a server with a higher id refuses to start.
 const EXTENDED_SERVER_ID_MAX: i64 = 254;
 
-/// Only new and changed members are checked, so that an existing oddity does not block unrelated changes.
+/// Only new and changed members are checked, so that an existing oddity does not block unrelated
+/// changes.
 pub(super) fn can_start(proposed: &Ensemble, active: &Ensemble, options: &Options) -> bool {
     let id_max = if options.owner_rules.extended_types {
         EXTENDED_SERVER_ID_MAX
@@ -34,7 +35,8 @@ pub(super) fn can_start(proposed: &Ensemble, active: &Ensemble, options: &Option
         if before.is_some_and(|before| before.to_string() == line) {
             return true;
         }
-        // The leader cannot see other servers' key stores. A TLS port that is already listed shows that they exist.
+        // The leader cannot see other servers' key stores. A TLS port that is already listed shows
+        // that they exist.
         let has_key_store = before.map_or(lists_tls_ports, |before| before.secure_client.is_some());
         (0..=id_max).contains(&member.id.0)
             && is_storable(member.id, &line)
@@ -45,7 +47,8 @@ pub(super) fn can_start(proposed: &Ensemble, active: &Ensemble, options: &Option
     })
 }
 
-/// Whether the line reads back unchanged from a properties file, and its addresses fit an election handshake.
+/// Whether the line reads back unchanged from a properties file, and its addresses fit an election
+/// handshake.
 fn is_storable(id: ServerId, line: &str) -> bool {
     line.len() <= ELECTION_ADDRESS_BYTES_MAX
         && line
@@ -61,7 +64,8 @@ fn is_storable(id: ServerId, line: &str) -> bool {
         .is_ok_and(|read| read.to_string() == line)
 }
 
-/// Peer ports must be fixed, and a client port must not collide with another port of the same server.
+/// Peer ports must be fixed, and a client port must not collide with another port of the same
+/// server.
 fn has_usable_ports(member: &Member) -> bool {
     let collide =
         |a: &HostPort, b: &HostPort| a.port() == b.port() && (a == b || a.is_any() || b.is_any());

@@ -1,7 +1,8 @@
 //! Carries out the [verdicts](Verdict) on writes during a shortage of memory or disk space.
 //!
-//! A refused write keeps its place like a sync, and takes no space in the log. When its response is due, the tree has all
-//! earlier writes, so an ordinary error that it would get there is linearizable. That error takes precedence.
+//! A refused write keeps its place like a sync, and takes no space in the log. When its response is
+//! due, the tree has all earlier writes, so an ordinary error that it would get there is
+//! linearizable. That error takes precedence.
 
 use super::Service;
 use crate::input::Submitted;
@@ -15,7 +16,8 @@ use oxkeeper_tree::Tree;
 use oxkeeper_types::{ConnId, ErrorCode, OpCode};
 
 impl Service {
-    /// For a request of this server's client: whether it is refused, or `None` if its connection is closed instead.
+    /// For a request of this server's client: whether it is refused, or `None` if its connection is
+    /// closed instead.
     #[cold]
     pub fn lacks_space_for(&mut self, cx: &mut Step, request: &Submitted) -> Option<bool> {
         // The rest of a closed connection's pipeline would fill the log with errors.
@@ -59,8 +61,9 @@ impl Service {
             .then(|| self.space.error_for(cx.tree, request))
     }
 
-    /// Call this before applying a transaction for which [`is_denial`] holds. The leader cannot close a learner's connection,
-    /// and it may deny what the learner has accepted, because each keeps its own accounts.
+    /// Call this before applying a transaction for which [`is_denial`] holds. The leader cannot
+    /// close a learner's connection, and it may deny what the learner has accepted, because each
+    /// keeps its own accounts.
     #[cold]
     pub(super) fn on_denied_by_leader(&mut self, cx: &mut Step, entry: &TxnEntry) {
         if let Some(conn) = self.clients.forwarding_connection_of(entry) {

@@ -1,7 +1,7 @@
 //! Validates a connect request (ZooKeeper's `ZooKeeperServer.processConnectRequest`).
 //!
-//! Unlike ZooKeeper, this checks the password before closing the session's current connection, so that knowing a
-//! session ID is not enough to disconnect its owner.
+//! Unlike ZooKeeper, this checks the password before closing the session's current connection, so
+//! that knowing a session ID is not enough to disconnect its owner.
 
 use crate::auth::SessionPasswords;
 use crate::auth::password::session_password;
@@ -53,7 +53,8 @@ pub(crate) fn decide(
     Verdict::Resume { session, timeout }
 }
 
-/// The response to a successful handshake. `read_only` is the request's flag, and `is_read_only` the server's mode.
+/// The response to a successful handshake. `read_only` is the request's flag, and `is_read_only`
+/// the server's mode.
 pub fn accepted(
     session: SessionId,
     timeout: Millis,

@@ -125,11 +125,14 @@ mod tests {
     use oxkeeper_types::ServerId;
 
     const SESSION: SessionId = SessionId(1);
+
     const HOLDER: HolderId = HolderId {
         server: ServerId(1),
         token: 1,
     };
+
     const TIMEOUT: Millis = Millis(12_000);
+
     const LIVE: Live = Live {
         timeout: TIMEOUT,
         deadline: TIMEOUT,

@@ -1,7 +1,9 @@
-//! The servers that may be responding to clients under a long lease, as release 0.1.2 does, and the sessions that each may hold.
+//! The servers that may be responding to clients under a long lease, as release 0.1.2 does, and the
+//! sessions that each may hold.
 //!
-//! A session cannot expire until each of its holders has reported the activity that would have kept it alive. A holder that
-//! falls silent keeps its sessions until its lease ends. They then get one full timeout, in which their clients can move.
+//! A session cannot expire until each of its holders has reported the activity that would have kept
+//! it alive. A holder that falls silent keeps its sessions until its lease ends. They then get one
+//! full timeout, in which their clients can move.
 
 use hashbrown::HashSet;
 use oxkeeper_types::{Millis, ServerId, SessionId};
@@ -16,13 +18,15 @@ struct Holder {
     has_observers: bool,
     /// All activity before this time has been reported.
     reported: Millis,
-    /// Includes those that have since moved, because a delayed handshake can make it unclear where a client is.
+    /// Includes those that have since moved, because a delayed handshake can make it unclear where
+    /// a client is.
     sessions: HashSet<SessionId, foldhash::fast::FixedState>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct LongLeases {
-    /// By link, which may have closed. `None` stands for all servers that hold a lease of an earlier leader.
+    /// By link, which may have closed. `None` stands for all servers that hold a lease of an
+    /// earlier leader.
     holders: BTreeMap<Option<LinkId>, Holder>,
 }
 
@@ -100,7 +104,8 @@ impl LongLeases {
         }
     }
 
-    /// The learner has reconnected, and has reported what its earlier links did not. So these no longer hold the session.
+    /// The learner has reconnected, and has reported what its earlier links did not. So these no
+    /// longer hold the session.
     pub fn take_over(&mut self, link: LinkId, session: SessionId) {
         let Some(server) = self
             .holders
@@ -125,8 +130,9 @@ impl LongLeases {
         }
     }
 
-    /// Whether the client of a session that is due at `deadline` may still get responses. It gives up after two thirds of its
-    /// timeout and a response may take a quarter, so only the last twelfth needs no report.
+    /// Whether the client of a session that is due at `deadline` may still get responses. It gives
+    /// up after two thirds of its timeout and a response may take a quarter, so only the last
+    /// twelfth needs no report.
     pub fn protects(&self, session: SessionId, deadline: Millis, timeout: Millis) -> bool {
         let needed = deadline - Millis(timeout.0 / 12);
         self.holders

@@ -1,5 +1,5 @@
-//! Session liveness ([`tracker`]) and handshake validation ([`connect`]). Neither is replicated; the set of sessions
-//! is, in the tree.
+//! Session liveness ([`tracker`]) and handshake validation ([`connect`]). Neither is replicated;
+//! the set of sessions is, in the tree.
 
 pub mod connect;
 pub(crate) mod holders;

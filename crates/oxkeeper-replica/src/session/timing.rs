@@ -5,6 +5,7 @@ use oxkeeper_types::Millis;
 
 /// The grace period may delay an expiry, so it does not grow with a long tick.
 const GRACE_MAX: Millis = Millis(1000);
+
 /// Clock rates may differ by this fraction.
 const DRIFT_DIVISOR: i64 = 16;
 
@@ -25,8 +26,8 @@ impl Timing {
         }
     }
 
-    /// How long a learner serves a session after its last confirmed activity. That includes the next
-    /// ping of an idle client, which comes after a third of the timeout.
+    /// How long a learner serves a session after its last confirmed activity. That includes the
+    /// next ping of an idle client, which comes after a third of the timeout.
     pub fn idle_time(self, timeout: Millis) -> Millis {
         renewal_max(timeout) + serving_time(timeout) + self.grace
     }

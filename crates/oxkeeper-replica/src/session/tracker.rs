@@ -1,9 +1,11 @@
-//! Tracks each session's owner and expiry deadline (ZooKeeper's `SessionTrackerImpl` and `ExpiryQueue`).
+//! Tracks each session's owner and expiry deadline (ZooKeeper's `SessionTrackerImpl` and
+//! `ExpiryQueue`).
 //!
-//! Deadlines are rounded up to the next tick, and the core learns of activity up to [`TOUCH_DELAY_MS_MAX`] late. An
-//! idle session therefore expires at most one tick plus that delay after its timeout, and ends when its closeSession
-//! commits. A session that was active in time on this server never expires, provided that the threads run. Learners
-//! report activity in their PING responses, and a session that waits for such a report stays overdue in its bucket.
+//! Deadlines are rounded up to the next tick, and the core learns of activity up to
+//! [`TOUCH_DELAY_MS_MAX`] late. An idle session therefore expires at most one tick plus that delay
+//! after its timeout, and ends when its closeSession commits. A session that was active in time on
+//! this server never expires, provided that the threads run. Learners report activity in their PING
+//! responses, and a session that waits for such a report stays overdue in its bucket.
 
 use hashbrown::{HashMap, HashSet};
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
@@ -24,8 +26,9 @@ pub enum Speaker {
     Conn(ConnId),
     /// A client of the learner on this link (in ZooKeeper, the `LearnerHandler`).
     Learner(LinkId),
-    /// The last owner was a connection of this server, which has closed. Requests that a learner still holds from an
-    /// older connection are stale; a learner to which the client moves revalidates the session first.
+    /// The last owner was a connection of this server, which has closed. Requests that a learner
+    /// still holds from an older connection are stale; a learner to which the client moves
+    /// revalidates the session first.
     Ended,
 }
 
@@ -38,8 +41,8 @@ pub struct Live {
     pub deadline: Millis,
     /// The owner; `None` if the client has not reconnected since this server became the primary.
     pub speaker: Option<Speaker>,
-    /// The connection of this server that owned the session before it moved to a learner. It stays open until its next
-    /// request or the end of the session.
+    /// The connection of this server that owned the session before it moved to a learner. It stays
+    /// open until its next request or the end of the session.
     pub former: Option<ConnId>,
     /// A closeSession was prepared, so further requests are refused.
     pub closing: bool,
@@ -66,7 +69,8 @@ pub struct Tracker {
 }
 
 impl Tracker {
-    /// Gives every known session its full timeout, as a server does when it starts or becomes the leader.
+    /// Gives every known session its full timeout, as a server does when it starts or becomes the
+    /// leader.
     pub fn new(
         tick: Millis,
         known: impl Iterator<Item = (SessionId, Millis)>,
@@ -88,9 +92,11 @@ impl Tracker {
     pub fn len(&self) -> usize {
         self.sessions.len()
     }
+
     pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
+
     pub fn get(&self, session: SessionId) -> Option<&Live> {
         self.sessions.get(&session)
     }
@@ -191,8 +197,8 @@ impl Tracker {
         Some(live)
     }
 
-    /// Whether `speaker` owns `session` (ZooKeeper's `SessionTrackerImpl.checkSession`). A session without an owner
-    /// goes to the first learner that uses it, which has revalidated it earlier.
+    /// Whether `speaker` owns `session` (ZooKeeper's `SessionTrackerImpl.checkSession`). A session
+    /// without an owner goes to the first learner that uses it, which has revalidated it earlier.
     pub fn check(&mut self, session: SessionId, speaker: Speaker) -> Result<(), ErrorCode> {
         let Some(live) = self.sessions.get_mut(&session).filter(|live| !live.closing) else {
             return Err(ErrorCode::SessionExpired);
@@ -212,7 +218,8 @@ impl Tracker {
         self.expire_unless(now, |_, _| false)
     }
 
-    /// As [`Tracker::expire`], but postpones the protected sessions until [`Tracker::review_postponed`].
+    /// As [`Tracker::expire`], but postpones the protected sessions until
+    /// [`Tracker::review_postponed`].
     pub(crate) fn expire_unless(
         &mut self,
         now: Millis,

@@ -12,6 +12,7 @@ use oxkeeper_types::{Acl, CreateMode, OpCode};
 
 /// The largest request that may use the reserves.
 pub(super) const SMALL_WRITE_BYTES: usize = 4 << 10;
+
 /// Upper estimates, apart from names and data.
 const NODE_BYTES: usize = 256;
 const ACL_ENTRY_BYTES: usize = 128;
@@ -22,7 +23,8 @@ const LOG_RECORD_BYTES: usize = 64;
 pub(super) enum Priority {
     #[default]
     Data,
-    /// An empty node with a fixed name. Curator's parents are containers, but kazoo's and Go's are persistent.
+    /// An empty node with a fixed name. Curator's parents are containers, but kazoo's and Go's are
+    /// persistent.
     Parent,
     Ephemeral,
 }
@@ -129,7 +131,8 @@ impl Growth {
         if mode.is_sequential() || tree.node(&request.path).is_none() {
             self.added_bytes += node_bytes(&request.path, request.data);
 
-            // The tree holds `auth` expanded, so it would look new each time, and a delete refunds no ACL.
+            // The tree holds `auth` expanded, so it would look new each time, and a delete refunds
+            // no ACL.
             self.add_acl(
                 tree,
                 request

@@ -1,7 +1,8 @@
 //! Decides which writes proceed during a shortage, and how the others fail.
 //!
-//! Recipes give up for good after any error but a lost connection. An error code cannot stand in for that: Go's and Rust's
-//! clients do not know -4, and Curator's recipes restart only on a reconnect.
+//! Recipes give up for good after any error but a lost connection. An error code cannot stand in
+//! for that: Go's and Rust's clients do not know -4, and Curator's recipes restart only on a
+//! reconnect.
 
 use super::growth::{Growth, Priority, SMALL_WRITE_BYTES};
 use super::{Shortage, Space};
@@ -19,8 +20,8 @@ pub(crate) enum Verdict {
     Retry,
 }
 
-/// The tree's size from which the memory reserve counts. The budget would not do: large writes in flight overshoot it, and a
-/// tree may be loaded above it.
+/// The tree's size from which the memory reserve counts. The budget would not do: large writes in
+/// flight overshoot it, and a tree may be loaded above it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) enum Baseline {
     #[default]
@@ -31,7 +32,8 @@ pub(super) enum Baseline {
 }
 
 impl Space {
-    /// Charges an accepted write to the reserves. `last_prepared` is the newest transaction in flight.
+    /// Charges an accepted write to the reserves. `last_prepared` is the newest transaction in
+    /// flight.
     pub fn ration(
         &mut self,
         cx: &Step,
@@ -78,8 +80,9 @@ impl Space {
         Verdict::Accept
     }
 
-    /// The result of a denied write that has kept its place. An Oxkeeper member closes the connection instead of responding
-    /// with `ConnectionLoss`. A ZooKeeper follower passes it on, and Curator, kazoo and Kafka retry.
+    /// The result of a denied write that has kept its place. An Oxkeeper member closes the
+    /// connection instead of responding with `ConnectionLoss`. A ZooKeeper follower passes it on,
+    /// and Curator, kazoo and Kafka retry.
     pub fn error_for(&self, tree: &Tree, request: &PrepRequest) -> ErrorCode {
         match self.denial(tree, request, &Growth::of(tree, request.op, request.body)) {
             Verdict::Retry => ErrorCode::ConnectionLoss,
@@ -96,7 +99,8 @@ impl Space {
 
         let coordinates = match growth.priority {
             Priority::Ephemeral => true,
-            // Curator creates one for each lock path, and the session gets no refund when the server deletes it.
+            // Curator creates one for each lock path, and the session gets no refund when the
+            // server deletes it.
             Priority::Parent if growth.creates_container => true,
             // More empty nodes than that in a row are no recipe's parents.
             Priority::Parent if charged < SMALL_WRITE_BYTES as u64 => true,

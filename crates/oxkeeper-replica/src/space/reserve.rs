@@ -1,13 +1,16 @@
-//! Shares a reserve of memory or disk space among the sessions that make small writes during a shortage.
+//! Shares a reserve of memory or disk space among the sessions that make small writes during a
+//! shortage.
 
 use super::growth::Priority;
 use oxkeeper_types::{Millis, SessionId};
 use std::collections::BTreeMap;
 
-/// A session may hold this fraction of what is still free, so several runaway sessions leave some too.
+/// A session may hold this fraction of what is still free, so several runaway sessions leave some
+/// too.
 const SHARE_DIVISOR: u64 = 4;
-/// Charges are estimates, and miss what the reaper or another session deletes. So a session that was not denied for a whole
-/// period starts afresh.
+
+/// Charges are estimates, and miss what the reaper or another session deletes. So a session that
+/// was not denied for a whole period starts afresh.
 const PERIOD: Millis = Millis(300_000);
 
 #[derive(Debug, Default)]
@@ -45,7 +48,8 @@ impl Reserve {
             .map_or(0, |account| account.bytes)
     }
 
-    /// Charges the session if its share allows it. `used` is what all members' clients have taken so far.
+    /// Charges the session if its share allows it. `used` is what all members' clients have taken
+    /// so far.
     pub fn take(
         &mut self,
         session: SessionId,

@@ -1,4 +1,5 @@
-//! The old leader's record of one transfer: it validates the target, tracks the learners and decides when a phase ends.
+//! The old leader's record of one transfer: it validates the target, tracks the learners and
+//! decides when a phase ends.
 
 use super::{TransferError, TransferGoal};
 use crate::clients::Clients;
@@ -21,7 +22,8 @@ pub(super) struct Attempt {
     target: Option<ServerId>,
     /// The learner that forwarded the request.
     requester: Option<LinkId>,
-    /// The last proposal before the probe, which the target must acknowledge before writes are paused.
+    /// The last proposal before the probe, which the target must acknowledge before writes are
+    /// paused.
     probed_at: Zxid,
     learners: BTreeMap<LinkId, Progress>,
     /// Of the current phase.
@@ -89,8 +91,9 @@ impl Attempt {
         self.deadline
     }
 
-    /// Whether the leader holds this learner's requests during the drain. Learners that take no part keep forwarding
-    /// requests, and so do observer masters that are at their limit or run an older release.
+    /// Whether the leader holds this learner's requests during the drain. Learners that take no
+    /// part keep forwarding requests, and so do observer masters that are at their limit or run an
+    /// older release.
     pub fn holds(&self, link: LinkId) -> bool {
         self.learners
             .get(&link)
@@ -158,8 +161,8 @@ impl Attempt {
         }
     }
 
-    /// Ends the phase once all learners are ready, or at its deadline without those that are not. Returns the target and
-    /// the learners that remain, or `None` to keep waiting.
+    /// Ends the phase once all learners are ready, or at its deadline without those that are not.
+    /// Returns the target and the learners that remain, or `None` to keep waiting.
     pub fn decide(
         &mut self,
         zab: &Zab,
@@ -185,7 +188,8 @@ impl Attempt {
             .iter()
             .filter(|l| self.can_lead(zab, l) && zab.has_acknowledged(l.link, last));
         let is_drained = !is_draining || is_flight_empty;
-        // Rolling restarts usually begin with the highest ID, so that server is the least likely to stop next.
+        // Rolling restarts usually begin with the highest ID, so that server is the least likely to
+        // stop next.
         let target = match candidates.map(|learner| learner.server).max() {
             Some(target) if is_drained && self.has_quorum(zab, me, &ready) => Ok(target),
             Some(_) => Err(TransferError::NoQuorum),
@@ -223,7 +227,8 @@ impl Attempt {
             .for_each(|link| Message::Resume.send(*link, out));
     }
 
-    /// Reports the failure to the learner that requested the transfer. Returns false if it was requested here.
+    /// Reports the failure to the learner that requested the transfer. Returns false if it was
+    /// requested here.
     pub fn refuse(&self, error: TransferError, out: &mut Outputs) -> bool {
         let Some((link, target)) = self.requester.zip(self.target) else {
             return false;
@@ -232,7 +237,8 @@ impl Attempt {
         true
     }
 
-    /// Only this leader knows which connection owns each session, so all other connections are closed before it leaves.
+    /// Only this leader knows which connection owns each session, so all other connections are
+    /// closed before it leaves.
     pub fn order_switch(&self, target: ServerId, clients: &mut Clients, out: &mut Outputs) {
         let sessions = clients.sessions_mut();
         let is_elsewhere = |session: SessionId, here: Speaker| {

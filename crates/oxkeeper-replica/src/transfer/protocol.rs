@@ -1,4 +1,5 @@
-//! One server's state machine for leader transfers. It only reads Zab's state; its owner performs the [`Action`]s.
+//! One server's state machine for leader transfers. It only reads Zab's state; its owner performs
+//! the [`Action`]s.
 
 use super::attempt::Attempt;
 use super::{TransferError, TransferEvent, TransferGoal, TransferResult, command};
@@ -17,7 +18,9 @@ use oxkeeper_zab::{LinkId, Zab, ZabOptions};
 
 /// The longest that probing, draining or reaching the target takes.
 const PHASE_TIME_MAX: Millis = Millis(1000);
-/// The longest wait for a result. It covers all phases, and an election if the transfer falls back to one.
+
+/// The longest wait for a result. It covers all phases, and an election if the transfer falls back
+/// to one.
 const WAIT_MAX: Millis = Millis(10_000);
 
 #[derive(Debug)]
@@ -30,7 +33,8 @@ pub(crate) enum Action {
     AbandonSwitch,
     /// Leave the ensemble for good.
     Retire,
-    /// Pass the observers' held requests on to the leader, which commits them or cancels the transfer at its own limit.
+    /// Pass the observers' held requests on to the leader, which commits them or cancels the
+    /// transfer at its own limit.
     RelayHeld,
 }
 
@@ -63,7 +67,8 @@ struct Waiter {
     goal: TransferGoal,
     deadline: Millis,
     has_role_changed: bool,
-    /// A client's command and its later requests, which must not overtake it. Empty if the I/O layer is waiting.
+    /// A client's command and its later requests, which must not overtake it. Empty if the I/O
+    /// layer is waiting.
     requests: Vec<Submitted>,
 }
 
@@ -162,7 +167,8 @@ impl Transfer {
         let is_holding = match &self.phase {
             Phase::Draining(attempt) => attempt.holds(*link),
             Phase::Paused { .. } => true,
-            // A master resumes on a message but replays on the next tick. Nothing may overtake in between.
+            // A master resumes on a message but replays on the next tick. Nothing may overtake in
+            // between.
             Phase::Idle => zab.is_observer_master() && clients.held().has_learner_packets(),
             Phase::Probing(_) | Phase::Switching { .. } => false,
         };
@@ -263,7 +269,8 @@ impl Transfer {
         }
     }
 
-    /// Runs after the tick's action. A transfer has succeeded once this server is in sync under the target.
+    /// Runs after the tick's action. A transfer has succeeded once this server is in sync under the
+    /// target.
     pub fn end_tick(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         self.due = None;
         let Some(Waiter {
@@ -382,8 +389,8 @@ impl Transfer {
         }
     }
 
-    /// Before the switch, the list serves to find stale connections. After it, a leader that logs no moves learns the
-    /// sessions' owners and timeouts from it.
+    /// Before the switch, the list serves to find stale connections. After it, a leader that logs
+    /// no moves learns the sessions' owners and timeouts from it.
     fn on_connected(
         &mut self,
         now: Now,
@@ -544,7 +551,8 @@ impl Transfer {
     }
 }
 
-/// Whether every logged transaction is applied, and every request that is not held has its response.
+/// Whether every logged transaction is applied, and every request that is not held has its
+/// response.
 fn is_drained(clients: &Clients, flight: &Flight) -> bool {
     flight.is_empty() && !clients.awaits_leader()
 }

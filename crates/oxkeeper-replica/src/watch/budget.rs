@@ -5,10 +5,13 @@ use oxkeeper_types::{ConnId, ErrorCode};
 
 /// A connection's entry in a path's list, and the path's in the connection's set.
 const WATCH_BYTES: usize = 24;
+
 /// A path's entries in tables that may just have doubled.
 const PATH_BYTES: usize = 96;
+
 /// The string of all paths doubles too, and is copied meanwhile.
 const TEXT_FACTOR: usize = 3;
+
 /// A connection may hold this many times the memory that is still free.
 const SHARE_FACTOR: u64 = 3;
 
@@ -65,7 +68,8 @@ impl WatchTable {
         }
     }
 
-    /// The same for watches that a client had before it reconnected, which only a lack of memory refuses.
+    /// The same for watches that a client had before it reconnected, which only a lack of memory
+    /// refuses.
     pub(crate) fn admit_restored(&self, paths: usize, text_bytes: usize) -> Result<(), ErrorCode> {
         if cost(paths, text_bytes) > self.room() {
             Err(ErrorCode::NotReadOnly)

@@ -1,4 +1,5 @@
-//! Views of the watch table whose cost does not grow with its size. They cover watches of every kind.
+//! Views of the watch table whose cost does not grow with its size. They cover watches of every
+//! kind.
 
 use super::paths::PathId;
 use super::table::{Conn, WatchTable};
@@ -10,7 +11,8 @@ impl WatchTable {
         self.paths.slot_count()
     }
 
-    /// A watched path and the number of connections that watch it. A path keeps its slot while it is watched.
+    /// A watched path and the number of connections that watch it. A path keeps its slot while it
+    /// is watched.
     pub fn path_in_slot(&self, slot: usize) -> Option<(&str, usize)> {
         self.paths
             .in_slot(slot)

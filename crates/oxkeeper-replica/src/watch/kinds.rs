@@ -1,7 +1,7 @@
 //! Watch kinds, and the changes that trigger each.
 //!
-//! ZooKeeper has two `WatchManager`s, for data and for children, each with a set of modes per watcher (`WatchStats`).
-//! Here one bit set per connection and path holds the modes of both.
+//! ZooKeeper has two `WatchManager`s, for data and for children, each with a set of modes per
+//! watcher (`WatchStats`). Here one bit set per connection and path holds the modes of both.
 
 use oxkeeper_proto::client::EventType;
 use oxkeeper_tree::ChangeKind;
@@ -41,11 +41,13 @@ impl WatcherType {
         WatcherType::Persistent,
         WatcherType::PersistentRecursive,
     ];
+
     pub fn from_number(number: i32) -> Option<WatcherType> {
         WatcherType::ALL.into_iter().find(|&t| t as i32 == number)
     }
-    /// A persistent watch is always in both managers, so checking both is equivalent to checking one, as
-    /// `DataTree.containsWatcher` does.
+
+    /// A persistent watch is always in both managers, so checking both is equivalent to checking
+    /// one, as `DataTree.containsWatcher` does.
     pub(super) fn modes(self) -> Modes {
         match self {
             WatcherType::Children => Modes::CHILD_ONCE,
@@ -79,10 +81,12 @@ impl Modes {
     pub const NONE: Modes = Modes(0);
     pub const DATA_ONCE: Modes = Modes(1);
     pub const DATA_PERSISTENT: Modes = Modes(2);
+
     /// In the data manager only.
     pub const RECURSIVE: Modes = Modes(4);
     pub const CHILD_ONCE: Modes = Modes(8);
     pub const CHILD_PERSISTENT: Modes = Modes(16);
+
     /// All modes of ZooKeeper's data watch manager.
     pub const DATA: Modes = Modes(1 | 2 | 4);
     pub const CHILD: Modes = Modes(8 | 16);
@@ -91,9 +95,11 @@ impl Modes {
     pub fn with(self, other: Modes) -> Modes {
         Modes(self.0 | other.0)
     }
+
     pub fn without(self, other: Modes) -> Modes {
         Modes(self.0 & !other.0)
     }
+
     pub fn any(self, other: Modes) -> bool {
         self.0 & other.0 != 0
     }
@@ -110,8 +116,8 @@ pub(super) struct Effect {
 }
 
 impl Effect {
-    /// Mirrors the `triggerWatch` calls in `DataTree.createNode`, `deleteNode` and `setData`. Child events use only the
-    /// child manager, which has no recursive watches (ZOOKEEPER-4475).
+    /// Mirrors the `triggerWatch` calls in `DataTree.createNode`, `deleteNode` and `setData`. Child
+    /// events use only the child manager, which has no recursive watches (ZOOKEEPER-4475).
     pub fn of(kind: ChangeKind) -> Effect {
         let (event, triggers, removes) = match kind {
             ChangeKind::Created => (EventType::NodeCreated, Modes::DATA, Modes::DATA_ONCE),

@@ -1,7 +1,8 @@
-//! Watch registration and event delivery. Watches fire after a transaction is applied and before its response is sent.
+//! Watch registration and event delivery. Watches fire after a transaction is applied and before
+//! its response is sent.
 //!
-//! A watch belongs to a connection, not a session. It is lost when the connection closes, and the client restores it on
-//! the next one.
+//! A watch belongs to a connection, not a session. It is lost when the connection closes, and the
+//! client restores it on the next one.
 //!
 //! - [`table`]: registration and removal;
 //! - [`kinds`]: which change triggers which kind of watch;

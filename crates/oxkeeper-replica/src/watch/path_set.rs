@@ -1,7 +1,7 @@
 //! The paths that one connection watches, as a sparse bitmap.
 //!
-//! Paths that are watched together get neighbouring IDs, so the set is usually far smaller than a table of IDs. That keeps it in
-//! the CPU cache while a large number of watches fire.
+//! Paths that are watched together get neighbouring IDs, so the set is usually far smaller than a
+//! table of IDs. That keeps it in the CPU cache while a large number of watches fire.
 
 use super::paths::{PathId, spread};
 use hashbrown::HashTable;

@@ -1,7 +1,7 @@
 //! Interns watched paths. Each has a small ID and one associated [`Word`].
 //!
-//! All paths share one string, because a separate allocation would add 28 bytes to a 20-byte path. The string is
-//! compacted once removed paths take up a quarter of it.
+//! All paths share one string, because a separate allocation would add 28 bytes to a 20-byte path.
+//! The string is compacted once removed paths take up a quarter of it.
 
 use super::watchers::Word;
 use foldhash::quality::FixedState;
@@ -17,7 +17,8 @@ pub(super) struct PathId(pub u32);
 pub(super) struct PathHash(u32);
 
 impl PathHash {
-    /// Expands to 64 bits, because hashbrown uses the low bits for the bucket and the high bits for the tag.
+    /// Expands to 64 bits, because hashbrown uses the low bits for the bucket and the high bits for
+    /// the tag.
     pub fn spread(self) -> u64 {
         spread(self.0)
     }
@@ -30,6 +31,7 @@ pub(super) fn spread(n: u32) -> u64 {
 }
 
 const FREE: u32 = u32::MAX;
+
 /// Compaction is skipped below this amount of wasted space.
 const HOLE_BYTES_MIN: usize = 64 << 10;
 
@@ -70,17 +72,21 @@ impl Paths {
             seed,
         }
     }
+
     pub fn len(&self) -> usize {
         self.table.len()
     }
+
     /// The length of all paths.
     pub fn text_bytes(&self) -> usize {
         self.bytes.len() - self.hole_bytes
     }
+
     pub fn hash(&self, path: &str) -> PathHash {
         let hash = self.hasher.hash_one(path.as_bytes());
         PathHash((hash ^ (hash >> 32)) as u32)
     }
+
     pub fn find(&self, hash: PathHash, path: &str) -> Option<PathId> {
         self.table
             .find(hash.spread(), |key| {
@@ -88,20 +94,25 @@ impl Paths {
             })
             .map(|key| key.id)
     }
+
     pub fn text(&self, id: PathId) -> &str {
         let entry = &self.entries[id.0 as usize];
         debug_assert_ne!(entry.length, FREE, "path {id:?} is not in use");
         &self.bytes[entry.start as usize..entry.start as usize + entry.length as usize]
     }
+
     pub fn word(&self, id: PathId) -> Word {
         Word(self.entries[id.0 as usize].word)
     }
+
     pub fn set_word(&mut self, id: PathId, word: Word) {
         self.entries[id.0 as usize].word = word.0;
     }
+
     pub fn slot_count(&self) -> usize {
         self.entries.len()
     }
+
     pub fn in_slot(&self, slot: usize) -> Option<PathId> {
         (self.entries.get(slot)?.length != FREE).then_some(PathId(slot as u32))
     }
@@ -111,7 +122,8 @@ impl Paths {
         let length = u32::try_from(path.len()).ok().filter(|&n| n != FREE);
         let length =
             length.unwrap_or_else(|| panic!("a path of {} bytes in one request", path.len()));
-        // Store the empty path (an alias of the root) at offset 0, because the end of the string may be truncated.
+        // Store the empty path (an alias of the root) at offset 0, because the end of the string
+        // may be truncated.
         let start = if path.is_empty() {
             0
         } else {

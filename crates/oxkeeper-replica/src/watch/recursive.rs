@@ -1,4 +1,5 @@
-//! A separate index of the paths with recursive watches. They are few, and every change looks up all of its ancestors.
+//! A separate index of the paths with recursive watches. They are few, and every change looks up
+//! all of its ancestors.
 
 use super::kinds::Modes;
 use super::paths::{PathHash, PathId, Paths};
@@ -16,7 +17,8 @@ struct Root {
 #[derive(Default)]
 pub(super) struct Recursive {
     roots: HashTable<Root>,
-    /// Path length and id of each root. Hashing every ancestor of a deep path is quadratic, so only these lengths are tried.
+    /// Path length and id of each root. Hashing every ancestor of a deep path is quadratic, so only
+    /// these lengths are tried.
     lengths: BTreeSet<(usize, u32)>,
 }
 
@@ -24,6 +26,7 @@ impl Recursive {
     pub fn is_empty(&self) -> bool {
         self.roots.is_empty()
     }
+
     pub fn at(&self, paths: &Paths, path: &str) -> Option<&Watchers> {
         self.lengths
             .range((path.len(), 0)..=(path.len(), u32::MAX))
@@ -34,6 +37,7 @@ impl Recursive {
         });
         root.map(|root| &root.watchers)
     }
+
     pub fn add(&mut self, paths: &Paths, id: PathId, slot: Slot) {
         let hash = paths.hash(paths.text(id));
         let root = self
@@ -51,6 +55,7 @@ impl Recursive {
         root.into_mut().watchers.set(slot, Modes::RECURSIVE);
         self.lengths.insert((paths.text(id).len(), id.0));
     }
+
     /// Call this before removing the path from `paths`.
     pub fn remove(&mut self, paths: &Paths, id: PathId, slot: Slot) {
         let hash = paths.hash(paths.text(id));

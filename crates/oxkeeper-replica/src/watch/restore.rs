@@ -1,4 +1,5 @@
-//! setWatches: re-registers a reconnected client's watches and sends the events that it missed, before the response.
+//! setWatches: re-registers a reconnected client's watches and sends the events that it missed,
+//! before the response.
 
 use super::trigger::write_event;
 use super::{Fired, MayRead, WatchKind, WatchTable};
@@ -7,11 +8,12 @@ use oxkeeper_proto::client::{EventType, SetWatches2Request};
 use oxkeeper_tree::{Node, Tree};
 use oxkeeper_types::Zxid;
 
-/// Registers each watch whose node has not changed since the client's last zxid, and appends an event for each of the
-/// others, in request order (`DataTree.setWatches`). The events carry zxid -1, because their cause is unknown.
+/// Registers each watch whose node has not changed since the client's last zxid, and appends an
+/// event for each of the others, in request order (`DataTree.setWatches`). The events carry zxid
+/// -1, because their cause is unknown.
 ///
-/// Unlike ZooKeeper, this treats a node that the caller may not read as unchanged, or as missing for an exists watch.
-/// Neither an event nor the presence of a watch then reveals a change to it.
+/// Unlike ZooKeeper, this treats a node that the caller may not read as unchanged, or as missing
+/// for an exists watch. Neither an event nor the presence of a watch then reveals a change to it.
 pub fn restore(
     tree: &Tree,
     table: &mut WatchTable,

@@ -1,6 +1,7 @@
 //! Watch reports for `wchs`, `wchc`, `wchp` and the matching AdminServer commands.
 //!
-//! As in ZooKeeper, they cover only the data manager. Child watches appear only in [`WatchTable::count`].
+//! As in ZooKeeper, they cover only the data manager. Child watches appear only in
+//! [`WatchTable::count`].
 
 use super::kinds::Modes;
 use super::paths::PathId;
@@ -62,8 +63,8 @@ impl WatchTable {
             .collect()
     }
 
-    /// The sessions that watch each path. Paths are sorted, and sessions are in registration order. Expensive with many
-    /// watches.
+    /// The sessions that watch each path. Paths are sorted, and sessions are in registration order.
+    /// Expensive with many watches.
     pub fn by_path(&self) -> Vec<(&str, Vec<SessionId>)> {
         let mut all: Vec<_> = (0..self.paths.slot_count())
             .filter_map(|slot| self.data_watchers_in_slot(slot))

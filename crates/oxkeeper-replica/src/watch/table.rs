@@ -1,7 +1,7 @@
 //! The watch table, indexed by path and by connection.
 //!
-//! Each watch is stored twice: with its path as a [`Word`], for firing, and in its connection's set of paths, for
-//! closing. Either entry leads to the other in constant time.
+//! Each watch is stored twice: with its path as a [`Word`], for firing, and in its connection's set
+//! of paths, for closing. Either entry leads to the other in constant time.
 
 use super::budget::WatchLimits;
 use super::kinds::{Modes, WatchKind, WatcherType};
@@ -43,10 +43,12 @@ pub(super) struct Conn {
     pub paths: PathSet,
     /// The number of paths watched in the data manager.
     pub data_paths: u32,
-    /// Whether ZooKeeper's data manager would have an entry for this connection, which the watch reports show. An entry
-    /// that becomes empty is dropped by a removal request, but not by firing (`WatchManager.triggerWatch`, `unwatch`).
+    /// Whether ZooKeeper's data manager would have an entry for this connection, which the watch
+    /// reports show. An entry that becomes empty is dropped by a removal request, but not by firing
+    /// (`WatchManager.triggerWatch`, `unwatch`).
     pub is_listed: bool,
-    /// The last round that triggered one of its watches, plus one if that watch was in the data manager.
+    /// The last round that triggered one of its watches, plus one if that watch was in the data
+    /// manager.
     pub seen: u64,
 }
 
@@ -99,7 +101,9 @@ impl WatchTable {
     pub fn new() -> WatchTable {
         WatchTable::with_seed(0)
     }
-    /// `seed` seeds the path hash, so that clients cannot choose colliding paths. It does not affect any output.
+
+    /// `seed` seeds the path hash, so that clients cannot choose colliding paths. It does not
+    /// affect any output.
     pub fn with_seed(seed: u64) -> WatchTable {
         WatchTable {
             conns: Vec::new(),
@@ -171,8 +175,8 @@ impl WatchTable {
         self.free_slots.push(slot);
     }
 
-    /// Like [`WatchTable::close`] for a connection with at most `paths_max` watched paths. Otherwise it removes that many
-    /// and returns false.
+    /// Like [`WatchTable::close`] for a connection with at most `paths_max` watched paths.
+    /// Otherwise it removes that many and returns false.
     pub fn close_within(&mut self, conn: ConnId, paths_max: usize) -> bool {
         let is_large = |slot: &Slot| {
             self.conns[slot.0 as usize]
@@ -197,8 +201,9 @@ impl WatchTable {
         false
     }
 
-    /// Registers a watch, idempotently. Returns false if the connection is not open, since a request may complete after
-    /// its connection has closed (`WatchManager.addWatch` on a stale connection).
+    /// Registers a watch, idempotently. Returns false if the connection is not open, since a
+    /// request may complete after its connection has closed (`WatchManager.addWatch` on a stale
+    /// connection).
     pub fn add(&mut self, conn: ConnId, path: &str, kind: WatchKind) -> bool {
         let Some(&slot) = self.slots.get(&conn) else {
             return false;
@@ -239,8 +244,8 @@ impl WatchTable {
             .is_some_and(|(_, _, modes)| modes.any(kind.modes()))
     }
 
-    /// Removes the watches that [`WatchTable::contains`] matches, and returns whether there were any
-    /// (`DataTree.removeWatch`).
+    /// Removes the watches that [`WatchTable::contains`] matches, and returns whether there were
+    /// any (`DataTree.removeWatch`).
     pub fn remove(&mut self, conn: ConnId, path: &str, kind: WatcherType) -> bool {
         let Some((slot, id, before)) = self.find(conn, path) else {
             return false;
@@ -261,8 +266,8 @@ impl WatchTable {
         true
     }
 
-    /// The number of (connection, path) pairs in each manager, summed (`DataTree.getWatchCount`). A persistent watch
-    /// counts twice and a recursive one once.
+    /// The number of (connection, path) pairs in each manager, summed (`DataTree.getWatchCount`). A
+    /// persistent watch counts twice and a recursive one once.
     pub fn count(&self) -> usize {
         self.counts.data + self.counts.child
     }

@@ -127,28 +127,36 @@ impl World {
         assert_eq!(self.fired.events as usize, out.deliveries.len());
         received(&out)
     }
+
     fn txn(&mut self, txn: Txn) -> Vec<Received> {
         self.apply(SessionId(1), txn)
     }
+
     fn create(&mut self, path: &str) -> Vec<Received> {
         self.txn(create(path, open_acl(), false))
     }
+
     fn set(&mut self, path: &str) -> Vec<Received> {
         self.txn(set(path))
     }
+
     fn delete(&mut self, path: &str) -> Vec<Received> {
         self.txn(delete(path))
     }
+
     fn zxid(&self) -> Zxid {
         self.tree.last_processed()
     }
+
     /// An expected event with the zxid of the last transaction.
     fn e(&self, conn: ConnId, kind: EventType, path: &str) -> Received {
         (conn, kind, path.into(), self.zxid())
     }
+
     fn add(&mut self, conn: ConnId, path: &str, kind: WatchKind) {
         assert!(self.table.add(conn, path, kind));
     }
+
     /// Runs setWatches2 for `ANN` and returns the events that precede the response.
     fn restore(&mut self, request: SetWatches2Request) -> Vec<(EventType, String, Zxid)> {
         let auth = ids(&["10.0.0.1"]);
@@ -188,6 +196,7 @@ fn create(path: &str, acl: Vec<Acl>, ephemeral: bool) -> Txn {
         parent_cversion: -1,
     }
 }
+
 fn set(path: &str) -> Txn {
     Txn::SetData {
         op: OpCode::SetData,
@@ -196,12 +205,14 @@ fn set(path: &str) -> Txn {
         version: 1,
     }
 }
+
 fn delete(path: &str) -> Txn {
     Txn::Delete {
         op: OpCode::Delete,
         path: path.into(),
     }
 }
+
 fn set_acl(path: &str, acl: Vec<Acl>) -> Txn {
     Txn::SetAcl {
         path: path.into(),

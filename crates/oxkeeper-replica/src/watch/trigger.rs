@@ -1,8 +1,9 @@
 //! Turns tree changes into watch events.
 //!
-//! A change triggers the watches on its own path, then the recursive watches on its ancestors, nearest first
-//! (`WatchManager.triggerWatch`). A connection without READ permission gets no event, but its one-shot watch is still
-//! consumed. Each connection receives events in change order, and connections are notified in registration order.
+//! A change triggers the watches on its own path, then the recursive watches on its ancestors,
+//! nearest first (`WatchManager.triggerWatch`). A connection without READ permission gets no event,
+//! but its one-shot watch is still consumed. Each connection receives events in change order, and
+//! connections are notified in registration order.
 
 use super::MayRead;
 use super::kinds::{Effect, Modes};
@@ -20,11 +21,12 @@ use oxkeeper_tree::{Change, ChangeKind};
 use oxkeeper_types::{Acl, Id, Perms, Zxid, path};
 use std::ops::{AddAssign, Range};
 
-/// The number of watchers triggered by one kind of change, including those denied the event by an ACL. This feeds
-/// ZooKeeper's `node_created_watch_count` and similar summaries.
+/// The number of watchers triggered by one kind of change, including those denied the event by an
+/// ACL. This feeds ZooKeeper's `node_created_watch_count` and similar summaries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Woken {
-    /// Changes that triggered at least one watcher. A deletion counts once for each manager in which it did.
+    /// Changes that triggered at least one watcher. A deletion counts once for each manager in
+    /// which it did.
     pub times: u64,
     /// The total number of triggered watchers.
     pub watchers: u64,
@@ -59,6 +61,7 @@ impl Woken {
         }
     }
 }
+
 impl AddAssign for Woken {
     fn add_assign(&mut self, other: Woken) {
         self.watchers_min = match (self.times, other.times) {
@@ -71,6 +74,7 @@ impl AddAssign for Woken {
         self.watchers_max = self.watchers_max.max(other.watchers_max);
     }
 }
+
 impl AddAssign for Fired {
     fn add_assign(&mut self, other: Fired) {
         self.created += other.created;
@@ -99,7 +103,8 @@ pub(super) fn write_event(event: EventType, path: &str, zxid: Zxid, frames: &mut
 }
 
 impl WatchTable {
-    /// Queues events for the triggered watchers that may read the changed node. `changes` must be in apply order.
+    /// Queues events for the triggered watchers that may read the changed node. `changes` must be
+    /// in apply order.
     pub fn trigger(&mut self, options: &Options, changes: &[Change], out: &mut Outputs) -> Fired {
         let acl_memo = AclMemo::default();
         let may_read =

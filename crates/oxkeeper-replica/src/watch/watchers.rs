@@ -1,7 +1,7 @@
 //! The watchers of one path, with their modes, in registration order.
 //!
-//! A single watcher is stored inline as a [`Word`], and several form a list. A long list gets an index, so that
-//! operations stay cheap when every client watches the same node.
+//! A single watcher is stored inline as a [`Word`], and several form a list. A long list gets an
+//! index, so that operations stay cheap when every client watches the same node.
 
 use super::kinds::{MODE_BITS, Modes};
 use super::paths::spread;
@@ -15,8 +15,8 @@ impl Slot {
     pub const COUNT_MAX: usize = 1 << (32 - MODE_BITS);
 }
 
-/// A slot packed with its modes. A word without modes is a list number when stored with a path, and a gap within a
-/// list.
+/// A slot packed with its modes. A word without modes is a list number when stored with a path, and
+/// a gap within a list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Word(pub u32);
 
@@ -27,6 +27,7 @@ impl Word {
         debug_assert!(modes != Modes::NONE, "slot {slot:?} without modes");
         Word(slot.0 << MODE_BITS | modes.0)
     }
+
     pub fn list(number: u32) -> Word {
         assert!(
             (number as usize) < Slot::COUNT_MAX,
@@ -34,12 +35,15 @@ impl Word {
         );
         Word(number << MODE_BITS)
     }
+
     pub fn slot(self) -> Slot {
         Slot(self.0 >> MODE_BITS)
     }
+
     pub fn modes(self) -> Modes {
         Modes(self.0 & Modes::ALL.0)
     }
+
     /// The list number, unless this word is a watcher.
     pub fn as_list(self) -> Option<u32> {
         (self.modes() == Modes::NONE).then_some(self.0 >> MODE_BITS)
@@ -58,7 +62,8 @@ pub(super) struct Watchers {
     /// The number of watchers in the data manager and in the child manager.
     data: u32,
     child: u32,
-    /// Positions in `words` by slot. Positions of gaps stay in it until the next [`Watchers::rebuild`].
+    /// Positions in `words` by slot. Positions of gaps stay in it until the next
+    /// [`Watchers::rebuild`].
     index: Option<Box<HashTable<u32>>>,
 }
 
@@ -66,12 +71,15 @@ impl Watchers {
     pub fn len(&self) -> usize {
         self.len as usize
     }
+
     pub fn has(&self, modes: Modes) -> bool {
         modes.any(Modes::DATA) && self.data > 0 || modes.any(Modes::CHILD) && self.child > 0
     }
+
     pub fn iter(&self) -> impl Iterator<Item = Word> + '_ {
         self.words.iter().copied().filter(|&word| word != Word::GAP)
     }
+
     pub fn modes(&self, slot: Slot) -> Modes {
         self.position(slot)
             .map_or(Modes::NONE, |at| self.words[at].modes())
@@ -91,8 +99,8 @@ impl Watchers {
         }
     }
 
-    /// Visits every watcher that has one of `modes`, and clears its `removed` modes. `visit` gets the old word and the
-    /// new modes.
+    /// Visits every watcher that has one of `modes`, and clears its `removed` modes. `visit` gets
+    /// the old word and the new modes.
     pub fn sweep(&mut self, modes: Modes, removed: Modes, mut visit: impl FnMut(Word, Modes)) {
         let mut first_gap = None;
         for at in 0..self.words.len() {
@@ -157,7 +165,8 @@ impl Watchers {
         }
     }
 
-    /// With an index, gaps may grow to half of the words before they are closed; without one there are none.
+    /// With an index, gaps may grow to half of the words before they are closed; without one there
+    /// are none.
     fn close_gaps(&mut self, first: usize) {
         if self.index.is_none() {
             let mut kept = first;
@@ -196,7 +205,8 @@ impl Watchers {
 mod tests {
     use super::*;
 
-    /// One-shot watches must not leave gaps behind: short lists have none, and long ones at most one per watcher.
+    /// One-shot watches must not leave gaps behind: short lists have none, and long ones at most
+    /// one per watcher.
     #[test]
     fn gaps_do_not_pile_up() {
         let mut list = Watchers::default();

@@ -48,7 +48,8 @@ impl Cluster {
         self.carry_out(id, out);
     }
 
-    /// A ping arrives on a connection with the longest session timeout. Returns whether it gets its response now.
+    /// A ping arrives on a connection with the longest session timeout. Returns whether it gets its
+    /// response now.
     pub fn ping(&mut self, id: i64, conn: ConnId) -> bool {
         let server = &self.servers[&id];
         if server.conns[&conn].closed || server.mode == Mode::Looking {

@@ -1,5 +1,6 @@
-//! Servers in one thread, with ordered links, instant disks and a clock that advances when they are idle. The
-//! faults are stopped servers, lost packets and stalled disks; the simulator covers the rest.
+//! Servers in one thread, with ordered links, instant disks and a clock that advances when they are
+//! idle. The faults are stopped servers, lost packets and stalled disks; the simulator covers the
+//! rest.
 
 mod leases;
 
@@ -97,7 +98,8 @@ pub struct Cluster {
     pub behind: Option<i64>,
     /// Links that a server has closed.
     pub links_closed: usize,
-    /// Servers that send ZooKeeper's protocol version, without capability flags, and know no leases.
+    /// Servers that send ZooKeeper's protocol version, without capability flags, and know no
+    /// leases.
     pub legacy: Vec<i64>,
     /// Servers that know only long leases, as release 0.1.2 does.
     pub previous_release: Vec<i64>,
@@ -176,6 +178,7 @@ impl Cluster {
     pub fn start(&mut self, id: i64) {
         self.start_as(id, false);
     }
+
     /// Optionally starts it degraded.
     pub fn start_as(&mut self, id: i64, is_wounded: bool) {
         let options = Options {
@@ -294,7 +297,8 @@ impl Cluster {
             .is_some()
     }
 
-    /// Saves the tree for a later truncation to its zxid, because there is no log to rebuild it from.
+    /// Saves the tree for a later truncation to its zxid, because there is no log to rebuild it
+    /// from.
     pub fn checkpoint(&mut self, id: i64) {
         let Server {
             state: State { tree },
@@ -781,6 +785,7 @@ impl Cluster {
     pub fn got(&self, id: i64, conn: ConnId) -> &[Got] {
         &self.servers[&id].conns[&conn].got
     }
+
     pub fn take(&mut self, id: i64, conn: ConnId) -> Vec<Got> {
         std::mem::take(
             &mut self
@@ -793,9 +798,11 @@ impl Cluster {
                 .got,
         )
     }
+
     pub fn mode(&self, id: i64) -> Mode {
         self.servers[&id].mode
     }
+
     pub fn leader(&self) -> Option<i64> {
         self.up_servers()
             .into_iter()

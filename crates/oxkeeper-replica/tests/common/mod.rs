@@ -227,6 +227,7 @@ impl Server {
     pub fn session(&self, conn: ConnId) -> SessionId {
         self.conns[&conn].session
     }
+
     pub fn set_auth(&mut self, conn: ConnId, ids: Vec<Id>) {
         let auth: Arc<[Id]> = ids.into();
         self.conns.get_mut(&conn).unwrap().auth = auth.clone();

@@ -1,8 +1,9 @@
-//! One ensemble member and its correct or faulty peers: leaders, followers, observers and non-members. Bytes drive it,
-//! so that the fuzzer and the randomised test share it.
+//! One ensemble member and its correct or faulty peers: leaders, followers, observers and
+//! non-members. Bytes drive it, so that the fuzzer and the randomised test share it.
 //!
-//! It models the I/O layer (disk, streams, links) and each peer's next expected message; otherwise no conversation
-//! would get past the handshake. The property under test is that no assertion in the server fails.
+//! It models the I/O layer (disk, streams, links) and each peer's next expected message; otherwise
+//! no conversation would get past the handshake. The property under test is that no assertion in
+//! the server fails.
 
 use bytes::Bytes;
 use oxkeeper_proto::client::ConnectRequest;
@@ -36,20 +37,25 @@ impl Script<'_> {
         self.0 = rest;
         *first
     }
+
     fn below(&mut self, n: u8) -> u8 {
         self.byte() % n
     }
+
     fn choose<T: Copy>(&mut self, all: &[T]) -> T {
         all[usize::from(self.byte()) % all.len()]
     }
+
     /// Mostly a member.
     fn server(&mut self) -> ServerId {
         let member = self.choose(&[1, 2, 3, 4, 5]);
         ServerId(self.number(member))
     }
+
     fn is_over(&self) -> bool {
         self.0.is_empty()
     }
+
     /// Usually a plausible value, sometimes an impossible one.
     fn number(&mut self, fits: i64) -> i64 {
         match self.byte() {
@@ -65,10 +71,12 @@ impl Script<'_> {
             n => i64::from(n) << (n % 40),
         }
     }
+
     fn epoch(&mut self, fits: Epoch) -> Epoch {
         // As on the wire: the high half of a zxid.
         Epoch(self.number(fits.0) as i32 as i64)
     }
+
     fn zxid(&mut self, fits: Zxid) -> Zxid {
         match self.below(16) {
             0 => Zxid(self.number(fits.0)),
@@ -219,10 +227,13 @@ impl World {
             self.carry_out(out);
         }
     }
+
     fn peer(&mut self, input: ZabInput) {
         self.input(Input::Peer(input));
     }
-    /// Delivers a packet as a link's reader would: only on an open link, and recording a SNAP's zxid.
+
+    /// Delivers a packet as a link's reader would: only on an open link, and recording a SNAP's
+    /// zxid.
     fn packet(&mut self, link: LinkId, packet: Packet) {
         if !self.links.contains(&link) || self.announced.is_some_and(|(waits, _)| waits == link) {
             return;
@@ -279,6 +290,7 @@ impl World {
             }
         }
     }
+
     fn forget(&mut self, link: LinkId) {
         self.links.retain(|open| *open != link);
         self.announced.take_if(|(waits, _)| *waits == link);
@@ -324,6 +336,7 @@ impl World {
             }
         }
     }
+
     fn pass(&mut self, ms: i64) {
         self.now.monotonic = self.now.monotonic + Millis(ms);
         self.now.wall = self.now.wall + Millis(ms);
@@ -414,6 +427,7 @@ impl World {
         self.to_leader = Some(link);
         self.peer(ZabInput::LeaderConnected { link });
     }
+
     fn open(&mut self) -> LinkId {
         let link = LinkId(self.next_link);
         self.next_link += 1;
@@ -468,10 +482,12 @@ impl World {
             self.packet(link, Packet::UpToDate { zxid: Zxid::NONE });
         }
     }
+
     fn next_epoch(&self) -> Epoch {
         let zab = self.zab();
         zab.epoch.unwrap_or(Epoch(zab.accepted_epoch.0 + 1))
     }
+
     fn stream(&mut self) {
         if let Some((link, zxid)) = self.announced.take() {
             let mut tree = tree(self.replica.options());
@@ -550,6 +566,7 @@ impl World {
             },
         );
     }
+
     fn some_link(&self, script: &mut Script) -> Option<LinkId> {
         let n = self.links.len();
         if n == 0 {
@@ -656,6 +673,7 @@ impl World {
             _ => self.request(script),
         }
     }
+
     fn session(&self, script: &mut Script) -> SessionId {
         match script.below(4) {
             0 => SessionId(script.number(1)),
@@ -824,6 +842,7 @@ fn path_body(path: &str) -> Vec<u8> {
     body.extend_from_slice(&(-1_i32).to_be_bytes());
     body
 }
+
 fn auth() -> Arc<[Id]> {
     Arc::new([Id::new("ip", "127.0.0.1")])
 }

@@ -163,7 +163,8 @@ fn handshakes_and_closes_in_flight_complete() {
     }
 }
 
-/// ZOOKEEPER-417. The old server has neither applied the move nor delivered the write when the leader dies.
+/// ZOOKEEPER-417. The old server has neither applied the move nor delivered the write when the
+/// leader dies.
 #[test]
 fn write_on_an_abandoned_connection_is_not_replayed() {
     for moves_to_leader in [false, true] {

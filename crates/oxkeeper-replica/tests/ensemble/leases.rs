@@ -1,4 +1,5 @@
-//! The long leases of release 0.1.2, and the detection of a silent leader. A tick is 1 s, and `syncLimit` 5.
+//! The long leases of release 0.1.2, and the detection of a silent leader. A tick is 1 s, and
+//! `syncLimit` 5.
 
 use super::failover::keeping;
 use super::*;
@@ -7,8 +8,10 @@ use oxkeeper_replica::FailoverEvent;
 use oxkeeper_types::{Epoch, ServerId};
 
 pub const TICK: i64 = 1000;
+
 /// `syncLimit` plus one tick, and a sixteenth for drift.
 const LEASE_WAIT: i64 = 6375;
+
 /// Rounding up to a tick, the wait for late activity, and the step of the cluster's clock.
 pub const ROUNDING: i64 = TICK + 100 + 10;
 
@@ -47,7 +50,8 @@ pub fn is_alive(c: &Cluster, id: i64, session: SessionId) -> bool {
     c.servers[&id].state.tree.sessions().contains(session)
 }
 
-/// Pings until the server closes the connection. The session must be alive on `witness` until then. Returns how long it took.
+/// Pings until the server closes the connection. The session must be alive on `witness` until then.
+/// Returns how long it took.
 fn ping_until_closed(
     c: &mut Cluster,
     (id, conn, session): (i64, ConnId, SessionId),

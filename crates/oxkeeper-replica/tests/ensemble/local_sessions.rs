@@ -240,7 +240,8 @@ fn local_sessions_survive_a_leader_transfer_at_any_point() {
 
 #[test]
 fn a_local_session_that_times_out_during_a_transfer_expires_after_it_unless_its_client_is_back() {
-    // The frozen observer makes the drain last a second. The frozen target also cancels the transfer.
+    // The frozen observer makes the drain last a second. The frozen target also cancels the
+    // transfer.
     for (id, frozen, leader) in [
         (1, 4, 1),
         (2, 4, 1),

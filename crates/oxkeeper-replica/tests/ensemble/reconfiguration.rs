@@ -12,8 +12,8 @@ use super::CREATE;
 
 const RECONFIG: i32 = 16;
 
-/// `voters` are serving. Server `voters + 1` has started with a membership that lists it as an observer, unknown to the
-/// others.
+/// `voters` are serving. Server `voters + 1` has started with a membership that lists it as an
+/// observer, unknown to the others.
 fn with_newcomer(voters: i64) -> (Cluster, i64) {
     let mut c = Cluster::new(voters, 0);
     (c.options.reconfig_enabled, c.options.skip_acl) = (true, true);

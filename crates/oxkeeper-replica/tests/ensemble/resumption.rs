@@ -5,7 +5,8 @@ use super::*;
 
 #[test]
 fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
-    // Whether moves are logged, local sessions, a ZooKeeper leader, and the pairs of old and new server. Server 3 leads.
+    // Whether moves are logged, local sessions, a ZooKeeper leader, and the pairs of old and new
+    // server. Server 3 leads.
     let (any, voters, same) = (
         [(1, 1), (3, 3), (1, 2), (1, 3), (3, 4)],
         [(1, 1), (1, 2)],
@@ -64,7 +65,8 @@ fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
 
 #[test]
 fn leader_without_a_quorum_lets_no_resumed_connection_read() {
-    // The other voters may have committed a write of the session under a new leader. Server 4 is an observer.
+    // The other voters may have committed a write of the session under a new leader. Server 4 is an
+    // observer.
     for (logs_moves, to) in [(true, 3), (false, 3), (true, 4), (false, 4)] {
         let (mut c, leader) = keeping(3, 1, |c, _| c.keep_connections = logs_moves);
         let (_, session, password) = c.session(1);

@@ -79,7 +79,8 @@ fn connections_watches_and_order_survive_on_every_server() {
         }
         transfer_until(&mut c, via, operator, target, PAUSE);
         write(&mut c, via, operator, 2);
-        // The learners have not received the pause yet, so they forward the first write and hold the others.
+        // The learners have not received the pause yet, so they forward the first write and hold
+        // the others.
         for xid in 1..=3 {
             clients
                 .iter()

@@ -1,12 +1,15 @@
-//! Reads `[libdefaults]` of krb5.conf as Java does, and finds the lines that MIT Kerberos would read differently.
+//! Reads `[libdefaults]` of krb5.conf as Java does, and finds the lines that MIT Kerberos would
+//! read differently.
 //!
-//! The default realm decides ACL identities, so it must not depend on a library that skips parts of the file or is not installed.
+//! The default realm decides ACL identities, so it must not depend on a library that skips parts of
+//! the file or is not installed.
 
 use crate::{Error, read_file};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 const DEFAULT_PATH: &str = "/etc/krb5.conf";
+
 /// Also ends circular includes.
 const FILES_MAX: usize = 256;
 
@@ -16,13 +19,15 @@ pub(crate) struct Krb5Config {
     defaults: BTreeMap<String, String>,
     /// The first line that Java accepts and MIT Kerberos skips or rejects.
     incompatibility: Option<Error>,
-    /// The `kdc` lines with several words. Only a program that contacts that realm's KDC is affected.
+    /// The `kdc` lines with several words. Only a program that contacts that realm's KDC is
+    /// affected.
     kdc_lists: Vec<String>,
     files: usize,
 }
 
 impl Krb5Config {
-    /// Reads `path`, or else the files that the library would. Only the default one, or some of a list, may be missing.
+    /// Reads `path`, or else the files that the library would. Only the default one, or some of a
+    /// list, may be missing.
     pub fn load(path: Option<&str>) -> Result<Krb5Config, Error> {
         let named = path
             .map(Into::into)
@@ -62,7 +67,8 @@ impl Krb5Config {
         if self.kdc_lists.is_empty() {
             return error;
         }
-        let advice = "MIT Kerberos takes one address from each kdc line, and no comment; put each KDC on its own line";
+        let advice = "MIT Kerberos takes one address from each kdc line, and no comment; put each \
+                      KDC on its own line";
         Error::new(format!("{error}. {}: {advice}", self.kdc_lists.join(", ")))
             .transient_if(error.is_transient())
     }
@@ -110,7 +116,8 @@ impl Krb5Config {
             } else if let Some(header) = line.strip_prefix('[') {
                 if section.is_none() && !raw.starts_with('[') {
                     problem = Some(
-                        "MIT Kerberos skips this section; remove the indentation or byte order mark before [",
+                        "MIT Kerberos skips this section; remove the indentation or byte order \
+                         mark before [",
                     );
                 }
                 (section, depth) = (header.split(']').next().map(str::trim), 0);
@@ -132,7 +139,8 @@ impl Krb5Config {
                     );
                 } else if value.is_empty() {
                     problem = Some(
-                        "MIT Kerberos rejects a key without a value; remove the line, or write \"\" after =",
+                        "MIT Kerberos rejects a key without a value; remove the line, or write \
+                         \"\" after =",
                     );
                 } else if key.trim() == "kdc" && value.contains([' ', '\t', ',']) {
                     self.kdc_lists.push(place());

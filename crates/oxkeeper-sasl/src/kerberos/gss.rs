@@ -1,7 +1,8 @@
 //! Safe wrappers around the Kerberos library. Each owns one handle and releases it when dropped.
 //!
-//! Every call passes handles that are null or owned by a live wrapper, inputs that outlive the call, and null for
-//! optional outputs that are not needed. The `SAFETY` comments refer to this as the calling convention.
+//! Every call passes handles that are null or owned by a live wrapper, inputs that outlive the
+//! call, and null for optional outputs that are not needed. The `SAFETY` comments refer to this as
+//! the calling convention.
 
 use super::library::{Buffer, KeyValueSet, Library, Oid, OidSet, Raw, copy_string, library};
 use crate::Error;
@@ -10,10 +11,12 @@ use std::ptr::{null, null_mut};
 
 /// 1.2.840.113554.1.2.2
 const KRB5_MECHANISM: Oid = oid(b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02");
+
 /// 1.2.840.113554.1.2.2.1
 const KRB5_PRINCIPAL_NAME: Oid = oid(b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01");
 const NULL: Raw = null_mut();
 const INDEFINITE: u32 = u32::MAX;
+
 /// `GSS_C_MUTUAL_FLAG`, `GSS_C_SEQUENCE_FLAG` and `GSS_C_INTEG_FLAG`.
 const CONTEXT_FLAGS: u32 = 2 | 8 | 32;
 const COMPLETE: u32 = 0;
@@ -21,7 +24,9 @@ const CONTINUE_NEEDED: u32 = 1;
 const NO_CREDENTIAL: u32 = 7 << 16;
 const CREDENTIALS_EXPIRED: u32 = 11 << 16;
 const FAILURE: u32 = 13 << 16;
-/// `KRB5_KDC_UNREACH`, `KRB5_REALM_CANT_RESOLVE`, `KRB5KDC_ERR_SVC_UNAVAILABLE` and `KRB5KRB_AP_ERR_TKT_EXPIRED`.
+
+/// `KRB5_KDC_UNREACH`, `KRB5_REALM_CANT_RESOLVE`, `KRB5KDC_ERR_SVC_UNAVAILABLE` and
+/// `KRB5KRB_AP_ERR_TKT_EXPIRED`.
 const TRANSIENT_CODES: [i32; 4] = [-1765328228, -1765328164, -1765328355, -1765328352];
 
 const fn oid(bytes: &'static [u8]) -> Oid {
@@ -215,7 +220,8 @@ impl Context {
         Ok(token.to_vec())
     }
 
-    /// Verifies a request. Returns the context, the client's principal, and the reply if the client asked for one.
+    /// Verifies a request. Returns the context, the client's principal, and the reply if the client
+    /// asked for one.
     pub fn accept(
         credential: &Credential,
         token: &[u8],
@@ -315,7 +321,8 @@ impl Krb5 {
     /// The host's entry in `[domain_realm]`.
     pub fn host_realm(&self, host: &CStr) -> Option<String> {
         let (Krb5(lib, context), mut realms) = (self, null_mut());
-        // SAFETY: on success `realms` is a null-terminated list of C strings; the first is copied before it is freed.
+        // SAFETY: on success `realms` is a null-terminated list of C strings; the first is copied
+        // before it is freed.
         unsafe {
             if (lib.krb5_get_host_realm)(*context, host.as_ptr(), &mut realms) != 0 {
                 return None;
@@ -349,7 +356,8 @@ macro_rules! release_on_drop {
         impl Drop for $type {
             fn drop(&mut self) {
                 if let Ok(lib) = library() {
-                    // SAFETY: this is the only owner, and the release functions accept an empty handle.
+                    // SAFETY: this is the only owner, and the release functions accept an empty
+                    // handle.
                     unsafe { (lib.$function)(&mut 0, &mut self.0 $(, $argument)?) };
                 }
             }
@@ -364,9 +372,12 @@ release_on_drop!(Context, gss_delete_sec_context, null_mut());
 
 // SAFETY: MIT Kerberos ties no handle to a thread.
 unsafe impl Send for Name {}
+
 // SAFETY: as above.
 unsafe impl Send for Context {}
+
 // SAFETY: as above.
 unsafe impl Send for Credential {}
+
 // SAFETY: the library locks a credential, its keytab and its replay cache internally.
 unsafe impl Sync for Credential {}

@@ -7,6 +7,7 @@ use std::ffi::CString;
 use std::path::{Path, PathBuf};
 
 const SYSTEM_KEYTAB: &str = "/etc/krb5.keytab";
+
 /// What MIT Kerberos, Heimdal, Java and Active Directory write.
 const VERSION: [u8; 2] = [5, 2];
 
@@ -32,7 +33,8 @@ impl Keytab {
         c_string([b"FILE:", self.path.as_os_str().as_encoded_bytes()].concat())
     }
 
-    /// The keytab's spelling of `principal`, with a realm only if that has one. Java ignores case here, and the library does not.
+    /// The keytab's spelling of `principal`, with a realm only if that has one. Java ignores case
+    /// here, and the library does not.
     pub fn spelling<'a>(&'a self, principal: &'a str) -> Option<&'a str> {
         // The library decides about escaped names.
         let Some(principals) = self

@@ -1,4 +1,5 @@
-//! Loads MIT Kerberos at run time, so that neither the build nor a server without Kerberos needs it.
+//! Loads MIT Kerberos at run time, so that neither the build nor a server without Kerberos needs
+//! it.
 //!
 //! The declarations follow `gssapi.h` (RFC 2744), `gssapi_ext.h` and `krb5.h`.
 
@@ -46,7 +47,8 @@ macro_rules! functions {
         fn load() -> Result<Library, Error> {
             let handle = open()?;
             Ok(Library {$(
-                // SAFETY: `handle` is never closed, and the symbol is a function with the declared signature.
+                // SAFETY: `handle` is never closed, and the symbol is a function with the declared
+                // signature.
                 $name: unsafe {
                     let symbol = libc::dlsym(handle, concat!(stringify!($name), "\0").as_ptr().cast());
                     std::mem::transmute::<Raw, Option<unsafe extern "C" fn($($type),*) -> $result>>(symbol)
@@ -117,8 +119,8 @@ fn is_statically_linked() -> bool {
 fn open() -> Result<Raw, Error> {
     if is_statically_linked() {
         return Err(Error::new(
-            "this statically linked binary cannot use Kerberos; install the oxkeeper-kerberos package or run the \
-             oxkeeper:compat image",
+            "this statically linked binary cannot use Kerberos; install the oxkeeper-kerberos \
+             package or run the oxkeeper:compat image",
         ));
     }
     // SAFETY: the name is a C string, and the library's initialisers have no preconditions.
@@ -132,10 +134,12 @@ fn open() -> Result<Raw, Error> {
 
 #[cfg(unix)]
 fn loader_error() -> Error {
-    // SAFETY: `dlerror` returns null or a C string that is valid until this thread's next loader call.
+    // SAFETY: `dlerror` returns null or a C string that is valid until this thread's next loader
+    // call.
     let reason = unsafe { copy_string(libc::dlerror()) }.unwrap_or_default();
     Error::new(format!(
-        "cannot load the MIT Kerberos library ({reason}); install libgssapi-krb5-2 (Debian, Ubuntu) or krb5-libs (RHEL)"
+        "cannot load the MIT Kerberos library ({reason}); install libgssapi-krb5-2 (Debian, \
+         Ubuntu) or krb5-libs (RHEL)"
     ))
 }
 

@@ -17,6 +17,7 @@ use std::sync::{Mutex, PoisonError};
 
 /// The bit for "no security layer" in the first byte of the final messages.
 const NO_LAYER: u8 = 1;
+
 /// The ASN.1 tag that starts every context token.
 const TOKEN_TAG: u8 = 0x60;
 
@@ -25,7 +26,8 @@ pub fn kerberos_available() -> Result<(), Error> {
     library::library().map(drop)
 }
 
-/// Exports `java.security.krb5.conf`, if set, as `KRB5_CONFIG`: GSSAPI has no other way to choose that file.
+/// Exports `java.security.krb5.conf`, if set, as `KRB5_CONFIG`: GSSAPI has no other way to choose
+/// that file.
 ///
 /// # Safety
 /// As for [`std::env::set_var`]: call it before the process starts other threads.
@@ -60,8 +62,8 @@ fn explained(error: Error) -> Error {
     Krb5Config::load(None).unwrap_or_default().explain(error)
 }
 
-/// Keeps the replay cache in memory, as Java does, unless the operator configured one. The library's default is in
-/// `/var/tmp`, which hardened containers cannot write.
+/// Keeps the replay cache in memory, as Java does, unless the operator configured one. The
+/// library's default is in `/var/tmp`, which hardened containers cannot write.
 #[cfg(target_os = "linux")]
 fn replay_cache() -> Option<CString> {
     static NAME: std::sync::OnceLock<Option<CString>> = std::sync::OnceLock::new();
@@ -118,7 +120,8 @@ impl ServiceKey {
         })
     }
 
-    /// Verifies a client's first token. The reply is empty unless the client asked for mutual authentication.
+    /// Verifies a client's first token. The reply is empty unless the client asked for mutual
+    /// authentication.
     pub fn accept(&self, token: &[u8]) -> Result<(Accepted, Vec<u8>), Error> {
         if token.first() != Some(&TOKEN_TAG) {
             return Err(Error::new(
@@ -134,8 +137,9 @@ impl ServiceKey {
         Ok((Accepted { context, client }, reply))
     }
 
-    /// Java tolerates the wrong version numbers that keytabs made with `ktutil` often have. MIT does so only when it
-    /// may try every key in the file, so the key's owner is checked afterwards.
+    /// Java tolerates the wrong version numbers that keytabs made with `ktutil` often have. MIT
+    /// does so only when it may try every key in the file, so the key's owner is checked
+    /// afterwards.
     fn accept_any_key_version(&self, token: &[u8]) -> Option<(Context, String, Vec<u8>)> {
         let any = Credential::acquire(None, Usage::Accept, &self.store).ok()?;
         let accepted = Context::accept(&any, token).ok()?;

@@ -10,10 +10,14 @@ fn parse(text: &str) -> Result<Jaas, Error> {
 #[test]
 fn reads_a_file_shared_with_kafka() {
     let text = "\u{feff}/** licence\n * text **/ Server{ // users\n\
-        org.apache.kafka.common.security.plain.PlainLoginModule REQUIRED\n\
-        username=\"admin\" user_kafka-1.a = hunter2 / one slash\n\"user_a@B\"=\"x//y\"\n;\n\
-        org.apache.kafka.common.security.scram.ScramLoginModule optional user_c=\"\"; x.Y optional;}\n;\n\
-        KafkaServer { com.example.Custom required; }; Empty {};";
+                org.apache.kafka.common.security.plain.PlainLoginModule REQUIRED\n\
+                username=\"admin\" user_kafka-1.a = hunter2 / one slash\n\
+                \"user_a@B\"=\"x//y\"\n\
+                ;\n\
+                org.apache.kafka.common.security.scram.ScramLoginModule optional user_c=\"\"; x.Y \
+                optional;}\n\
+                ;\n\
+                KafkaServer { com.example.Custom required; }; Empty {};";
     for line_end in ["\n", "\r\n", "\r"] {
         let jaas = parse(&text.replace('\n', line_end)).unwrap();
         let server =
@@ -94,7 +98,8 @@ fn a_property_that_is_not_set_fails_only_its_own_section() {
         ),
     ] {
         let text = format!(
-            "S {{ {DIGEST}\n{option}; }}; T {{ {DIGEST}; }}; U {{ M required k=\"${{java.home}}\"; }};"
+            "S {{ {DIGEST}\n\
+             {option}; }}; T {{ {DIGEST}; }}; U {{ M required k=\"${{java.home}}\"; }};"
         );
         let acceptor = |name| {
             Acceptor::from_section(

@@ -1,4 +1,5 @@
-//! GSSAPI against a real KDC (`tests/server/sasl/kdc`). Skipped where MIT Kerberos is not installed.
+//! GSSAPI against a real KDC (`tests/server/sasl/kdc`). Skipped where MIT Kerberos is not
+//! installed.
 
 use super::*;
 use std::path::Path;
@@ -129,7 +130,8 @@ fn scenario(dir: &str) {
     );
     assert_fails(server.start().step(&ticket), "replay");
 
-    // A server finds its key whatever the case. A client's spelling is its identity, so it must match.
+    // A server finds its key whatever the case. A client's spelling is its identity, so it must
+    // match.
     let capitals = acceptor("zookeeper/zk1", "capitals").unwrap();
     assert_eq!(
         run(alice.start("zookeeper/ZK1@EXAMPLE.COM"), &capitals).unwrap(),
@@ -174,7 +176,8 @@ fn scenario(dir: &str) {
     );
     std::fs::write(&path, &original).unwrap();
 
-    // After a rotation both old and new tickets work, even if the keytab has the wrong version number.
+    // After a rotation both old and new tickets work, even if the keytab has the wrong version
+    // number.
     admin(&["ktadd", "-q", "-k", &keytab("server"), SERVER]);
     run(alice.start(SERVER), &server).unwrap();
     run(client("alice").start(SERVER), &server).unwrap();

@@ -19,8 +19,19 @@ fn identities_follow_the_default_realm_that_java_finds() {
     for text in [
         "[libdefaults]\ndefault_realm = A.COM",
         "  [libdefaults]\r\n    default_realm = A.COM\r\n  [realms]\r\n",
-        "[libdefaults]\nticket_lifetime =\n# default_realm = B\ndefault_realm='A.COM'\ndefault_realm = B",
-        "[appdefaults]\ndefault_realm = B\n[LibDefaults]\napp =\n{\ndefault_realm = B\n}\ndefault_realm = \"A.COM\"",
+        "[libdefaults]\n\
+         ticket_lifetime =\n\
+         # default_realm = B\n\
+         default_realm='A.COM'\n\
+         default_realm = B",
+        "[appdefaults]\n\
+         default_realm = B\n\
+         [LibDefaults]\n\
+         app =\n\
+         {\n\
+         default_realm = B\n\
+         }\n\
+         default_realm = \"A.COM\"",
         "includedir DIR/more\n[libdefaults]\ndefault_realm = B",
         "include DIR/more/b.conf",
     ] {

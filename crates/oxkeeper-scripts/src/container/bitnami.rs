@@ -1,5 +1,5 @@
-//! The variables of Bitnami's ZooKeeper image, and the configuration that its scripts generate from them. It reads no
-//! files except those that a `..._FILE` variable names.
+//! The variables of Bitnami's ZooKeeper image, and the configuration that its scripts generate from
+//! them. It reads no files except those that a `..._FILE` variable names.
 
 use super::bitnami_auth;
 use super::plan::Plan;
@@ -58,7 +58,8 @@ const SWITCHES: &[(&str, &str)] = &[
     ("admin.enableServer", "ZOO_ENABLE_ADMIN_SERVER"),
 ];
 
-/// For client and quorum TLS: the variables' prefix, the variable for client authentication, and the keys' prefix.
+/// For client and quorum TLS: the variables' prefix, the variable for client authentication, and
+/// the keys' prefix.
 const TLS: [(&str, &str, &str); 2] = [
     ("ZOO_TLS_CLIENT", "ZOO_TLS_CLIENT_AUTH", "ssl."),
     (
@@ -211,12 +212,15 @@ fn refuse(variables: &Variables) -> Result<(), String> {
     .iter()
     .any(|name| variables.is_yes(name))
     {
-        return Err("authentication is disabled; set ZOO_ENABLE_AUTH=yes, or ALLOW_ANONYMOUS_LOGIN=yes to allow anonymous clients".into());
+        return Err("authentication is disabled; set ZOO_ENABLE_AUTH=yes, or \
+                    ALLOW_ANONYMOUS_LOGIN=yes to allow anonymous clients"
+            .into());
     }
     Ok(())
 }
 
-/// Turns a list separated by blanks, commas or semicolons into configuration lines. A single server is no ensemble.
+/// Turns a list separated by blanks, commas or semicolons into configuration lines. A single server
+/// is no ensemble.
 fn servers(list: &str, client_port: &str) -> Result<Vec<(String, String)>, String> {
     let entries: Vec<&str> = list
         .split([' ', '\t', '\n', ',', ';'])
@@ -244,7 +248,8 @@ fn servers(list: &str, client_port: &str) -> Result<Vec<(String, String)>, Strin
         {
             let id = if with_ids { "::id" } else { "" };
             return Err(format!(
-                "ZOO_SERVERS: expected host:port:port{id} or host:port:port:observer{id}, got '{entry}'"
+                "ZOO_SERVERS: expected host:port:port{id} or host:port:port:observer{id}, got \
+                 '{entry}'"
             ));
         }
         lines.push((format!("server.{id}"), format!("{server};{client_port}")));
@@ -321,8 +326,8 @@ fn exports(variables: &Variables) -> Vec<(&'static str, String)> {
         .collect()
 }
 
-/// Replaces variables with the content of their `_FILE`. An unreadable file gives a warning, as in Bitnami's scripts, or an error
-/// if it may hold a security setting.
+/// Replaces variables with the content of their `_FILE`. An unreadable file gives a warning, as in
+/// Bitnami's scripts, or an error if it may hold a security setting.
 fn read_files(variables: &mut Variables) -> Result<Vec<String>, String> {
     let keys = KEYS
         .iter()
@@ -352,7 +357,8 @@ fn read_files(variables: &mut Variables) -> Result<Vec<String>, String> {
                         .any(|part| name.contains(part)) =>
             {
                 return Err(format!(
-                    "{name}_FILE={path}: {error}; mount a readable file there, or unset the variable"
+                    "{name}_FILE={path}: {error}; mount a readable file there, or unset the \
+                     variable"
                 ));
             }
             Err(error) => notes.push(format!("{name}_FILE={path} is ignored: {error}")),

@@ -107,7 +107,8 @@ impl Reader<'_> {
             )),
             Some(value) if value.contains("${") || value.contains(char::is_control) => {
                 Err(format!(
-                    "{name}: a JAAS file cannot hold control characters or \"${{\"; choose another value"
+                    "{name}: a JAAS file cannot hold control characters or \"${{\"; choose \
+                     another value"
                 ))
             }
             Some(value) => Ok(value),
@@ -125,7 +126,8 @@ impl Reader<'_> {
         let (names, secrets) = (split(self.value(users)?), split(self.value(passwords)?));
         if names.is_empty() || names.len() != secrets.len() {
             return Err(format!(
-                "{users} has {} entries and {passwords} has {}; give each user one password without commas, semicolons or spaces",
+                "{users} has {} entries and {passwords} has {}; give each user one password \
+                 without commas, semicolons or spaces",
                 names.len(),
                 secrets.len()
             ));

@@ -110,7 +110,8 @@ fn port_variable(variables: &Variables) -> Option<&'static str> {
         })
 }
 
-/// Kubernetes sets variables such as `ZOOKEEPER_CLIENT_PORT=tcp://...` for a service named `zookeeper-client`.
+/// Kubernetes sets variables such as `ZOOKEEPER_CLIENT_PORT=tcp://...` for a service named
+/// `zookeeper-client`.
 fn is_service_link(name: &str, value: &str) -> bool {
     value.starts_with("tcp://") || name.contains("SERVICE_") || name.contains("_TCP_")
 }
@@ -118,7 +119,9 @@ fn is_service_link(name: &str, value: &str) -> bool {
 /// An error names the variable and the next step.
 pub(super) fn plan(variables: &Variables) -> Result<Plan, String> {
     if port_variable(variables).is_none() {
-        return Err("ZOOKEEPER_SERVERS is set, so set ZOOKEEPER_CLIENT_PORT or ZOOKEEPER_SECURE_CLIENT_PORT too".into());
+        return Err("ZOOKEEPER_SERVERS is set, so set ZOOKEEPER_CLIENT_PORT or \
+                    ZOOKEEPER_SECURE_CLIENT_PORT too"
+            .into());
     }
 
     let mut plan = official::plan(variables);
@@ -152,20 +155,27 @@ pub(super) fn plan(variables: &Variables) -> Result<Plan, String> {
             "WEIGHTS" => lines.extend(numbered("weight", value)),
             "LOG4J_ROOT_LOGLEVEL" => {
                 let level = value.to_lowercase().replace("fatal", "error");
-                plan.exports.push(("OXKEEPER_LOG", variables.or("OXKEEPER_LOG", &level).to_owned()));
+                plan.exports.push((
+                    "OXKEEPER_LOG",
+                    variables.or("OXKEEPER_LOG", &level).to_owned(),
+                ));
             }
             "LOG4J_LOGGERS" | "TOOLS_LOG4J_LOGLEVEL" => {
-                plan.notes.push(format!("{PREFIX}{name} is ignored: there is no Log4j; use OXKEEPER_LOG"));
+                plan.notes.push(format!(
+                    "{PREFIX}{name} is ignored: there is no Log4j; use OXKEEPER_LOG"
+                ));
             }
             "SSL_CONTEXT_SUPPLIER_CLASS" | "SSL_QUORUM_CONTEXT_SUPPLIER_CLASS" => {
                 return Err(format!(
-                    "{PREFIX}{name}: Java classes cannot be loaded; use a key store and a trust store"
+                    "{PREFIX}{name}: Java classes cannot be loaded; use a key store and a trust \
+                     store"
                 ));
             }
             _ => match key_of(name) {
                 Some(key) => lines.push(format!("{key}={value}")),
                 None => plan.notes.push(format!(
-                    "{PREFIX}{name} is ignored, as in Confluent's image; set properties with -D in KAFKA_OPTS"
+                    "{PREFIX}{name} is ignored, as in Confluent's image; set properties with -D \
+                     in KAFKA_OPTS"
                 )),
             },
         }
@@ -187,8 +197,9 @@ pub(super) fn plan(variables: &Variables) -> Result<Plan, String> {
     Ok(plan)
 }
 
-/// Many compose files mix the variables of two images. The other image's `plan`, which `selector` has selected, applies
-/// unless that would drop an ensemble, a security setting, a volume or existing data.
+/// Many compose files mix the variables of two images. The other image's `plan`, which `selector`
+/// has selected, applies unless that would drop an ensemble, a security setting, a volume or
+/// existing data.
 pub(super) fn defer_to(
     mut plan: Plan,
     selector: &str,
@@ -208,7 +219,8 @@ pub(super) fn defer_to(
         || confluent_volumes::has_other_data(variables, &plan.data_dir);
     if misses_volume || (is_needed && !is_configured) {
         return Err(format!(
-            "{name} belongs to Confluent's image and {selector} to another; keep the variables of only one image"
+            "{name} belongs to Confluent's image and {selector} to another; keep the variables of \
+             only one image"
         ));
     }
 
@@ -232,7 +244,8 @@ fn check_membership(variables: &Variables, data_dir: &Path) -> Result<(), String
     let id = variables.or("ZOOKEEPER_SERVER_ID", "").trim();
     if count > 1 && !id.parse().is_ok_and(|id: usize| (1..=count).contains(&id)) {
         return Err(format!(
-            "ZOOKEEPER_SERVER_ID: expected this server's position in ZOOKEEPER_SERVERS, from 1 to {count}, got '{id}'"
+            "ZOOKEEPER_SERVER_ID: expected this server's position in ZOOKEEPER_SERVERS, from 1 to \
+             {count}, got '{id}'"
         ));
     }
 
@@ -240,8 +253,8 @@ fn check_membership(variables: &Variables, data_dir: &Path) -> Result<(), String
     let path = data_dir.join("myid");
     match std::fs::read_to_string(&path) {
         Ok(stored) if count > 1 && stored.trim() != id => Err(format!(
-            "ZOOKEEPER_SERVER_ID is {id}, but {} holds {}: the data belongs to another member or to a standalone \
-            server; mount this member's volumes, or empty ones",
+            "ZOOKEEPER_SERVER_ID is {id}, but {} holds {}: the data belongs to another member or \
+             to a standalone server; mount this member's volumes, or empty ones",
             path.display(),
             stored.trim()
         )),

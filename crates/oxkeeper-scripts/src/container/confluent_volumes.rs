@@ -1,8 +1,8 @@
 //! Finds the data of a container that has Confluent's variables.
 //!
-//! Those variables also appear in files written for the official image, so they do not tell where the volumes are. Our
-//! images cannot declare Confluent's directories as volumes either: that would hide data on a mounted
-//! `/var/lib/zookeeper`.
+//! Those variables also appear in files written for the official image, so they do not tell where
+//! the volumes are. Our images cannot declare Confluent's directories as volumes either: that would
+//! hide data on a mounted `/var/lib/zookeeper`.
 
 use super::files;
 use super::variables::Variables;
@@ -23,7 +23,8 @@ pub(super) fn choose(variables: &Variables) -> Result<(PathBuf, PathBuf), String
     let official_data = variables.path("ZOO_DATA_DIR", "/data");
     let data = choose_between(&confluent_data, &official_data, &root)?;
 
-    // Many compose files mount only the data directory. Logs on an anonymous volume would not outlive the container.
+    // Many compose files mount only the data directory. Logs on an anonymous volume would not
+    // outlive the container.
     let is_new_on_volume = data != official_data && !has_data(&data);
     let has_nested_logs = has_data(&variables.below_root(NESTED_LOG_DIR));
     let fallback = if is_new_on_volume || has_nested_logs {
@@ -40,8 +41,8 @@ pub(super) fn choose(variables: &Variables) -> Result<(PathBuf, PathBuf), String
     // The logs are probably on an anonymous volume of the previous container.
     if has_data(&confluent_data) && log != confluent_log && !has_data(&log) {
         return Err(format!(
-            "{DATA_DIR} holds data, but its transaction logs are not mounted; mount their volume at {DATA_LOG_DIR}, or \
-            an empty one to give up the writes since the last snapshot"
+            "{DATA_DIR} holds data, but its transaction logs are not mounted; mount their volume \
+             at {DATA_LOG_DIR}, or an empty one to give up the writes since the last snapshot"
         ));
     }
 
@@ -81,7 +82,8 @@ fn has_data(dir: &Path) -> bool {
     dir.join("version-2").exists()
 }
 
-/// Device numbers would not tell, because a volume can be on the file system of the container's root.
+/// Device numbers would not tell, because a volume can be on the file system of the container's
+/// root.
 fn is_on_volume(dir: &Path, root: &Path) -> Result<bool, String> {
     let mounts = std::fs::read(MOUNTS)
         .map_err(|error| format!("{MOUNTS}: cannot list the volumes: {error}"))?;

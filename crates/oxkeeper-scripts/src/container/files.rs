@@ -1,5 +1,6 @@
-//! Writes a container's directories, `zoo.cfg` and `myid`. It reads only two variables itself: the fallback directory
-//! for the configuration, and the offset for deriving the server id from the host name.
+//! Writes a container's directories, `zoo.cfg` and `myid`. It reads only two variables itself: the
+//! fallback directory for the configuration, and the offset for deriving the server id from the
+//! host name.
 
 use super::plan::Plan;
 use super::program::User;
@@ -13,16 +14,20 @@ use std::path::{Path, PathBuf};
 
 /// The configuration directory to use if the image is read-only. Only the images set it.
 const SPARE_CONF_DIR: &str = "OXKEEPER_SPARE_CONF_DIR";
+
 /// A tmpfs that every container has.
 const SPARE_CONF_DIR_DEFAULT: &str = "/dev/shm/oxkeeper";
-/// If set, the server id is the number at the end of the host name plus this offset. Pods count from 0, servers from 1.
+
+/// If set, the server id is the number at the end of the host name plus this offset. Pods count
+/// from 0, servers from 1.
 const MY_ID_OFFSET: &str = "OXKEEPER_MY_ID_OFFSET";
 
 pub fn spare_dir(variables: &Variables) -> PathBuf {
     variables.path(SPARE_CONF_DIR, SPARE_CONF_DIR_DEFAULT)
 }
 
-/// The configuration directory for later commands, such as `docker exec`: the spare one if only that has a `zoo.cfg`.
+/// The configuration directory for later commands, such as `docker exec`: the spare one if only
+/// that has a `zoo.cfg`.
 pub fn conf_dir_in_use(conf_dir: &Path) -> PathBuf {
     let spare = std::env::var_os(SPARE_CONF_DIR).map(PathBuf::from);
     let spare =
@@ -46,8 +51,8 @@ pub fn make_directories(directories: &[PathBuf]) -> Result<(), String> {
     })
 }
 
-/// Creates the directories and gives their contents to the user. Files that the user already owns are skipped, so that
-/// this works without the right to change owners.
+/// Creates the directories and gives their contents to the user. Files that the user already owns
+/// are skipped, so that this works without the right to change owners.
 pub fn hand_over(directories: &[PathBuf], user: &User) -> Result<(), String> {
     make_directories(directories)?;
     let mut open = directories.to_vec();
@@ -55,7 +60,8 @@ pub fn hand_over(directories: &[PathBuf], user: &User) -> Result<(), String> {
         let cannot = |error: io::Error| {
             let name = path.display();
             format!(
-                "{name}: cannot change the owner to user {}: {error}; start the container with --user {}",
+                "{name}: cannot change the owner to user {}: {error}; start the container with \
+                 --user {}",
                 user.id, user.id
             )
         };
@@ -75,8 +81,8 @@ pub fn hand_over(directories: &[PathBuf], user: &User) -> Result<(), String> {
     Ok(())
 }
 
-/// Writes `zoo.cfg` if it is missing, and adds the required lines. Returns its directory, which is the spare one if the
-/// usual one is read-only.
+/// Writes `zoo.cfg` if it is missing, and adds the required lines. Returns its directory, which is
+/// the spare one if the usual one is read-only.
 pub fn write_configuration(plan: &Plan, spare: &Path) -> Result<PathBuf, String> {
     let path = plan.conf_dir.join("zoo.cfg");
     let existing = path
@@ -107,7 +113,8 @@ pub fn write_configuration(plan: &Plan, spare: &Path) -> Result<PathBuf, String>
     };
     fill_spare(spare, &plan.conf_dir, &bytes).map_err(|other| {
         format!(
-            "{}: write failed: {error}; the fallback {} failed too: {other}; mount a writable directory or a zoo.cfg",
+            "{}: write failed: {error}; the fallback {} failed too: {other}; mount a writable \
+             directory or a zoo.cfg",
             path.display(),
             spare.display()
         )
@@ -130,7 +137,8 @@ fn create(path: &Path, bytes: &[u8]) -> io::Result<()> {
     written
 }
 
-/// Writes in place, since the file may be a mount point. Truncates last, so that a full disk does not empty it.
+/// Writes in place, since the file may be a mount point. Truncates last, so that a full disk does
+/// not empty it.
 fn overwrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = OpenOptions::new().write(true).open(path)?;
     file.write_all(bytes)?;
@@ -202,7 +210,8 @@ pub fn from_host_name(name: &str, offset: &str) -> Result<String, String> {
         .and_then(|(number, offset)| number.checked_add(offset));
     id.map(|id| id.to_string()).ok_or_else(|| {
         format!(
-            "{MY_ID_OFFSET}={offset}: expected a number, and a host name that ends in a number; got the host '{name}'"
+            "{MY_ID_OFFSET}={offset}: expected a number, and a host name that ends in a number; \
+             got the host '{name}'"
         )
     })
 }
@@ -216,7 +225,8 @@ pub fn is_empty(dir: &Path) -> io::Result<bool> {
         .all(|name| name == "lost+found" || name == ".snapshot" || name == super::root_acl::MARKER))
 }
 
-/// ZooKeeper's logging configuration creates this file at every start. It is not required, so a failure is ignored.
+/// ZooKeeper's logging configuration creates this file at every start. It is not required, so a
+/// failure is ignored.
 pub fn touch_audit_log(log_dir: &Path) {
     let _ = OpenOptions::new()
         .create(true)

@@ -1,5 +1,5 @@
-//! `oxkeeper healthcheck`: liveness and readiness of the container's server. It uses four-letter words, and finds the
-//! port as `zkServer.sh status` does.
+//! `oxkeeper healthcheck`: liveness and readiness of the container's server. It uses four-letter
+//! words, and finds the port as `zkServer.sh status` does.
 
 use crate::client_port::{self, ClientPort};
 use crate::environment::Environment;
@@ -24,13 +24,17 @@ pub enum Question {
 /// The words that report a server's mode, starting with the most likely to be allowed.
 const WORDS: &[&str] = &["srvr", "mntr", "stat", "isro"];
 const NOT_ALLOWED: &str = "is not executed because it is not in the whitelist";
-const FOR_PROBES: &str = "the server must trust the CA of its own certificate, or have a loopback-only clientPort \
-    (clientPortAddress=127.0.0.1)";
+
+const FOR_PROBES: &str = "the server must trust the CA of its own certificate, or have a \
+                          loopback-only clientPort (clientPortAddress=127.0.0.1)";
+
 const REJECTED: &str =
     "the server closed the connection at once, as it does at maxCnxns or maxClientCnxns";
+
 const NOT_SERVING: &str = "not currently serving requests";
 
-/// `config` is the path of a zoo.cfg. By default it is found from the environment, as in `zkServer.sh`.
+/// `config` is the path of a zoo.cfg. By default it is found from the environment, as in
+/// `zkServer.sh`.
 pub fn run(question: Question, config: Option<PathBuf>, patience: Duration) -> ExitCode {
     let (environment, config) = match locate(config) {
         Ok(found) => found,
@@ -51,7 +55,8 @@ pub fn run(question: Question, config: Option<PathBuf>, patience: Duration) -> E
     report(healthy)
 }
 
-/// Checks that the server is ready and accepts a SASL login: that of a `--login` option, or else of the JAAS properties.
+/// Checks that the server is ready and accepts a SASL login: that of a `--login` option, or else of
+/// the JAAS properties.
 ///
 /// # Safety
 ///
@@ -160,7 +165,8 @@ fn ask(
     ))
 }
 
-/// Only a running server accepts a connection and then closes it. One that hangs leaves it in the backlog.
+/// Only a running server accepts a connection and then closes it. One that hangs leaves it in the
+/// backlog.
 fn is_rejected(answer: &io::Result<String>) -> bool {
     use ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     answer.as_ref().map_or_else(
@@ -169,7 +175,8 @@ fn is_rejected(answer: &io::Result<String>) -> bool {
     )
 }
 
-/// Parses a response: the mode of a serving server, or why it does not serve. `None` if it shows neither.
+/// Parses a response: the mode of a serving server, or why it does not serve. `None` if it shows
+/// neither.
 fn state(answer: &str) -> Option<Result<&str, String>> {
     if answer.contains(NOT_ALLOWED) {
         return None;

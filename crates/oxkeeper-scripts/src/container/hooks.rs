@@ -8,8 +8,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-/// Runs them in name order: `*.envsh` is sourced for its variables, and `*.sh` is executed. A failure has already been
-/// reported.
+/// Runs them in name order: `*.envsh` is sourced for its variables, and `*.sh` is executed. A
+/// failure has already been reported.
 pub fn run(
     dir: &Path,
     environment: &mut Environment,

@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 const NAME: &str = "zoo_jaas.conf";
 const HEADER: &str = "// Generated from the ZOO_* variables at every start.\n";
 
-/// Returns the path of the file: in `conf_dir`, or in `spare` if that is read-only. A file that the user supplied stays.
+/// Returns the path of the file: in `conf_dir`, or in `spare` if that is read-only. A file that the
+/// user supplied stays.
 pub fn write(text: &str, conf_dir: &Path, spare: &Path) -> Result<PathBuf, String> {
     let path = conf_dir.join(NAME);
     if path.exists() && !fs::read(&path).is_ok_and(|old| old.starts_with(HEADER.as_bytes())) {
@@ -24,7 +25,8 @@ pub fn write(text: &str, conf_dir: &Path, spare: &Path) -> Result<PathBuf, Strin
         write_into(spare, text).map_err(|other| {
             let (path, spare) = (path.display(), spare.display());
             format!(
-                "{path}: write failed: {error}; the fallback {spare} failed too: {other}; mount a writable directory"
+                "{path}: write failed: {error}; the fallback {spare} failed too: {other}; mount a \
+                 writable directory"
             )
         })
     })

@@ -1,5 +1,6 @@
-//! The entry point of container images: `docker-entrypoint.sh` of the official ZooKeeper image, and `/entrypoint.sh`
-//! and `/run.sh` of Bitnami's. It writes the files that the variables describe, and then executes the command.
+//! The entry point of container images: `docker-entrypoint.sh` of the official ZooKeeper image, and
+//! `/entrypoint.sh` and `/run.sh` of Bitnami's. It writes the files that the variables describe,
+//! and then executes the command.
 //!
 //! A leading `--root DIR` prefixes every path with DIR, for testing without a container.
 
@@ -34,8 +35,9 @@ use variables::Variables;
 /// The default command of both images.
 const SERVER: [&str; 2] = ["zkServer.sh", "start-foreground"];
 
-/// Prepares the container and executes the command. Variables specific to Bitnami's or Confluent's image select its
-/// behaviour. `own_names` are this binary's other names, for an image without links.
+/// Prepares the container and executes the command. Variables specific to Bitnami's or Confluent's
+/// image select its behaviour. `own_names` are this binary's other names, for an image without
+/// links.
 pub fn run(words: Vec<String>, own_names: &[&str]) -> ExitCode {
     enter(words, own_names, false)
 }
@@ -109,7 +111,8 @@ fn enter(mut words: Vec<String>, own_names: &[&str], is_bitnami: bool) -> ExitCo
     ) {
         return code;
     }
-    // Bitnami's scripts prepare nothing for other commands; the official image's do, though such a command needs none of it.
+    // Bitnami's scripts prepare nothing for other commands; the official image's do, though such a
+    // command needs none of it.
     let is_prepared = is_server || !(is_bitnami || bitnami::is_meant(&variables));
     let prepared = if is_prepared {
         prepare(&variables, is_bitnami, is_server)
@@ -203,8 +206,8 @@ fn prepare(
             .is_some_and(|name| name != "zoo.cfg");
     if uses_other_file && !bitnami_auth::settings(variables).is_empty() {
         return Err(
-            "ZOO_ENABLE_AUTH and ZOO_ENABLE_QUORUM_AUTH do not apply to the file that ZOOCFGDIR or ZOOCFG names; \
-            configure SASL in that file instead"
+            "ZOO_ENABLE_AUTH and ZOO_ENABLE_QUORUM_AUTH do not apply to the file that ZOOCFGDIR \
+             or ZOOCFG names; configure SASL in that file instead"
                 .into(),
         );
     }

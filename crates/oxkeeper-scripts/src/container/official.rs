@@ -1,4 +1,5 @@
-//! The variables of the official ZooKeeper image, and the exact `zoo.cfg` that its entry point generates from them.
+//! The variables of the official ZooKeeper image, and the exact `zoo.cfg` that its entry point
+//! generates from them.
 
 use super::plan::Plan;
 use super::variables::Variables;
@@ -26,7 +27,8 @@ const KEYS: &[(&str, &str, &str)] = &[
 /// `clientPort` is never written, because the port follows the semicolon.
 const STANDALONE_MEMBER: &str = "server.1=localhost:2888:3888;2181";
 
-/// The first of this image's settings that the user has given. Our images set the directories themselves.
+/// The first of this image's settings that the user has given. Our images set the directories
+/// themselves.
 pub(super) fn selected_by(variables: &Variables) -> Option<&'static str> {
     [
         "ZOO_SERVERS",

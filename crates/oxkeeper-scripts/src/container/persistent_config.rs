@@ -1,7 +1,9 @@
-//! Keeps a working copy of `zoo.cfg` on a volume, for containers whose own copy is read-only or does not survive a restart.
+//! Keeps a working copy of `zoo.cfg` on a volume, for containers whose own copy is read-only or
+//! does not survive a restart.
 //!
-//! The server stores the membership next to its `zoo.cfg`. At each start the copy takes its settings from the container's file and
-//! keeps that membership, because voting with an older one can lose acknowledged writes.
+//! The server stores the membership next to its `zoo.cfg`. At each start the copy takes its
+//! settings from the container's file and keeps that membership, because voting with an older one
+//! can lose acknowledged writes.
 
 use super::files;
 use super::variables::Variables;
@@ -14,7 +16,8 @@ use std::path::{Path, PathBuf};
 
 const DIR_VARIABLE: &str = "OXKEEPER_PERSISTENT_CONF_DIR";
 
-/// Updates the working copy and returns its path, or `None` if the server should use the file in `conf_dir` directly.
+/// Updates the working copy and returns its path, or `None` if the server should use the file in
+/// `conf_dir` directly.
 pub(super) fn refresh(
     variables: &Variables,
     conf_dir: &Path,
@@ -72,7 +75,8 @@ fn merge(source: &Path, copy: &Path, data_dir: &Path) -> Result<String, String> 
     let is_member = ZooCfg::read(Path::new(dynamic_file))?
         .value(&own_key)
         .is_some();
-    // A server that waits to be added may join again as an observer. A removed voter must not get its vote back this way.
+    // A server that waits to be added may join again as an observer. A removed voter must not get
+    // its vote back this way.
     if !is_member
         && ZooCfg::read(source)?
             .value(&own_key)
@@ -80,7 +84,8 @@ fn merge(source: &Path, copy: &Path, data_dir: &Path) -> Result<String, String> 
     {
         return Ok(text);
     }
-    // clientPortAddress stays: if the membership contradicts it, the server must refuse to start, not listen more widely.
+    // clientPortAddress stays: if the membership contradicts it, the server must refuse to start,
+    // not listen more widely.
     rewrite::static_file(&text, dynamic_file, false).map_err(|error| {
         format!(
             "{} line {}: malformed \\u escape",

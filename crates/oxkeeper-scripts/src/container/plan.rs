@@ -9,8 +9,8 @@ pub struct Plan {
     pub conf_dir: PathBuf,
     /// Directory of `myid`.
     pub data_dir: PathBuf,
-    /// The data, transaction log and server log directories. They are created if missing, and given to the server's
-    /// user.
+    /// The data, transaction log and server log directories. They are created if missing, and given
+    /// to the server's user.
     pub directories: Vec<PathBuf>,
     pub log_dir: PathBuf,
     /// The text of `zoo.cfg`, written only if the file is missing.

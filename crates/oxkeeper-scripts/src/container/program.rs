@@ -1,4 +1,5 @@
-//! Finds a container's command, sets its environment and user, and executes it in place of this process.
+//! Finds a container's command, sets its environment and user, and executes it in place of this
+//! process.
 
 use super::NO_COMMAND;
 use super::variables::Variables;

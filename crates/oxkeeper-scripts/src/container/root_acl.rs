@@ -1,7 +1,8 @@
-//! Restricts the root of a new ensemble to the SASL users, as server 1 of Bitnami's image does at its first start.
+//! Restricts the root of a new ensemble to the SASL users, as server 1 of Bitnami's image does at
+//! its first start.
 //!
-//! The change needs a quorum, so a child process makes it once the server is ready. A marker in the data directory keeps it
-//! pending across restarts.
+//! The change needs a quorum, so a child process makes it once the server is ready. A marker in the
+//! data directory keeps it pending across restarts.
 
 use super::plan::Plan;
 use super::{files, session};
@@ -98,7 +99,8 @@ pub fn run(plan: &Plan, server_pid: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Leaves an ACL alone if it was ever set: server 1 may be joining an existing ensemble with a new volume.
+/// Leaves an ACL alone if it was ever set: server 1 may be joining an existing ensemble with a new
+/// volume.
 fn restrict(client: &Client, acl: &[Acl]) -> Result<(), ClientError> {
     for path in PATHS {
         match client.get_acl(path) {

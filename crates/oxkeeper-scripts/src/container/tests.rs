@@ -1,4 +1,5 @@
-//! Texts that are written for many sets of variables. Those of the official image were compared with what its own script writes.
+//! Texts that are written for many sets of variables. Those of the official image were compared
+//! with what its own script writes.
 
 use super::files::{from_host_name, write_configuration, write_my_id};
 use super::plan::Plan;
@@ -6,9 +7,16 @@ use super::variables::Variables;
 use super::{bitnami, official};
 use std::path::Path;
 
-const DEFAULT_HEAD: &str = "dataDir=/data\ndataLogDir=/datalog\ntickTime=2000\ninitLimit=5\nsyncLimit=2\n\
-    autopurge.snapRetainCount=3\nautopurge.purgeInterval=0\nmaxClientCnxns=60\nstandaloneEnabled=true\n\
-    admin.enableServer=true\n";
+const DEFAULT_HEAD: &str = "dataDir=/data\n\
+                            dataLogDir=/datalog\n\
+                            tickTime=2000\n\
+                            initLimit=5\n\
+                            syncLimit=2\n\
+                            autopurge.snapRetainCount=3\n\
+                            autopurge.purgeInterval=0\n\
+                            maxClientCnxns=60\n\
+                            standaloneEnabled=true\n\
+                            admin.enableServer=true\n";
 
 fn official(pairs: &[(&str, &str)]) -> String {
     official::plan(&Variables::of(pairs)).zoo_cfg
@@ -37,8 +45,11 @@ fn the_default_is_standalone_with_the_client_port_in_the_server_line() {
 
 #[test]
 fn servers_are_split_at_blanks_into_lines() {
-    let servers = "server.1=0.0.0.0:2888:3888;2181 server.2=zoo2:2888:3888;2181\tserver.3=zoo3:2888:3888;2181\n";
-    let lines = "server.1=0.0.0.0:2888:3888;2181\nserver.2=zoo2:2888:3888;2181\nserver.3=zoo3:2888:3888;2181\n";
+    let servers = "server.1=0.0.0.0:2888:3888;2181 \
+                   server.2=zoo2:2888:3888;2181\tserver.3=zoo3:2888:3888;2181\n";
+    let lines = "server.1=0.0.0.0:2888:3888;2181\n\
+                 server.2=zoo2:2888:3888;2181\n\
+                 server.3=zoo3:2888:3888;2181\n";
     assert_eq!(
         official(&[("ZOO_SERVERS", servers)]),
         format!("{DEFAULT_HEAD}{lines}")
@@ -55,8 +66,12 @@ fn the_list_of_words_stays_whole_and_extra_entries_are_split() {
         ("ZOO_4LW_COMMANDS_WHITELIST", "srvr, mntr"),
         ("ZOO_SERVERS", "server.1=a:1:2;3"),
     ]);
-    let tail = "server.1=a:1:2;3\n4lw.commands.whitelist=srvr, mntr\nmetricsProvider.className=X\n\
-        metricsProvider.httpPort=7070\nbroken=a\nb\n";
+    let tail = "server.1=a:1:2;3\n\
+                4lw.commands.whitelist=srvr, mntr\n\
+                metricsProvider.className=X\n\
+                metricsProvider.httpPort=7070\n\
+                broken=a\n\
+                b\n";
     assert_eq!(text, format!("{DEFAULT_HEAD}{tail}"));
 }
 
@@ -74,9 +89,17 @@ fn every_variable_has_its_line() {
         ("ZOO_STANDALONE_ENABLED", "false"),
         ("ZOO_ADMINSERVER_ENABLED", ""),
     ]);
-    let expected = "dataDir=/a\ndataLogDir=/b\ntickTime=1\ninitLimit=2\nsyncLimit=3\nautopurge.snapRetainCount=4\n\
-        autopurge.purgeInterval=5\nmaxClientCnxns=6\nstandaloneEnabled=false\nadmin.enableServer=\n\
-        server.1=localhost:2888:3888;2181\n";
+    let expected = "dataDir=/a\n\
+                    dataLogDir=/b\n\
+                    tickTime=1\n\
+                    initLimit=2\n\
+                    syncLimit=3\n\
+                    autopurge.snapRetainCount=4\n\
+                    autopurge.purgeInterval=5\n\
+                    maxClientCnxns=6\n\
+                    standaloneEnabled=false\n\
+                    admin.enableServer=\n\
+                    server.1=localhost:2888:3888;2181\n";
     assert_eq!(text, expected);
 }
 
@@ -87,11 +110,25 @@ fn bitnami_writes_a_client_port_and_its_own_defaults() {
         ("ZOO_TICK_TIME", ""),
     ])
     .unwrap();
-    let expected = "dataDir=/bitnami/zookeeper/data\nclientPort=2181\ntickTime=2000\ninitLimit=10\nsyncLimit=5\n\
-        preAllocSize=65536\nsnapCount=100000\nmaxCnxns=0\nmaxClientCnxns=60\nautopurge.purgeInterval=0\n\
-        autopurge.snapRetainCount=3\n4lw.commands.whitelist=srvr, mntr\nmaxSessionTimeout=40000\n\
-        admin.serverAddress=127.0.0.1\nadmin.serverPort=8080\nreconfigEnabled=false\nquorumListenOnAllIPs=false\n\
-        admin.enableServer=false\nquorum.cnxn.threads.size=20\n";
+    let expected = "dataDir=/bitnami/zookeeper/data\n\
+                    clientPort=2181\n\
+                    tickTime=2000\n\
+                    initLimit=10\n\
+                    syncLimit=5\n\
+                    preAllocSize=65536\n\
+                    snapCount=100000\n\
+                    maxCnxns=0\n\
+                    maxClientCnxns=60\n\
+                    autopurge.purgeInterval=0\n\
+                    autopurge.snapRetainCount=3\n\
+                    4lw.commands.whitelist=srvr, mntr\n\
+                    maxSessionTimeout=40000\n\
+                    admin.serverAddress=127.0.0.1\n\
+                    admin.serverPort=8080\n\
+                    reconfigEnabled=false\n\
+                    quorumListenOnAllIPs=false\n\
+                    admin.enableServer=false\n\
+                    quorum.cnxn.threads.size=20\n";
     assert_eq!(plan.zoo_cfg, expected);
     assert_eq!(
         plan.exports,
@@ -185,8 +222,9 @@ fn bitnami_writes_the_stores_for_tls() {
         ("ZOO_TLS_CLIENT_TRUSTSTORE_FILE", "/certs/trust"),
         ("ZOO_TLS_CLIENT_TRUSTSTORE_TYPE", "PEM"),
     ];
-    let expected = "secureClientPort=3181 ssl.clientAuth=need ssl.keyStore.location=/certs/key.jks ssl.keyStore.password=secret \
-        ssl.trustStore.location=/certs/trust ssl.trustStore.type=PEM";
+    let expected = "secureClientPort=3181 ssl.clientAuth=need \
+                    ssl.keyStore.location=/certs/key.jks ssl.keyStore.password=secret \
+                    ssl.trustStore.location=/certs/trust ssl.trustStore.type=PEM";
     assert_eq!(lines(&clients).as_deref(), Ok(expected));
     let servers = [
         ("ZOO_TLS_QUORUM_ENABLE", "yes"),
@@ -194,8 +232,9 @@ fn bitnami_writes_the_stores_for_tls() {
         ("ZOO_TLS_QUORUM_TRUSTSTORE_FILE", "/certs/trust.p12"),
         ("ZOO_TLS_QUORUM_CLIENT_AUTH", "want"),
     ];
-    let expected = "sslQuorum=true ssl.quorum.clientAuth=want ssl.quorum.keyStore.location=/certs/key.p12 \
-        ssl.quorum.trustStore.location=/certs/trust.p12";
+    let expected = "sslQuorum=true ssl.quorum.clientAuth=want \
+                    ssl.quorum.keyStore.location=/certs/key.p12 \
+                    ssl.quorum.trustStore.location=/certs/trust.p12";
     assert_eq!(lines(&servers).as_deref(), Ok(expected));
     assert!(
         lines(&clients[..1])
@@ -235,6 +274,7 @@ impl Scratch {
     fn new() -> Scratch {
         Scratch(tempfile::tempdir().unwrap())
     }
+
     fn text(&self, path: &str) -> Option<String> {
         std::fs::read_to_string(self.0.path().join(path)).ok()
     }

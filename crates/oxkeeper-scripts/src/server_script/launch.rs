@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
-/// The server with this configuration. With a log file it writes one, as `ZOO_LOG_DIR` and `ZOO_LOG_FILE` say.
+/// The server with this configuration. With a log file it writes one, as `ZOO_LOG_DIR` and
+/// `ZOO_LOG_FILE` say.
 pub fn server(
     environment: &Environment,
     config: &str,
@@ -47,7 +48,8 @@ fn properties(environment: &Environment) -> Vec<(&'static str, String)> {
     properties
 }
 
-/// The properties in SERVER_JVMFLAGS and JVMFLAGS. The server reads them again and reports any error.
+/// The properties in SERVER_JVMFLAGS and JVMFLAGS. The server reads them again and reports any
+/// error.
 fn flag_properties(environment: &Environment) -> BTreeMap<String, String> {
     let variable = |name: &str| {
         environment

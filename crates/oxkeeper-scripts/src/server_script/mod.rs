@@ -1,7 +1,7 @@
 //! `zkServer.sh`: the output and checks common to its commands, and their dispatch.
 //!
-//! Output and exit status match ZooKeeper's script, except that an unknown command and a missing configuration exit
-//! with status 1.
+//! Output and exit status match ZooKeeper's script, except that an unknown command and a missing
+//! configuration exit with status 1.
 
 mod launch;
 mod pid_file;
@@ -63,7 +63,8 @@ fn command(environment: Environment) -> ExitCode {
         }
         "upgrade" => {
             say(
-                "There is nothing to upgrade: the server reads the files of ZooKeeper 3.4 and later directly.\n",
+                "There is nothing to upgrade: the server reads the files of ZooKeeper 3.4 and \
+                 later directly.\n",
             );
             ExitCode::SUCCESS
         }
@@ -74,7 +75,8 @@ fn command(environment: Environment) -> ExitCode {
                 _ => note(&format!("{called}: unknown command '{other}'")),
             }
             fail(&format!(
-                "Usage: {called} [--config <conf-dir>] {{start|start-foreground|stop|version|restart|status|print-cmd}}"
+                "Usage: {called} [--config <conf-dir>] \
+                 {{start|start-foreground|stop|version|restart|status|print-cmd}}"
             ))
         }
     }
@@ -92,12 +94,14 @@ fn greet(environment: &Environment) {
     });
     if let Some(port) = environment.value("JMXPORT").filter(|_| !asked_not_to) {
         note(&format!(
-            "JMXPORT={port} is ignored: JMX is not supported; use the four-letter word mntr for metrics"
+            "JMXPORT={port} is ignored: JMX is not supported; use the four-letter word mntr for \
+             metrics"
         ));
     }
 }
 
-/// Runs a command that needs the configuration. Like ZooKeeper's script, it fails if required directories are missing.
+/// Runs a command that needs the configuration. Like ZooKeeper's script, it fails if required
+/// directories are missing.
 fn with_config(
     environment: Environment,
     config: String,
@@ -136,7 +140,8 @@ fn with_config(
     })
 }
 
-/// Prints the output of `stop` and then of `start`, as ZooKeeper's script does. That one loses `--config` on the way.
+/// Prints the output of `stop` and then of `start`, as ZooKeeper's script does. That one loses
+/// `--config` on the way.
 fn restart(environment: &Environment, config: String) -> ExitCode {
     // A unit that runs but is not enabled would no longer be in charge after `stop`.
     let script = ZooCfg::read(Path::new(&config)).map(|zoo_cfg| Script {

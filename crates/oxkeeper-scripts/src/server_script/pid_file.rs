@@ -27,14 +27,15 @@ impl PidFile {
         Pid::from_raw(number).map(Process)
     }
 
-    /// The server that it names, if that is running. After a reboot or a container restart, the PID may belong to
-    /// another program.
+    /// The server that it names, if that is running. After a reboot or a container restart, the PID
+    /// may belong to another program.
     pub fn server(&self) -> Option<Process> {
         self.process()
             .filter(|process| process.is_running() && process.may_be_server())
     }
 
-    /// Creates the file and its directory first, so that no server starts whose PID cannot be recorded.
+    /// Creates the file and its directory first, so that no server starts whose PID cannot be
+    /// recorded.
     pub fn open(&self) -> io::Result<File> {
         if let Some(dir) = self.path.parent() {
             std::fs::create_dir_all(dir)?;

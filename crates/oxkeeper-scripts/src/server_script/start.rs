@@ -97,7 +97,8 @@ fn start_server(script: &Script, pid_file: &PidFile) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Truncates the file, as ZooKeeper's script does. Output is appended, so that log rotation can truncate it too.
+/// Truncates the file, as ZooKeeper's script does. Output is appended, so that log rotation can
+/// truncate it too.
 fn open_out(path: &Path) -> io::Result<File> {
     if let Some(dir) = path.parent() {
         std::fs::create_dir_all(dir)?;
@@ -115,8 +116,8 @@ fn spawn(script: &Script, out: File) -> io::Result<Child> {
         .stdin(Stdio::null())
         .stdout(out.try_clone()?)
         .stderr(out);
-    // SAFETY: between fork and exec only calls that are safe in a signal handler are allowed; these two are system calls, and
-    // touch no memory of this process.
+    // SAFETY: between fork and exec only calls that are safe in a signal handler are allowed; these
+    // two are system calls, and touch no memory of this process.
     unsafe {
         command.pre_exec(|| {
             rustix::process::setsid()?;
@@ -140,8 +141,8 @@ fn log_tail(out: &Path) -> String {
     line.unwrap_or("no output").trim().to_owned()
 }
 
-/// Executes the server in place of the script, unless ZOO_NOEXEC is set. As in ZooKeeper, it logs to standard output,
-/// and to a file only if ZOO_LOG_FILE names one.
+/// Executes the server in place of the script, unless ZOO_NOEXEC is set. As in ZooKeeper, it logs
+/// to standard output, and to a file only if ZOO_LOG_FILE names one.
 pub fn start_foreground(script: Script) -> ExitCode {
     let with_file = script.environment.value("ZOO_LOG_FILE").is_some();
     let command =

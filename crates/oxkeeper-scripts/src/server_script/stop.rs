@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 /// How long a clean shutdown may take.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Waits until the server has exited, so that another can start. ZooKeeper's script only sleeps for a second.
+/// Waits until the server has exited, so that another can start. ZooKeeper's script only sleeps for
+/// a second.
 pub fn stop(script: Script) -> ExitCode {
     if unit::manages(&script) {
         return unit::run("stop", "Stopping zookeeper ... ", "STOPPED\n");
@@ -51,7 +52,8 @@ pub fn stop(script: Script) -> ExitCode {
                     say("FAILED\n");
                     let number = server.number();
                     return fail(&format!(
-                        "process {number} is still running after {STOP_TIMEOUT:?}; force it with kill -9 {number}"
+                        "process {number} is still running after {STOP_TIMEOUT:?}; force it with \
+                         kill -9 {number}"
                     ));
                 }
                 std::thread::sleep(Duration::from_millis(10));

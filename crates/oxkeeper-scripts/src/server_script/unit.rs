@@ -1,6 +1,7 @@
 //! Passes `start`, `stop` and `restart` to systemd where its unit runs the server.
 //!
-//! The unit writes no PID file, and a server that root starts beside it would leave files that the unit cannot write.
+//! The unit writes no PID file, and a server that root starts beside it would leave files that the
+//! unit cannot write.
 
 use super::Script;
 use crate::{FAILED, fail, note, say};
@@ -10,7 +11,8 @@ use std::process::{Command, ExitCode};
 const UNIT: &str = "oxkeeper.service";
 const UNIT_CONFIG: &str = "/etc/oxkeeper/zoo.cfg";
 
-/// Whether the unit is in charge of this configuration. It is not if the script started the server, or is the unit's own command.
+/// Whether the unit is in charge of this configuration. It is not if the script started the server,
+/// or is the unit's own command.
 pub fn manages(script: &Script) -> bool {
     let is_same = |own| {
         Path::new(UNIT_CONFIG)

@@ -17,6 +17,7 @@ use std::fmt::Write;
 use std::path::Path;
 
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
+
 /// Starts at ZooKeeper's default. `gtmk` and `stmk` read and set it, but it has no effect.
 pub(crate) static TRACE_MASK: AtomicI64 = AtomicI64::new(306);
 
@@ -210,7 +211,8 @@ fn ports(directory: &Directory, port: fn(&MemberAddress) -> u16) -> String {
     ports.join("|")
 }
 
-/// Writes ` /ip:port[ops](queued=…)`. The session fields appear only for a connection with a session.
+/// Writes ` /ip:port[ops](queued=…)`. The session fields appear only for a connection with a
+/// session.
 fn connection(conn: &Connection, brief: bool, out: &mut String) -> std::fmt::Result {
     let interest = i32::from(conn.session != 0);
     let (queued, received, sent) = (conn.outstanding, conn.received, conn.sent);
@@ -301,7 +303,8 @@ fn dump(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
         )?;
     }
     if matches!(all.core.mode, Mode::Follower | Mode::Observer) {
-        // Only the leader tracks the expiry of global sessions (`LearnerSessionTracker.dumpSessions`).
+        // Only the leader tracks the expiry of global sessions
+        // (`LearnerSessionTracker.dumpSessions`).
         writeln!(out, "Global Sessions({}):", all.timeouts.len())?;
         all.timeouts
             .iter()
@@ -408,7 +411,8 @@ fn status(
     Ok(())
 }
 
-/// Keeps all of ZooKeeper's keys, because scripts look for them. JVM-specific keys have placeholder values.
+/// Keeps all of ZooKeeper's keys, because scripts look for them. JVM-specific keys have placeholder
+/// values.
 pub(crate) fn environment(reporter: &Reporter, info: &ServerInfo) -> Vec<(&'static str, String)> {
     let system = rustix::system::uname();
     let [host, os, release] =

@@ -1,4 +1,5 @@
-//! Flattens the metrics catalogue into the names and values of `mntr` and of the AdminServer's `monitor`.
+//! Flattens the metrics catalogue into the names and values of `mntr` and of the AdminServer's
+//! `monitor`.
 
 use super::ServerInfo;
 use super::catalogue::{Format, Scrape, Value};

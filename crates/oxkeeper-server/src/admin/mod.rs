@@ -1,4 +1,5 @@
-//! Admin commands and the metrics catalogue. Commands run on their own thread, so a long response delays no client.
+//! Admin commands and the metrics catalogue. Commands run on their own thread, so a long response
+//! delays no client.
 
 mod catalogue;
 pub mod four_letter;

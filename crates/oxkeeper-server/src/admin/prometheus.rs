@@ -1,4 +1,5 @@
-//! Formats the metrics catalogue in Prometheus's text format, with the names and quantiles of ZooKeeper 3.9.
+//! Formats the metrics catalogue in Prometheus's text format, with the names and quantiles of
+//! ZooKeeper 3.9.
 
 use super::ServerInfo;
 use super::catalogue::{Format, Metric, Scrape, Value};
@@ -12,10 +13,12 @@ use prometheus::proto::{self, MetricType};
 
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Clients choose znode names, so a metric keeps only this many label values: those with the highest count or value.
+/// Clients choose znode names, so a metric keeps only this many label values: those with the
+/// highest count or value.
 const LABEL_VALUES_MAX: usize = 500;
 
-/// Renders the metrics in `names`, or all if it is empty. Blocks on the core, and returns `None` during shutdown.
+/// Renders the metrics in `names`, or all if it is empty. Blocks on the core, and returns `None`
+/// during shutdown.
 pub(crate) fn render(reporter: &Reporter, info: &ServerInfo, names: &[String]) -> Option<String> {
     let scrape = Scrape::gather(reporter, info, Format::Prometheus)?;
     let (windows, now) = (

@@ -1,4 +1,5 @@
-//! Gathers the server's status from all its threads as plain values, independent of any output format.
+//! Gathers the server's status from all its threads as plain values, independent of any output
+//! format.
 
 use crate::client::port::{ClientPort, Command};
 use crate::observability::metrics::{Metrics, SummaryView};
@@ -127,6 +128,7 @@ impl Reporter {
     pub fn is_serving(&self) -> bool {
         self.serving.is_serving()
     }
+
     pub fn mode(&self) -> Mode {
         self.serving.role()
     }
@@ -147,6 +149,7 @@ impl Reporter {
     pub fn connections(&self) -> Vec<Connection> {
         self.links().iter().map(|link| connection(link)).collect()
     }
+
     /// The connections of the plaintext port and of the TLS port.
     pub(crate) fn connections_by_port(&self, info: &super::ServerInfo) -> [Vec<Connection>; 2] {
         let mut by_port = [Vec::new(), Vec::new()];
@@ -156,14 +159,17 @@ impl Reporter {
         }
         by_port
     }
+
     /// Resets the connection statistics, for `crst`.
     pub fn reset_connections(&self) {
         self.links().iter().for_each(|link| link.figures.reset());
     }
+
     /// Resets the server statistics, for `srst`.
     pub fn reset_figures(&self) {
         self.metrics.io.iter().for_each(|io| io.reset());
     }
+
     fn links(&self) -> Vec<Arc<ConnectionHandle>> {
         let mut links: Vec<Arc<ConnectionHandle>> =
             lock(&self.port.links).values().cloned().collect();
@@ -174,9 +180,10 @@ impl Reporter {
     pub fn status(&self) -> Status {
         let mode = self.mode();
         let (latency, metrics) = (self.metrics.latency(), &self.metrics);
-        // A leader reports its epoch's first zxid, which no transaction has (`Leader.startZkServer`), as do learners
-        // that get its snapshot. ZooKeeper also sets it on the tree and sends it in responses, so other followers
-        // refuse a client that has seen it until the next write. Here it appears only in reports.
+        // A leader reports its epoch's first zxid, which no transaction has
+        // (`Leader.startZkServer`), as do learners that get its snapshot. ZooKeeper also sets it on
+        // the tree and sends it in responses, so other followers refuse a client that has seen it
+        // until the next write. Here it appears only in reports.
         let began = metrics.peers.epoch_began.load(Relaxed);
         let state = self.serving.handover.read();
         Status {
@@ -230,7 +237,8 @@ impl Reporter {
         })
     }
 
-    /// Like [`WatchTable::by_path`], in slices. A watch that is set or fires meanwhile may or may not be listed.
+    /// Like [`WatchTable::by_path`], in slices. A watch that is set or fires meanwhile may or may
+    /// not be listed.
     pub(crate) fn watches_by_path(&self) -> Vec<(String, Vec<SessionId>)> {
         let slots = self.watches().path_slot_count();
         let (mut all, mut slot) = (Vec::new(), 0);
@@ -272,7 +280,8 @@ impl Reporter {
     pub fn figures(&self) -> Option<MetricsSnapshot> {
         let core = self.core()?;
         let (status, now) = (self.status(), self.serving.clock.monotonic());
-        // One lock at a time: a reading connection takes the state lock, its thread's statistics, then the watches.
+        // One lock at a time: a reading connection takes the state lock, its thread's statistics,
+        // then the watches.
         let tree = tree_stats(&self.serving.handover.read().tree);
         let drop_chance = lock(&self.port.throttle).throttle.drop_chance();
         let watches = self.watches().count();
@@ -307,6 +316,7 @@ impl Reporter {
     pub fn digests(&self) -> Vec<(Zxid, u64)> {
         self.serving.handover.read().tree.digest_log().collect()
     }
+
     /// The content of `/zookeeper/config`.
     pub fn members_text(&self) -> Vec<u8> {
         let state = self.serving.handover.read();
@@ -316,12 +326,14 @@ impl Reporter {
             .and_then(|node| node.data().map(<[u8]>::to_vec));
         config.unwrap_or_default()
     }
+
     /// The bound plaintext client port, or -1 if there is none.
     pub fn client_port(&self) -> i32 {
         self.port
             .address()
             .map_or(-1, |address| i32::from(address.port()))
     }
+
     /// Locks the watch table, which blocks clients that use watches.
     pub fn watches(&self) -> MutexGuard<'_, WatchTable> {
         lock(&self.serving.watches)
@@ -356,7 +368,8 @@ fn connection(link: &ConnectionHandle) -> Connection {
     }
 }
 
-/// ZooKeeper reports no name for a failed write (`FinalRequestProcessor`). Opcode 0 has none here either.
+/// ZooKeeper reports no name for a failed write (`FinalRequestProcessor`). Opcode 0 has none here
+/// either.
 fn last_op(stats: &crate::shared::connection::handle::ConnectionStats) -> i32 {
     let number = stats.last_op.load(Relaxed);
     let is_write = OpCode::from_number(number).is_some_and(OpCode::is_write);

@@ -5,8 +5,8 @@ use oxkeeper_machine::net::{TcpListener, TcpStream};
 use std::io;
 use std::net::SocketAddr;
 
-/// The default listen backlog. ZooKeeper's 50 overflows when clients reconnect after an outage, and each dropped SYN
-/// costs its client a second.
+/// The default listen backlog. ZooKeeper's 50 overflows when clients reconnect after an outage, and
+/// each dropped SYN costs its client a second.
 const BACKLOG: i32 = 4096;
 
 /// The listener of one client port.

@@ -1,4 +1,5 @@
-//! Updates the metrics, the traffic samples and the slow-request log for the requests that a connection took in one pass.
+//! Updates the metrics, the traffic samples and the slow-request log for the requests that a
+//! connection took in one pass.
 
 use super::connection::Connection;
 use super::port::ClientPort;
@@ -75,7 +76,8 @@ impl Connection {
         start: u64,
     ) {
         let arrived = self.blocked_since.unwrap_or(start);
-        // Waiting for the client to send or to read, or for its `limit`, is not the server's latency.
+        // Waiting for the client to send or to read, or for its `limit`, is not the server's
+        // latency.
         let is_blocked = starts_with_whole_frame(rest)
             && !self.interrupted
             && self.sender.waiting() == 0

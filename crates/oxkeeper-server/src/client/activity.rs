@@ -1,11 +1,13 @@
 //! Decides when a connection renews (touches) its session.
 //!
-//! ZooKeeper reads requests however much output is queued, and touches the session for each (`ZooKeeperServer.touch`).
-//! This server bounds its buffers by leaving input unread, so processing a request is not the only activity:
+//! ZooKeeper reads requests however much output is queued, and touches the session for each
+//! (`ZooKeeperServer.touch`). This server bounds its buffers by leaving input unread, so processing
+//! a request is not the only activity:
 //!
-//! - **Input counts when it arrives**, whether or not it is read. A client whose input fills the socket cannot send, so its
-//!   reading of the backlog counts instead.
-//! - **A late response counts**, because a client trusts its session for two thirds of the timeout from then on.
+//! - **Input counts when it arrives**, whether or not it is read. A client whose input fills the
+//!   socket cannot send, so its reading of the backlog counts instead.
+//! - **A late response counts**, because a client trusts its session for two thirds of the timeout
+//!   from then on.
 //!
 //! Watch events never count: they would keep a dead client's session for ever.
 
@@ -15,7 +17,8 @@ use super::port::ClientPort;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_types::Millis;
 
-/// With this much unread input the receive window may be closed. Linux's default buffer holds at least four times as much.
+/// With this much unread input the receive window may be closed. Linux's default buffer holds at
+/// least four times as much.
 const WINDOW_BYTES_MIN: usize = 16 << 10;
 
 /// What has happened on a connection since its last turn ended.
@@ -42,7 +45,8 @@ impl Activity {
         self.has_event = true;
     }
 
-    /// Under TLS the size of a read does not tell how much has left the socket, so the count starts again.
+    /// Under TLS the size of a read does not tell how much has left the socket, so the count starts
+    /// again.
     pub fn on_read(&mut self) {
         (self.is_active, self.unread_bytes) = (true, 0);
     }
@@ -51,7 +55,8 @@ impl Activity {
         self.is_active = true;
     }
 
-    /// Ends a turn and returns whether there was activity. `unread_bytes` is called only after an event.
+    /// Ends a turn and returns whether there was activity. `unread_bytes` is called only after an
+    /// event.
     #[inline]
     fn end_turn(&mut self, has_backlog_shrunk: bool, unread_bytes: impl FnOnce() -> usize) -> bool {
         if std::mem::take(&mut self.has_event) {
@@ -79,8 +84,8 @@ impl Connection {
             .then(|| self.activity.reported_at + Millis(timeout * 11 / 12))
     }
 
-    /// Whether the client's packets are lost, although ours may arrive. A watch event then keeps it from timing out, so it needs
-    /// a reset before its session expires.
+    /// Whether the client's packets are lost, although ours may arrive. A watch event then keeps it
+    /// from timing out, so it needs a reset before its session expires.
     pub(super) fn is_one_way(&self, now: Millis) -> bool {
         self.silent_at().is_some_and(|at| at <= now) && self.sender.socket.is_retransmitting()
     }

@@ -1,10 +1,11 @@
-//! Connection counts, in total and per address. Connections count from the accept, so that a burst cannot exceed the
-//! limits while they are being set up.
+//! Connection counts, in total and per address. Connections count from the accept, so that a burst
+//! cannot exceed the limits while they are being set up.
 
 use hashbrown::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Connections from localhost beyond the memory budget, so that the operator's shell and health checks can connect.
+/// Connections from localhost beyond the memory budget, so that the operator's shell and health
+/// checks can connect.
 const OPERATOR_CONNECTIONS: usize = 8;
 
 #[derive(Debug, Default)]

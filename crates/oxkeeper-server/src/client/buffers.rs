@@ -1,8 +1,9 @@
 //! Bounds the memory that all connections hold together.
 //!
-//! From half of the limit, a client must read its responses before it gets more, and large responses wait for room. Only
-//! clients that make no progress are closed to make that room. Beyond the limit they go first, and then the connections that
-//! have held the most for longest. Their sessions survive.
+//! From half of the limit, a client must read its responses before it gets more, and large
+//! responses wait for room. Only clients that make no progress are closed to make that room. Beyond
+//! the limit they go first, and then the connections that have held the most for longest. Their
+//! sessions survive.
 
 use super::connection::Connection;
 use super::io_thread::Buffers;
@@ -21,12 +22,16 @@ use std::cmp::Reverse;
 
 /// A smaller outbox is about to be drained, and is not worth counting.
 pub(super) const SMALL_OUTPUT_BYTES: usize = 16 << 10;
+
 /// Identities up to this size are part of an idle connection's cost.
 const SMALL_IDENTITIES_BYTES: usize = 1 << 10;
+
 /// A read that has waited for this long evicts stuck clients, and goes ahead of newer reads.
 const OVERDUE_MICROS: u64 = 1_000_000;
+
 /// A stuck client that holds less is not closed for a waiting read.
 const STUCK_BYTES_MIN: u64 = 256 << 10;
+
 /// A connection that holds less is closed last, even if it is stuck.
 const NEGLIGIBLE_BYTES: u64 = 8 << 10;
 const EVICTION_INTERVAL_MICROS: u64 = 100_000;
@@ -104,7 +109,8 @@ impl ClientPort {
         lock(&self.links).values().filter_map(holder).collect()
     }
 
-    /// Frees less than it expects if other connections hold the same shared buffers. The next call then continues.
+    /// Frees less than it expects if other connections hold the same shared buffers. The next call
+    /// then continues.
     fn evict(
         &self,
         bytes_max: u64,
@@ -167,7 +173,8 @@ impl Connection {
             && (bytes > OUTBOX_BYTES_HIGH || port.core.memory.are_buffers_above(2))
     }
 
-    /// Whether the response at `start` of the turn's output takes much memory that other responses do not hold already.
+    /// Whether the response at `start` of the turn's output takes much memory that other responses
+    /// do not hold already.
     #[inline]
     pub(super) fn needs_room(&self, port: &ClientPort, out: &[u8], start: usize) -> bool {
         let memory = &port.core.memory;
@@ -178,7 +185,8 @@ impl Connection {
         bytes > SMALL_OUTPUT_BYTES
     }
 
-    /// Whether a read with a large response must be repeated later. The wait is bounded, because it holds up the client's pings.
+    /// Whether a read with a large response must be repeated later. The wait is bounded, because it
+    /// holds up the client's pings.
     pub(super) fn delays_large_response(
         &mut self,
         port: &ClientPort,
@@ -198,7 +206,8 @@ impl Connection {
         if waited >= OVERDUE_MICROS {
             port.evict_stuck(now);
 
-            // The client gives up after two thirds of its timeout, and may have been idle for one third.
+            // The client gives up after two thirds of its timeout, and may have been idle for one
+            // third.
             let wait_max =
                 u64::from(self.link.figures.timeout_ms.load(Relaxed).unsigned_abs()) * 1000 / 4;
             if !is_nearly_full(memory) || waited >= wait_max {

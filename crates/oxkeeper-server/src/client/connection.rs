@@ -1,8 +1,10 @@
-//! The socket side of a client connection: buffering, back-pressure and teardown. Its protocol state is in `protocol`.
+//! The socket side of a client connection: buffering, back-pressure and teardown. Its protocol
+//! state is in `protocol`.
 //!
-//! Each turn has three steps: drain the outbox, process the requests that may proceed, write once. Its work is bounded, so
-//! a busy connection delays the thread's others only briefly. A request that must wait stays in `pending`, and reading pauses.
-//! A client that does not read its responses is not served further, which bounds its buffers.
+//! Each turn has three steps: drain the outbox, process the requests that may proceed, write once.
+//! Its work is bounded, so a busy connection delays the thread's others only briefly. A request
+//! that must wait stays in `pending`, and reading pauses. A client that does not read its responses
+//! is not served further, which bounds its buffers.
 
 use super::accept;
 use super::activity::Activity;
@@ -60,17 +62,20 @@ pub struct Connection {
     pub(super) protocol: Protocol,
     pub(super) sasl: Exchange,
     pub(super) query: Option<PendingQuery>,
-    /// The round of the core that the next read waits for, because earlier commits are not applied yet.
+    /// The round of the core that the next read waits for, because earlier commits are not applied
+    /// yet.
     pub(super) waits_for: Option<u64>,
     /// How many writes and syncs it has submitted.
     pub(super) submitted_count: u64,
     /// Input that has not been processed yet.
     pub(super) pending: Vec<u8>,
-    /// Whether TLS detection and the handshake are complete, so that any client certificate is known.
+    /// Whether TLS detection and the handshake are complete, so that any client certificate is
+    /// known.
     is_settled: bool,
     /// The socket may have unread input.
     pub(super) readable: bool,
-    /// The client has closed its side. No further event will come, so reading must continue to the end of the stream.
+    /// The client has closed its side. No further event will come, so reading must continue to the
+    /// end of the stream.
     pub(super) peer_closed: bool,
     /// The work done in this turn, apart from its output.
     pub(super) work: usize,
@@ -168,13 +173,14 @@ impl Connection {
         self.link.conn
     }
 
-    /// Since when the server has been waiting for the client to send its handshake or to read the final output.
+    /// Since when the server has been waiting for the client to send its handshake or to read the
+    /// final output.
     pub fn is_waited_for_since(&self) -> Option<Millis> {
         self.protocol.waiting_since()
     }
 
-    /// Whether the client has used up its time for the authentication that the server enforces. That time includes
-    /// the session timeout, because clients contact the KDC after they connect.
+    /// Whether the client has used up its time for the authentication that the server enforces.
+    /// That time includes the session timeout, because clients contact the KDC after they connect.
     pub(super) fn is_login_overdue(&self, port: &ClientPort, now: Millis) -> bool {
         self.protocol
             .unauthenticated_since(&port.serving.options.auth)
@@ -188,6 +194,7 @@ impl Connection {
     pub fn is_closing(&self) -> bool {
         self.protocol.phase() == Phase::Closing
     }
+
     pub fn has_session(&self) -> bool {
         self.protocol.session() != SessionId::NONE
     }
@@ -259,7 +266,8 @@ impl Connection {
         {
             self.finish(port, end);
         }
-        // The client may have resumed its session elsewhere, so the core must not replay this handshake.
+        // The client may have resumed its session elsewhere, so the core must not replay this
+        // handshake.
         if self.peer_closed && self.protocol.phase() == Phase::Handshaking && is_held(port) {
             self.finish(
                 port,
@@ -289,7 +297,8 @@ impl Connection {
                     Turn::Again
                 });
         }
-        // Responses are collected even for a client that does not read, so that its requests leave the server's window.
+        // Responses are collected even for a client that does not read, so that its requests leave
+        // the server's window.
         let takes_input = may_take_input && !self.has_too_much_output(port);
         if !takes_input && self.sender.order.outstanding() == 0 && !self.link.outbox.is_urgent() {
             return Turn::Open;
@@ -340,8 +349,9 @@ impl Connection {
         }
     }
 
-    /// Input stays unread between the connect response and [`Notice::Established`], which may take seconds. The core keeps
-    /// the session alive meanwhile, so it must learn of a client that has left.
+    /// Input stays unread between the connect response and [`Notice::Established`], which may take
+    /// seconds. The core keeps the session alive meanwhile, so it must learn of a client that has
+    /// left.
     fn check_handshake(&self) -> Result<(), End> {
         if self.peer_closed
             && self.protocol.phase() == Phase::Handshaking
@@ -360,8 +370,9 @@ impl Connection {
             && !self.link.restriction.closes()
     }
 
-    /// Whether the client must learn at once that this connection no longer keeps its session: it believes otherwise for as
-    /// long as output arrives. ZooKeeper discards its queue too (`NIOServerCnxn.close`).
+    /// Whether the client must learn at once that this connection no longer keeps its session: it
+    /// believes otherwise for as long as output arrives. ZooKeeper discards its queue too
+    /// (`NIOServerCnxn.close`).
     fn must_drop_backlog(&self, drained: &Drained<Notice>) -> bool {
         drained.overflowed
             || drained.notices.iter().any(|notice| match notice {
@@ -392,7 +403,8 @@ impl Connection {
         Turn::Closed
     }
 
-    /// Stops processing requests and logs the reason. Remaining output is still sent, unless `drops_backlog` is set.
+    /// Stops processing requests and logs the reason. Remaining output is still sent, unless
+    /// `drops_backlog` is set.
     pub(super) fn finish(&mut self, port: &ClientPort, end: End) {
         if self.is_closing() {
             return;
@@ -417,7 +429,8 @@ impl Connection {
         }
     }
 
-    /// Applies drained outbox content: responses complete requests in flight, and notices change the phase.
+    /// Applies drained outbox content: responses complete requests in flight, and notices change
+    /// the phase.
     pub(super) fn absorb(
         &mut self,
         port: &ClientPort,
@@ -566,8 +579,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Runs after each read until the connection proves to be plaintext or completes its TLS handshake. Then it adds
-    /// the identity of the client's certificate.
+    /// Runs after each read until the connection proves to be plaintext or completes its TLS
+    /// handshake. Then it adds the identity of the client's certificate.
     fn settle(&mut self, port: &ClientPort, read: &io::Result<usize>) {
         let metrics = &port.metrics.io[self.link.thread];
         match self.sender.socket.protection() {
@@ -640,7 +653,8 @@ impl Connection {
             .store(self.sender.order.outstanding() as u32, Relaxed);
     }
 
-    /// Removes the requests in flight from the server-wide counters, since they will get no response.
+    /// Removes the requests in flight from the server-wide counters, since they will get no
+    /// response.
     fn release_in_flight(&mut self, port: &ClientPort) {
         port.outstanding
             .fetch_sub(self.sender.order.writes(), Relaxed);
@@ -720,7 +734,8 @@ fn close_text(port: &ClientPort, reason: CloseReason) -> End {
         CloseReason::ConnectRefused => "session unknown, expired, or wrong password".into(),
         CloseReason::ClientAhead { client, server } => {
             format!(
-                "the client has seen zxid {client} but this server is at {server}; it must try another server"
+                "the client has seen zxid {client} but this server is at {server}; it must try \
+                 another server"
             )
         }
         CloseReason::ConnectThrottled => {

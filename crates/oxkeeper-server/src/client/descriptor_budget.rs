@@ -1,6 +1,8 @@
-//! Caps client connections so that they cannot use up the file descriptors that storage and peers need.
+//! Caps client connections so that they cannot use up the file descriptors that storage and peers
+//! need.
 //!
-//! A failure to open the next transaction log is fatal, whereas a refused client tries another server.
+//! A failure to open the next transaction log is fatal, whereas a refused client tries another
+//! server.
 
 use oxkeeper_machine::descriptors;
 use oxkeeper_types::limits::{
@@ -9,13 +11,16 @@ use oxkeeper_types::limits::{
 
 /// For transaction logs, snapshots, directory syncs, log files, TLS stores and name lookups.
 const STORAGE_RESERVE: u64 = 64;
-/// For peers that have not identified themselves, plus two sockets and a log reader for each of 32 members.
+
+/// For peers that have not identified themselves, plus two sockets and a log reader for each of 32
+/// members.
 const PEER_RESERVE: u64 =
     (ELECTION_HANDSHAKES_MAX + ELECTION_STRANGERS_MAX + LEARNER_HANDSHAKES_MAX + 3 * 32) as u64;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DescriptorBudget {
-    /// Descriptors open before the first client: listeners, pollers and any that the process inherited.
+    /// Descriptors open before the first client: listeners, pollers and any that the process
+    /// inherited.
     baseline: u64,
     reserve: u64,
 }
@@ -34,13 +39,15 @@ impl DescriptorBudget {
         self.baseline += count;
     }
 
-    /// How many client connections fit under a descriptor limit. A very low limit is split evenly with the reserve.
+    /// How many client connections fit under a descriptor limit. A very low limit is split evenly
+    /// with the reserve.
     pub fn connections_max(&self, limit: u64) -> u64 {
         let free = limit.saturating_sub(self.baseline);
         free - self.reserve.min(free.div_ceil(2))
     }
 
-    /// Checks that one more connection fits. Reads the limit each time, because `prlimit` can change it.
+    /// Checks that one more connection fits. Reads the limit each time, because `prlimit` can
+    /// change it.
     pub fn check(&self, connections: usize) -> Result<(), String> {
         let Some(limit) = descriptors::limit() else {
             return Ok(());

@@ -13,7 +13,9 @@ use std::io;
 
 /// Guests' tokens count up from here.
 pub(super) const GUESTS: usize = usize::MAX / 2;
-/// Guests are admitted only up to this far below saturation, so that work does not move back and forth.
+
+/// Guests are admitted only up to this far below saturation, so that work does not move back and
+/// forth.
 const MARGIN_PERCENT: u32 = 20;
 
 struct Hosted {
@@ -34,8 +36,9 @@ pub(super) struct Host {
 
 impl Host {
     pub fn open(port: &ClientPort) -> Host {
-        // With two cores, the other is rarely free. With more, waiting for saturation would only add latency, and a virtual
-        // machine that loses time to its neighbours might never reach it.
+        // With two cores, the other is rarely free. With more, waiting for saturation would only
+        // add latency, and a virtual machine that loses time to its neighbours might never reach
+        // it.
         let saturated_percent = if port.io.len() <= 2 { 95 } else { 70 };
         let host = Host {
             core: port.core.clone(),
@@ -70,7 +73,8 @@ impl Host {
         }
     }
 
-    /// Admits guests, runs those that have work, and sends half of them back if this thread is saturated.
+    /// Admits guests, runs those that have work, and sends half of them back if this thread is
+    /// saturated.
     pub fn run(&mut self, registry: &Registry, events: &mut Vec<QueuedEvent>) {
         let now = Instant::now();
         for visit in self.core.hosting.take_arrivals() {

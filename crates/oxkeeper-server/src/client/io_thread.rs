@@ -1,5 +1,6 @@
-//! An I/O thread: an epoll loop over the connections that it owns. The first thread also polls the listeners, and does
-//! the work of other threads while it has CPU to spare ([`crate::shared::hosting`]).
+//! An I/O thread: an epoll loop over the connections that it owns. The first thread also polls the
+//! listeners, and does the work of other threads while it has CPU to spare
+//! ([`crate::shared::hosting`]).
 
 use super::accept::{ClientListener, TlsMode, listen};
 use super::connection::{Connection, Turn};
@@ -30,26 +31,35 @@ use std::net::SocketAddr;
 pub use crate::legacy::scratch::Scratch;
 
 pub const WAKER: usize = usize::MAX;
+
 /// Listener tokens count down from here.
 const LISTENERS: usize = usize::MAX - 1;
+
 /// The plaintext port and the TLS port.
 const LISTENERS_MAX: usize = 2;
+
 /// The maximum number of events per poll.
 pub const EVENTS_MAX: usize = 1024;
+
 /// The low bits of a [`ConnId`] are the slot in the thread's table. The high bits are never reused.
 const SLOT_BITS: u32 = 24;
+
 /// The longest and the shortest interval between checks for connections that have timed out.
 const SWEEP_INTERVAL_MAX: Millis = Millis(1000);
 const SWEEP_INTERVAL_MIN: Millis = Millis(100);
+
 /// The pause after an accept fails, usually for lack of file descriptors.
 const ACCEPT_PAUSE_MS: u64 = 100;
-/// The connections that one iteration accepts, and those that it closes after their clients. In a reconnect storm, the rest
-/// wait behind the established ones.
+
+/// The connections that one iteration accepts, and those that it closes after their clients. In a
+/// reconnect storm, the rest wait behind the established ones.
 const CHURN_MAX: usize = 16;
+
 /// The size of one read(2). Larger frames accumulate in the connection's buffer.
 pub const READ_BYTES: usize = 128 << 10;
 
-/// Bounds the request bytes submitted to the core per wake-up, so that disk back-pressure can take effect.
+/// Bounds the request bytes submitted to the core per wake-up, so that disk back-pressure can take
+/// effect.
 pub const SUBMITTED_BYTES_MAX: usize = 4 << 20;
 
 /// Per-thread buffers that each connection uses during its turn.
@@ -293,14 +303,16 @@ impl IoThread {
         self.scratch.submitted_bytes = 0;
     }
 
-    /// Closes and accepts a few connections. Closing comes first, because it makes room under the connection limits.
+    /// Closes and accepts a few connections. Closing comes first, because it makes room under the
+    /// connection limits.
     fn handle_churn(&mut self) {
         let departed: Vec<ConnId> = self
             .departed
             .drain(..self.departed.len().min(CHURN_MAX))
             .collect();
         self.serve_queued(departed);
-        // A turn can set about as many watches as two slices remove, so the removal keeps up with any load.
+        // A turn can set about as many watches as two slices remove, so the removal keeps up with
+        // any load.
         for _ in 0..=2 * std::mem::take(&mut self.turns) {
             let Some(&conn) = self.scratch.unwatching.front() else {
                 break;
@@ -401,7 +413,8 @@ impl IoThread {
         self.serve_again(dirty);
     }
 
-    /// Moves the plaintext port to its current address. The old listener is closed first, since the two may conflict.
+    /// Moves the plaintext port to its current address. The old listener is closed first, since the
+    /// two may conflict.
     fn rebind(&mut self, is_first_try: bool) {
         let Some(address) = self.port.address() else {
             return;
@@ -437,7 +450,8 @@ impl IoThread {
             Err(error) => {
                 if is_first_try {
                     tracing::error!(
-                        "cannot listen for clients on {address}, the address in the new membership: {error}; retrying"
+                        "cannot listen for clients on {address}, the address in the new \
+                         membership: {error}; retrying"
                     );
                 }
                 self.listeners[at].failed = true;
@@ -482,7 +496,8 @@ impl IoThread {
                 Err(error) => {
                     if !failed_before {
                         tracing::warn!(
-                            "cannot accept connections: {error}; check the limit of open files (ulimit -n)"
+                            "cannot accept connections: {error}; check the limit of open files \
+                             (ulimit -n)"
                         );
                     }
                     self.listeners[at].failed = true;
@@ -493,7 +508,8 @@ impl IoThread {
         self.acceptable[at] = true;
     }
 
-    /// Wraps the socket in TLS if `mode` requires it. `None` refuses the connection before the cost of a handshake.
+    /// Wraps the socket in TLS if `mode` requires it. `None` refuses the connection before the cost
+    /// of a handshake.
     fn wrap_tls(&self, socket: TcpStream, mode: TlsMode) -> Option<TcpStream> {
         let (options, metrics) = (&self.port.options, &self.port.metrics);
         if mode == TlsMode::None {
@@ -576,8 +592,8 @@ impl IoThread {
         }
     }
 
-    /// Closes connections that have not sent a connect request, authenticated or read their final output in time, and those
-    /// that work in one direction only.
+    /// Closes connections that have not sent a connect request, authenticated or read their final
+    /// output in time, and those that work in one direction only.
     fn sweep(&mut self, now: Millis) {
         let silent = self
             .connections
@@ -604,7 +620,8 @@ impl IoThread {
             } else if self.connections[slot].has_session() && !self.connections[slot].is_closing() {
                 self.connections[slot].drops_backlog = true;
                 self.connections[slot].log_close(
-                    "the client has sent nothing for almost its session timeout, and does not acknowledge packets",
+                    "the client has sent nothing for almost its session timeout, and does not \
+                     acknowledge packets",
                 );
             } else if !self.connections[slot].is_closing() {
                 bump(&self.port.metrics.io[self.index].handshakes_expired, 1);

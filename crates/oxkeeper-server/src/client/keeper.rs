@@ -1,7 +1,8 @@
-//! ClickHouse Keeper's extensions on the client port: which connections may use them, and their limits.
+//! ClickHouse Keeper's extensions on the client port: which connections may use them, and their
+//! limits.
 //!
-//! A connection speaks ZooKeeper's protocol until it reads the feature flags. [`oxkeeper_replica::keeper`] executes the
-//! requests.
+//! A connection speaks ZooKeeper's protocol until it reads the feature flags.
+//! [`oxkeeper_replica::keeper`] executes the requests.
 
 use super::connection::Connection;
 use super::io_thread::READ_BYTES;
@@ -61,7 +62,8 @@ impl KeeperSupport {
 }
 
 impl ClientPort {
-    /// If the write extensions are lost, wakes all connections, so that those which rely on them close.
+    /// If the write extensions are lost, wakes all connections, so that those which rely on them
+    /// close.
     pub(crate) fn on_new_leader(&self, accepts_writes: bool) {
         let is_lost = self.keeper.accepts_writes.swap(accepts_writes, Release) && !accepts_writes;
         if is_lost && self.keeper.is_enabled.load(Relaxed) {
@@ -87,7 +89,8 @@ pub(super) struct Dialect {
     flags: Flags,
     /// The rest of an oversized request, which is dropped as it arrives.
     bytes_to_discard: usize,
-    /// The limit of a multiRead, unless `jute.maxbuffer` is higher. ClickHouse does not split one, and it is never logged.
+    /// The limit of a multiRead, unless `jute.maxbuffer` is higher. ClickHouse does not split one,
+    /// and it is never logged.
     multi_read_bytes_max: usize,
     has_refused_write: bool,
     /// This connection's share of `largeRequestMaxBytes`.
@@ -111,7 +114,8 @@ impl Dialect {
         self.flags != Flags::NONE
     }
 
-    /// An extension takes the route of its closest standard type, and counts as that in the metrics.
+    /// An extension takes the route of its closest standard type, and counts as that in the
+    /// metrics.
     #[inline]
     pub fn route(&self, op: i32) -> Route {
         match route(op) {
@@ -135,7 +139,8 @@ impl Dialect {
         }
     }
 
-    /// The body to submit for a request that is routed as a multi. One without extensions works under any leader.
+    /// The body to submit for a request that is routed as a multi. One without extensions works
+    /// under any leader.
     pub fn multi_body<'a>(&self, request: &Request<'a>) -> Result<Cow<'a, [u8]>, DecodeError> {
         let Request {
             op_number, body, ..
@@ -196,7 +201,8 @@ impl Dialect {
 }
 
 impl Connection {
-    /// Responds to exists or getData for the virtual node, whose watches never fire. getData activates the extensions.
+    /// Responds to exists or getData for the virtual node, whose watches never fire. getData
+    /// activates the extensions.
     #[cold]
     pub(super) fn read_keeper_flags(
         &mut self,
@@ -238,15 +244,16 @@ impl Connection {
         if self.protocol.keeper.flags.contains(Flags::WRITES)
             && !port.keeper.accepts_writes.load(Acquire)
         {
-            let reason = "it uses Keeper's write extensions (keeperExtensions), which the new leader or observer master \
-                          lacks. Upgrade that server";
+            let reason = "it uses Keeper's write extensions (keeperExtensions), which the new \
+                          leader or observer master lacks. Upgrade that server";
             return Err(End::Because(reason.into()));
         }
         Ok(())
     }
 
-    /// Counts the `buffered` bytes of a multiRead beyond `jute.maxbuffer` against `largeRequestMaxBytes` as they arrive, and until
-    /// it is served. As in ZooKeeper, a request that does not fit closes its connection.
+    /// Counts the `buffered` bytes of a multiRead beyond `jute.maxbuffer` against
+    /// `largeRequestMaxBytes` as they arrive, and until it is served. As in ZooKeeper, a request
+    /// that does not fit closes its connection.
     #[inline]
     pub(super) fn count_large_input(
         &mut self,
@@ -281,9 +288,10 @@ impl Connection {
 
     /// Responds with `BadArguments`, which fails a query at once and keeps the session.
     ///
-    /// ClickHouse's replication queue retries such a write for ever, and reduces its batches only after losing the session. So a
-    /// second one closes the connection, as ZooKeeper does for the first. The transaction log's clean-up, which begins with a
-    /// check-stat, never reduces its batch, and would only lose session after session.
+    /// ClickHouse's replication queue retries such a write for ever, and reduces its batches only
+    /// after losing the session. So a second one closes the connection, as ZooKeeper does for the
+    /// first. The transaction log's clean-up, which begins with a check-stat, never reduces its
+    /// batch, and would only lose session after session.
     #[cold]
     pub(super) fn refuse_oversized(
         &mut self,
@@ -305,7 +313,8 @@ impl Connection {
             "jute.maxbuffer"
         };
         let why = format!(
-            "it has {bytes} bytes, and the limit is {bytes_max}. Send smaller batches, or raise {key} on all servers"
+            "it has {bytes} bytes, and the limit is {bytes_max}. Send smaller batches, or raise \
+             {key} on all servers"
         );
         bump(
             &port.metrics.io[self.link.thread].large_requests_rejected,
@@ -347,7 +356,8 @@ impl Connection {
         true
     }
 
-    /// The response has no zxid, because the connection may not have sent the watch events up to the current one.
+    /// The response has no zxid, because the connection may not have sent the watch events up to
+    /// the current one.
     fn refuse(&self, port: &ClientPort, (xid, op): (Xid, i32), code: ErrorCode, out: &mut Vec<u8>) {
         write_status(xid, Zxid::ZERO, code, out);
         bump(&port.metrics.io[self.link.thread].packets_sent, 1);
@@ -361,8 +371,8 @@ impl Connection {
 pub(super) fn log_oversized_response(session: SessionId, op: OpCode) {
     if matches!(op, OpCode::MultiRead | OpCode::GetChildren2) {
         tracing::warn!(
-            "session {session}: refused a {} with BadArguments: its response would exceed the size limit. Read fewer nodes \
-             at once (in ClickHouse, lower max_block_size)",
+            "session {session}: refused a {} with BadArguments: its response would exceed the \
+             size limit. Read fewer nodes at once (in ClickHouse, lower max_block_size)",
             if op == OpCode::MultiRead {
                 "multiRead"
             } else {

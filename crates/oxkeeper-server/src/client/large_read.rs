@@ -1,7 +1,8 @@
 //! Serves a read that does not fit in one turn, one slice per turn.
 //!
-//! Meanwhile the connection takes no other request and leaves its outbox alone, so the response precedes the events of all
-//! later changes. Each I/O thread runs one such read at a time, which bounds the views that writes must preserve.
+//! Meanwhile the connection takes no other request and leaves its outbox alone, so the response
+//! precedes the events of all later changes. Each I/O thread runs one such read at a time, which
+//! bounds the views that writes must preserve.
 
 use super::connection::{Connection, Turn};
 use super::port::ClientPort;
@@ -84,7 +85,8 @@ impl Connection {
         matches!(self.large_read, LargeRead::Running(_))
     }
 
-    /// Returns false if the read must wait. The caller holds the read lock and has drained the outbox.
+    /// Returns false if the read must wait. The caller holds the read lock and has drained the
+    /// outbox.
     #[cold]
     pub(super) fn begin_large_read(
         &mut self,

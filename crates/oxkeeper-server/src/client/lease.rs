@@ -1,4 +1,5 @@
-//! Enforces the leases on a connection's requests. The I/O thread does that itself, because the core may be blocked.
+//! Enforces the leases on a connection's requests. The I/O thread does that itself, because the
+//! core may be blocked.
 
 use super::connection::Connection;
 use super::port::ClientPort;

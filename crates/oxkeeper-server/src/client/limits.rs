@@ -1,10 +1,13 @@
-//! Enforces the [limits](crate::shared::limits) on one connection: closes it if it is blocked, and paces its requests.
+//! Enforces the [limits](crate::shared::limits) on one connection: closes it if it is blocked, and
+//! paces its requests.
 //!
-//! A paced client must not time out. Its pings overtake the waiting requests. Most clients do not ping while they keep sending,
-//! and some reject a ping response that they have not requested, so the wait for each request is bounded too.
+//! A paced client must not time out. Its pings overtake the waiting requests. Most clients do not
+//! ping while they keep sending, and some reject a ping response that they have not requested, so
+//! the wait for each request is bounded too.
 //!
-//! A frozen client looks like a live C client, which sends no pings while it has requests in flight. The backlog of a silent
-//! client is therefore served at full speed: a live one then speaks again, and the session of a dead one expires.
+//! A frozen client looks like a live C client, which sends no pings while it has requests in
+//! flight. The backlog of a silent client is therefore served at full speed: a live one then speaks
+//! again, and the session of a dead one expires.
 
 use super::connection::Connection;
 use super::io_thread::{Buffers, READ_BYTES};
@@ -23,12 +26,16 @@ use oxkeeper_types::{ErrorCode, OpCode, SessionId, Zxid};
 use std::cmp::Reverse;
 use std::io::{self, ErrorKind, Read};
 
-/// The `zookeeper-client` crate disconnects after 2/5 of the session timeout without input, and may be idle for half of that.
+/// The `zookeeper-client` crate disconnects after 2/5 of the session timeout without input, and may
+/// be idle for half of that.
 const WAITS_PER_TIMEOUT: u64 = 6;
 const AHEAD_BYTES_MAX: usize = 16 << 20;
+
 /// What the sending and the receiving socket can hold, with Linux's defaults.
 const SOCKET_BYTES_MAX: usize = 10 << 20;
-/// It takes a runaway loop to fill the read-ahead with smaller requests, and draining those would void its limit.
+
+/// It takes a runaway loop to fill the read-ahead with smaller requests, and draining those would
+/// void its limit.
 const DRAINED_REQUEST_BYTES_MIN: usize = 256;
 
 /// All times are in microseconds.
@@ -63,7 +70,8 @@ impl Pacing {
 
     #[cold]
     pub fn on_request_taken(&mut self, bytes: usize) {
-        // A request that proceeded early leaves its slot to the next, or reservations would run ever further ahead.
+        // A request that proceeded early leaves its slot to the next, or reservations would run
+        // ever further ahead.
         let deadline = self.deadline.take();
         self.slot
             .take_if(|slot| deadline.is_some_and(|deadline| *slot <= deadline));
@@ -89,7 +97,8 @@ impl Pacing {
         slot.min(deadline)
     }
 
-    /// Whether the request proceeds at once, because the client's write may be blocked, or its ping stuck in the socket.
+    /// Whether the request proceeds at once, because the client's write may be blocked, or its ping
+    /// stuck in the socket.
     fn is_draining(&mut self, request: &Request, now: u64, wait_max: u64) -> bool {
         if self
             .full_since
@@ -106,7 +115,8 @@ impl Pacing {
         self.ahead.capacity()
     }
 
-    /// Reads the connection's input. Returns its length, and whether more may follow without an event.
+    /// Reads the connection's input. Returns its length, and whether more may follow without an
+    /// event.
     #[inline]
     pub fn read(&mut self, mut socket: &TcpStream, buffer: &mut [u8]) -> io::Result<(usize, bool)> {
         if self.ahead.is_empty() {
@@ -240,7 +250,8 @@ impl Connection {
         Ok(false)
     }
 
-    /// Responds to the pings that are queued after the request that [`Connection::pace`] has just delayed.
+    /// Responds to the pings that are queued after the request that [`Connection::pace`] has just
+    /// delayed.
     #[cold]
     pub(super) fn respond_to_queued_pings(&mut self, scratch: &mut Buffers, out: &mut Vec<u8>) {
         for _ in 0..self.pacing.ahead.take_pings(&mut self.pending) {

@@ -33,6 +33,7 @@ pub(crate) use restriction::is_watch_denied;
 
 #[doc(hidden)]
 pub use crate::shared::connection::order;
+
 #[doc(hidden)]
 pub mod link {
     pub use crate::shared::connection::handle::{

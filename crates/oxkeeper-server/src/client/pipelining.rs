@@ -1,7 +1,8 @@
-//! How much a connection may have in flight, and the reads that it hands to the core between its writes.
+//! How much a connection may have in flight, and the reads that it hands to the core between its
+//! writes.
 //!
-//! The core serves such a read whether or not the client takes the response. The expected response therefore counts as
-//! in flight, like the data of a write.
+//! The core serves such a read whether or not the client takes the response. The expected response
+//! therefore counts as in flight, like the data of a write.
 
 use super::buffers::SMALL_OUTPUT_BYTES;
 use super::connection::Connection;
@@ -20,13 +21,17 @@ use oxkeeper_types::{Millis, OpCode};
 
 /// What a connection may have in flight without spare room.
 const OWN_BYTES: usize = 512 << 10;
+
 /// The memory of a waiting read, apart from its request and its response.
 const READ_BYTES: usize = 256;
-/// The windows allow for at least this many copies of a write. A small response is held once, so it counts for less.
+
+/// The windows allow for at least this many copies of a write. A small response is held once, so it
+/// counts for less.
 const WRITE_COPIES: usize = 4;
 
-/// There is spare room while all connections together have less than this in flight. It is well below the limits that make
-/// other connections wait, and it bounds the data that their writes find ahead of them.
+/// There is spare room while all connections together have less than this in flight. It is well
+/// below the limits that make other connections wait, and it bounds the data that their writes find
+/// ahead of them.
 fn spare_bytes(port: &ClientPort) -> usize {
     let window = port
         .core
@@ -58,7 +63,8 @@ impl Connection {
             || self.sender.order.bytes() >= OWN_BYTES && !has_spare_room(port)
     }
 
-    /// Submits a read that follows a write in flight. Returns false if it must wait. The caller holds no lock.
+    /// Submits a read that follows a write in flight. Returns false if it must wait. The caller
+    /// holds no lock.
     pub(super) fn pipeline_read(
         &mut self,
         port: &ClientPort,

@@ -55,9 +55,11 @@ impl IoHandle {
         }
         self.put(|inbox| inbox.dirty.append(dirty));
     }
+
     pub fn give(&self, socket: TcpStream, peer: SocketAddr) {
         self.put(|inbox| inbox.accepted.push((socket, peer)));
     }
+
     /// Wakes the thread only if it sleeps; otherwise it checks the inbox before its next poll.
     fn put(&self, fill: impl FnOnce(&mut Inbox)) {
         let mut inbox = lock(&self.inbox);
@@ -68,16 +70,19 @@ impl IoHandle {
             self.wake();
         }
     }
+
     /// For the I/O thread, before it polls. Returns false if the inbox has work.
     pub fn may_sleep(&self) -> bool {
         let mut inbox = lock(&self.inbox);
         inbox.sleeps = inbox.dirty.is_empty() && inbox.accepted.is_empty() && !inbox.moved;
         inbox.sleeps
     }
+
     /// For the I/O thread: empties the inbox.
     pub fn take(&self) -> Inbox {
         std::mem::take(&mut *lock(&self.inbox))
     }
+
     pub fn wake(&self) {
         if let Err(error) = self.waker.wake() {
             // The poll has a timeout, so the work is only delayed.
@@ -111,7 +116,8 @@ pub struct ClientPort {
     pub(crate) path_stats: OnceLock<Arc<PathStats>>,
     pub(crate) keeper: KeeperSupport,
     pub(crate) views: Views,
-    /// The work that a connection may do before the others get their turn; see [`oxkeeper_replica::read`].
+    /// The work that a connection may do before the others get their turn; see
+    /// [`oxkeeper_replica::read`].
     pub(crate) turn_work_max: usize,
     /// Whether the core takes pipelined reads.
     pub(crate) pipelines_reads: AtomicBool,
@@ -201,25 +207,31 @@ impl ClientPort {
     pub fn address(&self) -> Option<SocketAddr> {
         *lock(&self.address)
     }
+
     pub fn listens_at(&self, address: Option<SocketAddr>) {
         *lock(&self.address) = address;
     }
-    /// Moves the port to its address in a new membership, and keeps existing connections (ZooKeeper's
-    /// `ServerCnxnFactory.reconfigure`). It uses a new thread, because name resolution may block.
+
+    /// Moves the port to its address in a new membership, and keeps existing connections
+    /// (ZooKeeper's `ServerCnxnFactory.reconfigure`). It uses a new thread, because name resolution
+    /// may block.
     pub fn move_by_list(self: &Arc<ClientPort>, to: HostPort) {
         let port = self.clone();
         let work = move || match resolve("client address", &to) {
             Ok(address) => port.move_to(address),
             Err(error) => tracing::error!(
-                "cannot move the client port to its address in the new membership, keeping the old one: {error}"
+                "cannot move the client port to its address in the new membership, keeping the \
+                 old one: {error}"
             ),
         };
         if let Err(error) = self.core.supervisor.spawn("client-port", work) {
             tracing::error!(
-                "cannot start a thread to move the client port: {error}. Restart the server to move it."
+                "cannot start a thread to move the client port: {error}. Restart the server to \
+                 move it."
             );
         }
     }
+
     fn move_to(&self, address: SocketAddr) {
         if self.address() != Some(address) {
             self.listens_at(Some(address));

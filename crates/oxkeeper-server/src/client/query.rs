@@ -1,10 +1,11 @@
-//! Incident queries on the client port: a `sync` whose path is `query NAME?PARAMETERS`, which is no valid znode path.
+//! Incident queries on the client port: a `sync` whose path is `query NAME?PARAMETERS`, which is no
+//! valid znode path.
 //!
-//! The response carries JSON in place of the path. A server without this feature echoes the request. The request stays in
-//! the connection's input until a `query` thread has its result.
+//! The response carries JSON in place of the path. A server without this feature echoes the
+//! request. The request stays in the connection's input until a `query` thread has its result.
 //!
-//! No session can open without a quorum, so the shell may connect without one. The core never learns of such a connection,
-//! and the I/O thread closes it after the handshake timeout.
+//! No session can open without a quorum, so the shell may connect without one. The core never
+//! learns of such a connection, and the I/O thread closes it after the handshake timeout.
 
 use super::connection::Connection;
 use super::port::ClientPort;
@@ -84,7 +85,8 @@ impl Connection {
         }
     }
 
-    /// `None` if the commands are off. Otherwise, whether the request is complete. The caller must not hold the read lock.
+    /// `None` if the commands are off. Otherwise, whether the request is complete. The caller must
+    /// not hold the read lock.
     #[cold]
     pub(super) fn take_query(
         &mut self,

@@ -1,6 +1,7 @@
 //! The input of a connection whose next request waits for a [limit](super::limits).
 //!
-//! It is read early, because some clients fail when a write to their socket blocks, or when a ping gets no response.
+//! It is read early, because some clients fail when a write to their socket blocks, or when a ping
+//! gets no response.
 
 use oxkeeper_types::OpCode;
 use std::collections::VecDeque;
@@ -49,7 +50,8 @@ impl ReadAhead {
         Ok(length)
     }
 
-    /// Removes the pings that follow the complete request at the start of `pending`, and returns their number.
+    /// Removes the pings that follow the complete request at the start of `pending`, and returns
+    /// their number.
     pub fn take_pings(&mut self, pending: &mut Vec<u8>) -> usize {
         let waiting_bytes = complete_frame(pending.iter()).expect("a complete request is waiting");
         let total_bytes = pending.len() + self.bytes.len();

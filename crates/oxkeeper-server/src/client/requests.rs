@@ -1,4 +1,5 @@
-//! Carries out what the protocol state machine decodes: serves reads, submits writes, and applies the server's limits.
+//! Carries out what the protocol state machine decodes: serves reads, submits writes, and applies
+//! the server's limits.
 
 use super::accounting::Tally;
 use super::connection::Connection;
@@ -29,6 +30,7 @@ use oxkeeper_types::{ErrorCode, Millis, OpCode, SessionId, Xid, Zxid};
 
 /// The work of any request, apart from its bytes; see [`oxkeeper_replica::read`].
 const REQUEST_WORK: usize = 256;
+
 /// A write up to this size waits for other connections' writes only when a queue is nearly full.
 const SMALL_WRITE_BYTES: usize = 2 << 10;
 
@@ -40,8 +42,8 @@ pub enum End {
     Because(String),
 }
 
-/// The locks that the reads of one buffer share. The first read takes them. The read lock must not be taken again meanwhile:
-/// the core may wait for the write lock between the two.
+/// The locks that the reads of one buffer share. The first read takes them. The read lock must not
+/// be taken again meanwhile: the core may wait for the write lock between the two.
 #[derive(Default)]
 struct Reading<'s> {
     state: Option<RwLockReadGuard<'s, State>>,
@@ -51,8 +53,8 @@ struct Reading<'s> {
     pipelined: usize,
 }
 
-/// Without a leader no request gets a response, so that no client trusts its session for longer than with ZooKeeper. The
-/// core closes or wakes the connection when the hold ends.
+/// Without a leader no request gets a response, so that no client trusts its session for longer
+/// than with ZooKeeper. The core closes or wakes the connection when the hold ends.
 pub(super) fn is_held(port: &ClientPort) -> bool {
     port.serving.role() == Mode::Looking
 }
@@ -75,7 +77,8 @@ pub(crate) fn log_refused_read(session: SessionId, op: OpCode, done: ReadDone) {
 }
 
 impl Connection {
-    /// Processes messages from the front of `bytes` until one must wait. Returns the number of bytes consumed.
+    /// Processes messages from the front of `bytes` until one must wait. Returns the number of
+    /// bytes consumed.
     pub(super) fn take_requests(
         &mut self,
         port: &ClientPort,
@@ -341,8 +344,8 @@ impl Connection {
         self.sender.order.may_take(Class::Here, false)
     }
 
-    /// Whether every commit that reached this server before the read has been applied. If not, the core wakes the
-    /// connection once it has.
+    /// Whether every commit that reached this server before the read has been applied. If not, the
+    /// core wakes the connection once it has.
     fn is_caught_up(&mut self, port: &ClientPort) -> bool {
         let rounds = &port.core.rounds;
         self.waits_for = match (self.waits_for, port.serving.role()) {
@@ -386,8 +389,9 @@ impl Connection {
         Ok(true)
     }
 
-    /// Refuses an unauthorised write without a zxid (`enableEagerACLCheck`). While an earlier write is in flight, the
-    /// core refuses it instead, so that responses stay in order, which ZooKeeper's do not.
+    /// Refuses an unauthorised write without a zxid (`enableEagerACLCheck`). While an earlier write
+    /// is in flight, the core refuses it instead, so that responses stay in order, which
+    /// ZooKeeper's do not.
     fn refuse_eagerly<'s>(
         &self,
         port: &ClientPort,
@@ -513,7 +517,8 @@ impl Connection {
         self.link.figures.answers(op.number(), xid.0);
     }
 
-    /// Submits a request to the core, subject to the server's limits. Returns false if it must wait.
+    /// Submits a request to the core, subject to the server's limits. Returns false if it must
+    /// wait.
     #[inline]
     fn submit<'s>(
         &mut self,
@@ -553,7 +558,8 @@ impl Connection {
             bump(&metrics.stale_requests, 1);
         }
         if self.is_throttled(port, op, now) {
-            // The response must follow the events up to its zxid: a client that reconnects does not ask for them again.
+            // The response must follow the events up to its zxid: a client that reconnects does not
+            // ask for them again.
             if !self.may_respond_locally() || !self.lock_state(port, reading, out)? {
                 return Ok(false);
             }
@@ -613,8 +619,8 @@ impl Connection {
         }
     }
 
-    /// A request waits while `request_throttle_max_requests` are in flight (ZooKeeper's `RequestThrottler`), or while
-    /// the disk backlog or a transfer's hold is full.
+    /// A request waits while `request_throttle_max_requests` are in flight (ZooKeeper's
+    /// `RequestThrottler`), or while the disk backlog or a transfer's hold is full.
     fn is_stalled(&mut self, port: &ClientPort, op: OpCode, now: Millis) -> bool {
         let max = port.options.requests_max;
         if port.serving.history.backlog.is_full() || port.core.transfer.is_full.load(Relaxed) {
@@ -629,7 +635,8 @@ impl Connection {
         true
     }
 
-    /// Large writes wait while the window is full or a member is slow, and then proceed in the order in which they began to wait.
+    /// Large writes wait while the window is full or a member is slow, and then proceed in the
+    /// order in which they began to wait.
     #[inline]
     fn waits_for_room(
         &mut self,
@@ -644,7 +651,8 @@ impl Connection {
             WritePause::All => true,
             _ if bytes <= SMALL_WRITE_BYTES => false,
             _ if is_window_full(port) => true,
-            // Small writes can keep up a pause for ever, and the client gives up after two thirds of its timeout.
+            // Small writes can keep up a pause for ever, and the client gives up after two thirds
+            // of its timeout.
             WritePause::Large => {
                 (now - since).0 < i64::from(self.link.figures.timeout_ms.load(Relaxed)) / 2
             }
@@ -686,7 +694,8 @@ impl Connection {
                 .is_some_and(|max| waited > max)
     }
 
-    /// Requests above `largeRequestThreshold` share a budget; one that does not fit ends its connection.
+    /// Requests above `largeRequestThreshold` share a budget; one that does not fit ends its
+    /// connection.
     fn admit_large(&self, port: &ClientPort, bytes: usize) -> Result<u32, End> {
         if port
             .options
@@ -703,7 +712,8 @@ impl Connection {
                 1,
             );
             return Err(End::Because(format!(
-                "a request of {bytes} bytes exceeds largeRequestMaxBytes, with {before} bytes already in flight"
+                "a request of {bytes} bytes exceeds largeRequestMaxBytes, with {before} bytes \
+                 already in flight"
             )));
         }
         Ok(u32::try_from(bytes).expect("frames are below 2 GiB"))

@@ -1,4 +1,5 @@
-//! Paces the clients that a shortage has denied a request. Some recipes retry, and some clients reconnect, without any delay.
+//! Paces the clients that a shortage has denied a request. Some recipes retry, and some clients
+//! reconnect, without any delay.
 
 use super::connection::{Connection, Turn};
 use super::io_thread::Buffers;
@@ -14,15 +15,20 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 const PAUSE_MICROS: u64 = 50_000;
 const CLOSE_DELAY_MICROS: u64 = 1_000_000;
+
 /// Neither takes more than this fraction of the session timeout.
 const TIMEOUT_DIVISOR: u64 = 16;
 
 const WRITE_DENIED: &str =
     "the memory or the disk is full, and its write exceeds its share of the reserve";
-const WATCH_DENIED: &str = "there is no memory for its watches (memoryLimitInMb)";
-const EVICTED: &str = "memory is short, and its unread responses or unfinished requests take the most (memoryLimitInMb)";
 
-/// Such a response is never sent: caches ignore the error, and would wait for events that never come.
+const WATCH_DENIED: &str = "there is no memory for its watches (memoryLimitInMb)";
+
+const EVICTED: &str = "memory is short, and its unread responses or unfinished requests take the \
+                       most (memoryLimitInMb)";
+
+/// Such a response is never sent: caches ignore the error, and would wait for events that never
+/// come.
 #[inline]
 pub(crate) fn is_watch_denied(done: ReadDone) -> bool {
     done.error == ErrorCode::NotReadOnly

@@ -1,4 +1,5 @@
-//! Accounts for responses from the core, and sends them directly where that saves waking an I/O thread.
+//! Accounts for responses from the core, and sends them directly where that saves waking an I/O
+//! thread.
 
 use super::port::ClientPort;
 use crate::observability::metrics::{IoMetrics, bump};
@@ -10,7 +11,8 @@ use oxkeeper_types::OpCode;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
 
 impl Sender {
-    /// Accounts for outgoing frames, of which `replies` are responses to the oldest requests in flight.
+    /// Accounts for outgoing frames, of which `replies` are responses to the oldest requests in
+    /// flight.
     pub fn account(
         &mut self,
         port: &ClientPort,
@@ -61,8 +63,8 @@ impl Sender {
     }
 }
 
-/// For the core: sends the connection's outbox through its lent sender. Returns false if the I/O thread must be
-/// notified. `out` is a scratch buffer, empty before and after.
+/// For the core: sends the connection's outbox through its lent sender. Returns false if the I/O
+/// thread must be notified. `out` is a scratch buffer, empty before and after.
 pub fn answer(link: &ConnectionHandle, port: &ClientPort, out: &mut Vec<u8>) -> bool {
     let all_sent = link.sender.with(|sender| {
         if link.outbox.is_urgent() {

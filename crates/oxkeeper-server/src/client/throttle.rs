@@ -1,5 +1,6 @@
-//! Limits the rate of connect requests: a token bucket, plus random early drops whose probability grows while the
-//! bucket is empty (ZooKeeper's `BlueThrottle`, `connection_throttle_*`; CW036). Pure: time and randomness are inputs.
+//! Limits the rate of connect requests: a token bucket, plus random early drops whose probability
+//! grows while the bucket is empty (ZooKeeper's `BlueThrottle`, `connection_throttle_*`; CW036).
+//! Pure: time and randomness are inputs.
 
 #[doc(hidden)]
 pub use crate::shared::options::{ThrottleOptions, Weights};
@@ -62,10 +63,12 @@ impl Throttle {
         self.tokens -= cost;
         true
     }
+
     /// Tokens that are missing from a full bucket.
     pub fn deficit(&self) -> i64 {
         self.tokens_max - self.tokens
     }
+
     pub fn drop_chance(&self) -> f64 {
         self.drop_chance
     }
@@ -111,6 +114,7 @@ impl Gate {
             rng: Rng(seed),
         }
     }
+
     pub fn admit(&mut self, request: &ConnectRequest, now: Millis) -> bool {
         let random = self.rng.next_f64();
         self.throttle

@@ -1,16 +1,20 @@
-//! Bounds the memory of four-letter responses that clients have not read yet, as `http::unsent` does for HTTP.
+//! Bounds the memory of four-letter responses that clients have not read yet, as `http::unsent`
+//! does for HTTP.
 
 use crate::shared::connection::handle::ConnectionHandle;
 use oxkeeper_machine::sync::{Arc, Weak};
 use std::collections::VecDeque;
 
 const BYTES_MAX: usize = 64 << 20;
+
 /// The connection limits bound responses up to this size.
 const SMALL_BYTES: usize = 64 << 10;
+
 /// Clients need a chance to read the newest responses, whatever their size.
 const SPARED: usize = 4;
 
-/// The connections with a large response and its size, oldest first. A connection closes once it has sent its response.
+/// The connections with a large response and its size, oldest first. A connection closes once it
+/// has sent its response.
 #[derive(Default)]
 pub(super) struct Unread(VecDeque<(Weak<ConnectionHandle>, usize)>);
 

@@ -1,9 +1,11 @@
-//! Admits waiting writes roughly in their order of arrival, so that no connection or I/O thread takes all the room.
+//! Admits waiting writes roughly in their order of arrival, so that no connection or I/O thread
+//! takes all the room.
 
 use oxkeeper_machine::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use oxkeeper_types::Millis;
 
-/// Writes that arrived within this time proceed in any order. Strict turns would cost a polling interval each.
+/// Writes that arrived within this time proceed in any order. Strict turns would cost a polling
+/// interval each.
 const TOLERANCE: Millis = Millis(20);
 
 /// By I/O thread: since when its oldest write has waited.

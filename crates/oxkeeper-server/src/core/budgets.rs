@@ -1,4 +1,5 @@
-//! Keeps the memory accounts current, passes the tree's budget to the replica, and reports shortages to the operator.
+//! Keeps the memory accounts current, passes the tree's budget to the replica, and reports
+//! shortages to the operator.
 
 use crate::observability::journal::{Journal, Kind};
 use crate::shared::memory::MemoryState;
@@ -9,7 +10,9 @@ use oxkeeper_types::Millis;
 
 /// Watches change without the core, so it also measures between writes.
 const INTERVAL: Millis = Millis(100);
-/// At the memory limit each delete ends the refusals. That is logged only once they have stayed away for this long.
+
+/// At the memory limit each delete ends the refusals. That is logged only once they have stayed
+/// away for this long.
 const MEMORY_QUIET: Millis = Millis(10_000);
 
 #[derive(Default)]
@@ -63,8 +66,9 @@ impl Budgets {
         if self.has_warned && !was_low {
             let [tree, watches, connections] = memory.uses().map(|(_, bytes)| bytes >> 20);
             let text = format!(
-                "memory is running low: of a budget of {} MiB, the tree needs {tree} MiB, watches {watches} MiB \
-                 and connections {connections} MiB. Delete nodes, or raise the limit of {} MiB set by {}",
+                "memory is running low: of a budget of {} MiB, the tree needs {tree} MiB, watches \
+                 {watches} MiB and connections {connections} MiB. Delete nodes, or raise the \
+                 limit of {} MiB set by {}",
                 limit.budget() >> 20,
                 limit.bytes >> 20,
                 limit.source
@@ -91,13 +95,14 @@ impl Budgets {
         let text = match shortage {
             Shortage::None => "no longer refusing creates and updates",
             Shortage::Memory => {
-                "refusing creates and larger values with NotReadOnly (-119), because the memory budget is used up on the \
-                 leader or too many members. Reads, deletes, other updates and sessions continue, and small writes \
-                 use a reserve"
+                "refusing creates and larger values with NotReadOnly (-119), because the memory \
+                 budget is used up on the leader or too many members. Reads, deletes, other \
+                 updates and sessions continue, and small writes use a reserve"
             }
             _ => {
-                "refusing creates and updates with NotReadOnly (-119), because the disk is full on too many members. Reads, \
-                 deletes and sessions continue, and small writes use a reserve"
+                "refusing creates and updates with NotReadOnly (-119), because the disk is full \
+                 on too many members. Reads, deletes and sessions continue, and small writes use \
+                 a reserve"
             }
         };
         if shortage == Shortage::None {

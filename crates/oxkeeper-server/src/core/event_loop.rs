@@ -1,4 +1,5 @@
-//! The core's loop: passes queued events to the replica and dispatches its effects. It makes no decisions.
+//! The core's loop: passes queued events to the replica and dispatches its effects. It makes no
+//! decisions.
 
 use crate::client::port::ClientPort;
 use crate::client::sender::answer;
@@ -37,7 +38,9 @@ pub use crate::legacy::core_loop_adapters::CoreLoop;
 
 /// The interval between identical quota warnings (ZooKeeper's `ZooKeeperServer.RATE_LOGGER`).
 const QUOTA_LOG_INTERVAL: Millis = Millis(100);
-/// The interval between digest mismatch messages after the first (ZooKeeper's `DataTree.RATE_LOGGER`).
+
+/// The interval between digest mismatch messages after the first (ZooKeeper's
+/// `DataTree.RATE_LOGGER`).
 const DIGEST_LOG_INTERVAL: Millis = Millis(900_000);
 
 /// The most connections to which the core sends directly.
@@ -118,8 +121,8 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         }
     }
 
-    /// Runs the core thread until a stop event, and dispatches everything queued before it. Submitting threads may run
-    /// rounds in between ([`crate::shared::combiner`]).
+    /// Runs the core thread until a stop event, and dispatches everything queued before it.
+    /// Submitting threads may run rounds in between ([`crate::shared::combiner`]).
     pub fn run(mut self) {
         let (serving, queue) = (self.share.serving.clone(), self.share.queue.clone());
         if self.peers.is_some() {
@@ -196,14 +199,15 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 CoreEvent::Stop => is_last = true,
             }
         }
-        // The tick follows the inputs, so that a late wake-up does not expire sessions or peers that were active
-        // meanwhile.
+        // The tick follows the inputs, so that a late wake-up does not expire sessions or peers
+        // that were active meanwhile.
         if now.monotonic >= self.replica.next_deadline() {
             self.replica
                 .handle(&state, now, Input::Tick.into(), &mut self.effects);
         }
         drop(state);
-        // A COMMIT is about to be sent. A client that sees it on a learner must also see it when it reads here.
+        // A COMMIT is about to be sent. A client that sees it on a learner must also see it when it
+        // reads here.
         if self.peers.is_some() && self.replica.has_committed() {
             self.share.queue.rounds.committed_here();
         }
@@ -245,8 +249,9 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         transfers.start(&share.queue.transfer, replica, state, now, effects);
     }
 
-    /// Passes the events that precede a round's inputs. The oracle is read only now, after those inputs have arrived, so
-    /// that a process that was paused cannot act on a revoked authorisation.
+    /// Passes the events that precede a round's inputs. The oracle is read only now, after those
+    /// inputs have arrived, so that a process that was paused cannot act on a revoked
+    /// authorisation.
     fn begin_round(&mut self, state: &State, now: Now) {
         let EventLoop {
             replica,
@@ -329,8 +334,9 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         }
         if let Some((session, bytes)) = self.effects.signals.unloggable_multi.take() {
             tracing::info!(
-                "session {session}: refused a multi of {bytes} bytes with MarshallingError: it is malformed, or too large \
-                 once its `auth` ACLs are expanded. Send smaller batches, or raise jute.maxbuffer on all servers"
+                "session {session}: refused a multi of {bytes} bytes with MarshallingError: it is \
+                 malformed, or too large once its `auth` ACLs are expanded. Send smaller batches, \
+                 or raise jute.maxbuffer on all servers"
             );
         }
         if take(&mut self.began_serving)
@@ -350,8 +356,8 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         }
     }
 
-    /// Logs the first mismatch in full and rate-limits the rest (ZooKeeper's `DataTree.compareDigest`). The server
-    /// continues.
+    /// Logs the first mismatch in full and rate-limits the rest (ZooKeeper's
+    /// `DataTree.compareDigest`). The server continues.
     fn log_digest_mismatches(&mut self, now: Millis) {
         for DigestMismatch {
             zxid,
@@ -362,9 +368,10 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         {
             let first = *self.first_mismatch.get_or_insert_with(|| {
                 tracing::error!(
-                    "First digest mismatch on txn: {} at zxid {zxid}, expected digest is {expected:#x}, actual digest is {actual:#x}: \
-                     this server's tree differs from that of the server that created the transaction. In an ensemble the \
-                     voters now compare digests, and a server that differs from its quorum repairs itself",
+                    "First digest mismatch on txn: {} at zxid {zxid}, expected digest is \
+                     {expected:#x}, actual digest is {actual:#x}: this server's tree differs from \
+                     that of the server that created the transaction. In an ensemble the voters \
+                     now compare digests, and a server that differs from its quorum repairs itself",
                     op.name()
                 );
                 zxid
@@ -396,7 +403,8 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         );
         while self.share.queue.memory.has_saved_too_much() {
             tracing::warn!(
-                "abandoning a snapshot or a large read: memory is short, and it does not keep up with the writes"
+                "abandoning a snapshot or a large read: memory is short, and it does not keep up \
+                 with the writes"
             );
             state.tree.abandon_largest_reader();
             self.budgets.measure(
@@ -548,14 +556,15 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             };
             if let Some(link) = link {
                 link.outbox.put(|waiting| waiting.notices.push(notice));
-                // Even if the outbox was not empty: a blocked connection leaves bytes there, but must see every notice.
+                // Even if the outbox was not empty: a blocked connection leaves bytes there, but
+                // must see every notice.
                 dirty[link.thread].push(conn);
             }
         }
     }
 
-    /// Sends a few responses directly, which is cheaper than waking a thread. More are left to the I/O threads, each
-    /// woken at most once per round.
+    /// Sends a few responses directly, which is cheaper than waking a thread. More are left to the
+    /// I/O threads, each woken at most once per round.
     fn wake_connections(&mut self) {
         if self.dirty.iter().map(Vec::len).sum::<usize>() <= DIRECT_SENDS_MAX {
             let EventLoop {
@@ -583,6 +592,7 @@ impl<R: CoreReplica + 'static> Core for EventLoop<R> {
     fn round(&mut self, events: &mut Vec<CoreEvent>) -> bool {
         self.round_queued(&mut events.drain(..).map(Into::into).collect())
     }
+
     fn round_queued(&mut self, events: &mut Vec<QueuedEvent>) -> bool {
         let is_last = self.step_all(events);
         while self.replica.has_committed() && !self.share.queue.supervisor.is_halted() {
@@ -614,6 +624,7 @@ impl<R: CoreReplica + 'static> Core for EventLoop<R> {
         self.wake_connections();
         is_last
     }
+
     fn next_deadline(&self) -> Millis {
         let others = [
             self.peers.as_ref().and_then(Peers::next_deadline),

@@ -15,7 +15,8 @@ pub(super) fn publish(
     connections: &Connections,
     mut wake: impl FnMut(&ConnectionHandle),
 ) {
-    // The clock is read after each store, so a thread that saw the old lease end has read it earlier.
+    // The clock is read after each store, so a thread that saw the old lease end has read it
+    // earlier.
     let has_ended = |previous: Millis| previous <= server.clock.monotonic();
 
     while let Some((conn, end)) = signals.leases.connections.pop_first() {

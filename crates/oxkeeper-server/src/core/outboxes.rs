@@ -1,7 +1,8 @@
 //! Puts the core's responses and watch events into the connections' outboxes, in order.
 //!
-//! A large pipelined read takes one slice per round. Its connection's later output waits in a backlog meanwhile, and no other
-//! connection's does. The slices do not wait for the client, so a client that does not read keeps no view alive.
+//! A large pipelined read takes one slice per round. Its connection's later output waits in a
+//! backlog meanwhile, and no other connection's does. The slices do not wait for the client, so a
+//! client that does not read keeps no view alive.
 
 use super::probe::Connections;
 use super::read_metrics::ReadMetrics;
@@ -64,7 +65,8 @@ struct Backlog {
 }
 
 impl Backlog {
-    /// A connection that a shortage closes gets no more output: its next slice discards the backlog.
+    /// A connection that a shortage closes gets no more output: its next slice discards the
+    /// backlog.
     fn push(&mut self, port: &ClientPort, output: Output) {
         if !self.link.restriction.closes() {
             self.set_bytes(port, self.bytes + output.bytes());
@@ -192,7 +194,8 @@ impl Outboxes {
         }
     }
 
-    /// Call this before [`Outboxes::deliver`], so that the restriction is in force when a client retries.
+    /// Call this before [`Outboxes::deliver`], so that the restriction is in force when a client
+    /// retries.
     #[cold]
     pub fn restrict(&self, links: &Connections, denials: &mut BTreeMap<ConnId, Denial>) {
         for (conn, denial) in std::mem::take(denials) {
@@ -281,8 +284,8 @@ impl Outboxes {
         }
     }
 
-    /// Delivers everything before the next sliced read. That takes one step, because the I/O thread serves reads again once
-    /// it has the last response, and they must follow the watch events.
+    /// Delivers everything before the next sliced read. That takes one step, because the I/O thread
+    /// serves reads again once it has the last response, and they must follow the watch events.
     fn flush(&mut self, link: &ConnectionHandle, backlog: &mut Backlog, dirty: &mut Dirty) {
         let count = backlog
             .outputs
@@ -302,7 +305,8 @@ impl Outboxes {
         let flushed: usize = backlog.outputs.range(1..count).map(Output::bytes).sum();
         backlog.set_bytes(&self.port, backlog.bytes - flushed);
 
-        // They must leave the backlog even if the outbox has been discarded, in which case the closure does not run.
+        // They must leave the backlog even if the outbox has been discarded, in which case the
+        // closure does not run.
         let complete = backlog.outputs.drain(..count);
         fill(&self.port, link, dirty, |waiting, reads| {
             for output in complete {
@@ -317,8 +321,9 @@ impl Outboxes {
     }
 }
 
-/// Runs `append` under the outbox's lock, and enforces the limits on its size. Responses to reads count only against the
-/// memory limit, because a node may have grown since they were admitted, through no fault of the client.
+/// Runs `append` under the outbox's lock, and enforces the limits on its size. Responses to reads
+/// count only against the memory limit, because a node may have grown since they were admitted,
+/// through no fault of the client.
 #[inline]
 fn fill(
     port: &ClientPort,

@@ -1,5 +1,5 @@
-//! The metrics, traffic samples and slow-request log of the reads that the core serves. `Sender::account` adds their latency
-//! and packet counts, as it does for writes.
+//! The metrics, traffic samples and slow-request log of the reads that the core serves.
+//! `Sender::account` adds their latency and packet counts, as it does for writes.
 
 use crate::client::log_refused_read;
 use crate::client::port::ClientPort;
@@ -23,7 +23,8 @@ pub(super) struct ReadMetrics {
 }
 
 impl ReadMetrics {
-    /// Precedes the records of `reads` reads. The work that served them began at `began`, and produced `outputs` frames in all.
+    /// Precedes the records of `reads` reads. The work that served them began at `began`, and
+    /// produced `outputs` frames in all.
     pub fn begin_batch(&mut self, port: &ClientPort, began: u64, reads: usize, outputs: usize) {
         self.began = began;
         self.ended = port.serving.clock.micros().max(began);

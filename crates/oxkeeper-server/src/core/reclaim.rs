@@ -1,6 +1,8 @@
-//! Compacts the tree when deletes have left memory unused, and stops its growth when resident memory nears the limit.
+//! Compacts the tree when deletes have left memory unused, and stops its growth when resident
+//! memory nears the limit.
 //!
-//! It runs on the `memory` thread, so requests pay nothing for it, and an idle server reclaims memory too.
+//! It runs on the `memory` thread, so requests pay nothing for it, and an idle server reclaims
+//! memory too.
 
 use crate::observability::process::anonymous_bytes;
 use crate::shared::core_queue::{CoreEvent, CoreQueue};
@@ -14,6 +16,7 @@ use oxkeeper_types::Millis;
 
 const INTERVAL_MIN: Duration = Duration::from_millis(20);
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
+
 /// Near the limit, a pass that gained nothing is repeated after this long.
 const RETRY: Millis = Millis(10_000);
 const WARNING_INTERVAL: Millis = Millis(60_000);
@@ -29,8 +32,8 @@ fn high_water(limit: MemoryLimit) -> u64 {
     ceiling(limit) - limit.bytes / 16
 }
 
-/// The most that the tree may need. A small tree may always grow, so that deleting nodes ends the refusals whatever else
-/// holds the memory.
+/// The most that the tree may need. A small tree may always grow, so that deleting nodes ends the
+/// refusals whatever else holds the memory.
 fn backstop(limit: MemoryLimit, needed: u64, resident: u64) -> Option<u64> {
     let allowed = (needed + ceiling(limit)).saturating_sub(resident);
     (resident >= high_water(limit)).then_some(allowed.max(limit.budget() / 4))
@@ -46,7 +49,8 @@ struct Sample {
 pub(crate) struct Reclaimer {
     server: Arc<ServerState>,
     core: Arc<CoreQueue>,
-    /// `None` in an embedded server, where resident memory is mostly the host program's and counts as 0.
+    /// `None` in an embedded server, where resident memory is mostly the host program's and counts
+    /// as 0.
     purge: Option<fn()>,
     /// What the last pass could not reclaim, or the minimum since then.
     waste_left: u64,
@@ -121,7 +125,8 @@ impl Reclaimer {
             after.waste
         );
 
-        // A pass misses what is deleted while it runs, so only one that changed little shows what cannot be reclaimed.
+        // A pass misses what is deleted while it runs, so only one that changed little shows what
+        // cannot be reclaimed.
         let is_settled = before.waste.abs_diff(after.waste) < limit.bytes / 64
             && before.tree.live < after.tree.live + limit.bytes / 256;
         self.waste_left = if is_settled { after.waste } else { 0 };
@@ -172,7 +177,8 @@ impl Reclaimer {
 
         self.next_warning = now + WARNING_INTERVAL;
         tracing::warn!(
-            "{} MiB are resident, so the memory budget counts as used up. Delete nodes, or raise the limit of {} MiB set by {}",
+            "{} MiB are resident, so the memory budget counts as used up. Delete nodes, or raise \
+             the limit of {} MiB set by {}",
             resident >> 20,
             limit.bytes >> 20,
             limit.source
@@ -185,6 +191,7 @@ mod tests {
     use super::*;
 
     const MIB: u64 = 1 << 20;
+
     const LIMIT: MemoryLimit = MemoryLimit {
         bytes: 320 * MIB,
         source: "the test",

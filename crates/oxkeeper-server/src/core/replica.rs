@@ -10,6 +10,7 @@ use oxkeeper_types::Millis;
 /// The methods mirror those of [`Replica`]. Only `handle` and `apply` change it.
 pub trait CoreReplica: Send {
     fn handle(&mut self, state: &State, now: Now, event: Event, effects: &mut Effects);
+
     fn apply(
         &mut self,
         state: &mut State,
@@ -17,9 +18,11 @@ pub trait CoreReplica: Send {
         now: Now,
         effects: &mut Effects,
     );
+
     fn has_committed(&self) -> bool;
     fn next_deadline(&self) -> Millis;
     fn refuses_growth(&self) -> bool;
+
     fn shortage(&self) -> Shortage {
         if self.refuses_growth() {
             Shortage::Disk
@@ -27,13 +30,17 @@ pub trait CoreReplica: Send {
             Shortage::None
         }
     }
+
     fn report(&self) -> Report;
     fn write_stats(&self) -> WriteStats;
     fn local_sessions(&self) -> Option<ExpiryBuckets>;
-    /// Whether it takes pipelined reads. If not, a read that waits for a write holds up the connection's later requests.
+
+    /// Whether it takes pipelined reads. If not, a read that waits for a write holds up the
+    /// connection's later requests.
     fn serves_reads(&self) -> bool {
         true
     }
+
     /// Lets a wrapper observe the moment at which the core acts on a transfer event.
     fn observe_transfer(&self, _event: TransferEvent) {}
 }
@@ -42,6 +49,7 @@ impl CoreReplica for Replica {
     fn handle(&mut self, state: &State, now: Now, event: Event, effects: &mut Effects) {
         self.handle(state, now, event, effects);
     }
+
     fn apply(
         &mut self,
         state: &mut State,
@@ -51,24 +59,31 @@ impl CoreReplica for Replica {
     ) {
         self.apply(state, watches, now, effects);
     }
+
     fn has_committed(&self) -> bool {
         self.has_committed()
     }
+
     fn next_deadline(&self) -> Millis {
         self.next_deadline()
     }
+
     fn refuses_growth(&self) -> bool {
         self.refuses_growth()
     }
+
     fn shortage(&self) -> Shortage {
         self.shortage()
     }
+
     fn report(&self) -> Report {
         self.report()
     }
+
     fn write_stats(&self) -> WriteStats {
         self.write_stats().clone()
     }
+
     fn local_sessions(&self) -> Option<ExpiryBuckets> {
         self.local_sessions()
     }

@@ -1,6 +1,7 @@
 //! Pauses writers while the snapshots in progress work off the nodes that were saved for them.
 //!
-//! Writers wait only while that makes progress. A stalled snapshot therefore reaches its limit, and is abandoned.
+//! Writers wait only while that makes progress. A stalled snapshot therefore reaches its limit, and
+//! is abandoned.
 
 use oxkeeper_proto::extension::flow_control::WritePause;
 use oxkeeper_types::Millis;

@@ -13,7 +13,8 @@ use oxkeeper_replica::{Effects, Event, Now, Signals, State};
 use oxkeeper_types::{Millis, ServerId};
 use std::collections::VecDeque;
 
-/// Held writes are proposed at once, so those of all servers together must fit a follower's send queue.
+/// Held writes are proposed at once, so those of all servers together must fit a follower's send
+/// queue.
 const HELD_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Default)]
@@ -111,7 +112,8 @@ impl Transfers {
                     self.held_bytes = None;
                     mailbox.is_target.store(false, SeqCst);
                     tracing::info!(
-                        "leader transfer: writes resumed after {paused_ms} ms; clients stayed connected"
+                        "leader transfer: writes resumed after {paused_ms} ms; clients stayed \
+                         connected"
                     );
                 }
                 TransferEvent::Disconnected => {
@@ -128,7 +130,8 @@ impl Transfers {
         }
     }
 
-    /// Stalls clients' writes while a pause holds too many. The disk backlog cannot: it would stop peer packets too.
+    /// Stalls clients' writes while a pause holds too many. The disk backlog cannot: it would stop
+    /// peer packets too.
     pub fn limit_held(&mut self, mailbox: &TransferMailbox, submitted_bytes: usize) {
         self.held_bytes = self.held_bytes.map(|held| held + submitted_bytes);
         let is_full = self.held_bytes.is_some_and(|held| held > HELD_BYTES_MAX);
@@ -137,7 +140,8 @@ impl Transfers {
         }
     }
 
-    /// Runs after the round's packets are sent, because a stopping server closes its links once it has the result.
+    /// Runs after the round's packets are sent, because a stopping server closes its links once it
+    /// has the result.
     pub fn report(&mut self) {
         for result in self.results.drain(..) {
             if let Some(caller) = self.callers.pop_front() {

@@ -38,16 +38,18 @@ const SEPARATOR: &str = "\n\n";
 
 /// The options of a [`Server`].
 ///
-/// By default the server is standalone, keeps its data in memory and listens on a free loopback port. It has no AdminServer and no
-/// connection limit, and allows all four-letter words. With [`config_file`](Self::config_file), ZooKeeper's defaults apply instead.
-/// If a key is set twice, the later value wins. The environment, such as `JVMFLAGS`, is not read.
+/// By default the server is standalone, keeps its data in memory and listens on a free loopback
+/// port. It has no AdminServer and no connection limit, and allows all four-letter words. With
+/// [`config_file`](Self::config_file), ZooKeeper's defaults apply instead. If a key is set twice,
+/// the later value wins. The environment, such as `JVMFLAGS`, is not read.
 #[derive(Default)]
 #[must_use]
 pub struct ServerBuilder {
     file: Option<PathBuf>,
     /// Lines that follow those of the file.
     text: String,
-    /// A test ensemble's `server.N` lines, until a reconfiguration has moved them to a dynamic file.
+    /// A test ensemble's `server.N` lines, until a reconfiguration has moved them to a dynamic
+    /// file.
     membership: String,
     server_id: Option<i64>,
     /// `None` is the file system.
@@ -97,7 +99,8 @@ impl ServerBuilder {
         self.config_text(&format!("{key}={value}"))
     }
 
-    /// Keeps the data in this directory (`dataDir`). It is created if needed, locked while the server runs, and never deleted.
+    /// Keeps the data in this directory (`dataDir`). It is created if needed, locked while the
+    /// server runs, and never deleted.
     pub fn data_dir(mut self, path: impl AsRef<Path>) -> Self {
         let path = path.as_ref();
         if path.to_str().is_none() {
@@ -109,7 +112,8 @@ impl ServerBuilder {
         self.set("dataDir", path.display())
     }
 
-    /// Keeps the log and the snapshots in memory, even if `dataDir` is set. They survive [`Server::restart`].
+    /// Keeps the log and the snapshots in memory, even if `dataDir` is set. They survive
+    /// [`Server::restart`].
     pub fn in_memory(self) -> Self {
         self.disk(Arc::new(FaultDisk::new()))
     }
@@ -129,7 +133,8 @@ impl ServerBuilder {
         self.set("tickTime", tick.as_millis())
     }
 
-    /// Sets the ID of an ensemble member, instead of a `myid` file. The start fails if there are no `server.N` lines.
+    /// Sets the ID of an ensemble member, instead of a `myid` file. The start fails if there are no
+    /// `server.N` lines.
     pub fn server_id(mut self, id: i64) -> Self {
         self.server_id = Some(id);
         self
@@ -137,8 +142,8 @@ impl ServerBuilder {
 
     /// Calls `handler` when the server stops by itself; see [`Server::failure`].
     ///
-    /// It runs on the failing thread, before the ports close, so it must return quickly and must not stop or drop the server. Send
-    /// the failure to another thread, or exit the process.
+    /// It runs on the failing thread, before the ports close, so it must return quickly and must
+    /// not stop or drop the server. Send the failure to another thread, or exit the process.
     pub fn on_failure(mut self, handler: impl Fn(&Failure) + Send + Sync + 'static) -> Self {
         self.on_failure = Some(Arc::new(handler));
         self
@@ -146,7 +151,8 @@ impl ServerBuilder {
 
     /// Recovers the data, opens the ports and starts the threads.
     ///
-    /// A standalone server is then ready. An ensemble member still has to join a quorum; see [`Server::wait_until_serving`].
+    /// A standalone server is then ready. An ensemble member still has to join a quorum; see
+    /// [`Server::wait_until_serving`].
     pub fn start(mut self) -> Result<Server, Error> {
         if let Some(invalid) = self.invalid.take() {
             return Err(Error::Config(invalid));
@@ -166,7 +172,8 @@ impl ServerBuilder {
         self
     }
 
-    /// For the binary, which loads the settings and locks the directories itself, and never calls `restart`.
+    /// For the binary, which loads the settings and locks the directories itself, and never calls
+    /// `restart`.
     #[doc(hidden)]
     pub fn start_prepared(
         self,
@@ -270,7 +277,8 @@ impl ServerBuilder {
                 .any(|entry| entry.key.starts_with("server.") || entry.key == "dynamicConfigFile");
         if let Some(id) = self.server_id.filter(|_| !has_members) {
             return Err(invalid(format!(
-                "server_id is {id}, but there is no membership; add server.N lines, or remove the call"
+                "server_id is {id}, but there is no membership; add server.N lines, or remove the \
+                 call"
             )));
         }
         let inputs = Inputs {
@@ -280,15 +288,19 @@ impl ServerBuilder {
         let mut unusable_dir = None;
         let config = ServerConfig::load(&inputs, &|_| None, &mut |path| {
             match self.server_id {
-            _ if !path.ends_with("myid") => read_text(path),
-            Some(id) => Ok(Some(id.to_string())),
-            // If the file cannot even be looked up, its directory is at fault.
-            None => read_text(path).inspect_err(|error| {
-                let dir = path.parent().filter(|_| path.symlink_metadata().is_err());
-                unusable_dir = dir
-                    .map(|dir| format!("dataDir {dir:?} cannot be read: {error}; check the path and its permissions"));
-            }),
-        }
+                _ if !path.ends_with("myid") => read_text(path),
+                Some(id) => Ok(Some(id.to_string())),
+                // If the file cannot even be looked up, its directory is at fault.
+                None => read_text(path).inspect_err(|error| {
+                    let dir = path.parent().filter(|_| path.symlink_metadata().is_err());
+                    unusable_dir = dir.map(|dir| {
+                        format!(
+                            "dataDir {dir:?} cannot be read: {error}; check the path and its \
+                             permissions"
+                        )
+                    });
+                }),
+            }
         });
         let config =
             config.map_err(|error| unusable_dir.map_or_else(|| invalid(error), Error::Config))?;

@@ -9,7 +9,8 @@ use oxkeeper_machine::net::ReservedPort;
 use std::fmt;
 use std::panic::resume_unwind;
 
-/// An ensemble in this process, for testing how an application handles failures. Dropping it kills all members.
+/// An ensemble in this process, for testing how an application handles failures. Dropping it kills
+/// all members.
 ///
 /// Members have IDs from 1, voters first. Each keeps its ports and its data across restarts.
 ///
@@ -55,7 +56,8 @@ impl<'a> EnsembleBuilder<'a> {
         self
     }
 
-    /// Changes each member's options, given its ID: to set a key, for example, or a data directory instead of memory.
+    /// Changes each member's options, given its ID: to set a key, for example, or a data directory
+    /// instead of memory.
     pub fn configure(
         mut self,
         configure: impl FnMut(i64, ServerBuilder) -> ServerBuilder + 'a,
@@ -141,7 +143,8 @@ impl TestEnsemble {
             .join(",")
     }
 
-    /// Waits for a [`leader`](Self::leader), and opens a session with a blocking client that knows all members.
+    /// Waits for a [`leader`](Self::leader), and opens a session with a blocking client that knows
+    /// all members.
     pub fn connect(&self) -> Result<Client, Error> {
         self.leader()?;
         Ok(Client::connect(&self.connect_string(), Options::default())?)
@@ -189,9 +192,11 @@ impl TestEnsemble {
         self.member_mut(id).map(Server::kill)
     }
 
-    /// Starts a member again; see [`Server::restart`]. Call [`leader`](Self::leader) to wait until it has rejoined.
+    /// Starts a member again; see [`Server::restart`]. Call [`leader`](Self::leader) to wait until
+    /// it has rejoined.
     ///
-    /// If it has requested a restart, so do all other members that have: after a restore, the voters wait for each other.
+    /// If it has requested a restart, so do all other members that have: after a restore, the
+    /// voters wait for each other.
     pub fn restart(&mut self, id: i64) -> Result<(), Error> {
         let has_requested = |member: &Server| {
             member

@@ -35,7 +35,8 @@ pub enum Error {
     NoSuchMember(i64),
     /// A wait did not end in time.
     #[error(
-        "timed out after {after:?} waiting for {condition}; install a `tracing` subscriber to see the server's log"
+        "timed out after {after:?} waiting for {condition}; install a `tracing` subscriber to see \
+         the server's log"
     )]
     #[non_exhaustive]
     Timeout {

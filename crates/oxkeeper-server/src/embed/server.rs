@@ -17,8 +17,9 @@ use std::time::Duration;
 
 /// A server that runs on its own threads in this process. Dropping it stops it.
 ///
-/// It never exits the process, and installs no signal handler, panic hook or `tracing` subscriber. All methods block, and none needs
-/// an async runtime. The [crate documentation](crate) has an example.
+/// It never exits the process, and installs no signal handler, panic hook or `tracing` subscriber.
+/// All methods block, and none needs an async runtime. The [crate documentation](crate) has an
+/// example.
 pub struct Server {
     builder: ServerBuilder,
     running: Option<(Instance, Option<DirLock>)>,
@@ -82,12 +83,14 @@ impl Server {
         &self.warnings
     }
 
-    /// The port of the AdminServer, while it runs. As in ZooKeeper, a server starts without it if its port is in use.
+    /// The port of the AdminServer, while it runs. As in ZooKeeper, a server starts without it if
+    /// its port is in use.
     pub fn admin_port(&self) -> Option<u16> {
         self.instance().ok()?.admin_port()
     }
 
-    /// Waits until the server is serving, and opens a session with a blocking client, without TLS or credentials.
+    /// Waits until the server is serving, and opens a session with a blocking client, without TLS
+    /// or credentials.
     pub fn connect(&self) -> Result<Client, Error> {
         self.wait_until_serving()?;
         Ok(Client::connect(&self.connect_string(), Options::default())?)
@@ -118,10 +121,11 @@ impl Server {
         })
     }
 
-    /// Ends a session as its timeout would: its ephemeral nodes are deleted, and its client learns of the expiry when it reconnects.
+    /// Ends a session as its timeout would: its ephemeral nodes are deleted, and its client learns
+    /// of the expiry when it reconnects.
     ///
-    /// This resumes the session on a second connection and closes it, so the client port must work without TLS or credentials. It
-    /// does nothing if the session has already ended.
+    /// This resumes the session on a second connection and closes it, so the client port must work
+    /// without TLS or credentials. It does nothing if the session has already ended.
     pub fn expire_session(&self, session: SessionId) -> Result<(), Error> {
         if session == SessionId::NONE {
             return Ok(());
@@ -129,7 +133,8 @@ impl Server {
         wait_for("the session to expire", || {
             self.wait_until_serving()?;
             let resume = Some((session, self.instance()?.session_passwords.issue(session)));
-            // The owner may take the session back before the close arrives, so only a refused resume proves the expiry.
+            // The owner may take the session back before the close arrives, so only a refused
+            // resume proves the expiry.
             match Client::connect(
                 &self.connect_string(),
                 Options {
@@ -150,31 +155,36 @@ impl Server {
 
     /// Why the server stopped by itself since its last start, if it did.
     ///
-    /// A failed server acknowledges no further write and closes its ports. [`restart`](Self::restart) starts it again.
+    /// A failed server acknowledges no further write and closes its ports.
+    /// [`restart`](Self::restart) starts it again.
     pub fn failure(&self) -> Option<Failure> {
         self.running
             .as_ref()
             .map_or_else(|| self.failure.clone(), |(instance, _)| instance.failure())
     }
 
-    /// Stops cleanly, as on SIGTERM: a leader transfers its role, and the log is flushed. Sessions survive in the log.
+    /// Stops cleanly, as on SIGTERM: a leader transfers its role, and the log is flushed. Sessions
+    /// survive in the log.
     ///
-    /// It returns when all threads have ended and the tree is freed, with the [`failure`](Self::failure) if there was one. It does
-    /// nothing to a stopped server.
+    /// It returns when all threads have ended and the tree is freed, with the
+    /// [`failure`](Self::failure) if there was one. It does nothing to a stopped server.
     pub fn stop(&mut self) -> Result<(), Failure> {
         self.end(Instance::stop);
         self.failure.clone().map_or(Ok(()), Err)
     }
 
-    /// Stops abruptly, as on SIGKILL: there is no leader transfer, and writes that are still queued are dropped.
+    /// Stops abruptly, as on SIGKILL: there is no leader transfer, and writes that are still queued
+    /// are dropped.
     pub fn kill(&mut self) {
         self.end(Instance::kill);
     }
 
-    /// Starts again with the same data and ports, after a clean stop if the server is running. A port that you set to 0 may change.
+    /// Starts again with the same data and ports, after a clean stop if the server is running. A
+    /// port that you set to 0 may change.
     pub fn restart(&mut self) -> Result<(), Error> {
         self.end(Instance::stop);
-        // A child process that another thread has just forked holds the old listener until its `exec`.
+        // A child process that another thread has just forked holds the old listener until its
+        // `exec`.
         let mut retries = if self.client_address.or(self.secure_client_address).is_some() {
             REBIND_RETRIES
         } else {
@@ -248,7 +258,8 @@ impl Server {
         self.started().log_slow_requests(threshold);
     }
 
-    /// Flushes the log as `stop` does, and leaves the helper threads and the memory to the process's exit.
+    /// Flushes the log as `stop` does, and leaves the helper threads and the memory to the
+    /// process's exit.
     pub fn stop_before_exit(mut self) {
         self.running
             .take()
@@ -271,7 +282,8 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // The simulator drops a server only when it kills its process, and then no thread can be waited for.
+        // The simulator drops a server only when it kills its process, and then no thread can be
+        // waited for.
         if !oxkeeper_machine::is_simulated() {
             self.end(Instance::stop);
         }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const WINDOW: Duration = Duration::from_secs(60);
+
 /// Failed password logins within [`WINDOW`].
 const PER_ADDRESS_MAX: usize = 10;
 const TOTAL_MAX: usize = 4096;
@@ -21,7 +22,8 @@ const DELAY: Duration = Duration::from_millis(200);
 pub(super) struct Failures(Mutex<Vec<(IpAddr, Instant)>>);
 
 impl Failures {
-    /// Runs `check` unless `address` has no attempts left. The lock is held throughout, so concurrent guesses count too.
+    /// Runs `check` unless `address` has no attempts left. The lock is held throughout, so
+    /// concurrent guesses count too.
     fn limit<T, E>(
         &self,
         address: IpAddr,

@@ -1,4 +1,5 @@
-//! Authorises the commands that need all permissions on `/`. Identities come from the client port's [`Identity`] and trust store.
+//! Authorises the commands that need all permissions on `/`. Identities come from the client port's
+//! [`Identity`] and trust store.
 
 use super::App;
 use super::attempts::{Attempt, Refusal};
@@ -54,7 +55,8 @@ pub(super) async fn authorise(app: &Arc<App>, request: &Parts, command: &Guarded
     }
 }
 
-/// A member that has not synchronised uses the ACL in its own files. If it has no data, only the super user is admitted.
+/// A member that has not synchronised uses the ACL in its own files. If it has no data, only the
+/// super user is admitted.
 pub(super) async fn authorise_without_leader(
     app: &Arc<App>,
     request: &Parts,
@@ -72,7 +74,8 @@ fn address_ids(app: &App, request: &Parts) -> Vec<Id> {
     Vec::from_iter(client_address(app, request).map(auth::ip_id))
 }
 
-/// Every refusal that does not depend on the credentials comes first, so that none can confirm a password.
+/// Every refusal that does not depend on the credentials comes first, so that none can confirm a
+/// password.
 async fn check(
     app: &Arc<App>,
     request: &Parts,
@@ -129,7 +132,8 @@ async fn check(
             .ids()
             .iter()
             .for_each(|id| auth::add_id(presented, id.clone()));
-        // A wrong `sasl` password gets 401, so 403 would confirm a right one. A wrong `digest` password is just another identity.
+        // A wrong `sasl` password gets 401, so 403 would confirm a right one. A wrong `digest`
+        // password is just another identity.
         require_admin(app, acl.as_deref(), identity.ids()).map_err(|refusal| {
             if scheme == "sasl" {
                 Refusal {
@@ -192,7 +196,8 @@ fn require_admin(app: &App, acl: Option<&[Acl]>, ids: &[Id]) -> Result<(), Refus
         cause: cause.into(),
     };
     let Some(acl) = acl else {
-        let cause = "this server has no data to check the ACL of / against, so it admits only the super user";
+        let cause = "this server has no data to check the ACL of / against, so it admits only the \
+                     super user";
         let is_super = ids.iter().any(|id| id.scheme == "super");
         return if is_super {
             Ok(())
@@ -206,16 +211,18 @@ fn require_admin(app: &App, acl: Option<&[Acl]>, ids: &[Id]) -> Result<(), Refus
             "the identity does not have all permissions on /",
         ));
     }
-    // With both off, ZooKeeper's AdminServer has no disruptive command for anonymous callers. Ours must not add one.
+    // With both off, ZooKeeper's AdminServer has no disruptive command for anonymous callers. Ours
+    // must not add one.
     if !commands.snapshot_enabled && !commands.restore_enabled && !is_proven(options, acl, ids) {
-        let cause = "with snapshot and restore disabled, an open ACL is not enough; \
-            use sasl, x509, the super user or an identity that the ACL of / names";
+        let cause = "with snapshot and restore disabled, an open ACL is not enough; use sasl, \
+                     x509, the super user or an identity that the ACL of / names";
         return Err(forbidden(&format!("Not authorized: {cause}"), cause));
     }
     Ok(())
 }
 
-/// Every caller has an `ip` identity and can invent a `digest` one, so those count only if the operator has named them.
+/// Every caller has an `ip` identity and can invent a `digest` one, so those count only if the
+/// operator has named them.
 fn is_proven(options: &Options, acl: &[Acl], ids: &[Id]) -> bool {
     let mut named: Vec<Acl> = acl
         .iter()
@@ -237,8 +244,9 @@ fn is_proven(options: &Options, acl: &[Acl], ids: &[Id]) -> bool {
         )
 }
 
-/// `None` if the member is degraded or has not synchronised since it started, because its ACL may be empty or outdated.
-/// Losing the quorum later does not count: the last voters must accept a restore while the first wait for them.
+/// `None` if the member is degraded or has not synchronised since it started, because its ACL may
+/// be empty or outdated. Losing the quorum later does not count: the last voters must accept a
+/// restore while the first wait for them.
 pub(super) fn root_acl(app: &App) -> Option<Vec<Acl>> {
     let server = &app.backend.reporter.serving;
     // Read the flag first: it is set after the tree is synchronised.
@@ -274,12 +282,14 @@ pub(super) fn certified_subject(app: &App, caller: &Caller) -> Result<String, St
         .as_ref()
         .or(app.options.client_trust.as_ref());
     let context = context.ok_or(
-        "x509 needs admin.needClientAuth=true, a client trust store (ssl.trustStore.location) and authProvider.x509",
+        "x509 needs admin.needClientAuth=true, a client trust store (ssl.trustStore.location) and \
+         authProvider.x509",
     )?;
     context.client_subject(&caller.chain, caller.address)
 }
 
-/// A proxy appends the address that it saw to `X-Forwarded-For`. All earlier ones come from the caller.
+/// A proxy appends the address that it saw to `X-Forwarded-For`. All earlier ones come from the
+/// caller.
 pub(super) fn client_address(app: &App, request: &Parts) -> Option<IpAddr> {
     let last_header = request
         .headers

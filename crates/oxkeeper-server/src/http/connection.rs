@@ -29,6 +29,7 @@ use tokio_rustls::TlsAcceptor;
 const TLS_HANDSHAKE: u8 = 0x16;
 const BUFFER_BYTES_MAX: usize = 32 << 10;
 const LINGER: Duration = Duration::from_secs(2);
+
 /// As ZooKeeper sends it.
 const HSTS: HeaderValue = HeaderValue::from_static("max-age=86400; includeSubDomains");
 
@@ -72,7 +73,8 @@ impl Activity {
 #[derive(Clone)]
 pub(super) struct Caller {
     pub address: IpAddr,
-    /// Verified against the quorum's trust store only, so it proves no identity yet. Empty without a certificate.
+    /// Verified against the quorum's trust store only, so it proves no identity yet. Empty without
+    /// a certificate.
     pub chain: Arc<[CertificateDer<'static>]>,
     pub activity: Arc<Activity>,
     is_tls: bool,
@@ -196,7 +198,8 @@ async fn serve_requests(
     let result = tokio::select! {
         result = poll_fn(|context| connection.poll_without_shutdown(context)) => result,
         () = activity.evicted.notified() => {
-            return tracing::warn!("closing the HTTP connection from {address}: too many large responses are unread");
+            return tracing::warn!("closing the HTTP connection from {address}: too many large \
+                                   responses are unread");
         }
     };
     let http1::Parts { io, read_buf, .. } = connection.into_parts();
@@ -215,11 +218,17 @@ async fn serve_requests(
 fn last_response(status: &str, reason: &str) -> String {
     let length = reason.len() + 1;
     format!(
-        "HTTP/1.1 {status}\r\ncontent-type: text/plain\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{reason}\n"
+        "HTTP/1.1 {status}\r\n\
+         content-type: text/plain\r\n\
+         content-length: {length}\r\n\
+         connection: close\r\n\
+         \r\n\
+         {reason}\n"
     )
 }
 
-/// Drains the input first: closing with unread input resets the connection, and the client may lose the response.
+/// Drains the input first: closing with unread input resets the connection, and the client may lose
+/// the response.
 async fn close(mut stream: impl AsyncRead + AsyncWrite + Unpin, response: &str) {
     let drain = async {
         stream.write_all(response.as_bytes()).await?;

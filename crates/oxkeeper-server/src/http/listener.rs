@@ -1,6 +1,7 @@
 //! Accepts HTTP connections and bounds their number.
 //!
-//! A full port closes its longest-idle connection. Refusing the new one would let idle connections lock out probes.
+//! A full port closes its longest-idle connection. Refusing the new one would let idle connections
+//! lock out probes.
 
 use super::connection::{self, Activity};
 use super::options::Endpoint;
@@ -20,8 +21,10 @@ use tokio::task::JoinHandle;
 const CONNECTIONS_MAX: u64 = 128;
 const BACKLOG: u32 = 1024;
 const ACCEPT_RETRY: Duration = Duration::from_secs(1);
+
 /// The listener, a connection that is about to replace another, the poller and the workers' files.
 const OVERHEAD_DESCRIPTORS: usize = 10;
+
 /// Three concurrent queries to each of ten other members.
 const CONSOLE_DESCRIPTORS: usize = 30;
 
@@ -69,7 +72,8 @@ pub(super) fn spawn(app: &Arc<App>, endpoint: &Endpoint, router: Router) -> Opti
         }
         Err(error) => {
             tracing::warn!(
-                "cannot start the {name} on {address}: {error}. The server continues without it; check {keys} and restart"
+                "cannot start the {name} on {address}: {error}. The server continues without it; \
+                 check {keys} and restart"
             );
             None
         }

@@ -1,7 +1,8 @@
 //! The AdminServer, the web console and the Prometheus port.
 //!
-//! One thread runs all HTTP connections. Anything that takes a lock or touches a file runs on a small worker pool, so
-//! probes get a response while a slow command is in progress. The simulator never starts this layer.
+//! One thread runs all HTTP connections. Anything that takes a lock or touches a file runs on a
+//! small worker pool, so probes get a response while a slow command is in progress. The simulator
+//! never starts this layer.
 
 mod attempts;
 mod auth;
@@ -89,7 +90,8 @@ pub(crate) enum Workers {
 }
 
 impl HttpServer {
-    /// A port that cannot be bound is logged and skipped. `restore` is the duration of a restore that preceded this start.
+    /// A port that cannot be bound is logged and skipped. `restore` is the duration of a restore
+    /// that preceded this start.
     pub fn start(
         options: HttpOptions,
         backend: Backend,
@@ -146,7 +148,8 @@ impl HttpServer {
         }
         let (stop, mut stopped) = mpsc::unbounded_channel();
         let (supervisor, stop) = (&app.backend.reporter.core.supervisor, Arc::new(stop));
-        // The thread holds the sender too, so that it outlives a dropped handle as the server's other threads do.
+        // The thread holds the sender too, so that it outlives a dropped handle as the server's
+        // other threads do.
         let sender = stop.clone();
         let thread = supervisor.spawn("http", move || {
             let _sender = sender;

@@ -1,4 +1,5 @@
-//! JSON responses in ZooKeeper's envelope and layout. Probes search them for texts such as `"error" : null`.
+//! JSON responses in ZooKeeper's envelope and layout. Probes search them for texts such as
+//! `"error" : null`.
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};

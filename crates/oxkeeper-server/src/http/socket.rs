@@ -29,7 +29,8 @@ impl Socket {
 impl Drop for Socket {
     fn drop(&mut self) {
         if self.stall.is_some() {
-            // Reset the connection, so that the kernel frees the unsent data now. A failure only delays that.
+            // Reset the connection, so that the kernel frees the unsent data now. A failure only
+            // delays that.
             let _ = rustix::net::sockopt::set_socket_linger(&self.stream, Some(Duration::ZERO));
         }
     }

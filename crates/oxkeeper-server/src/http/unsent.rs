@@ -1,6 +1,7 @@
 //! Bounds the memory of responses that clients have not read yet.
 //!
-//! Beyond the bound, the connections with the oldest responses are closed. Refusing new ones would let slow readers lock out scrapes.
+//! Beyond the bound, the connections with the oldest responses are closed. Refusing new ones would
+//! let slow readers lock out scrapes.
 
 use super::WORKERS;
 use super::connection::Activity;
@@ -10,6 +11,7 @@ use oxkeeper_machine::sync::{Arc, Mutex, Weak};
 use std::collections::VecDeque;
 
 const BYTES_MAX: usize = 64 << 20;
+
 /// The connection limit bounds responses up to this size.
 const SMALL_BYTES: u64 = 64 << 10;
 
@@ -52,7 +54,8 @@ impl Unsent {
             .filter_map(Weak::upgrade)
             .map(|response| response.bytes.len())
             .sum();
-        // The workers can finish this many at once, and their clients need a chance to read them, whatever their size.
+        // The workers can finish this many at once, and their clients need a chance to read them,
+        // whatever their size.
         while total > BYTES_MAX && unsent.len() > WORKERS {
             if let Some(oldest) = unsent.pop_front().and_then(|response| response.upgrade()) {
                 total -= oldest.bytes.len();

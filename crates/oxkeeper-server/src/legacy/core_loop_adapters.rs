@@ -22,6 +22,7 @@ pub mod state_machine {
 pub trait StateMachine: Send {
     fn start(&mut self, state: &State, now: Now, out: &mut Outputs);
     fn step(&mut self, state: &State, now: Now, input: Input, out: &mut Outputs);
+
     /// A wrapper must forward this if it is used with `oraclePath`.
     fn consult_oracle(
         &mut self,
@@ -31,7 +32,9 @@ pub trait StateMachine: Send {
         _out: &mut Outputs,
     ) {
     }
+
     fn has_committed(&self) -> bool;
+
     fn apply_committed(
         &mut self,
         state: &mut State,
@@ -39,11 +42,14 @@ pub trait StateMachine: Send {
         now: Now,
         out: &mut Outputs,
     );
+
     fn next_deadline(&self) -> Millis;
     fn report(&self) -> Report;
+
     fn write_stats(&self) -> WriteStats {
         WriteStats::default()
     }
+
     fn transfer_leadership(
         &mut self,
         _: Now,
@@ -52,18 +58,23 @@ pub trait StateMachine: Send {
     ) -> Option<Result<ServerId, TransferError>> {
         Some(Err(TransferError::Unsupported))
     }
+
     fn next_transfer_event(&mut self) -> Option<TransferEvent> {
         None
     }
+
     fn next_finished_command(&mut self) -> Option<FinishedCommand> {
         None
     }
+
     fn local_sessions(&self) -> Option<ExpiryBuckets> {
         None
     }
-    /// Takes the events that have no method here. Without them a diverged member is not repaired, and a full disk stalls
-    /// writes instead of refusing them.
+
+    /// Takes the events that have no method here. Without them a diverged member is not repaired,
+    /// and a full disk stalls writes instead of refusing them.
     fn handle_other(&mut self, _state: &State, _now: Now, _event: Event, _effects: &mut Effects) {}
+
     fn refuses_growth(&self) -> bool {
         false
     }
@@ -73,9 +84,11 @@ impl StateMachine for Replica {
     fn start(&mut self, state: &State, now: Now, out: &mut Outputs) {
         self.start(state, now, out);
     }
+
     fn step(&mut self, state: &State, now: Now, input: Input, out: &mut Outputs) {
         self.step(state, now, input, out);
     }
+
     fn consult_oracle(
         &mut self,
         state: &State,
@@ -85,9 +98,11 @@ impl StateMachine for Replica {
     ) {
         self.consult_oracle(state, now, ask, out);
     }
+
     fn has_committed(&self) -> bool {
         self.has_committed()
     }
+
     fn apply_committed(
         &mut self,
         state: &mut State,
@@ -97,15 +112,19 @@ impl StateMachine for Replica {
     ) {
         self.apply_committed(state, watches, now, out);
     }
+
     fn next_deadline(&self) -> Millis {
         self.next_deadline()
     }
+
     fn report(&self) -> Report {
         self.report()
     }
+
     fn write_stats(&self) -> WriteStats {
         self.write_stats().clone()
     }
+
     fn transfer_leadership(
         &mut self,
         now: Now,
@@ -114,18 +133,23 @@ impl StateMachine for Replica {
     ) -> Option<Result<ServerId, TransferError>> {
         self.transfer_leadership(now, goal, out)
     }
+
     fn next_transfer_event(&mut self) -> Option<TransferEvent> {
         self.next_transfer_event()
     }
+
     fn next_finished_command(&mut self) -> Option<FinishedCommand> {
         self.next_finished_command()
     }
+
     fn local_sessions(&self) -> Option<ExpiryBuckets> {
         self.local_sessions()
     }
+
     fn handle_other(&mut self, state: &State, now: Now, event: Event, effects: &mut Effects) {
         self.handle(state, now, event, effects);
     }
+
     fn refuses_growth(&self) -> bool {
         self.refuses_growth()
     }
@@ -134,7 +158,8 @@ impl StateMachine for Replica {
 pub(crate) struct Adapter<R>(pub R);
 
 impl<R: StateMachine> Adapter<R> {
-    /// The released interface cannot signal an oracle query, so it is offered a response in every round.
+    /// The released interface cannot signal an oracle query, so it is offered a response in every
+    /// round.
     fn poll(&mut self, Effects { signals, .. }: &mut Effects) {
         signals.query_oracle = true;
         signals
@@ -150,6 +175,7 @@ impl<R: StateMachine> CoreReplica for Adapter<R> {
     fn serves_reads(&self) -> bool {
         false
     }
+
     fn handle(&mut self, state: &State, now: Now, event: Event, effects: &mut Effects) {
         let out = &mut effects.io;
         match event {
@@ -165,6 +191,7 @@ impl<R: StateMachine> CoreReplica for Adapter<R> {
         }
         self.poll(effects);
     }
+
     fn apply(
         &mut self,
         state: &mut State,
@@ -175,21 +202,27 @@ impl<R: StateMachine> CoreReplica for Adapter<R> {
         self.0.apply_committed(state, watches, now, &mut effects.io);
         self.poll(effects);
     }
+
     fn has_committed(&self) -> bool {
         self.0.has_committed()
     }
+
     fn next_deadline(&self) -> Millis {
         self.0.next_deadline()
     }
+
     fn refuses_growth(&self) -> bool {
         self.0.refuses_growth()
     }
+
     fn report(&self) -> Report {
         self.0.report()
     }
+
     fn write_stats(&self) -> WriteStats {
         self.0.write_stats()
     }
+
     fn local_sessions(&self) -> Option<ExpiryBuckets> {
         self.0.local_sessions()
     }
@@ -208,6 +241,7 @@ impl<R: StateMachine + 'static> CoreLoop<R> {
     ) -> CoreLoop<R> {
         CoreLoop(EventLoop::new(share, Adapter(replica), snapshots, peers))
     }
+
     pub fn run(self) {
         self.0.run();
     }
@@ -217,9 +251,11 @@ impl<R: StateMachine + 'static> Core for CoreLoop<R> {
     fn round(&mut self, events: &mut Vec<CoreEvent>) -> bool {
         self.0.round(events)
     }
+
     fn round_queued(&mut self, events: &mut Vec<QueuedEvent>) -> bool {
         self.0.round_queued(events)
     }
+
     fn next_deadline(&self) -> Millis {
         self.0.next_deadline()
     }

@@ -37,7 +37,8 @@ impl Settings {
             .is_some_and(|ensemble| ensemble.sasl.enabled)
         {
             return unsupported(
-                "quorum.auth.enableSasl=true: this program must call Settings::with_extensions to support SASL",
+                "quorum.auth.enableSasl=true: this program must call Settings::with_extensions to \
+                 support SASL",
             );
         }
         if config.session_secret.is_some() {

@@ -1,5 +1,6 @@
-//! The released start functions. They have no way to report a failure, so they keep their released effects on the process: they
-//! raise the open file limit, and exit or re-execute when the server fails.
+//! The released start functions. They have no way to report a failure, so they keep their released
+//! effects on the process: they raise the open file limit, and exit or re-execute when the server
+//! fails.
 
 use super::core_loop_adapters::{Adapter, StateMachine};
 use super::settings::{Extensions, Settings};
@@ -39,15 +40,19 @@ impl Running {
     pub fn serving(&self) -> &Arc<ServerState> {
         self.instance.state()
     }
+
     pub fn leadership(&self) -> Leadership {
         self.instance.leadership()
     }
+
     pub fn log_slow_requests(&self, threshold: Duration) {
         self.instance.log_slow_requests(threshold);
     }
+
     pub fn abandon(self) {
         self.instance.abandon();
     }
+
     pub fn stop(self) {
         self.instance.stop();
     }

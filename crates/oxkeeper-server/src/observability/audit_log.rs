@@ -1,7 +1,7 @@
 //! `zookeeper_audit.log`: the audit log, in the format of ZooKeeper's `conf/logback.xml`.
 //!
-//! The core queues records, and the `audit` thread formats and writes them. If that thread falls behind, records are dropped
-//! and counted, so no request ever waits for this log.
+//! The core queues records, and the `audit` thread formats and writes them. If that thread falls
+//! behind, records are dropped and counted, so no request ever waits for this log.
 
 use crate::observability::metrics::Metrics;
 use crate::util::lock::lock;
@@ -22,6 +22,7 @@ use std::path::PathBuf;
 /// ZooKeeper rotates the file at this size, and keeps ten.
 const FILE_BYTES_MAX: u64 = 10 << 20;
 const FILES_KEPT: usize = 10;
+
 /// The size of one write, and so the most by which a file exceeds its limit.
 const PIECE_BYTES: usize = 1 << 16;
 
@@ -246,8 +247,9 @@ impl AuditLog {
                 metrics.audit_lines_dropped.fetch_add(count, Relaxed);
                 if !self.failing {
                     tracing::error!(
-                        "the audit log {path} cannot be written ({error}): records are being dropped. Free disk space, or set \
-                         zookeeper.log.dir to a writable directory"
+                        "the audit log {path} cannot be written ({error}): records are being \
+                         dropped. Free disk space, or set zookeeper.log.dir to a writable \
+                         directory"
                     );
                 }
                 self.failing = true;
@@ -469,8 +471,8 @@ mod tests {
         );
         assert_eq!(
             text,
-            "2000-02-29 00:00:00,007 ERROR o.a.z.a.Slf4jAuditLogger: session=0x1f\tuser=0:0:0:0:0:0:0:1\tip=0:0:0:0:0:0:0:1\t\
-             operation=create\tznode=/a\\u000a\\u0009result=success\tresult=failure\n"
+            "2000-02-29 00:00:00,007 ERROR o.a.z.a.Slf4jAuditLogger: \
+             session=0x1f\tuser=0:0:0:0:0:0:0:1\tip=0:0:0:0:0:0:0:1\toperation=create\tznode=/a\\u000a\\u0009result=success\tresult=failure\n"
         );
     }
 

@@ -1,4 +1,5 @@
-//! The events of this server, and the addresses and identities of its sessions, until the `journal` thread has stored them.
+//! The events of this server, and the addresses and identities of its sessions, until the `journal`
+//! thread has stored them.
 
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
@@ -10,6 +11,7 @@ use std::collections::VecDeque;
 
 const EVENTS_MAX: usize = 4096;
 const TEXT_BYTES_MAX: usize = 1024;
+
 /// Further records are dropped while the disk does not keep up.
 const UNWRITTEN_CLIENTS_MAX: usize = 1 << 16;
 
@@ -158,7 +160,8 @@ impl Journal {
         }
     }
 
-    /// They stay until [`Journal::on_clients_written`], so that a lookup finds each record here or in the file.
+    /// They stay until [`Journal::on_clients_written`], so that a lookup finds each record here or
+    /// in the file.
     pub fn unwritten_clients(&self) -> Vec<ClientRecord> {
         lock(&self.clients).clone()
     }

@@ -1,4 +1,5 @@
-//! What the server records about itself: counters, the audit and slow-request logs, and process pauses. [`crate::admin`] reports on them.
+//! What the server records about itself: counters, the audit and slow-request logs, and process
+//! pauses. [`crate::admin`] reports on them.
 
 pub mod audit_log;
 pub(crate) mod journal;

@@ -14,6 +14,7 @@ use std::io;
 
 /// ZooKeeper's log aggregates at this depth.
 const DEPTH_MAX: usize = 4;
+
 /// Clients choose the paths, so their number per slot and their length are bounded.
 const PATHS_MAX: usize = 2048;
 const PATH_BYTES_MAX: usize = 256;

@@ -1,5 +1,6 @@
-//! Detects pauses of the whole process by measuring how long a thread oversleeps (`jvm.pause.monitor`, ZooKeeper's
-//! `JvmPauseMonitor`). There is no garbage collector, but swapping, a hypervisor or CPU overload can still cause them.
+//! Detects pauses of the whole process by measuring how long a thread oversleeps
+//! (`jvm.pause.monitor`, ZooKeeper's `JvmPauseMonitor`). There is no garbage collector, but
+//! swapping, a hypervisor or CPU overload can still cause them.
 
 use crate::observability::metrics::Metrics;
 use crate::util::supervisor::Supervisor;
@@ -56,8 +57,8 @@ impl PauseMonitor {
             }
             // ZooKeeper's message, which operators search for.
             let text = format!(
-                "Detected pause in JVM or host machine (eg GC): pause of approximately {} ms, total pause: info level: {told}, \
-                 warn level: {warned}",
+                "Detected pause in JVM or host machine (eg GC): pause of approximately {} ms, \
+                 total pause: info level: {told}, warn level: {warned}",
                 stall.as_millis()
             );
             if level == Level::Warn {

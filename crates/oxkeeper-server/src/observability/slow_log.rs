@@ -1,4 +1,5 @@
-//! Logs requests that exceed `slowRequestThresholdMs`, with the time of each stage. Never logs node data.
+//! Logs requests that exceed `slowRequestThresholdMs`, with the time of each stage. Never logs node
+//! data.
 
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::Mutex;
@@ -29,7 +30,8 @@ struct Budget {
 }
 
 impl Budget {
-    /// Counts `requests`. If a line may be logged, returns how many requests went without one since the last line.
+    /// Counts `requests`. If a line may be logged, returns how many requests went without one since
+    /// the last line.
     fn admit(&mut self, requests: u64, second: u64) -> Option<u64> {
         self.total += requests;
         self.suppressed += requests;
@@ -71,7 +73,8 @@ impl SlowLog {
     }
 }
 
-/// What identifies a request. It holds the start of the path inline, so that keeping one allocates nothing.
+/// What identifies a request. It holds the start of the path inline, so that keeping one allocates
+/// nothing.
 pub(crate) struct RequestLabel {
     pub op: OpCode,
     session: SessionId,

@@ -1,7 +1,8 @@
 //! Samples requests for `top clients` and `top paths`.
 //!
-//! Sampling is by cost, so that a rare but expensive request is not lost among cheap ones. Each sample carries the number of
-//! requests that it stands for. Under light load every request is a sample, and the totals are exact.
+//! Sampling is by cost, so that a rare but expensive request is not lost among cheap ones. Each
+//! sample carries the number of requests that it stands for. Under light load every request is a
+//! sample, and the totals are exact.
 
 use crate::util::lock::lock;
 use crate::util::random::Rng;
@@ -12,10 +13,12 @@ use std::net::SocketAddr;
 
 const SECOND: u64 = 1_000_000;
 const WINDOW_MICROS: u64 = 10 * SECOND;
+
 /// Per thread. Twice as many requests are still counted exactly.
 const SAMPLES_PER_SECOND: u32 = 100;
 const SAMPLES_MAX: usize = 1 << 15;
 const PATH_BYTES_MAX: usize = 256;
+
 /// The cost of any request, in addition to its bytes and its work.
 const REQUEST_COST: usize = 256;
 
@@ -195,7 +198,8 @@ impl Sampler {
 mod tests {
     use super::*;
 
-    /// Ten seconds of cheap requests at `rate`, and one expensive request per second. Returns the samples and both estimates.
+    /// Ten seconds of cheap requests at `rate`, and one expensive request per second. Returns the
+    /// samples and both estimates.
     fn run(rate: u64) -> (usize, f64, f64) {
         let (mut sampler, mut samples, mut cheap, mut expensive) =
             (Sampler::default(), 0, 0.0, 0.0);

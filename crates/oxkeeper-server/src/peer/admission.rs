@@ -61,9 +61,15 @@ impl Peers {
         match approve(&*server.disk, &server.files.dirs, last) {
             Ok(()) => supervisor.fail(
                 FailureKind::RestartRequired,
-                format!("no voter has more than this server's restored files: restarting to vote with the data up to zxid {last}"),
+                format!(
+                    "no voter has more than this server's restored files: restarting to vote with \
+                     the data up to zxid {last}"
+                ),
             ),
-            Err(error) => supervisor.fail(FailureKind::Disk, format!("cannot resume from the restored data: {error}")),
+            Err(error) => supervisor.fail(
+                FailureKind::Disk,
+                format!("cannot resume from the restored data: {error}"),
+            ),
         }
     }
 }

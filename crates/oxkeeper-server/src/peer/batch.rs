@@ -1,4 +1,5 @@
-//! The packets for one quorum connection since its last flush. Large transactions are referenced instead of copied.
+//! The packets for one quorum connection since its last flush. Large transactions are referenced
+//! instead of copied.
 
 use crate::util::io_slices::prefix;
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use std::io::{self, ErrorKind, IoSlice};
 
 /// Copying a smaller transaction is cheaper than a separate part of the system call.
 const REFERENCED_BYTES_MIN: usize = 1024;
+
 /// A larger buffer is freed after its batch.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
@@ -62,7 +64,8 @@ impl Batch {
         parts
     }
 
-    /// Writes until done or until the socket or the window is full, and returns the number of bytes.
+    /// Writes until done or until the socket or the window is full, and returns the number of
+    /// bytes.
     pub fn send_now(&self, socket: &TcpStream, window: &mut SendWindow) -> io::Result<usize> {
         let (mut left, mut sent) = (&mut self.parts()[..], 0);
         while !left.is_empty() {

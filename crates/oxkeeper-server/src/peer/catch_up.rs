@@ -1,7 +1,8 @@
 //! Bounds the transactions that a learner holds in memory until it is synchronised.
 //!
-//! After a snapshot, none of them is freed until the learner has loaded it. Writers cannot wait for that long, so the leader
-//! hands out the memory evenly over the time that a slow transfer would take.
+//! After a snapshot, none of them is freed until the learner has loaded it. Writers cannot wait for
+//! that long, so the leader hands out the memory evenly over the time that a slow transfer would
+//! take.
 
 use crate::shared::memory::MemoryState;
 use oxkeeper_machine::time::Duration;
@@ -10,9 +11,11 @@ use oxkeeper_proto::quorum::Packet;
 
 /// A learner holds a transaction as two packets, and in decoded form.
 const TXN_OVERHEAD_BYTES: u64 = 512;
+
 /// Bytes of the tree per second. Writers do not wait for the end of a slower synchronisation.
 const SYNC_RATE_MIN: u64 = 16 << 20;
 const DURATION_MIN: Duration = Duration::from_secs(5);
+
 /// Small writes hold up their connections' pings, so they proceed at the start of every period.
 const PERIOD_MS: u128 = 250;
 const OPEN_MS: u128 = 25;

@@ -72,12 +72,14 @@ impl Directory {
             })
             .collect()
     }
+
     /// Whether `server` is in the active or the proposed membership.
     pub fn is_member(&self, server: ServerId) -> bool {
         self.members.contains_key(&server) || self.proposed.contains_key(&server)
     }
-    /// A member's election addresses: the active ones, then any other proposed ones (EL020, ZooKeeper's
-    /// `QuorumCnxManager.connectOne`). Empty for a non-member.
+
+    /// A member's election addresses: the active ones, then any other proposed ones (EL020,
+    /// ZooKeeper's `QuorumCnxManager.connectOne`). Empty for a non-member.
     pub fn election_places(&self, server: ServerId) -> Vec<Place> {
         let mut places = Vec::new();
         for address in [&self.members, &self.proposed]
@@ -95,6 +97,7 @@ impl Directory {
         }
         places
     }
+
     /// A member's quorum addresses. Empty for a non-member.
     pub fn quorum_places(&self, server: ServerId) -> Vec<Place> {
         let addresses = self.members.get(&server).map_or(&[][..], Vec::as_slice);
@@ -106,6 +109,7 @@ impl Directory {
             })
             .collect()
     }
+
     /// The hosts of all members.
     pub fn hosts(&self) -> Vec<String> {
         self.addresses()
@@ -114,7 +118,9 @@ impl Directory {
             .map(|address| address.host.clone())
             .collect()
     }
-    /// The handshake accepts any member's certificate, as a backup needs. A peer that claims a member's ID needs that member's.
+
+    /// The handshake accepts any member's certificate, as a backup needs. A peer that claims a
+    /// member's ID needs that member's.
     pub(super) fn check_certificate(
         &self,
         server: ServerId,
@@ -133,6 +139,7 @@ impl Directory {
             .check_client_hosts(&hosts)
             .map_err(|error| format!("{error}, nor for the host of server {}", server.0))
     }
+
     /// The addresses of each active and proposed member.
     pub(crate) fn addresses(&self) -> Vec<&[MemberAddress]> {
         self.members
@@ -141,6 +148,7 @@ impl Directory {
             .map(Vec::as_slice)
             .collect()
     }
+
     /// The addresses for this server's greeting: one (EL002), or all with `multi_address` (EL003).
     pub fn own_texts(&self, multi_address: bool) -> Vec<String> {
         let count = if multi_address { self.own.len() } else { 1 };
@@ -160,9 +168,11 @@ impl CurrentDirectory {
     pub fn new(directory: Directory) -> CurrentDirectory {
         CurrentDirectory(Arc::new(Mutex::new(Arc::new(directory))))
     }
+
     pub fn get(&self) -> Arc<Directory> {
         lock(&self.0).clone()
     }
+
     pub fn set(&self, directory: Directory) {
         *lock(&self.0) = Arc::new(directory);
     }

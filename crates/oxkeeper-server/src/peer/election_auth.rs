@@ -1,6 +1,8 @@
-//! SASL on the election port. A connection leaves the poll loop for its exchange, which follows the greeting, and returns after it.
+//! SASL on the election port. A connection leaves the poll loop for its exchange, which follows the
+//! greeting, and returns after it.
 //!
-//! Until then the greeting has no effect: it replaces no connection, causes no dial and gets no transactions.
+//! Until then the greeting has no effect: it replaces no connection, causes no dial and gets no
+//! transactions.
 
 use super::auth::log_accepted;
 use super::election_link::{ElectionLink, Heard};
@@ -17,7 +19,9 @@ use std::net::Shutdown;
 
 /// The share of the pending handshakes that may have a thread.
 const INCOMING_MAX: usize = ELECTION_HANDSHAKES_MAX / 2;
-/// A peer without SASL may have nothing to send after its greeting. It must be admitted before the mesh stops waiting for it.
+
+/// A peer without SASL may have nothing to send after its greeting. It must be admitted before the
+/// mesh stops waiting for it.
 const SILENCE: Duration = Duration::from_millis(500);
 
 pub(super) enum Purpose {

@@ -13,8 +13,10 @@ use std::net::SocketAddr;
 
 /// The size of one read.
 const READ_BYTES: usize = 4 << 10;
+
 /// Bounds the reads per turn, so that one peer cannot starve the others.
 const READS_MAX: usize = 32;
+
 /// What `write_lost` writes: four longs and an int.
 const LOST_REQUEST_BYTES: usize = 36;
 
@@ -27,7 +29,8 @@ pub enum Stage {
     Nameless,
     /// Notifications flow in both directions.
     Open(ServerId),
-    /// Sending the greeting to a member with a larger ID, after which the connection is closed (EL014).
+    /// Sending the greeting to a member with a larger ID, after which the connection is closed
+    /// (EL014).
     Parting(ServerId),
 }
 
@@ -35,7 +38,8 @@ pub struct ElectionLink {
     pub socket: TcpStream,
     pub address: SocketAddr,
     pub stage: Stage,
-    /// The deadline for the current stage. An open connection has one while it waits for a response.
+    /// The deadline for the current stage. An open connection has one while it waits for a
+    /// response.
     pub deadline: Option<Instant>,
     /// When it was created. The oldest unidentified connection is evicted first.
     pub since: Instant,
@@ -43,7 +47,8 @@ pub struct ElectionLink {
     unsent: Vec<u8>,
     /// The status that came with each of [`Heard::notifications`].
     pub(super) statuses: Vec<Option<MemberStatus>>,
-    /// The last status sent without a notification, and whether any such status requested a response.
+    /// The last status sent without a notification, and whether any such status requested a
+    /// response.
     pub(super) exchange: Option<(MemberStatus, bool)>,
     /// The notification that waits for a response, until a probe has followed it.
     pub(super) unprobed: Option<Notification>,
@@ -57,7 +62,8 @@ pub struct ElectionLink {
 #[derive(Debug)]
 pub struct Heard {
     pub greeting: Option<Greeting>,
-    /// A repair request for the transactions between these zxids. Such a connection carries nothing else.
+    /// A repair request for the transactions between these zxids. Such a connection carries nothing
+    /// else.
     pub lost: Option<(Zxid, Zxid)>,
     pub notifications: Vec<Notification>,
     /// Why the connection has ended.
@@ -229,9 +235,11 @@ impl ElectionLink {
     pub fn put(&mut self, bytes: &[u8]) {
         self.unsent.extend_from_slice(bytes);
     }
+
     pub fn is_flushed(&self) -> bool {
         self.unsent.is_empty()
     }
+
     /// Writes until done or until the socket would block.
     pub fn flush(&mut self) -> io::Result<()> {
         let mut sent = 0;

@@ -1,9 +1,11 @@
-//! The election connections: one for each pair of servers, opened by the one with the larger ID (EL014-EL017).
+//! The election connections: one for each pair of servers, opened by the one with the larger ID
+//! (EL014-EL017).
 //!
-//! Sending to a member without a connection dials it at once. A server with a smaller ID only sends its greeting,
-//! closes the connection and is dialled back. Each member's queue holds only the newest message, and the last one sent
-//! is repeated on a new connection (EL031). Zab is notified at once when a connection opens or closes, and when a dial
-//! to a previously connected server fails.
+//! Sending to a member without a connection dials it at once. A server with a smaller ID only sends
+//! its greeting, closes the connection and is dialled back. Each member's queue holds only the
+//! newest message, and the last one sent is repeated on a new connection (EL031). Zab is notified
+//! at once when a connection opens or closes, and when a dial to a previously connected server
+//! fails.
 //!
 //! Runs on [`super::poll_thread`], and does not interpret votes.
 
@@ -32,6 +34,7 @@ use std::net::SocketAddr;
 /// The backoff for redialling a member that has a message queued.
 const REDIAL_MIN: Duration = Duration::from_millis(50);
 const REDIAL_MAX: Duration = Duration::from_secs(2);
+
 /// How long a member with a larger id may take to dial back.
 const DIAL_BACK_WAIT: Duration = Duration::from_secs(1);
 
@@ -95,6 +98,7 @@ impl Mesh {
     fn me(&self) -> ServerId {
         self.shared.options.me
     }
+
     fn is_member(&self, server: ServerId) -> bool {
         self.shared.directory.get().is_member(server)
     }
@@ -112,7 +116,8 @@ impl Mesh {
         }
     }
 
-    /// Sends a query to a member if its connection is idle, or dials if there is none. A query is never queued.
+    /// Sends a query to a member if its connection is idle, or dials if there is none. A query is
+    /// never queued.
     pub fn ask(&mut self, registry: &Registry, to: ServerId, frame: &[u8]) {
         let peer = self.peers.entry(to).or_default();
         match peer.link {
@@ -485,8 +490,8 @@ impl Mesh {
         let is_member = self.is_member(server);
         let peer = self.peers.get_mut(&server).expect("it was dialled");
         if peer.was_connected {
-            // A server that was never connected may still be starting. Reporting it as down could elect a leader
-            // without followers, which would notice only after `initLimit`.
+            // A server that was never connected may still be starting. Reporting it as down could
+            // elect a leader without followers, which would notice only after `initLimit`.
             self.out.push(to_core(Input::ElectionLink {
                 peer: server,
                 up: false,
@@ -570,7 +575,8 @@ impl Mesh {
                 tracing::warn!("closed an election connection of {error}")
             }
             (Purpose::Accepted(received), Ok(link)) => {
-                // Exchanges end in any order, and a stale greeting must not replace a newer connection.
+                // Exchanges end in any order, and a stale greeting must not replace a newer
+                // connection.
                 let open = received
                     .greeting
                     .as_ref()
@@ -670,7 +676,8 @@ impl Mesh {
                     server.0
                 );
                 if is_timed_out {
-                    // The peer may never notice, so redial until a new connection has replaced its end too.
+                    // The peer may never notice, so redial until a new connection has replaced its
+                    // end too.
                     peer.queued = peer.queued.take().or_else(|| peer.sent.clone());
                     tracing::warn!(
                         "{text}. Reconnecting; if this repeats, check that server and the network"

@@ -1,7 +1,8 @@
 //! Slows writers before a queue reaches the limit at which a connection would be closed.
 //!
-//! A server applies the strictest pause that its disk, its snapshots, its followers' queues or its leader asks for, and passes it on to its
-//! learners. A lagging learner receives it late, but the commits of its own writes are just as late, so it adds no more than
+//! A server applies the strictest pause that its disk, its snapshots, its followers' queues or its
+//! leader asks for, and passes it on to its learners. A lagging learner receives it late, but the
+//! commits of its own writes are just as late, so it adds no more than
 //! [`IN_FLIGHT_BYTES_MAX`](crate::shared::write_pause::IN_FLIGHT_BYTES_MAX).
 
 use super::link::PeerLink;
@@ -14,7 +15,9 @@ use oxkeeper_types::Millis;
 
 /// How often a pause is reviewed without an event, since a follower that has stopped causes none.
 const REVIEW_INTERVAL: Millis = Millis(20);
-/// Writes resume for at least this long, or this server's clients would take all the room before those of its learners.
+
+/// Writes resume for at least this long, or this server's clients would take all the room before
+/// those of its learners.
 const RESUME_MIN: Millis = Millis(5);
 const LOG_INTERVAL: Millis = Millis(60_000);
 

@@ -1,7 +1,7 @@
 //! The requests that a learner holds back while its connection to the leader is congested.
 //!
-//! ACKs and PINGs overtake them, as in ZooKeeper, where other threads send those. Otherwise a burst of forwarded writes would
-//! make the learner appear silent. All other packets keep their order.
+//! ACKs and PINGs overtake them, as in ZooKeeper, where other threads send those. Otherwise a burst
+//! of forwarded writes would make the learner appear silent. All other packets keep their order.
 
 use oxkeeper_proto::quorum::Packet;
 use std::collections::VecDeque;

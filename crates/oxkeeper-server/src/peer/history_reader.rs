@@ -50,8 +50,9 @@ fn report(
         .enqueue(to_core(Input::HistoryRead { link, after, txns }));
 }
 
-/// The durable transactions after `after`. `None` means that a snapshot must be sent: they exceed `snapshotSizeFactor`
-/// times the newest snapshot or the free memory, or `after` is neither in the log nor the start of the history.
+/// The durable transactions after `after`. `None` means that a snapshot must be sent: they exceed
+/// `snapshotSizeFactor` times the newest snapshot or the free memory, or `after` is neither in the
+/// log nor the start of the history.
 fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, TxnBytes)>>> {
     let server = &shared.server;
     let snapshots = list_snapshots(&*server.disk, &server.files.dirs.snapshots)?;
@@ -76,7 +77,8 @@ fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, Txn
             }
         }
         bytes += record.body.len() as u64;
-        // Without a snapshot, or with a factor of 0, there is no limit (`ZKDatabase.getProposalsFromTxnLog`).
+        // Without a snapshot, or with a factor of 0, there is no limit
+        // (`ZKDatabase.getProposalsFromTxnLog`).
         if bytes_max > 0 && bytes > bytes_max {
             return Ok(None);
         }

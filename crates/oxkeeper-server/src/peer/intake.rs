@@ -1,9 +1,11 @@
-//! The receiving half of a quorum connection: decodes packets from the socket into the core's queue.
+//! The receiving half of a quorum connection: decodes packets from the socket into the core's
+//! queue.
 //!
-//! The link's reader thread blocks on the socket and submits all complete packets of a read together. It stops reading while
-//! the core's queue is full. Once the link is synchronised, it leaves the reading to the first I/O thread whenever that has room
-//! ([`crate::shared::hosting`]). On the link to the leader, an I/O thread that is about to serve reads also drains the socket,
-//! so that earlier commits are queued even if its usual reader is late.
+//! The link's reader thread blocks on the socket and submits all complete packets of a read
+//! together. It stops reading while the core's queue is full. Once the link is synchronised, it
+//! leaves the reading to the first I/O thread whenever that has room ([`crate::shared::hosting`]).
+//! On the link to the leader, an I/O thread that is about to serve reads also drains the socket, so
+//! that earlier commits are queued even if its usual reader is late.
 
 use super::auth::log_accepted;
 use super::catch_up::HeldTxns;
@@ -28,15 +30,19 @@ use oxkeeper_replica::admission_io::AdmissionEvent;
 use oxkeeper_zab::Input;
 use std::io::{self, ErrorKind};
 
-/// Packets are slices of the receive buffer. It is renewed when less than the minimum is left, with a size that grows between
-/// the other two whenever a read fills it, so that a batch arrives in one piece.
+/// Packets are slices of the receive buffer. It is renewed when less than the minimum is left, with
+/// a size that grows between the other two whenever a read fills it, so that a batch arrives in one
+/// piece.
 const READ_BYTES_MIN: usize = 16 << 10;
 const BUFFER_BYTES_MIN: usize = 64 << 10;
 const BUFFER_BYTES_MAX: usize = 512 << 10;
+
 /// How often a hosted link is read without an event.
 const HOSTED_INTERVAL: Duration = Duration::from_secs(60);
+
 /// The polling interval while the disk's backlog is full.
 const DISK_PAUSE: Duration = Duration::from_millis(5);
+
 /// The offset of a packet's data length, after the type and the zxid.
 const LENGTH_AT: usize = 12;
 
@@ -45,7 +51,8 @@ pub struct Intake {
     shared: Arc<PeerShared>,
     link: Arc<PeerLink>,
     decoder: Mutex<FrameDecoder>,
-    /// The holder of `decoder` may have read bytes from the socket that are not in the core's queue yet.
+    /// The holder of `decoder` may have read bytes from the socket that are not in the core's queue
+    /// yet.
     taking: AtomicBool,
 }
 
@@ -121,8 +128,8 @@ impl Intake {
         Ok(())
     }
 
-    /// Back-pressure: input stays in the socket while the log or a snapshot lags. After a long wait the peer appears silent, but by
-    /// then the local disk counts as stalled too.
+    /// Back-pressure: input stays in the socket while the log or a snapshot lags. After a long wait
+    /// the peer appears silent, but by then the local disk counts as stalled too.
     fn wait_for_the_disk(&self) {
         while self.is_disk_behind()
             && self.link.is_open()
@@ -130,7 +137,8 @@ impl Intake {
         {}
     }
 
-    /// A leader needs its learners' ACKs, so it pauses their writers instead, and stops reading only if that has no effect.
+    /// A leader needs its learners' ACKs, so it pauses their writers instead, and stops reading
+    /// only if that has no effect.
     fn is_disk_behind(&self) -> bool {
         let backlog = &self.shared.server.history.backlog;
         let for_snapshots = self.shared.core.memory.snapshot_pause.get();
@@ -189,7 +197,8 @@ impl Inlet for Intake {
             return false;
         }
         let mut decoder = lock(&self.decoder);
-        // Snapshots are left to the reader thread: they take long, and no client is served meanwhile.
+        // Snapshots are left to the reader thread: they take long, and no client is served
+        // meanwhile.
         while arrived > 0 && decoder.snapshot.is_none() {
             match self.take(&mut decoder, false) {
                 Ok(0) => break,
@@ -279,7 +288,8 @@ impl FrameDecoder {
         format!("read failed: {error}")
     }
 
-    /// Zab's timeouts see only packets, so a snapshot stream gets a timeout of `initLimit` per read (QP006).
+    /// Zab's timeouts see only packets, so a snapshot stream gets a timeout of `initLimit` per read
+    /// (QP006).
     fn update_timeout(&mut self, shared: &PeerShared, socket: &TcpStream) -> Result<(), String> {
         if self.has_timeout == self.snapshot.is_some() {
             return Ok(());
@@ -386,8 +396,8 @@ impl FrameDecoder {
     #[cold]
     fn request_snapshot(&mut self) -> String {
         tracing::warn!(
-            "there is no memory for the transactions that this server has missed; requesting a snapshot instead. If this \
-             repeats, raise the memory limit or reduce the writes"
+            "there is no memory for the transactions that this server has missed; requesting a \
+             snapshot instead. If this repeats, raise the memory limit or reduce the writes"
         );
         self.events
             .push(Event::RequestSnapshot { abstain: false }.into());

@@ -1,4 +1,5 @@
-//! Connects to the leader's quorum port, with retries and an overall deadline (QP031). A role change cancels the dial.
+//! Connects to the leader's quorum port, with retries and an overall deadline (QP031). A role
+//! change cancels the dial.
 
 use super::address::{Place, list};
 use super::link::Side;
@@ -18,14 +19,16 @@ use std::net::SocketAddr;
 /// As in ZooKeeper's `Learner.connectToLeader`.
 const TRIES_MAX: u32 = 5;
 
-/// The first deadline for reaching an observer master, which leaves time for another one within a failover's hold.
+/// The first deadline for reaching an observer master, which leaves time for another one within a
+/// failover's hold.
 const MASTER_CONNECT_LIMIT_MIN: Duration = Duration::from_secs(1);
 
 /// The dial of an observer master.
 #[derive(Clone, Copy)]
 pub(super) struct MasterDial {
     pub port: u16,
-    /// Dials since this observer last served. Each doubles the deadline, so that a distant master is reached too.
+    /// Dials since this observer last served. Each doubles the deadline, so that a distant master
+    /// is reached too.
     pub failures: u32,
 }
 
@@ -102,7 +105,8 @@ impl Dial {
             .iter_mut()
             .for_each(|place| place.port = self.observer_port.unwrap_or(place.port));
         let (found, connected) = channel();
-        // All addresses are dialled in parallel and the first connection wins, because one of them may drop packets.
+        // All addresses are dialled in parallel and the first connection wins, because one of them
+        // may drop packets.
         for place in &places {
             let (dial, place, found) = (self.clone(), place.clone(), found.clone());
             let work = move || dial.try_address(&place, &found);
@@ -123,7 +127,8 @@ impl Dial {
                     ("follower", "observerMasterPort")
                 });
                 tracing::warn!(
-                    "cannot connect to {role} {} at {}; restarting the election. If this repeats, check its {port} and certificate",
+                    "cannot connect to {role} {} at {}; restarting the election. If this repeats, \
+                     check its {port} and certificate",
                     self.leader.0,
                     list(&places)
                 );
@@ -155,7 +160,8 @@ impl Dial {
             };
             match connect(options.tls.as_ref(), place, end).and_then(log_in) {
                 Ok(connected) => {
-                    // If another address was faster, the receiver is gone and this socket is closed.
+                    // If another address was faster, the receiver is gone and this socket is
+                    // closed.
                     let _ = found.send(connected);
                     return;
                 }
@@ -186,7 +192,8 @@ impl Dial {
         }
     }
 
-    /// Holds the dial lock until the link is registered, so that a cancellation cannot race with it.
+    /// Holds the dial lock until the link is registered, so that a cancellation cannot race with
+    /// it.
     fn connected(&self, socket: TcpStream, address: SocketAddr) {
         let shared = &self.shared;
         let wanted = lock(&shared.dial);

@@ -1,7 +1,7 @@
 //! Incoming connections on the quorum port. A leader serves them; a learner closes them at once.
 //!
-//! The port is always open. During an election, a learner that finished counting votes first is held for a short time,
-//! because a refusal would delay it until its next attempt, 100 ms later.
+//! The port is always open. During an election, a learner that finished counting votes first is
+//! held for a short time, because a refusal would delay it until its next attempt, 100 ms later.
 
 use super::link::Side;
 use super::link_threads;
@@ -69,7 +69,8 @@ impl Learners {
             }
             Stage::Looking if self.early.len() >= EARLY_LEARNERS_MAX => {
                 tracing::info!(
-                    "closed the connection of learner {address}: too many are waiting for the election"
+                    "closed the connection of learner {address}: too many are waiting for the \
+                     election"
                 );
             }
             Stage::Looking => self.early.push(Early {
@@ -122,6 +123,7 @@ impl Learners {
             early.until > now
         });
     }
+
     pub fn next_time(&self) -> Option<Instant> {
         self.early.iter().map(|early| early.until).min()
     }

@@ -26,12 +26,16 @@ use std::net::SocketAddr;
 
 /// Bounds the time from the end of an outage to the next attempt.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// For the handshake, and for each read and write.
 const TIMEOUT: Duration = Duration::from_secs(2);
+
 /// A connection without requests is closed after this time, which exceeds that between two reports.
 const IDLE_TIME: Duration = Duration::from_millis(700);
+
 /// The activity of about a million sessions.
 const FRAME_BYTES_MAX: usize = 16 << 20;
+
 /// Each accepted connection takes a thread. More are closed.
 const ACCEPTED_MAX: usize = 128;
 

@@ -1,9 +1,10 @@
 //! One quorum connection, on the leader or on a learner.
 //!
-//! The core writes each batch directly to the socket. Only what the socket does not accept, or what must follow a
-//! snapshot, goes to the writer thread ([`super::link_threads`]). The connection is closed when more than
-//! [`LINK_BYTES_MAX`] is queued, or earlier for a learner that lags behind the quorum. For a follower that keeps reading,
-//! writers are slowed before that ([`super::flow_control`]).
+//! The core writes each batch directly to the socket. Only what the socket does not accept, or what
+//! must follow a snapshot, goes to the writer thread ([`super::link_threads`]). The connection is
+//! closed when more than [`LINK_BYTES_MAX`] is queued, or earlier for a learner that lags behind
+//! the quorum. For a follower that keeps reading, writers are slowed before that
+//! ([`super::flow_control`]).
 
 use super::batch::Batch;
 use super::catch_up;
@@ -33,10 +34,12 @@ use std::net::{Shutdown, SocketAddr};
 /// Queued buffers are coalesced up to this size.
 const COALESCED_BYTES_MAX: usize = 1 << 20;
 
-/// Committed data that may be queued for an observer or a stalled follower. Beyond it, the learner is disconnected and resyncs.
+/// Committed data that may be queued for an observer or a stalled follower. Beyond it, the learner
+/// is disconnected and resyncs.
 const LAG_BYTES_MAX: usize = 128 << 20;
 
-/// A follower has stalled if it takes longer than this to read that much. Writers then no longer wait for it.
+/// A follower has stalled if it takes longer than this to read that much. Writers then no longer
+/// wait for it.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 const PROGRESS_BYTES: usize = 256 << 10;
 
@@ -80,10 +83,12 @@ struct Queue {
     waiting: usize,
     /// Raises the queue limit by the size of the history being sent to the peer.
     allowance: usize,
-    /// Raises the queue limit by the snapshot bytes sent since the queue was last empty. Live traffic queues after a
-    /// snapshot, and a peer that reads faster than that traffic grows is not slow, however large the snapshot.
+    /// Raises the queue limit by the snapshot bytes sent since the queue was last empty. Live
+    /// traffic queues after a snapshot, and a peer that reads faster than that traffic grows is not
+    /// slow, however large the snapshot.
     image_taken: usize,
-    /// From a snapshot until UPTODATE: when it was queued, and the memory that the learner needs for the later transactions.
+    /// From a snapshot until UPTODATE: when it was queued, and the memory that the learner needs
+    /// for the later transactions.
     catching_up: Option<(Instant, u64)>,
     is_sending_image: bool,
     is_follower: bool,
@@ -144,14 +149,17 @@ impl PeerLink {
     pub(super) fn is_open(&self) -> bool {
         !self.closed.load(Relaxed) && !lock(&self.queue).ended
     }
+
     /// The batches of packets and the bytes that wait for the socket.
     pub(crate) fn queued(&self) -> (usize, usize) {
         let queue = lock(&self.queue);
         (queue.items.len(), queue.unsent_bytes())
     }
+
     pub fn is_nameless(&self) -> bool {
         self.unidentified.load(Relaxed)
     }
+
     /// Records the learner's ID; -1 if it sent none.
     pub(super) fn introduced(&self, server: i64, is_follower: bool, has_flow_control: bool) {
         let mut queue = lock(&self.queue);
@@ -161,6 +169,7 @@ impl PeerLink {
         self.server.store(server, Relaxed);
         self.unidentified.store(false, Relaxed);
     }
+
     /// Evicts this unidentified connection in favour of newer ones.
     pub fn make_room(&self) {
         tracing::info!(
@@ -178,7 +187,8 @@ impl PeerLink {
         self.sender(None)(packet);
     }
 
-    /// Does what [`PeerLink::put`] does for any number of packets, under one lock. A handshake packet carries `status`.
+    /// Does what [`PeerLink::put`] does for any number of packets, under one lock. A handshake
+    /// packet carries `status`.
     pub(super) fn sender(&self, status: Option<&MemberStatus>) -> impl FnMut(&Packet) {
         let (mut queue, peer) = (lock(&self.queue), self.server());
         move |packet| {
@@ -218,7 +228,8 @@ impl PeerLink {
         lock(&self.queue).metrics.view()
     }
 
-    /// Queues a snapshot after the packets added so far. `generation` is the image's history generation.
+    /// Queues a snapshot after the packets added so far. `generation` is the image's history
+    /// generation.
     pub fn put_image(&self, image: ImageId, generation: u64) {
         let mut queue = lock(&self.queue);
         queue.defer_fresh(0);
@@ -239,8 +250,9 @@ impl PeerLink {
         self.flush_within(&MemoryState::default());
     }
 
-    /// Like [`PeerLink::flush`], and also disconnects a lagging learner for which there is no memory.
-    /// Returns whether anything is left to the writer thread, or the learner is catching up.
+    /// Like [`PeerLink::flush`], and also disconnects a lagging learner for which there is no
+    /// memory. Returns whether anything is left to the writer thread, or the learner is catching
+    /// up.
     pub(super) fn flush_within(&self, memory: &MemoryState) -> bool {
         let mut queue = lock(&self.queue);
         if queue.fresh.is_empty() && queue.held.bytes() == 0 {
@@ -262,8 +274,8 @@ impl PeerLink {
                     }
                 }
                 Ok(n) => sent = n,
-                // The lost bytes leave a gap in the stream, so the link must end. The reader would not notice a
-                // resource shortage, or that only this direction is closed.
+                // The lost bytes leave a gap in the stream, so the link must end. The reader would
+                // not notice a resource shortage, or that only this direction is closed.
                 Err(error) => {
                     queue.fresh.clear();
                     drop(queue);
@@ -283,14 +295,15 @@ impl PeerLink {
         drop(queue);
         if lacks_memory {
             tracing::warn!(
-                "closing the connection with {}: it lags by {lag} bytes, and memory is short (memoryLimitInMb). Check its \
-                 load and the network",
+                "closing the connection with {}: it lags by {lag} bytes, and memory is short \
+                 (memoryLimitInMb). Check its load and the network",
                 self.peer()
             );
             self.shut_down();
         } else if waiting > max {
             tracing::warn!(
-                "closing the connection with {}: {waiting} bytes are queued, the limit is {max}. Check its load and the network",
+                "closing the connection with {}: {waiting} bytes are queued, the limit is {max}. \
+                 Check its load and the network",
                 self.peer()
             );
             self.shut_down();
@@ -354,7 +367,8 @@ impl PeerLink {
                 )
             }
             LinkEnd::CannotTruncate => tracing::warn!(
-                "closed the connection with {}: cannot truncate the log to the leader's zxid; requesting a snapshot instead",
+                "closed the connection with {}: cannot truncate the log to the leader's zxid; \
+                 requesting a snapshot instead",
                 self.peer()
             ),
             LinkEnd::Misbehaved(how) => {
@@ -572,6 +586,7 @@ mod tests {
             peer,
         )
     }
+
     fn send(link: &PeerLink) {
         link.put(&Packet::Ack { zxid: Zxid(1) });
         link.flush();
@@ -582,7 +597,8 @@ mod tests {
         let (link, _peer) = link();
         link.socket.shutdown(Shutdown::Write).unwrap();
         send(&link);
-        // The reader must see the end of the stream, or a request lost in the failed send would never get a response.
+        // The reader must see the end of the stream, or a request lost in the failed send would
+        // never get a response.
         assert_eq!((&link.socket).read(&mut [0; 1]).unwrap(), 0);
     }
 

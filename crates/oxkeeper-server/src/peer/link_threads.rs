@@ -1,7 +1,7 @@
 //! The two threads of a quorum connection.
 //!
-//! The writer thread sends snapshots, and whatever the socket did not accept from the core at once. The reader thread
-//! runs [`super::intake`].
+//! The writer thread sends snapshots, and whatever the socket did not accept from the core at once.
+//! The reader thread runs [`super::intake`].
 
 use super::intake::Intake;
 use super::link::{Item, PeerLink, Side};
@@ -23,11 +23,13 @@ use std::net::SocketAddr;
 
 /// Progress is recorded after at most this much.
 const WRITE_BYTES_MAX: usize = 256 << 10;
+
 /// The bounds of the polling interval while the send window is full.
 const POLL_MIN: Duration = Duration::from_micros(50);
 const POLL_MAX: Duration = Duration::from_millis(10);
 
-/// Registers a connected socket as a link, calls `announce` to notify the core, and starts the link's threads.
+/// Registers a connected socket as a link, calls `announce` to notify the core, and starts the
+/// link's threads.
 pub fn start(
     shared: &Arc<PeerShared>,
     id: LinkId,

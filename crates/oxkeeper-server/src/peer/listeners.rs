@@ -11,6 +11,7 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 
 pub(super) const BACKLOG: i32 = 128;
+
 /// The pause between attempts to bind a port that is in use (EL018).
 pub const BIND_PAUSE: Duration = Duration::from_secs(1);
 
@@ -33,9 +34,9 @@ impl Port {
 pub struct Listeners(BTreeMap<(Port, SocketAddr), TcpListener>);
 
 impl Listeners {
-    /// Binds both ports on all their addresses, with up to `electionPortBindRetry` attempts. One address per port is
-    /// enough, since the others may be unavailable (ZooKeeper's `QuorumCnxManager.Listener` and
-    /// `Leader.createServerSocket`).
+    /// Binds both ports on all their addresses, with up to `electionPortBindRetry` attempts. One
+    /// address per port is enough, since the others may be unavailable (ZooKeeper's
+    /// `QuorumCnxManager.Listener` and `Leader.createServerSocket`).
     pub fn bind(options: &PeerOptions) -> io::Result<Listeners> {
         let mut listeners = Listeners(BTreeMap::new());
         for port in [Port::Election, Port::Quorum] {
@@ -69,7 +70,8 @@ impl Listeners {
         Ok(listeners)
     }
 
-    /// Closes the listeners whose addresses are no longer this server's, since they may conflict with new ones.
+    /// Closes the listeners whose addresses are no longer this server's, since they may conflict
+    /// with new ones.
     pub fn leave_others(&mut self, directory: &Directory, options: &PeerOptions) {
         let wanted = |port: Port| {
             let places = directory.own_places(port == Port::Election).into_iter();
@@ -92,8 +94,9 @@ impl Listeners {
             .collect()
     }
 
-    /// Moves the listeners whose names resolve to other addresses now. Returns whether any has moved, and the failures.
-    /// The old ones stay open until every name has a listener, because DNS can be wrong or unavailable.
+    /// Moves the listeners whose names resolve to other addresses now. Returns whether any has
+    /// moved, and the failures. The old ones stay open until every name has a listener, because DNS
+    /// can be wrong or unavailable.
     pub(super) fn follow(&mut self, addresses: &[OwnAddress]) -> (bool, Vec<io::Error>) {
         let (mut has_moved, mut failed) = (false, Vec::new());
         for OwnAddress { port, place, found } in addresses {
@@ -108,7 +111,8 @@ impl Listeners {
             match self.open_at(*port, address) {
                 Ok(()) => {
                     tracing::warn!(
-                        "this server's address {place} now resolves to {address}; moving the {} port",
+                        "this server's address {place} now resolves to {address}; moving the {} \
+                         port",
                         port.name()
                     );
                     has_moved = true;
@@ -161,9 +165,11 @@ impl Listeners {
     pub fn iter(&self) -> impl Iterator<Item = (&(Port, SocketAddr), &TcpListener)> {
         self.0.iter()
     }
+
     pub fn get(&self, place: &(Port, SocketAddr)) -> Option<&TcpListener> {
         self.0.get(place)
     }
+
     pub fn has(&self, place: &(Port, SocketAddr)) -> bool {
         self.0.contains_key(place)
     }

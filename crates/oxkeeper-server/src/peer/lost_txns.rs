@@ -1,8 +1,9 @@
 //! Repairs a gap in the middle of a member's log with transactions from another member.
 //!
-//! The member with the gap queries each of the others in turn, on a separate connection to the election port, which is
-//! open even without a leader. They respond from their logs; ZooKeeper closes the connection.
-//! [`oxkeeper_storage::recovery::gap`] decides what may be written back, and where.
+//! The member with the gap queries each of the others in turn, on a separate connection to the
+//! election port, which is open even without a leader. They respond from their logs; ZooKeeper
+//! closes the connection. [`oxkeeper_storage::recovery::gap`] decides what may be written back, and
+//! where.
 
 use super::address::Place;
 use super::queries;
@@ -25,11 +26,12 @@ use std::net::SocketAddr;
 /// The backoff between rounds of requests.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(16);
+
 /// For connecting, and for each read or write.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Queries the other members until the gap is filled, then restarts the server. Returns if a leader replaces the files
-/// or the server stops.
+/// Queries the other members until the gap is filled, then restarts the server. Returns if a leader
+/// replaces the files or the server stops.
 pub fn fetch(shared: &Weak<PeerShared>, hole: &Hole) {
     let mut pause = PAUSE_MIN;
     while let Some(shared) = shared.upgrade() {
@@ -52,7 +54,8 @@ pub fn fetch(shared: &Weak<PeerShared>, hole: &Hole) {
                 Ok(Ok(true)) => {
                     let (after, before) = (hole.after, hole.before);
                     let message = format!(
-                        "the transactions between {after} and {before} are back in the log, recovered from server {}. Restarting",
+                        "the transactions between {after} and {before} are back in the log, \
+                         recovered from server {}. Restarting",
                         member.0
                     );
                     return shared
@@ -134,7 +137,8 @@ pub fn answer(
     after: Zxid,
     before: Zxid,
 ) {
-    // Release 0.1.1 polls with this range after a restore, and takes a closed connection for a veto.
+    // Release 0.1.1 polls with this range after a restore, and takes a closed connection for a
+    // veto.
     if (after, before) == (Zxid::NONE, Zxid::NONE) {
         return;
     }

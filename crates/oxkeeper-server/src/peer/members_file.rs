@@ -1,8 +1,9 @@
-//! Stores the membership next to zoo.cfg, in ZooKeeper's layout: the active one in `zoo.cfg.dynamic.<version>`, which zoo.cfg points to,
-//! and a proposed one in `zoo.cfg.dynamic.next`. A zoo.cfg that listed the members itself is saved as `zoo.cfg.bak`.
+//! Stores the membership next to zoo.cfg, in ZooKeeper's layout: the active one in
+//! `zoo.cfg.dynamic.<version>`, which zoo.cfg points to, and a proposed one in
+//! `zoo.cfg.dynamic.next`. A zoo.cfg that listed the members itself is saved as `zoo.cfg.bak`.
 //!
-//! These files decide what a quorum is after a restart. So they are written before the server logs or sends anything under the new
-//! membership, and a failed write stops the server.
+//! These files decide what a quorum is after a restart. So they are written before the server logs
+//! or sends anything under the new membership, and a failed write stops the server.
 
 use crate::util::supervisor::{FailureKind, Supervisor};
 use oxkeeper_config::rewrite::{self, StaticFile};
@@ -56,8 +57,9 @@ impl MembersFile {
     pub(crate) fn store(&self, members: &Members, supervisor: &Supervisor) {
         if let Err(error) = self.0.write(members) {
             let message = format!(
-                "cannot store the new membership: {error}. Stopping, because a restart with the old one could lose writes. \
-                 Make the directory of the configuration file writable or free space there, then restart the server"
+                "cannot store the new membership: {error}. Stopping, because a restart with the \
+                 old one could lose writes. Make the directory of the configuration file writable \
+                 or free space there, then restart the server"
             );
             supervisor.fail(FailureKind::Membership, message);
         }
@@ -85,7 +87,8 @@ impl MembershipStore for ConfigFiles {
                 .map_err(at(&next));
         };
         self.replace(&next, rewrite::dynamic_file(proposed, true).as_bytes())?;
-        // A restart reads the proposal only if zoo.cfg names a dynamic file. The first version of an unchanged membership needs none.
+        // A restart reads the proposal only if zoo.cfg names a dynamic file. The first version of
+        // an unchanged membership needs none.
         let changes_members = proposed.version().counter() != 0
             || !proposed.members().keys().eq(active.members().keys());
         if changes_members && !read(&config)?.1.has_dynamic_file().map_err(at(&config))? {
@@ -253,7 +256,9 @@ mod tests {
             Some(format!("{kept}{}", pointer("zoo.cfg.dynamic.100000000")))
         );
 
-        let next = "server.1=a:1:2:participant;127.0.0.1:2182\nserver.3=c:1:2:participant;0.0.0.0:2181\nversion=100000007";
+        let next = "server.1=a:1:2:participant;127.0.0.1:2182\n\
+                    server.3=c:1:2:participant;0.0.0.0:2181\n\
+                    version=100000007";
         write(&format!("{first}\nversion=100000000"), Some(next));
         assert_eq!(read("zoo.cfg.dynamic.next").as_deref(), Some(next));
         assert_eq!(read("zoo.cfg.dynamic.100000007"), None);

@@ -1,4 +1,5 @@
-//! Remembers the last packets of a quorum connection, and logs them when it ends (`messageTracker.*`).
+//! Remembers the last packets of a quorum connection, and logs them when it ends
+//! (`messageTracker.*`).
 
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::Mutex;

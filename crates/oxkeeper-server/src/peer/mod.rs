@@ -25,7 +25,8 @@
 //! | [`directory`] | The members' current addresses |
 //! | [`members_file`] | Stores the dynamic configuration |
 //!
-//! [`outputs::Peers`] executes the replica's outputs. Decisions about votes, epochs and history are made elsewhere.
+//! [`outputs::Peers`] executes the replica's outputs. Decisions about votes, epochs and history are
+//! made elsewhere.
 
 mod admission;
 mod batch;

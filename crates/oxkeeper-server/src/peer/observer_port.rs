@@ -1,5 +1,6 @@
-//! The listeners of `observerMasterPort`. As in ZooKeeper, they are open only while this server is a follower that serves, so
-//! observers are refused by other servers and a leader can share a host with its follower.
+//! The listeners of `observerMasterPort`. As in ZooKeeper, they are open only while this server is
+//! a follower that serves, so observers are refused by other servers and a leader can share a host
+//! with its follower.
 
 use super::address::{Place, listen_address};
 use super::listeners::{BACKLOG, BIND_PAUSE};
@@ -54,8 +55,8 @@ impl ObserverPort {
                 self.retry_at = Some(now + BIND_PAUSE);
                 if !is_retry {
                     tracing::error!(
-                        "cannot listen on observerMasterPort {place}: {error}. This follower serves no observers there until \
-                         the port is available"
+                        "cannot listen on observerMasterPort {place}: {error}. This follower \
+                         serves no observers there until the port is available"
                     );
                 }
             }

@@ -24,13 +24,15 @@ pub struct PeerOptions {
     pub bind_retries_max: Option<u32>,
     /// `cnxTimeout`: for a dial on the election port.
     pub election_connect_timeout: Duration,
-    /// For the greeting of an election connection, and for a response on it: `quorumCnxnTimeoutMs`, or `syncLimit` ticks.
+    /// For the greeting of an election connection, and for a response on it: `quorumCnxnTimeoutMs`,
+    /// or `syncLimit` ticks.
     pub greeting_timeout: Duration,
     /// `tcpKeepAlive`. It has no effect: election connections always use keep-alives.
     pub keep_alive: bool,
     /// `multiAddress.enabled`: greetings list all addresses.
     pub multi_address: bool,
-    /// `connectToLearnerMasterLimit`, or `initLimit`: the deadline for all attempts to reach the leader.
+    /// `connectToLearnerMasterLimit`, or `initLimit`: the deadline for all attempts to reach the
+    /// leader.
     pub leader_connect_limit: Duration,
     /// `initLimit`: how long a snapshot transfer may stall, on either side.
     pub snapshot_pause_max: Duration,
@@ -43,7 +45,8 @@ pub struct PeerOptions {
     pub learner_no_delay: bool,
     /// The maximum data length of a packet: `jute.maxbuffer` plus its extra size.
     pub packet_bytes_max: usize,
-    /// `snapshotSizeFactor`: how much log a learner may be sent, as a fraction of the newest snapshot's size.
+    /// `snapshotSizeFactor`: how much log a learner may be sent, as a fraction of the newest
+    /// snapshot's size.
     pub history_factor: f64,
     /// `None`: no TLS between servers.
     pub tls: Option<PeerTls>,
@@ -60,7 +63,8 @@ impl PeerOptions {
         self.greeting_timeout.max(SILENCE_LIMIT_MIN)
     }
 
-    /// Wraps an accepted socket in TLS, if configured. Host name verification accepts any member's host.
+    /// Wraps an accepted socket in TLS, if configured. Host name verification accepts any member's
+    /// host.
     pub fn protect_accepted(&self, socket: TcpStream, directory: &CurrentDirectory) -> TcpStream {
         let Some(tls) = &self.tls else { return socket };
         let hosts = if tls.context.options.client_names {
@@ -70,6 +74,7 @@ impl PeerOptions {
         };
         socket.secured(&tls.context, tls.plain_too, hosts)
     }
+
     /// Wraps an outgoing socket in TLS, if configured, without performing the handshake.
     pub fn protect_dialled(
         &self,
@@ -140,10 +145,16 @@ mod tests {
     use super::*;
     use oxkeeper_config::{Inputs, MainSource, ServerConfig};
 
-    /// The options of server 1, given the active membership and one proposed before the last shutdown.
+    /// The options of server 1, given the active membership and one proposed before the last
+    /// shutdown.
     fn options(more: &str, members: &str, proposed: &str) -> PeerOptions {
         let text = format!(
-            "dataDir=/data\nclientPort=1\ninitLimit=5\nsyncLimit=5\ndynamicConfigFile=/c/list\n{more}"
+            "dataDir=/data\n\
+             clientPort=1\n\
+             initLimit=5\n\
+             syncLimit=5\n\
+             dynamicConfigFile=/c/list\n\
+             {more}"
         );
         let main = MainSource::File {
             path: "zoo.cfg".into(),

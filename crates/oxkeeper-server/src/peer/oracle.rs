@@ -1,5 +1,5 @@
-//! Reads the file at `oraclePath`. It is read for each decision and never cached, so a process that was paused cannot act on an
-//! authorisation that has since been revoked.
+//! Reads the file at `oraclePath`. It is read for each decision and never cached, so a process that
+//! was paused cannot act on an authorisation that has since been revoked.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,8 @@ impl OracleFile {
                 ),
                 Err(error) => {
                     tracing::warn!(
-                        "oraclePath {path}: {error}. This server cannot serve alone until it reads 1"
+                        "oraclePath {path}: {error}. This server cannot serve alone until it \
+                         reads 1"
                     )
                 }
             }

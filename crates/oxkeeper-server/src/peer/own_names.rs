@@ -1,4 +1,5 @@
-//! Resolves this server's own host names periodically, so that its listeners can follow a change of its IP address.
+//! Resolves this server's own host names periodically, so that its listeners can follow a change of
+//! its IP address.
 
 use super::address::Place;
 use super::listeners::Port;
@@ -8,7 +9,8 @@ use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_machine::time::Instant;
 use std::net::SocketAddr;
 
-/// One of this server's addresses in the membership, and what it resolves to: nothing if the lookup failed.
+/// One of this server's addresses in the membership, and what it resolves to: nothing if the lookup
+/// failed.
 pub(super) struct OwnAddress {
     pub port: Port,
     pub place: Place,
@@ -51,7 +53,8 @@ impl OwnNames {
         }
     }
 
-    /// Resolves on a new thread, because lookups block. Returns false if there is nothing to resolve, or no thread.
+    /// Resolves on a new thread, because lookups block. Returns false if there is nothing to
+    /// resolve, or no thread.
     fn start(&self, shared: &Arc<PeerShared>) -> bool {
         let places = own_places(shared);
         let is_fixed = places.iter().all(|(_, place)| place.literal().is_some());

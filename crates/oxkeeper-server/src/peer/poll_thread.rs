@@ -1,5 +1,5 @@
-//! The `peers` thread: accepts on the election and quorum ports, and owns every election connection. It is mostly idle,
-//! since elections and new learners are rare.
+//! The `peers` thread: accepts on the election and quorum ports, and owns every election
+//! connection. It is mostly idle, since elections and new learners are rare.
 
 use super::election_mesh::Mesh;
 use super::learner_listener::Learners;
@@ -15,12 +15,16 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 
 pub const WAKER: usize = usize::MAX;
+
 /// The maximum number of events per poll.
 pub const EVENTS_MAX: usize = 256;
+
 /// Listener tokens count up from here, and connection tokens from 0.
 const LISTENERS: usize = usize::MAX / 2;
+
 /// The longest poll timeout.
 const POLL_TIMEOUT_MAX: Duration = Duration::from_secs(5);
+
 /// The pause after an accept fails, usually for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -28,7 +32,8 @@ pub struct PollThread {
     shared: Arc<PeerShared>,
     poll: Poll,
     listeners: Listeners,
-    /// The port and address of each listener, indexed by token minus [`LISTENERS`]; `None` once it is closed.
+    /// The port and address of each listener, indexed by token minus [`LISTENERS`]; `None` once it
+    /// is closed.
     tokens: Vec<Option<(Port, SocketAddr)>>,
     mesh: Mesh,
     learners: Learners,
@@ -121,7 +126,8 @@ impl PollThread {
             .map(|error| error.to_string());
         if let Some(error) = failure.as_ref().filter(|_| failure != self.move_failure) {
             tracing::warn!(
-                "cannot move to this server's current address {error}. Check its DNS record; trying again"
+                "cannot move to this server's current address {error}. Check its DNS record; \
+                 trying again"
             );
         }
         self.move_failure = failure;
@@ -272,7 +278,8 @@ fn accept_one(
                 ) => {}
             Err(error) => {
                 tracing::warn!(
-                    "cannot accept on the {port} port: {error}; check the limit of open files (ulimit -n)"
+                    "cannot accept on the {port} port: {error}; check the limit of open files \
+                     (ulimit -n)"
                 );
                 *retry_at = Some(Instant::now() + ACCEPT_PAUSE);
                 return None;

@@ -1,7 +1,9 @@
-//! Incident queries between members, each on a connection of its own to the election port, with the port's TLS and SASL.
+//! Incident queries between members, each on a connection of its own to the election port, with the
+//! port's TLS and SASL.
 //!
-//! The greeting is a request for lost transactions with the impossible range [`RANGE`]. The responder sends [`READY`], and then
-//! each side sends one frame of JSON. Older releases send something else or close the connection.
+//! The greeting is a request for lost transactions with the impossible range [`RANGE`]. The
+//! responder sends [`READY`], and then each side sends one frame of JSON. Older releases send
+//! something else or close the connection.
 
 use super::address::Place;
 use super::shared::PeerShared;
@@ -15,13 +17,16 @@ use oxkeeper_types::ServerId;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 
-/// A frozen member delays a command by this much. Clients ping after a third of their session timeout.
+/// A frozen member delays a command by this much. Clients ping after a third of their session
+/// timeout.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 const QUERY_BYTES_MAX: usize = 1 << 20;
+
 /// The sessions of some 300,000 connections.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
-/// Fails with [`ErrorKind::Unsupported`] if the member runs ZooKeeper or an older release, or has `incidentCommands=false`.
+/// Fails with [`ErrorKind::Unsupported`] if the member runs ZooKeeper or an older release, or has
+/// `incidentCommands=false`.
 pub(crate) fn query(shared: &PeerShared, member: ServerId, query: &[u8]) -> io::Result<Vec<u8>> {
     // ZooKeeper logs an error for each query, and its votes carry no status.
     if crate::util::lock::lock(&shared.server.history.member.opaque).contains(&member) {

@@ -1,8 +1,8 @@
 //! Holds a restored voter back until every voter has received the same snapshot.
 //!
-//! Otherwise the old leader would overwrite each restored member in turn. A waiting voter opens only its quorum port and
-//! dials the voters with higher IDs. The accepting side sends its offer first, so a connection that the dialler has
-//! already given up does not count.
+//! Otherwise the old leader would overwrite each restored member in turn. A waiting voter opens
+//! only its quorum port and dials the voters with higher IDs. The accepting side sends its offer
+//! first, so a connection that the dialler has already given up does not count.
 
 use super::PeerOptions;
 use super::address::{Place, listen_address};
@@ -21,7 +21,9 @@ use std::io::{self, Read, Write};
 
 /// Version 0.1.0 builds another tree from the same snapshot, so it must not take part.
 const MAGIC: i64 = i64::from_be_bytes(*b"OXKREST2");
-/// Lets a unified port tell plaintext from TLS. Too short to be a packet for a member that is still running.
+
+/// Lets a unified port tell plaintext from TLS. Too short to be a packet for a member that is still
+/// running.
 const PREFACE: [u8; 8] = [0; 8];
 const BACKLOG: i32 = 32;
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -96,7 +98,8 @@ impl<'a> RestoreBarrier<'a> {
         })
     }
 
-    /// One round of exchanges. Returns the highest epoch of all voters, or the reason to keep waiting.
+    /// One round of exchanges. Returns the highest epoch of all voters, or the reason to keep
+    /// waiting.
     pub fn poll(&mut self) -> Result<Epoch, String> {
         let incoming = self
             .listeners
@@ -120,15 +123,19 @@ impl<'a> RestoreBarrier<'a> {
                 Err(error) => tracing::debug!("no restore offer from a peer: {error}"),
             }
         }
-        self.offers.iter().try_fold(Epoch(0), |highest, (id, offer)| match offer {
-            Some([_, _, epoch, _, _, fingerprint @ ..]) if fingerprint[..] == self.own[5..] => {
-                Ok(highest.max(Epoch(*epoch)))
-            }
-            Some(_) => Err(format!("server {} has received a different snapshot", id.0)),
-            None => {
-                Err(format!("server {} has not received the snapshot, is unreachable or runs an older version", id.0))
-            }
-        })
+        self.offers
+            .iter()
+            .try_fold(Epoch(0), |highest, (id, offer)| match offer {
+                Some([_, _, epoch, _, _, fingerprint @ ..]) if fingerprint[..] == self.own[5..] => {
+                    Ok(highest.max(Epoch(*epoch)))
+                }
+                Some(_) => Err(format!("server {} has received a different snapshot", id.0)),
+                None => Err(format!(
+                    "server {} has not received the snapshot, is unreachable or runs an older \
+                     version",
+                    id.0
+                )),
+            })
     }
 
     /// The latest history of any voter. Voters differ if one has lost its files.

@@ -1,4 +1,5 @@
-//! Records this member's view of elections and membership changes in the journal. `admin::incident` combines all members' views.
+//! Records this member's view of elections and membership changes in the journal. `admin::incident`
+//! combines all members' views.
 
 use super::shared::PeerShared;
 use crate::observability::journal::{Event, Kind};

@@ -1,7 +1,9 @@
-//! Receives the raw stream after a SNAP packet, building a tree and writing a file at the same time.
+//! Receives the raw stream after a SNAP packet, building a tree and writing a file at the same
+//! time.
 //!
-//! The file keeps a temporary name until the disk thread installs it. Zab decides whether that happens.
-//! If the tree does not fit alongside the old one, only its outline is built, and the disk thread loads the file.
+//! The file keeps a temporary name until the disk thread installs it. Zab decides whether that
+//! happens. If the tree does not fit alongside the old one, only its outline is built, and the disk
+//! thread loads the file.
 
 #[doc(hidden)]
 pub use crate::shared::history::ReceivedSnapshot;
@@ -23,7 +25,8 @@ pub struct SnapshotReceiver {
 /// The signature is a jute string.
 const SIGNATURE_BYTES: usize = 4 + SNAP_SIGNATURE.len();
 
-/// Nothing has been acknowledged yet, so closing the connection is enough. But the fault is local, and the operator must see it.
+/// Nothing has been acknowledged yet, so closing the connection is enough. But the fault is local,
+/// and the operator must see it.
 fn write_failed(error: impl std::fmt::Display) -> String {
     tracing::error!("this server cannot join the ensemble until it can write a snapshot: {error}");
     "the leader's snapshot cannot be written".to_owned()
@@ -109,7 +112,8 @@ impl SnapshotReceiver {
         {
             let got = String::from_utf8_lossy(text);
             return Err(format!(
-                "Missing signature behind the leader's snapshot: expected {SNAP_SIGNATURE}, got {got:?}"
+                "Missing signature behind the leader's snapshot: expected {SNAP_SIGNATURE}, got \
+                 {got:?}"
             ));
         }
         let loaded = self

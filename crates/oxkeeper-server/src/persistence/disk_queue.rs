@@ -18,10 +18,11 @@ pub enum DiskRequest {
     Install(Box<ReceivedSnapshot>),
 }
 
-/// The disk thread's input. It never blocks the core, which must keep handling timers and disk results, so the bound is
-/// upstream: above `DISK_BYTES_MAX` of unsynced transactions, the server reads neither client writes nor its leader
-/// ([`crate::shared::history::Backlog`]). Requests that were already on their way to the core come on top. An ensemble member
-/// whose disk does not respond for `syncLimit` also gives up its role, and then receives nothing.
+/// The disk thread's input. It never blocks the core, which must keep handling timers and disk
+/// results, so the bound is upstream: above `DISK_BYTES_MAX` of unsynced transactions, the server
+/// reads neither client writes nor its leader ([`crate::shared::history::Backlog`]). Requests that
+/// were already on their way to the core come on top. An ensemble member whose disk does not
+/// respond for `syncLimit` also gives up its role, and then receives nothing.
 #[derive(Default)]
 pub struct DiskQueue {
     waiting: Mutex<Waiting>,
@@ -176,7 +177,8 @@ impl DiskQueue {
         self.wake.notify_one();
     }
 
-    /// The next batch, or `None` if the queue is stopped and empty. `synced` is when the previous batch was synced.
+    /// The next batch, or `None` if the queue is stopped and empty. `synced` is when the previous
+    /// batch was synced.
     pub(super) fn take(
         &self,
         batching: &Batching,
@@ -196,8 +198,8 @@ impl DiskQueue {
         if waiting.requests.is_empty() {
             return woken.then(Vec::new);
         }
-        // As in ZooKeeper's `SyncRequestProcessor`: wait until the batch is full, the delay is over, or nothing arrives for one
-        // poll interval. Both times are 0 by default.
+        // As in ZooKeeper's `SyncRequestProcessor`: wait until the batch is full, the delay is
+        // over, or nothing arrives for one poll interval. Both times are 0 by default.
         while waiting.requests.len() < batch_max && !waiting.stopped {
             let timeout = batching
                 .delay
@@ -238,6 +240,7 @@ mod tests {
         queue.put(&mut vec![Persist::RollLog; requests], &mut VecDeque::new());
         queue
     }
+
     fn batching(transactions_max: usize, delay: Duration, poll: Duration) -> Batching {
         Batching {
             transactions_max,
@@ -245,6 +248,7 @@ mod tests {
             poll,
         }
     }
+
     fn taken(queue: &DiskQueue, batching: &Batching, synced: Instant) -> usize {
         queue
             .take(batching, synced, &DiskMetrics::default())

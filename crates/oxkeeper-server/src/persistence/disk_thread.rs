@@ -1,7 +1,9 @@
-//! The disk thread: writes everything that is queued, syncs once, and reports its progress to the core. A failed write or sync
-//! halts the server, because the disk's content is then unknown and nothing may be acknowledged.
+//! The disk thread: writes everything that is queued, syncs once, and reports its progress to the
+//! core. A failed write or sync halts the server, because the disk's content is then unknown and
+//! nothing may be acknowledged.
 //!
-//! In an ensemble it also replaces the history: it truncates the log and recovers the rest, or installs a leader's snapshot.
+//! In an ensemble it also replaces the history: it truncates the log and recovers the rest, or
+//! installs a leader's snapshot.
 
 #[doc(hidden)]
 #[allow(deprecated)]
@@ -118,7 +120,8 @@ impl DiskThread {
         }
     }
 
-    /// Call this before any request but an append or a roll, so that an older update cannot overwrite what it records.
+    /// Call this before any request but an append or a roll, so that an older update cannot
+    /// overwrite what it records.
     fn flush_metadata(&self) -> Result<(), Halted> {
         self.queue.metadata.flush();
         self.check_running()
@@ -185,7 +188,8 @@ impl DiskThread {
 
     fn write_failed(&self, error: &StorageError) -> Halted {
         let message = format!(
-            "the transaction log cannot be written, so the server stops. No acknowledged write is lost. Cause: {error}"
+            "the transaction log cannot be written, so the server stops. No acknowledged write is \
+             lost. Cause: {error}"
         );
         self.fail(FailureKind::Disk, message)
     }
@@ -213,8 +217,8 @@ impl DiskThread {
         )
     }
 
-    /// Syncs and reports once per batch. A large batch is split, so that a slow disk is not mistaken for an unresponsive one.
-    /// Returns the last part, if it held only transactions.
+    /// Syncs and reports once per batch. A large batch is split, so that a slow disk is not
+    /// mistaken for an unresponsive one. Returns the last part, if it held only transactions.
     fn persist(&mut self, batch: &mut Vec<Persist>) -> Result<Option<Synced>, Halted> {
         // A roll waits for the end of its batch, which would otherwise have to sync two files.
         let count = batch.len();
@@ -308,7 +312,8 @@ impl DiskThread {
             .store(self.persister.last().0, Release);
     }
 
-    /// Truncates the log to the leader's history, and rebuilds the tree from the rest (QP040, QP057).
+    /// Truncates the log to the leader's history, and rebuilds the tree from the rest (QP040,
+    /// QP057).
     fn truncate(&mut self, request: Persist) -> Result<(), Halted> {
         let Persist::TruncateLog { zxid } = request else {
             unreachable!("not a truncation request")
@@ -349,7 +354,8 @@ impl DiskThread {
         Ok(())
     }
 
-    /// Waits until the core has freed the tree. From then on, this thread must either replace it or end the server.
+    /// Waits until the core has freed the tree. From then on, this thread must either replace it or
+    /// end the server.
     fn drop_tree(&self, source: &str) -> Result<(), Halted> {
         tracing::info!(
             "there is no memory for two trees; dropping the old one before loading {source}"
@@ -469,6 +475,7 @@ impl SyncObserver for SlowSyncs {
     fn sync_begins(&mut self, _: &Path) {
         self.began = Instant::now();
     }
+
     fn sync_ended(&mut self, _: &Path, file_bytes: u64) {
         let took = self.began.elapsed();
         let took_ms = took.as_millis();
@@ -513,15 +520,21 @@ mod tests {
         fn enabled(&self, _: &tracing::Metadata<'_>) -> bool {
             true
         }
+
         fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
             span::Id::from_u64(1)
         }
+
         fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+
         fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+
         fn event(&self, event: &tracing::Event<'_>) {
             event.record(&mut self.clone());
         }
+
         fn enter(&self, _: &span::Id) {}
+
         fn exit(&self, _: &span::Id) {}
     }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 /// With faster syncs, clients take about as long to return as a second sync would.
 const SLOW_SYNC: Duration = Duration::from_millis(1);
 const WAIT_MAX: Duration = Duration::from_millis(10);
+
 /// The sync time of a larger batch includes its transfer, which merging does not save.
 const SMALL_BATCH_BYTES: usize = 64 << 10;
 
@@ -17,6 +18,7 @@ const SMALL_BATCH_BYTES: usize = 64 << 10;
 const FAILURE_COST: u32 = 2;
 const CREDIT_MAX: u32 = 8;
 const RETRY_CREDIT: u32 = 3;
+
 /// Without credit, waiting is tried again after about this many times the writes in flight.
 const RETRY_ROUNDS: usize = 32;
 
@@ -81,7 +83,8 @@ impl GroupCommit {
         })
     }
 
-    /// The wait after `synced` has ended with `queued` transactions. Without any, it delayed nothing.
+    /// The wait after `synced` has ended with `queued` transactions. Without any, it delayed
+    /// nothing.
     pub fn on_waited(&mut self, synced: &Synced, waited: Duration, queued: usize) {
         if queued == 0 {
             return;

@@ -51,7 +51,8 @@ pub(super) fn bind_new_log(server: &StorageContext) -> StorageResult<()> {
     change(server, |_| {})
 }
 
-/// Call it before writing the snapshot at `zxid`, and without the lock on the files, which a purge may need meanwhile.
+/// Call it before writing the snapshot at `zxid`, and without the lock on the files, which a purge
+/// may need meanwhile.
 pub(super) fn before_snapshot(server: &StorageContext, zxid: Zxid) -> StorageResult<()> {
     if server.history.synced.load(SeqCst) >= zxid.0 {
         // The snapshot lets a purge remove older logs, so none of them may remain the anchor.
@@ -95,7 +96,8 @@ mod tests {
     use oxkeeper_types::persist::Persist;
     use oxkeeper_types::{Epoch, SessionId};
 
-    /// Restarts a member whose snapshot is ahead of its log. Returns whether it has kept its directory ID.
+    /// Restarts a member whose snapshot is ahead of its log. Returns whether it has kept its
+    /// directory ID.
     fn keeps_its_record(is_own_snapshot: bool) -> bool {
         let main = MainSource::File {
             path: "test.cfg".into(),

@@ -1,5 +1,5 @@
-//! The metadata thread: records the log's progress in `.lastSynced` and `.history`. Each file takes two syncs, and recovery
-//! accepts a log that is ahead of both, so no write waits for them.
+//! The metadata thread: records the log's progress in `.lastSynced` and `.history`. Each file takes
+//! two syncs, and recovery accepts a log that is ahead of both, so no write waits for them.
 
 use super::history_file;
 use crate::shared::history::StorageContext;
@@ -50,7 +50,8 @@ impl MetadataQueue {
         self.changed.notify_all();
     }
 
-    /// Completes the previous update and waits for the next. Returns `None` once the queue is stopped.
+    /// Completes the previous update and waits for the next. Returns `None` once the queue is
+    /// stopped.
     fn take(&self) -> Option<Update> {
         let mut state = lock(&self.state);
         state.is_writing = false;
@@ -76,7 +77,8 @@ pub(super) fn run(queue: &MetadataQueue, server: &StorageContext, supervisor: &S
             && let Err(error) = last_synced.write(&*server.disk, &server.files.dirs)
         {
             let message = format!(
-                ".lastSynced cannot be written, so the server stops. No acknowledged write is lost. Cause: {error}"
+                ".lastSynced cannot be written, so the server stops. No acknowledged write is \
+                 lost. Cause: {error}"
             );
             supervisor.fail(FailureKind::Disk, message);
         }
@@ -84,7 +86,8 @@ pub(super) fn run(queue: &MetadataQueue, server: &StorageContext, supervisor: &S
             return;
         }
 
-        // Logging must go on if only `dataDir` fails. The previous anchor holds until its log is purged.
+        // Logging must go on if only `dataDir` fails. The previous anchor holds until its log is
+        // purged.
         if let Err(error) = history_file::bind_new_log(server) {
             tracing::warn!("cannot record the new transaction log in .history: {error}");
         }

@@ -83,7 +83,8 @@ pub(crate) fn load_and_classify(
     let (replayed, snapshot_wanted) = (report.log.transactions, report.snapshot_wanted);
     let took = start.elapsed();
     tracing::info!(
-        "recovered {} nodes, {} sessions at zxid {last} in {} ms, replaying {replayed} transactions",
+        "recovered {} nodes, {} sessions at zxid {last} in {} ms, replaying {replayed} \
+         transactions",
         tree.node_count(),
         tree.sessions().len(),
         took.as_millis(),
@@ -150,7 +151,8 @@ fn load_history(
             dirs.logs.display()
         );
     }
-    // A degraded member's files may be those of another volume for the moment, so it leaves the record as it is.
+    // A degraded member's files may be those of another volume for the moment, so it leaves the
+    // record as it is.
     let is_degraded = recovered.report.wound.is_some();
     let mut matching = if is_degraded {
         stored.clone()
@@ -194,7 +196,8 @@ fn log_manual_recovery(disk: &Arc<dyn Disk>, files: &FileOptions, state: DataSta
     match last {
         Ok(Zxid::NONE) => {
             tracing::warn!(
-                "this server has no data and db.autocreate=false; restore a backup if no leader is elected"
+                "this server has no data and db.autocreate=false; restore a backup if no leader \
+                 is elected"
             )
         }
         Ok(last) => tracing::warn!(

@@ -22,7 +22,8 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Changes no file. Without a `snapshot`, the log is about to be truncated to `new_last`. An outline comes with its `file`.
+    /// Changes no file. Without a `snapshot`, the log is about to be truncated to `new_last`. An
+    /// outline comes with its `file`.
     pub fn new(
         server: &StorageContext,
         snapshot: Option<&Tree>,
@@ -102,8 +103,8 @@ fn keep_copy(server: &StorageContext, plan: &Plan) -> StorageResult<()> {
             format!("transactions after zxid {shared}")
         };
         tracing::warn!(
-            "the leader's history replaces this server's {what}, which may include committed writes. A copy is in {copy}; \
-             delete it when you no longer need it"
+            "the leader's history replaces this server's {what}, which may include committed \
+             writes. A copy is in {copy}; delete it when you no longer need it"
         );
     }
     Ok(())

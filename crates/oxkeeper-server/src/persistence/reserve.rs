@@ -1,8 +1,10 @@
-//! Space that the server holds in each of its directories, for a [`Disk`] that draws on it when a volume is full.
+//! Space that the server holds in each of its directories, for a [`Disk`] that draws on it when a
+//! volume is full.
 //!
-//! The reserve is an unlinked file, so no other program can take it, no backup copies it, and it is freed when the
-//! process ends. A few empty ones hold inodes. Each directory has its own, because project quotas can make one file
-//! system act as two. No call reports a user's or a subvolume's quota, so it is learnt from the first write that exceeds it.
+//! The reserve is an unlinked file, so no other program can take it, no backup copies it, and it is
+//! freed when the process ends. A few empty ones hold inodes. Each directory has its own, because
+//! project quotas can make one file system act as two. No call reports a user's or a subvolume's
+//! quota, so it is learnt from the first write that exceeds it.
 
 use crate::shared::space::SpaceState;
 use crate::util::lock::lock;
@@ -18,6 +20,7 @@ use std::path::{Path, PathBuf};
 const FILE_NAME: &str = ".reserve.tmp";
 const SPARE_INODES: usize = 6;
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+
 /// A probe doubles what it adds to the quota, within this range.
 const PROBE_STEPS: std::ops::RangeInclusive<u64> = 1 << 20..=1 << 30;
 
@@ -87,7 +90,8 @@ pub(crate) struct Measurement {
 /// The kind of write, which decides how much of the reserve it may use.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Writer {
-    /// The log may use the whole reserve, and then waits. Zab sees a stalled disk, so a member leaves the quorum.
+    /// The log may use the whole reserve, and then waits. Zab sees a stalled disk, so a member
+    /// leaves the quorum.
     Log,
     /// Snapshots leave part of the reserve to the log, and then fail.
     Snapshots,
@@ -164,8 +168,8 @@ impl Reserves {
             is_doubtful && held.create_failure.is_none() && self.disk.reports_no_inodes(dir);
     }
 
-    /// Reserves `wanted` bytes in `dir`, but at most `growth_max` more. On failure, or on a file system without `fallocate`,
-    /// the reserve keeps its size.
+    /// Reserves `wanted` bytes in `dir`, but at most `growth_max` more. On failure, or on a file
+    /// system without `fallocate`, the reserve keeps its size.
     pub fn hold(&self, dir: &Path, wanted: u64, growth_max: u64) {
         let mut all = lock(&self.held);
         let Some(held) = all.get_mut(dir) else { return };
@@ -215,8 +219,9 @@ impl Reserves {
         drop(lock(&self.held));
     }
 
-    /// Frees what a write to `path` has lacked: an inode if `bytes` is 0, or else only about `bytes`, because another program may
-    /// take whatever is left over. Returns whether it has freed anything.
+    /// Frees what a write to `path` has lacked: an inode if `bytes` is 0, or else only about
+    /// `bytes`, because another program may take whatever is left over. Returns whether it has
+    /// freed anything.
     pub(super) fn release(
         &self,
         path: &Path,

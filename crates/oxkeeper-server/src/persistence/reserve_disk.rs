@@ -1,7 +1,9 @@
-//! A [`Disk`] that draws on the [reserve](super::reserve) when a volume is full, and then waits for space.
+//! A [`Disk`] that draws on the [reserve](super::reserve) when a volume is full, and then waits for
+//! space.
 //!
-//! Only operations that are safe to repeat are retried. A sync alone never is, because a failed one may drop the data and
-//! let the next succeed. A durable write is, if nothing else is unsynced, because it writes all that data again.
+//! Only operations that are safe to repeat are retried. A sync alone never is, because a failed one
+//! may drop the data and let the next succeed. A durable write is, if nothing else is unsynced,
+//! because it writes all that data again.
 
 use super::reserve::{Reserves, Writer};
 use oxkeeper_machine::sync::Arc;
@@ -15,7 +17,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Releasing may not help, as when only metadata space is short, while the space thread keeps refilling the reserve.
+
+/// Releasing may not help, as when only metadata space is short, while the space thread keeps
+/// refilling the reserve.
 const RELEASES_MAX: usize = 512;
 
 impl Reserves {
@@ -79,8 +83,9 @@ impl ReserveDisk {
             if stalled.is_none() {
                 stalled = Some(state.stalled());
                 tracing::error!(
-                    "cannot write {}: {error}, and the reserve is used up. This server acknowledges nothing until there \
-                     is space. Run `oxkeeper cleanup`, remove other files or grow the volume",
+                    "cannot write {}: {error}, and the reserve is used up. This server \
+                     acknowledges nothing until there is space. Run `oxkeeper cleanup`, remove \
+                     other files or grow the volume",
                     path.display()
                 );
             }
@@ -109,43 +114,56 @@ impl Disk for ReserveDisk {
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.writable(path, || self.inner().create(path))
     }
+
     fn create_direct(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.writable(path, || self.inner().create_direct(path))
     }
+
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         // Opening another user's file copies and syncs it, so it is not retried.
         self.inner().open(path)
     }
+
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.inner().open_read(path)
     }
+
     fn open_cold(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.inner().open_cold(path)
     }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.retry(to, 0, || self.inner().rename(from, to))
     }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.inner().remove(path)
     }
+
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.retry(to, 0, || self.inner().link(from, to))
     }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         self.inner().list(dir)
     }
+
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         self.retry(dir, 0, || self.inner().create_dir_all(dir))
     }
+
     fn is_dir(&self, path: &Path) -> bool {
         self.inner().is_dir(path)
     }
+
     fn exists(&self, path: &Path) -> bool {
         self.inner().exists(path)
     }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.inner().sync_dir(dir)
     }
+
     fn space(&self, dir: &Path) -> Option<Space> {
         self.inner().space(dir)
     }
@@ -155,14 +173,15 @@ struct ReserveFile {
     file: Box<dyn DiskFile>,
     path: PathBuf,
     disk: ReserveDisk,
-    /// The end of the last claim. The log writes zeros ahead, so most of its writes need no new one.
+    /// The end of the last claim. The log writes zeros ahead, so most of its writes need no new
+    /// one.
     claimed: AtomicU64,
     is_unsynced: AtomicBool,
 }
 
 impl ReserveFile {
-    /// Allocates the range. If `fallocate` is unsupported or fails for another reason than space, this only checks the
-    /// free space and leaves errors for the write to report.
+    /// Allocates the range. If `fallocate` is unsupported or fails for another reason than space,
+    /// this only checks the free space and leaves errors for the write to report.
     fn claim(&self, offset: u64, bytes: u64) -> io::Result<()> {
         match self.file.reserve(offset, bytes) {
             Err(error) if !is_out_of_space(&error) => match self.disk.space_for(&self.path) {
@@ -178,12 +197,14 @@ impl DiskFile for ReserveFile {
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         self.file.read_at(offset, into)
     }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.is_unsynced.store(true, Relaxed);
         self.disk.retry(&self.path, bytes.len() as u64, || {
             self.file.write_at(offset, bytes)
         })
     }
+
     fn write_durable_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let length = bytes.len() as u64;
         if offset + length > self.claimed.load(Relaxed) {
@@ -200,22 +221,27 @@ impl DiskFile for ReserveFile {
         };
         result.inspect(|()| self.is_unsynced.store(false, Relaxed))
     }
+
     fn sync_data(&self) -> io::Result<()> {
         self.file
             .sync_data()
             .inspect(|()| self.is_unsynced.store(false, Relaxed))
     }
+
     fn set_length(&self, length: u64) -> io::Result<()> {
         self.claimed.fetch_min(length, Relaxed);
         self.disk
             .retry(&self.path, 0, || self.file.set_length(length))
     }
+
     fn allocate(&self, length: u64) -> io::Result<()> {
         self.file.allocate(length)
     }
+
     fn reserve(&self, offset: u64, bytes: u64) -> io::Result<()> {
         self.file.reserve(offset, bytes)
     }
+
     fn length(&self) -> io::Result<u64> {
         self.file.length()
     }

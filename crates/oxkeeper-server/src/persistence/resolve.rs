@@ -1,4 +1,5 @@
-//! The server's side of `oxkeeper resolve`: notices a request, restarts, and applies it before recovery.
+//! The server's side of `oxkeeper resolve`: notices a request, restarts, and applies it before
+//! recovery.
 
 use crate::shared::core_queue::{CoreEvent, CoreQueue};
 use crate::shared::options::FileOptions;
@@ -33,11 +34,13 @@ pub(crate) fn admit(
             Some(true) => return Ok(()),
             Some(false) => "this server is serving, and the other voters are no quorum without it",
             None => {
-                "this server is serving, and cannot tell whether the other voters are a quorum without it"
+                "this server is serving, and cannot tell whether the other voters are a quorum \
+                 without it"
             }
         },
         _ => {
-            "this server is serving with a quorum, so its history has already won. Use --discard on members that differ"
+            "this server is serving with a quorum, so its history has already won. Use --discard \
+             on members that differ"
         }
     };
     Err(format!("{reason}. Nothing was changed"))

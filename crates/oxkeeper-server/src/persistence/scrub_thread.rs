@@ -1,5 +1,6 @@
-//! Slowly verifies old logs and snapshots in the background (`scrubRateInKb`), to find corruption while the tree in
-//! memory is still a good copy. If recovery would need a corrupt file, it requests a snapshot to supersede that file.
+//! Slowly verifies old logs and snapshots in the background (`scrubRateInKb`), to find corruption
+//! while the tree in memory is still a good copy. If recovery would need a corrupt file, it
+//! requests a snapshot to supersede that file.
 
 use crate::observability::metrics::Metrics;
 use crate::shared::core_queue::{CoreEvent, CoreQueue};
@@ -17,6 +18,7 @@ use std::path::PathBuf;
 /// The minimum time between the starts of two passes, and the delay before the first.
 const ROUND_MIN: Duration = Duration::from_secs(3600);
 const FIRST_DELAY: Duration = Duration::from_secs(60);
+
 /// Bounds the time to notice that the server has stopped.
 const SLEEP_MAX: Duration = Duration::from_millis(500);
 

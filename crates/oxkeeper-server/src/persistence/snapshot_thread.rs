@@ -1,8 +1,9 @@
-//! The snapshot thread: writes frozen images of the tree, one at a time while writes continue, and purges old files. It
-//! holds the read lock only while it serialises one piece of an image.
+//! The snapshot thread: writes frozen images of the tree, one at a time while writes continue, and
+//! purges old files. It holds the read lock only while it serialises one piece of an image.
 //!
-//! While the log is being written, the thread syncs each piece and then pauses for as long as the piece took. A write therefore
-//! never waits behind more than one piece, and the pace adapts to the disk. It does not pause while saved nodes pile up.
+//! While the log is being written, the thread syncs each piece and then pauses for as long as the
+//! piece took. A write therefore never waits behind more than one piece, and the pace adapts to the
+//! disk. It does not pause while saved nodes pile up.
 
 use crate::observability::metrics::{CoreMetrics, Metrics, bump};
 use crate::shared::core_queue::{CoreEvent, CoreQueue};
@@ -23,8 +24,10 @@ use std::path::PathBuf;
 
 /// The longest wait for a job.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
+
 /// The longest pause between two pieces.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
+
 /// The log counts as being written for this long after a sync.
 const LOG_ACTIVITY: Duration = Duration::from_secs(1);
 
@@ -66,7 +69,8 @@ pub fn run(
             Ok(job) => {
                 let zxid = write(&server, serving, &core, &metrics.core, &job);
                 core.put_one(CoreEvent::Input(Input::SnapshotDone { zxid }));
-                // After the event, because the core drops snapshot requests while it considers one to be in progress.
+                // After the event, because the core drops snapshot requests while it considers one
+                // to be in progress.
                 server
                     .history
                     .last_snapshot
@@ -82,8 +86,8 @@ pub fn run(
     }
 }
 
-/// Schedules a purge at start-up and then once per interval, like ZooKeeper's `DatadirCleanupManager`. Times are
-/// relative to the server's start.
+/// Schedules a purge at start-up and then once per interval, like ZooKeeper's
+/// `DatadirCleanupManager`. Times are relative to the server's start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PurgeTimer {
     /// `None`: never.
@@ -98,13 +102,16 @@ impl PurgeTimer {
             next: Duration::ZERO,
         }
     }
+
     /// How long the thread may sleep.
     pub fn wait(&self, now: Duration) -> Duration {
         self.interval
             .map_or(Duration::MAX, |_| self.next.saturating_sub(now))
             .min(WAIT_MAX)
     }
-    /// Whether a purge is due. If so, schedules the next at a multiple of the interval, skipping any that were missed.
+
+    /// Whether a purge is due. If so, schedules the next at a multiple of the interval, skipping
+    /// any that were missed.
     pub fn is_due(&mut self, now: Duration) -> bool {
         let Some(interval) = self.interval.filter(|_| now >= self.next) else {
             return false;
@@ -145,7 +152,8 @@ fn write(
         Err(error) => {
             bump(&metrics.snapshot_errors, 1);
             tracing::error!(
-                "no snapshot was written; the next one is tried after snapCount transactions. {error}"
+                "no snapshot was written; the next one is tried after snapCount transactions. \
+                 {error}"
             );
             None
         }

@@ -1,5 +1,6 @@
-//! The space thread: measures the volumes, maintains the reserves, decides when the disk is full, and with autopurge
-//! frees space before it is. `docs/guide/disk-space.md` lists the thresholds. It also polls for `oxkeeper resolve`.
+//! The space thread: measures the volumes, maintains the reserves, decides when the disk is full,
+//! and with autopurge frees space before it is. `docs/guide/disk-space.md` lists the thresholds. It
+//! also polls for `oxkeeper resolve`.
 
 use crate::persistence::reserve::{Measurement, Reserves};
 use crate::persistence::resolve;
@@ -23,12 +24,15 @@ use std::io;
 use std::path::Path;
 
 const INTERVAL: Duration = Duration::from_millis(250);
+
 /// The pause after a failed purge or snapshot.
 const BACKOFF: Duration = Duration::from_secs(10);
+
 /// Autopurge acts this many margins before the disk is full.
 const LOW_MARGINS: u64 = 5;
 
-/// Makes `persister` write through the disk of `storage`. Does nothing if the disk does not report its size.
+/// Makes `persister` write through the disk of `storage`. Does nothing if the disk does not report
+/// its size.
 pub(crate) fn start(
     server: Arc<ServerState>,
     storage: StorageContext,
@@ -76,7 +80,8 @@ struct Monitor {
     is_full: bool,
     /// The expected size of the next snapshot.
     snapshot_bytes: u64,
-    /// Corrects the estimate for compression and ACLs, by the snapshot after `calibrated` finished ones.
+    /// Corrects the estimate for compression and ACLs, by the snapshot after `calibrated` finished
+    /// ones.
     scale: f64,
     calibrated: Option<u64>,
     /// When a snapshot was last requested, and how many had finished by then.
@@ -106,7 +111,8 @@ impl Volume {
         }
     }
 
-    /// What small writes may take of a full disk. Half of the reserve remains for deletes and session changes.
+    /// What small writes may take of a full disk. Half of the reserve remains for deletes and
+    /// session changes.
     fn write_reserve(&self) -> u64 {
         let half = self.space.reserve() / 2;
         self.available.saturating_sub(half).min(half)
@@ -163,7 +169,8 @@ impl Monitor {
             if previous.is_some()
                 && newest.zxid.0 == self.storage.history.last_snapshot.load(SeqCst)
             {
-                // A small tree's snapshot is mostly headers, which must not be scaled up as it grows.
+                // A small tree's snapshot is mostly headers, which must not be scaled up as it
+                // grows.
                 self.scale = scale.min(2.0);
             } else if previous.is_none() && newest.compression != Compression::None {
                 self.scale = scale.min(1.0);
@@ -264,18 +271,21 @@ impl Monitor {
             .iter()
             .map(|(key, _, volume)| (*key, volume.space.free))
             .collect();
-        // Hysteresis: resuming needs more free space than stopping, so that the state does not flap.
+        // Hysteresis: resuming needs more free space than stopping, so that the state does not
+        // flap.
         let is_short =
             |volume: &Volume| volume.room() <= if self.is_full { volume.margin / 2 } else { 0 };
         let short = volumes.into_iter().find(|(.., volume)| is_short(volume));
         let was_short = std::mem::replace(&mut self.is_full, short.is_some());
-        // The replica's budget only catches bursts. With some slack, a measurement usually stops the writes first.
+        // The replica's budget only catches bursts. With some slack, a measurement usually stops
+        // the writes first.
         let room = if self.is_full {
             0
         } else {
             log.room() + log.margin / 4
         };
-        // A purge cannot free the newest log, so it stays within a margin even while an unseen quota seems far away.
+        // A purge cannot free the newest log, so it stays within a margin even while an unseen
+        // quota seems far away.
         if written >= self.roll.1 + self.roll.0 {
             let used = self.reserves.disk.used_bytes(&dirs.logs);
             self.roll = (
@@ -301,7 +311,8 @@ impl Monitor {
         was_full != state.is_full()
     }
 
-    /// Purges if autopurge is on. A full server writes a snapshot even without it, so that `cleanup` can remove the logs.
+    /// Purges if autopurge is on. A full server writes a snapshot even without it, so that
+    /// `cleanup` can remove the logs.
     fn reclaim(&mut self) -> StorageResult<()> {
         let StorageContext {
             disk,
@@ -375,7 +386,8 @@ impl Monitor {
         })
     }
 
-    /// Repeats a request at once only after a snapshot has succeeded. A member without a leader postpones it.
+    /// Repeats a request at once only after a snapshot has succeeded. A member without a leader
+    /// postpones it.
     fn request_snapshot(&mut self) {
         let history = &self.storage.history;
         let finished = history.snapshots_finished.load(SeqCst);
@@ -398,7 +410,8 @@ fn log_full(dir: &Path, volume: Volume) {
     );
     let detail = match volume.can_create {
         true => format!(
-            "{left} KiB are left, and {needed} KiB are needed for the next snapshot, deletes and session changes"
+            "{left} KiB are left, and {needed} KiB are needed for the next snapshot, deletes and \
+             session changes"
         ),
         false => "no file can be created".to_owned(),
     };
@@ -409,6 +422,7 @@ fn log_full(dir: &Path, volume: Volume) {
     };
     let (dir, cause) = (dir.display(), volume.lack.suffix());
     tracing::error!(
-        "the disk of {dir} is full{cause}: {detail}. Run `oxkeeper cleanup`, remove other files or {remedy}"
+        "the disk of {dir} is full{cause}: {detail}. Run `oxkeeper cleanup`, remove other files \
+         or {remedy}"
     );
 }

@@ -1,4 +1,5 @@
-//! Settings that only this crate reads. New settings go here, with a default that turns their feature off.
+//! Settings that only this crate reads. New settings go here, with a default that turns their
+//! feature off.
 
 use super::optional::OptionalFeatures;
 use super::topology::Topology;

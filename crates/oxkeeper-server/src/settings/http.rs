@@ -12,7 +12,8 @@ use std::time::Duration;
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 
 impl HttpOptions {
-    /// `jvm_properties` are the `-D` options, which `system_properties` reports. Fails if HTTPS cannot be set up as configured.
+    /// `jvm_properties` are the `-D` options, which `system_properties` reports. Fails if HTTPS
+    /// cannot be set up as configured.
     pub fn new(
         config: &ServerConfig,
         jvm_properties: &BTreeMap<String, String>,
@@ -63,7 +64,8 @@ fn admin(config: &ServerConfig) -> io::Result<Endpoint> {
     if config.console.is_some() && !config.admin.force_https && !config.admin.address.is_loopback()
     {
         tracing::warn!(
-            "the web console accepts passwords over plain HTTP; set admin.forceHttps=true or admin.serverAddress=127.0.0.1"
+            "the web console accepts passwords over plain HTTP; set admin.forceHttps=true or \
+             admin.serverAddress=127.0.0.1"
         );
     }
     Ok(Endpoint {

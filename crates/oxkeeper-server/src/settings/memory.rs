@@ -1,4 +1,5 @@
-//! Finds the memory limit: `memoryLimitInMb`, else the lowest limit of the process's cgroups, else the host's memory.
+//! Finds the memory limit: `memoryLimitInMb`, else the lowest limit of the process's cgroups, else
+//! the host's memory.
 
 use crate::shared::memory::MemoryLimit;
 use oxkeeper_config::ServerConfig;
@@ -45,7 +46,8 @@ impl SystemLimit {
         }
     }
 
-    /// Also `None` while descriptors or memory are short, which must not look as if a limit had been removed.
+    /// Also `None` while descriptors or memory are short, which must not look as if a limit had
+    /// been removed.
     pub fn read(&self) -> Option<MemoryLimit> {
         let is_incomplete = Cell::new(false);
         let note = |error: io::Error| {
@@ -97,7 +99,8 @@ fn parse_limit(text: &str) -> Option<u64> {
     inherited.unwrap_or(text).trim().parse().ok()
 }
 
-/// The limits of the process's cgroup and of its ancestors, if this line of `mountinfo` is a hierarchy with memory.
+/// The limits of the process's cgroup and of its ancestors, if this line of `mountinfo` is a
+/// hierarchy with memory.
 fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
     let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
     let (paths, kind) = mount.split_once(" - ")?;
@@ -139,6 +142,7 @@ mod tests {
 
     const V1: &str =
         "40 36 0:36 /docker/1 /sys/fs/cgroup/memory rw shared:9 - cgroup cgroup rw,memory";
+
     const V2: &str = "46 36 0:42 / /sys/fs/cgroup rw,relatime - cgroup2 cgroup2 rw";
 
     fn limit(mounts: &str, groups: &str, files: &[(&str, &str)]) -> (u64, &'static str) {

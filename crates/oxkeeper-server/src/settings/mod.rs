@@ -66,7 +66,8 @@ pub struct EnsembleSettings {
 }
 
 impl ServerSettings {
-    /// `seed` should differ for each start. Fails if a client address does not resolve or credentials cannot be loaded.
+    /// `seed` should differ for each start. Fails if a client address does not resolve or
+    /// credentials cannot be loaded.
     pub fn new(config: &ServerConfig, seed: u64) -> io::Result<ServerSettings> {
         let settings = ServerSettings::basic(config, seed)?;
         Ok(ServerSettings {
@@ -82,8 +83,9 @@ impl ServerSettings {
             Some(crate::shared::memory::FixedShares { second_tree, saved });
     }
 
-    /// For a server that has its process to itself, so that all resident memory counts against its limit. `purge` returns the
-    /// allocator's free pages to the system, and `on_resize` receives each new limit in bytes.
+    /// For a server that has its process to itself, so that all resident memory counts against its
+    /// limit. `purge` returns the allocator's free pages to the system, and `on_resize` receives
+    /// each new limit in bytes.
     #[doc(hidden)]
     pub fn with_own_heap(mut self, purge: fn(), on_resize: fn(u64)) -> ServerSettings {
         self.features.heap = Some(features::Heap { purge, on_resize });
@@ -176,7 +178,8 @@ fn replica(config: &Config, seed: u64) -> Options {
     let (sessions, storage, tree) = (&config.sessions, &config.storage, &config.tree);
     let keeps_files = keeps_files(config);
     Options {
-        // A standalone server is server 1 regardless of myid (ZooKeeper's `ZooKeeperServer.createSessionTracker`).
+        // A standalone server is server 1 regardless of myid (ZooKeeper's
+        // `ZooKeeperServer.createSessionTracker`).
         server: config
             .ensemble
             .as_ref()
@@ -300,7 +303,8 @@ fn client_ports(config: &ServerConfig) -> io::Result<ClientPortOptions> {
     })
 }
 
-/// `globalOutstandingLimit` is divided among the followers (OP016, ZooKeeper's `getGlobalOutstandingLimit`).
+/// `globalOutstandingLimit` is divided among the followers (OP016, ZooKeeper's
+/// `getGlobalOutstandingLimit`).
 fn outstanding_max(config: &Config) -> usize {
     let voters = config
         .ensemble
@@ -326,7 +330,8 @@ fn throttle(config: &ConnectionThrottle) -> ThrottleOptions {
     }
 }
 
-/// With `syncEnabled=false` an observer writes no log and no snapshots (OP006), unless a reconfiguration could make it a voter.
+/// With `syncEnabled=false` an observer writes no log and no snapshots (OP006), unless a
+/// reconfiguration could make it a voter.
 fn keeps_files(config: &Config) -> bool {
     let skips = |of: &EnsembleConfig| {
         !of.sync_enabled && of.role == Role::Observer && !config.reconfig_enabled
@@ -394,7 +399,8 @@ pub fn files(config: &Config, seed: u64) -> FileOptions {
     }
 }
 
-/// Whether the other voters form a quorum. If not, they cannot establish what this server acknowledged.
+/// Whether the other voters form a quorum. If not, they cannot establish what this server
+/// acknowledged.
 fn others_can_repair(of: &EnsembleConfig) -> bool {
     let quorums = Quorums::of(&of.members);
     !quorums.is_voter(of.my_id) || quorums.contains_where(|voter| voter != of.my_id)

@@ -8,7 +8,8 @@ use std::io;
 const DEFAULT_SECTION: &str = "Server";
 
 impl ClientSasl {
-    /// `None` without a JAAS file, or if it has no `Server` section: it may serve only peers or the shell.
+    /// `None` without a JAAS file, or if it has no `Server` section: it may serve only peers or the
+    /// shell.
     pub fn from_config(config: &Config) -> io::Result<Option<ClientSasl>> {
         let load = || -> io::Result<_> {
             let Some(path) = &config.security.jaas_file else {
@@ -25,7 +26,8 @@ impl ClientSasl {
         })?;
         match (&sasl, config.security.knows_scheme("sasl")) {
             (None, true) => tracing::warn!(
-                "no client can log in with SASL: set java.security.auth.login.config to a JAAS file with a {} section",
+                "no client can log in with SASL: set java.security.auth.login.config to a JAAS \
+                 file with a {} section",
                 config.security.sasl_server_section
             ),
             (Some(_), false) => tracing::warn!(
@@ -39,7 +41,8 @@ impl ClientSasl {
 }
 
 fn from_section(config: &Config, section: &Section) -> io::Result<ClientSasl> {
-    // The library skips an unreadable file, and without its default realm principals would map to other IDs.
+    // The library skips an unreadable file, and without its default realm principals would map to
+    // other IDs.
     if section.mechanism() == Mechanism::Gssapi
         && let Some(path) = config.properties.get("java.security.krb5.conf")
         && let Err(error) = std::fs::File::open(path)
@@ -57,7 +60,8 @@ fn from_section(config: &Config, section: &Section) -> io::Result<ClientSasl> {
         (Some(password), Some(_)) => acceptor = acceptor.with_user("super", password.reveal()),
         (Some(_), None) => {
             tracing::warn!(
-                "SASLAuthenticationProvider.superPassword has no effect: the JAAS section has no user_super"
+                "SASLAuthenticationProvider.superPassword has no effect: the JAAS section has no \
+                 user_super"
             );
         }
         (None, _) => {}

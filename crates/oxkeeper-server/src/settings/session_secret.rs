@@ -7,6 +7,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 
 const WORLD_READABLE: u32 = 0o004;
+
 /// Every client holds a password, and could guess a short secret offline.
 const SECRET_BYTES_MIN: usize = 32;
 
@@ -51,7 +52,8 @@ pub(super) fn passwords(config: &ServerConfig) -> io::Result<SessionPasswords> {
     };
     if mode != SecretMode::Require {
         tracing::warn!(
-            "sessionSecretMode={mode_name} still accepts computable session passwords; finish the rollout"
+            "sessionSecretMode={mode_name} still accepts computable session passwords; finish the \
+             rollout"
         );
     }
     if path
@@ -66,7 +68,8 @@ pub(super) fn passwords(config: &ServerConfig) -> io::Result<SessionPasswords> {
     let passwords = SessionPasswords::new(mode, &secrets);
     let fingerprints = passwords.fingerprints().join(", ");
     tracing::info!(
-        "session secret: mode {mode_name}, fingerprints {fingerprints}; every server must log the same"
+        "session secret: mode {mode_name}, fingerprints {fingerprints}; every server must log the \
+         same"
     );
     Ok(passwords)
 }

@@ -3,7 +3,11 @@
 use super::*;
 use oxkeeper_config::{Inputs, MainSource};
 
-const MEMBERS: &str = "initLimit=10\nsyncLimit=5\nserver.1=127.0.0.1:1:2;0\nserver.2=127.0.0.1:3:4;0\nserver.3=127.0.0.1:5:6;0";
+const MEMBERS: &str = "initLimit=10\n\
+                       syncLimit=5\n\
+                       server.1=127.0.0.1:1:2;0\n\
+                       server.2=127.0.0.1:3:4;0\n\
+                       server.3=127.0.0.1:5:6;0";
 
 /// The settings of a file with these lines, in an ensemble or not.
 fn settings(lines: &str, ensemble: bool) -> ServerSettings {

@@ -1,6 +1,7 @@
 //! Builds the TLS contexts of the client ports and the AdminServer.
 //!
-//! An unsupported setting is an error if ignoring it would weaken security, and otherwise a warning.
+//! An unsupported setting is an error if ignoring it would weaken security, and otherwise a
+//! warning.
 
 use oxkeeper_config::ServerConfig;
 use oxkeeper_machine::sync::Arc;
@@ -29,13 +30,15 @@ pub fn of_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
     if !of.enabled_protocols.is_empty() {
         options.protocols.clone_from(&of.enabled_protocols);
     } else if config.requires_tls13 {
-        // ZooKeeper 3.9.6 ignores the key here, which would admit a version that the operator has excluded.
+        // ZooKeeper 3.9.6 ignores the key here, which would admit a version that the operator has
+        // excluded.
         options.protocols = vec![of.protocol.clone()];
     }
     options.client_names = of.hostname_verification && of.client_hostname_verification;
     if options.client_names && of.allow_reverse_dns_lookup {
         tracing::warn!(
-            "ssl.allowReverseDnsLookup=true is ignored: a client's certificate must contain its IP address"
+            "ssl.allowReverseDnsLookup=true is ignored: a client's certificate must contain its \
+             IP address"
         );
     }
     let reload = if client.reload_certificates {
@@ -43,7 +46,8 @@ pub fn of_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
     } else {
         Reload::Never
     };
-    // No fallback to `javax.net.ssl.trustStore` here: ZooKeeper authenticates no client by it, and it may hold public CAs.
+    // No fallback to `javax.net.ssl.trustStore` here: ZooKeeper authenticates no client by it, and
+    // it may hold public CAs.
     let context = with_revocation(config, of, Context::for_server(options, reload));
     finish(
         setting,
@@ -98,7 +102,8 @@ pub fn of_admin(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
     .map(Some)
 }
 
-/// The client trust store alone, for `x509` logins over HTTPS when no client port has loaded it. ZooKeeper's provider does the same.
+/// The client trust store alone, for `x509` logins over HTTPS when no client port has loaded it.
+/// ZooKeeper's provider does the same.
 pub fn of_admin_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
     let (client, security, tls) = (
         &config.client,
@@ -127,7 +132,8 @@ pub fn of_admin_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>
     finish(setting, context.map(Context::with_localhost_clients)).map(Some)
 }
 
-/// A client's identity is always its certificate's subject, so only the built-in provider is accepted.
+/// A client's identity is always its certificate's subject, so only the built-in provider is
+/// accepted.
 fn check_scheme(setting: &str, config: &ServerConfig) -> io::Result<()> {
     let (scheme, providers) = (
         &config.security.tls_auth_scheme,
@@ -135,7 +141,8 @@ fn check_scheme(setting: &str, config: &ServerConfig) -> io::Result<()> {
     );
     match providers.get(scheme) {
         Some(class) if class.rsplit('.').next() != Some(X509_PROVIDER) => Err(refused(format!(
-            "{setting}: ssl.authProvider={scheme}: its class {class} cannot be loaded; only {X509_PROVIDER} is built in, as x509"
+            "{setting}: ssl.authProvider={scheme}: its class {class} cannot be loaded; only \
+             {X509_PROVIDER} is built in, as x509"
         ))),
         _ => Ok(()),
     }

@@ -1,8 +1,9 @@
 //! Flat combining: a thread that submits events to an idle core processes them itself.
 //!
-//! Waking a thread costs more than most rounds of the core. One thread at a time holds the combiner role. **It rechecks
-//! the queue under the lock before it releases the role**, so no event is stranded. `tests/combiner_model.rs` checks every
-//! interleaving; locks come from `super::primitives` so that it can substitute loom's.
+//! Waking a thread costs more than most rounds of the core. One thread at a time holds the combiner
+//! role. **It rechecks the queue under the lock before it releases the role**, so no event is
+//! stranded. `tests/combiner_model.rs` checks every interleaving; locks come from
+//! `super::primitives` so that it can substitute loom's.
 
 use super::primitives::{Condvar, Mutex, MutexGuard};
 use oxkeeper_types::Millis;
@@ -99,8 +100,8 @@ impl<E> Combiner<E> {
         self.assign(who, queue)
     }
 
-    /// Queues `events` once fewer than `max` are pending, without assigning the role: the caller must call
-    /// [`Combiner::offer`] next. `under_lock` runs under the lock.
+    /// Queues `events` once fewer than `max` are pending, without assigning the role: the caller
+    /// must call [`Combiner::offer`] next. `under_lock` runs under the lock.
     pub fn leave_when_room(&self, events: &mut Vec<E>, max: usize, under_lock: impl FnOnce()) {
         let mut queue = self.lock();
         while queue.events.len() >= max {
@@ -147,7 +148,8 @@ impl<E> Combiner<E> {
         }
     }
 
-    /// For the role holder: moves all pending events to the empty `into`. `under_lock` runs under the lock.
+    /// For the role holder: moves all pending events to the empty `into`. `under_lock` runs under
+    /// the lock.
     pub fn take(&self, into: &mut Vec<E>, under_lock: impl FnOnce()) {
         let mut queue = self.lock();
         under_lock();
@@ -157,8 +159,8 @@ impl<E> Combiner<E> {
         }
     }
 
-    /// For the role holder, after each round. Returns true if it keeps the role for more events; if it does not want
-    /// to, they go to the core thread. `deadline` is the next timer.
+    /// For the role holder, after each round. Returns true if it keeps the role for more events; if
+    /// it does not want to, they go to the core thread. `deadline` is the next timer.
     #[must_use]
     pub fn goes_on(&self, deadline: Millis, wants_more: bool) -> bool {
         let mut queue = self.lock();
@@ -191,7 +193,8 @@ impl<E> Combiner<E> {
         self.wake_core(queue);
     }
 
-    /// For any thread: stops the core after its current round, and drops all pending and later events.
+    /// For any thread: stops the core after its current round, and drops all pending and later
+    /// events.
     pub(crate) fn close(&self) {
         let mut queue = self.lock();
         queue.state = State::Closed;
@@ -205,8 +208,8 @@ impl<E> Combiner<E> {
         self.lock().is_shared = true;
     }
 
-    /// Blocks the core thread until it holds the role, or returns false once the core has stopped. `until` gives
-    /// the time remaining to a deadline.
+    /// Blocks the core thread until it holds the role, or returns false once the core has stopped.
+    /// `until` gives the time remaining to a deadline.
     #[must_use]
     pub fn wait(&self, until: impl Fn(Millis) -> Duration) -> bool {
         let mut queue = self.lock();

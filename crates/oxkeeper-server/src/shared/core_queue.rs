@@ -23,7 +23,8 @@ use oxkeeper_types::limits::CORE_EVENTS_MAX;
 use oxkeeper_types::{ConnId, Millis};
 use oxkeeper_zab::LinkId;
 
-/// Everything that can wake the core. Create it with `into`, from a [`CoreEvent`] or from any [`Event`].
+/// Everything that can wake the core. Create it with `into`, from a [`CoreEvent`] or from any
+/// [`Event`].
 #[non_exhaustive]
 pub enum QueuedEvent {
     Core(CoreEvent),
@@ -92,7 +93,8 @@ impl CoreEvent {
 
 /// The leader's connection, which a read can drain without waiting for the link's reader thread.
 pub trait Inlet: Send + Sync {
-    /// Queues the packets that have arrived. Returns true if the caller must then call [`CoreQueue::help`].
+    /// Queues the packets that have arrived. Returns true if the caller must then call
+    /// [`CoreQueue::help`].
     fn take_arrived(&self) -> bool;
 }
 
@@ -100,10 +102,13 @@ pub trait Inlet: Send + Sync {
 pub trait Core: Send {
     /// Processes all `events` and applies what is committed. Returns true if the core has stopped.
     fn round(&mut self, events: &mut Vec<CoreEvent>) -> bool;
-    /// What the queue calls. By default it runs [`Core::round`], with a tick in place of each event that is no [`CoreEvent`].
+
+    /// What the queue calls. By default it runs [`Core::round`], with a tick in place of each event
+    /// that is no [`CoreEvent`].
     fn round_queued(&mut self, events: &mut Vec<QueuedEvent>) -> bool {
         self.round(&mut events.drain(..).map(QueuedEvent::narrow).collect())
     }
+
     /// The next timer, on the monotonic clock.
     fn next_deadline(&self) -> Millis;
 }
@@ -147,16 +152,19 @@ impl CoreQueue {
         supervisor.on_halt(&queue, |queue| queue.combiner.close());
         queue
     }
+
     /// Queues `events` for the core thread or the current combiner.
     pub fn put(&self, events: &mut Vec<CoreEvent>) {
         if !events.is_empty() {
             self.enqueue_all(events.drain(..));
         }
     }
+
     /// Like [`CoreQueue::put_one`], for any event.
     pub(crate) fn enqueue(&self, event: impl Into<QueuedEvent>) {
         self.enqueue_all([event]);
     }
+
     /// Like [`CoreQueue::put`], for any events.
     pub(crate) fn enqueue_all(&self, events: impl IntoIterator<Item: Into<QueuedEvent>>) {
         let has_role = self
@@ -164,6 +172,7 @@ impl CoreQueue {
             .put_all(events.into_iter().map(Into::into), Who::CoreThread);
         assert!(!has_role, "the role must go to the core thread");
     }
+
     /// Queues `event`, and waits briefly until its packets have been sent.
     pub(crate) fn run_to_completion(&self, event: Event) {
         self.enqueue(event);
@@ -175,13 +184,17 @@ impl CoreQueue {
             drop(report.recv_timeout(SLEEP_MAX));
         }
     }
+
     pub fn put_one(&self, event: CoreEvent) {
         self.put(&mut vec![event]);
     }
-    /// Like [`CoreQueue::put`], but runs one round itself if the core is idle. The caller must hold no lock.
+
+    /// Like [`CoreQueue::put`], but runs one round itself if the core is idle. The caller must hold
+    /// no lock.
     pub fn put_and_work(&self, events: &mut Vec<CoreEvent>) {
         self.enqueue_and_work(events);
     }
+
     /// Like [`CoreQueue::put_and_work`], for any events.
     pub(crate) fn enqueue_and_work(&self, events: &mut Vec<impl Into<QueuedEvent>>) {
         if !events.is_empty()
@@ -192,17 +205,21 @@ impl CoreQueue {
             self.work(1);
         }
     }
+
     /// Runs one round if events are pending and the core is idle. The caller must hold no lock.
     pub fn help(&self) {
         if self.combiner.offer() {
             self.work(1);
         }
     }
-    /// Queues events from a peer, blocking while [`CORE_EVENTS_MAX`] are pending so that TCP applies back-pressure.
-    /// The caller must call [`CoreQueue::help`] once it has released its locks.
+
+    /// Queues events from a peer, blocking while [`CORE_EVENTS_MAX`] are pending so that TCP
+    /// applies back-pressure. The caller must call [`CoreQueue::help`] once it has released its
+    /// locks.
     pub fn leave_when_room(&self, events: &mut Vec<CoreEvent>) {
         self.enqueue_when_room(&mut events.drain(..).map(Into::into).collect());
     }
+
     /// Like [`CoreQueue::leave_when_room`], for any events.
     pub(crate) fn enqueue_when_room(&self, events: &mut Vec<QueuedEvent>) {
         if events.is_empty() {
@@ -217,10 +234,12 @@ impl CoreQueue {
             }
         });
     }
+
     /// Registers the connection to the leader.
     pub fn open_inlet(&self, link: LinkId, inlet: Arc<dyn Inlet>) {
         *self.inlet.write().unwrap_or_else(PoisonError::into_inner) = Some((link, inlet));
     }
+
     /// Unregisters the connection to the leader, if it is `link`.
     pub fn close_inlet(&self, link: LinkId) {
         self.inlet
@@ -228,13 +247,17 @@ impl CoreQueue {
             .unwrap_or_else(PoisonError::into_inner)
             .take_if(|(open, _)| *open == link);
     }
-    /// Breaks the reference cycle between the inlet, the core and the queue. Call it after all threads have ended.
+
+    /// Breaks the reference cycle between the inlet, the core and the queue. Call it after all
+    /// threads have ended.
     pub fn abandon(&self) {
         *self.inlet.write().unwrap_or_else(PoisonError::into_inner) = None;
         *lock(&self.worker) = None;
         self.combiner.clear();
     }
-    /// On return, every packet that had arrived from the leader is queued or processed. The caller must hold no lock.
+
+    /// On return, every packet that had arrived from the leader is queued or processed. The caller
+    /// must hold no lock.
     pub fn take_arrived(&self) {
         let must_help = match &*self.inlet.read().unwrap_or_else(PoisonError::into_inner) {
             Some((_, inlet)) => inlet.take_arrived(),

@@ -32,7 +32,8 @@ pub struct ReceivedSnapshot {
     pub writer: SnapshotWriter,
 }
 
-/// Bytes waiting to be logged, counted from when a request is read. Producers check it for back-pressure.
+/// Bytes waiting to be logged, counted from when a request is read. Producers check it for
+/// back-pressure.
 #[derive(Debug)]
 pub struct Backlog {
     bytes: AtomicUsize,
@@ -52,23 +53,29 @@ impl Backlog {
     pub fn grow(&self, bytes: usize) {
         self.bytes.fetch_add(bytes, Relaxed);
     }
+
     pub fn shrink(&self, bytes: usize) {
         self.bytes.fetch_sub(bytes, Relaxed);
     }
+
     /// Whether producers must pause.
     pub fn is_full(&self) -> bool {
         self.bytes.load(Relaxed) >= self.max()
     }
+
     /// Whether producers have continued although it was full.
     pub(crate) fn is_overrun(&self) -> bool {
         self.bytes.load(Relaxed) >= 2 * self.max()
     }
+
     pub(crate) fn needed_pause(&self) -> WritePause {
         pause_for(self.bytes.load(Relaxed), self.max())
     }
+
     fn max(&self) -> usize {
         self.bytes_max.load(Relaxed)
     }
+
     pub(crate) fn limit(&self, bytes: usize) {
         self.bytes_max.store(bytes.min(DISK_BYTES_MAX), Relaxed);
     }
@@ -79,8 +86,8 @@ impl Backlog {
 pub struct DataFiles {
     /// Everything in the log up to this zxid is durable.
     pub synced: AtomicI64,
-    /// The generation: how often a truncation or a leader's snapshot has replaced the history. Tree images from an
-    /// earlier generation are obsolete and may no longer exist.
+    /// The generation: how often a truncation or a leader's snapshot has replaced the history. Tree
+    /// images from an earlier generation are obsolete and may no longer exist.
     replaced: AtomicU64,
     /// Snapshot attempts that have ended, and the zxid of the last one, or -1 if it failed.
     pub(crate) snapshots_finished: AtomicU64,
@@ -99,18 +106,22 @@ impl DataFiles {
     pub fn generation(&self) -> u64 {
         self.replaced.load(SeqCst)
     }
-    /// Call this before replacing the history. It waits for a snapshot in progress to abort, prevents further ones of
-    /// the old history, and returns the lock of [`DataFiles::own_files`].
+
+    /// Call this before replacing the history. It waits for a snapshot in progress to abort,
+    /// prevents further ones of the old history, and returns the lock of [`DataFiles::own_files`].
     pub fn end_generation(&self) -> MutexGuard<'_, ()> {
         self.replaced.fetch_add(1, SeqCst);
         self.own_files()
     }
-    /// The lock for renaming or removing snapshots and logs. The snapshot thread holds it while it writes or purges,
-    /// and the disk thread while it replaces the history. A snapshot writer must recheck the generation after taking
-    /// it. Appending and rolling the log need no lock, because the newest log is never purged.
+
+    /// The lock for renaming or removing snapshots and logs. The snapshot thread holds it while it
+    /// writes or purges, and the disk thread while it replaces the history. A snapshot writer must
+    /// recheck the generation after taking it. Appending and rolling the log need no lock, because
+    /// the newest log is never purged.
     pub fn own_files(&self) -> MutexGuard<'_, ()> {
         lock(&self.files)
     }
+
     #[cfg(test)]
     pub fn are_files_owned(&self) -> bool {
         self.files.is_locked()
@@ -151,12 +162,14 @@ mod tests {
                 .for_each(|event| self.0.send(event).unwrap());
             is_last
         }
+
         fn next_deadline(&self) -> Millis {
             Millis(i64::MAX)
         }
     }
 
-    /// A disk that asserts that the file lock is held whenever a snapshot or log is renamed or removed.
+    /// A disk that asserts that the file lock is held whenever a snapshot or log is renamed or
+    /// removed.
     struct Guarded {
         inner: FaultDisk,
         history: Arc<DataFiles>,
@@ -178,32 +191,41 @@ mod tests {
         fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
             self.inner.create(path)
         }
+
         fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
             self.inner.open(path)
         }
+
         fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
             self.inner.open_read(path)
         }
+
         fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
             self.check(to);
             self.inner.rename(from, to)
         }
+
         fn remove(&self, path: &Path) -> io::Result<()> {
             self.check(path);
             self.inner.remove(path)
         }
+
         fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
             self.inner.list(dir)
         }
+
         fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
             self.inner.create_dir_all(dir)
         }
+
         fn is_dir(&self, path: &Path) -> bool {
             self.inner.is_dir(path)
         }
+
         fn exists(&self, path: &Path) -> bool {
             self.inner.exists(path)
         }
+
         fn sync_dir(&self, dir: &Path) -> io::Result<()> {
             self.inner.sync_dir(dir)
         }
@@ -306,7 +328,8 @@ mod tests {
             Arc::default(),
         );
         let (dirs, history) = (server.files.dirs.clone(), server.history.clone());
-        // The persister uses the unguarded disk; the recovery after the truncation uses the guarded one.
+        // The persister uses the unguarded disk; the recovery after the truncation uses the guarded
+        // one.
         let waiting: Arc<DiskQueue> = queue;
         waiting.put(
             &mut vec![Persist::TruncateLog { zxid: Zxid(5) }],

@@ -1,8 +1,9 @@
 //! Lets a thread hand its work to the first I/O thread for as long as that thread has CPU to spare.
 //!
-//! Waking a thread costs more than most requests, and threads that are only partly busy compete for the same cores. So one
-//! event loop, the *host*, also runs the other I/O threads' loops and reads the quorum connections. These *guests* return to
-//! their own threads when the host saturates its core.
+//! Waking a thread costs more than most requests, and threads that are only partly busy compete for
+//! the same cores. So one event loop, the *host*, also runs the other I/O threads' loops and reads
+//! the quorum connections. These *guests* return to their own threads when the host saturates its
+//! core.
 
 use crate::shared::core_queue::QueuedEvent;
 use crate::util::lock::lock;
@@ -21,8 +22,10 @@ pub(crate) trait Guest: Send + Sync {
     /// Asks for an event whenever there may be input.
     fn register(&self, registry: &Registry, token: usize) -> io::Result<()>;
     fn deregister(&self, registry: &Registry) -> io::Result<()>;
-    /// Does a bounded amount of work. The host submits `events`, and then helps the core. Returns the time after which to run
-    /// again without an event, or `None` if the guest needs its own thread.
+
+    /// Does a bounded amount of work. The host submits `events`, and then helps the core. Returns
+    /// the time after which to run again without an event, or `None` if the guest needs its own
+    /// thread.
     fn run(&self, is_closed: bool, events: &mut Vec<QueuedEvent>) -> Option<Duration>;
 }
 
@@ -37,7 +40,8 @@ pub(crate) struct Visit {
 pub(crate) struct Hosting {
     /// `None` unless the host is running.
     arrivals: Mutex<Option<(Waker, Vec<Visit>)>>,
-    /// A guest's load must be below this. It is the host's last measured room, less the guests admitted since.
+    /// A guest's load must be below this. It is the host's last measured room, less the guests
+    /// admitted since.
     room_percent: AtomicU32,
 }
 

@@ -1,4 +1,5 @@
-//! Serialises a frozen image for the disk or a learner, and keeps its saved nodes few when memory is short.
+//! Serialises a frozen image for the disk or a learner, and keeps its saved nodes few when memory
+//! is short.
 
 use super::core_queue::CoreQueue;
 use oxkeeper_replica::Event;

@@ -31,14 +31,19 @@ pub(crate) struct Caller {
 }
 
 pub(crate) trait QueryService: Send + Sync {
-    /// The JSON for a caller without the rights, who must not occupy a thread. It takes the read lock.
+    /// The JSON for a caller without the rights, who must not occupy a thread. It takes the read
+    /// lock.
     fn refusal(&self, caller: &Caller, query: &str) -> Option<Vec<u8>>;
+
     /// Blocks, and returns JSON.
     fn respond_to_client(&self, caller: &Caller, query: &str) -> Vec<u8>;
+
     /// Gives a connection whose query has a result another turn.
     fn wake(&self, link: &ConnectionHandle);
+
     /// Blocks, and returns JSON.
     fn respond_to_peer(&self, query: &[u8]) -> Vec<u8>;
+
     /// Called by the core whenever the server begins to serve. It holds no lock.
     fn on_serving(&self);
 }

@@ -1,7 +1,9 @@
-//! The operators' limits on single clients (`limit`). Every member holds all of them, and enforces each by itself.
+//! The operators' limits on single clients (`limit`). Every member holds all of them, and enforces
+//! each by itself.
 //!
-//! They are not in the tree, because they must work while writes are refused. Members exchange their tables instead, and the
-//! newest entry for a target wins. An entry that has ended stays for as long as an older one could still return.
+//! They are not in the tree, because they must work while writes are refused. Members exchange
+//! their tables instead, and the newest entry for a target wins. An entry that has ended stays for
+//! as long as an older one could still return.
 
 use crate::util::lock::lock;
 use ipnet::IpNet;
@@ -17,17 +19,21 @@ use std::net::IpAddr;
 
 pub(crate) const LIMITS_MAX: usize = 1000;
 pub(crate) const DURATION_MAX: Millis = Millis(30 * 86_400_000);
+
 /// The oldest are kept, because they hold the locks.
 const BLOCKED_SESSIONS_MAX: usize = 10_000;
-/// A client that was idle may use up this much of its rate at once. It also makes up for late timers.
+
+/// A client that was idle may use up this much of its rate at once. It also makes up for late
+/// timers.
 const BURST_MICROS: u64 = 100_000;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Target {
     Address(IpAddr),
-    /// As `sessions` shows it, such as `digest:ann`. An address range is written as in an ACL, `ip:10.0.0.0/8`, because
-    /// members before 0.1.3 would reject a whole table for an unknown variant.
+    /// As `sessions` shows it, such as `digest:ann`. An address range is written as in an ACL,
+    /// `ip:10.0.0.0/8`, because members before 0.1.3 would reject a whole table for an unknown
+    /// variant.
     Identity(String),
     Session(i64),
 }
@@ -120,8 +126,8 @@ pub(crate) struct Limit {
     received: Millis,
     /// In microseconds.
     next_slot: AtomicU64,
-    /// The sessions that a block has matched. A handshake renews its session before the client logs in, so a blocked identity
-    /// would keep its locks by reconnecting.
+    /// The sessions that a block has matched. A handshake renews its session before the client logs
+    /// in, so a blocked identity would keep its locks by reconnecting.
     sessions: Mutex<BTreeSet<SessionId>>,
 }
 
@@ -141,7 +147,8 @@ impl Limit {
         }
     }
 
-    /// Reserves the time at which one request may proceed. Connections that share the limit get theirs in turn.
+    /// Reserves the time at which one request may proceed. Connections that share the limit get
+    /// theirs in turn.
     pub fn reserve(&self, now_micros: u64) -> u64 {
         let slot = |next: u64| next.max(now_micros.saturating_sub(BURST_MICROS));
         let interval = 1_000_000_u64.div_ceil(self.entry.rate.max(1).into());
@@ -213,7 +220,8 @@ impl Limits {
             .cloned()
     }
 
-    /// Adopts the newer entries, and ends those whose time is over. Returns whether the limits in force have changed.
+    /// Adopts the newer entries, and ends those whose time is over. Returns whether the limits in
+    /// force have changed.
     pub fn update(&self, entries: Vec<Entry>, now: Millis) -> bool {
         let (mut table, mut has_changed) = (lock(&self.table), false);
         let new = |entry| {

@@ -1,4 +1,5 @@
-//! What the replica's admission has published about this server's data, and its records on their way to the disk.
+//! What the replica's admission has published about this server's data, and its records on their
+//! way to the disk.
 
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::Mutex;

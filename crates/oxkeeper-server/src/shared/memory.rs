@@ -1,4 +1,5 @@
-//! Divides the memory limit among its uses, and counts them. `docs/guide/disk-space.md` lists the shares.
+//! Divides the memory limit among its uses, and counts them. `docs/guide/disk-space.md` lists the
+//! shares.
 //!
 //! | Use | Share |
 //! |---|---|
@@ -20,9 +21,11 @@ use std::time::Duration;
 
 /// The program, its stacks and its fixed buffers.
 const BASE_BYTES: u64 = 12 << 20;
+
 /// An idle connection, with its socket in the kernel.
 pub(crate) const CONNECTION_BYTES: u64 = 4 << 10;
 pub(crate) const TLS_CONNECTION_BYTES: u64 = 32 << 10;
+
 /// A client that neither reads nor completes its request for this long is stuck.
 const STUCK_MICROS: u64 = 2_000_000;
 
@@ -46,13 +49,14 @@ impl MemoryLimit {
         self.budget() / 5 * 4
     }
 
-    /// What watches and connections together may take beyond the budget, so that a full server still serves locks and caches, and
-    /// takes over the clients of a failed member.
+    /// What watches and connections together may take beyond the budget, so that a full server
+    /// still serves locks and caches, and takes over the clients of a failed member.
     fn client_reserve(&self) -> u64 {
         self.bytes / 64 * 3
     }
 
-    /// For the writes that this server's clients have in flight. Each is held several times, and by every member.
+    /// For the writes that this server's clients have in flight. Each is held several times, and by
+    /// every member.
     pub(crate) fn window(&self) -> usize {
         self.share(256)
     }
@@ -99,7 +103,8 @@ pub(crate) struct FixedShares {
     pub saved: u64,
 }
 
-/// Accounted bytes. The core publishes those of the tree and the watches. Without a limit, it allows everything.
+/// Accounted bytes. The core publishes those of the tree and the watches. Without a limit, it
+/// allows everything.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryState {
     settings: OnceLock<Settings>,
@@ -205,7 +210,8 @@ impl MemoryState {
         self.limit().map_or(0, |limit| limit.bytes / 64)
     }
 
-    /// For watches and connections. A tree that has outgrown the budget does not take their reserve.
+    /// For watches and connections. A tree that has outgrown the budget does not take their
+    /// reserve.
     fn clients_max(&self, limit: MemoryLimit) -> u64 {
         limit.budget().saturating_sub(self.needed.load(Relaxed)) + limit.client_reserve()
     }
@@ -248,7 +254,8 @@ impl MemoryState {
         self.part_of_spare(|_, spare| spare.saturating_sub(self.saved() + self.buffers()) / 2)
     }
 
-    /// What a tree may take alongside the current one. The rest is for the transactions that follow its snapshot.
+    /// What a tree may take alongside the current one. The rest is for the transactions that follow
+    /// its snapshot.
     pub fn second_tree_max(&self) -> u64 {
         match self.fixed_shares.get() {
             Some(fixed) => fixed.second_tree,
@@ -257,7 +264,8 @@ impl MemoryState {
         }
     }
 
-    /// For the transactions that a learner holds until it is synchronised, alongside a tree of this size.
+    /// For the transactions that a learner holds until it is synchronised, alongside a tree of this
+    /// size.
     pub fn catch_up_max(&self, tree_bytes: u64) -> u64 {
         self.part_of_spare(|limit, _| {
             limit
@@ -271,7 +279,8 @@ impl MemoryState {
         self.saved.load(Relaxed)
     }
 
-    /// For the nodes that are saved for snapshots and large reads. It grows with each delete, whose node is merely moved.
+    /// For the nodes that are saved for snapshots and large reads. It grows with each delete, whose
+    /// node is merely moved.
     fn saved_max(&self) -> u64 {
         match self.fixed_shares.get() {
             Some(fixed) => fixed.saved,
@@ -344,7 +353,8 @@ pub(crate) struct Buffered {
     backlog: AtomicUsize,
     /// Since when it has held any, in microseconds.
     since: AtomicU64,
-    /// When the client last made progress, in microseconds. The maximum while it waits for the server.
+    /// When the client last made progress, in microseconds. The maximum while it waits for the
+    /// server.
     pub progress_at: AtomicU64,
     pub has_unsent: AtomicBool,
     pub socket: Mutex<Weak<TcpStream>>,
@@ -364,7 +374,8 @@ impl Buffered {
             return false;
         }
 
-        // A socket becomes writable only once much of its buffer is free, and its thread may be late, so ask the kernel.
+        // A socket becomes writable only once much of its buffer is free, and its thread may be
+        // late, so ask the kernel.
         let socket = lock(&self.socket)
             .upgrade()
             .filter(|_| self.has_unsent.load(Relaxed));

@@ -1,4 +1,5 @@
-//! The state and queues through which the server's threads communicate. Nothing here starts a thread.
+//! The state and queues through which the server's threads communicate. Nothing here starts a
+//! thread.
 
 pub mod combiner;
 pub mod connection;

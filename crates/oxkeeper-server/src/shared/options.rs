@@ -57,7 +57,8 @@ pub struct ClientPortOptions {
     pub drop_stale: bool,
     /// `request_stale_connection_check`: a request is stale once its client has disconnected.
     pub stale_by_connection: bool,
-    /// `request_stale_latency_check`: a request is stale once it has waited longer than the session timeout.
+    /// `request_stale_latency_check`: a request is stale once it has waited longer than the session
+    /// timeout.
     pub stale_by_latency: bool,
     pub throttle: ThrottleOptions,
     /// The number of I/O threads.
@@ -71,21 +72,26 @@ pub struct ClientPortOptions {
 pub struct ThrottleOptions {
     /// `connection_throttle_tokens`: size of the bucket; 0 switches the throttle off.
     pub tokens: i64,
-    /// `connection_throttle_fill_time`, `connection_throttle_fill_count`: the refill interval and its tokens.
+    /// `connection_throttle_fill_time`, `connection_throttle_fill_count`: the refill interval and
+    /// its tokens.
     pub fill_time: Millis,
     pub fill_count: i64,
-    /// `connection_throttle_freeze_time`: the update interval of the drop probability; `None`: no random drops.
+    /// `connection_throttle_freeze_time`: the update interval of the drop probability; `None`: no
+    /// random drops.
     pub freeze_time: Option<Millis>,
-    /// `connection_throttle_drop_increase`, `connection_throttle_drop_decrease`: the steps of that probability.
+    /// `connection_throttle_drop_increase`, `connection_throttle_drop_decrease`: the steps of that
+    /// probability.
     pub drop_increase: f64,
     pub drop_decrease: f64,
-    /// `connection_throttle_decrease_ratio`: the probability falls while at most this share of the tokens is used.
+    /// `connection_throttle_decrease_ratio`: the probability falls while at most this share of the
+    /// tokens is used.
     pub decrease_ratio: f64,
     /// `connection_throttle_*_weight`; `None`: every handshake costs one token.
     pub weights: Option<Weights>,
 }
 
-/// `connection_throttle_weight_enabled`: the cost of a handshake. Bucket size and refill then count new sessions.
+/// `connection_throttle_weight_enabled`: the cost of a handshake. Bucket size and refill then count
+/// new sessions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Weights {
     pub new_session: i64,
@@ -116,7 +122,8 @@ pub struct FileOptions {
     pub keeps_log: bool,
     pub recover: RecoverOptions,
     pub snapshot: SnapshotOptions,
-    /// Bytes of a frozen tree that are serialised per acquisition of the read lock. It also bounds a connection's turn.
+    /// Bytes of a frozen tree that are serialised per acquisition of the read lock. It also bounds
+    /// a connection's turn.
     pub image_piece_bytes: usize,
     /// `fsync.warningthresholdms`
     pub slow_sync: Duration,

@@ -1,5 +1,5 @@
-//! The only locks and atomics that `combiner`, `read_barrier` and `state` may use. Their model checks replace this
-//! module with loom's types.
+//! The only locks and atomics that `combiner`, `read_barrier` and `state` may use. Their model
+//! checks replace this module with loom's types.
 
 pub use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 pub use oxkeeper_machine::sync::{

@@ -1,9 +1,10 @@
 //! Makes a read wait until every commit that reached this server before it has been applied.
 //!
-//! The core works in rounds: take all pending events, step the replica, apply what is committed. If a commit is queued or
-//! being processed, a read waits for the end of that round, and for nothing that arrives later. Packets still in the
-//! leader's socket are queued first (`peer::intake`); `docs/ZAB.md` gives the whole rule. `tests/read_barrier_model.rs`
-//! checks every interleaving; locks come from `super::primitives` so that it can substitute loom's.
+//! The core works in rounds: take all pending events, step the replica, apply what is committed. If
+//! a commit is queued or being processed, a read waits for the end of that round, and for nothing
+//! that arrives later. Packets still in the leader's socket are queued first (`peer::intake`);
+//! `docs/ZAB.md` gives the whole rule. `tests/read_barrier_model.rs` checks every interleaving;
+//! locks come from `super::primitives` so that it can substitute loom's.
 
 use super::primitives::{AtomicU64, Mutex, MutexGuard, Ordering};
 
@@ -43,13 +44,15 @@ impl<W> ReadBarrier<W> {
             .store(self.begun.load(Ordering::Relaxed) + 1, Ordering::Release);
     }
 
-    /// Records a commit made in the current round. The core must call this before it announces the commit.
+    /// Records a commit made in the current round. The core must call this before it announces the
+    /// commit.
     pub fn committed_here(&self) {
         self.wanted
             .fetch_max(self.begun.load(Ordering::Relaxed), Ordering::AcqRel);
     }
 
-    /// Ends the round, once the core has applied all commits, and passes the readers waiting for it to `wake`.
+    /// Ends the round, once the core has applied all commits, and passes the readers waiting for it
+    /// to `wake`.
     pub fn end(&self, wake: impl FnMut(W)) {
         let round = self.begun.load(Ordering::Relaxed);
         let mut waiting = self.lock();

@@ -1,4 +1,5 @@
-//! The state that all threads share: the tree, the watches, the role, and whether clients are admitted.
+//! The state that all threads share: the tree, the watches, the role, and whether clients are
+//! admitted.
 
 use crate::shared::history::DataFiles;
 use crate::shared::state::SharedState;
@@ -50,17 +51,22 @@ impl ServerState {
             clock,
         }
     }
+
     pub fn is_stopping(&self) -> bool {
         self.stopping.load(Relaxed)
     }
-    /// For work that takes the state lock or the watch table again and again: lets other threads in between.
+
+    /// For work that takes the state lock or the watch table again and again: lets other threads in
+    /// between.
     pub(crate) fn yield_to_waiters(&self) {
         self.handover.raw_lock().yield_to_waiters();
         self.watches.yield_to_waiters();
     }
+
     pub(crate) fn role(&self) -> Mode {
         self.mode.get()
     }
+
     /// Whether clients are admitted, and why not otherwise.
     pub(crate) fn admission(&self) -> Result<(), NotServing> {
         match self.role() {
@@ -77,11 +83,13 @@ impl ServerState {
             }
         }
     }
+
     /// Whether the leases keep clients with this session timeout away.
     pub(crate) fn lacks_lease(&self, timeout: Millis) -> bool {
         let now = self.clock.monotonic();
         !self.mode.has_long_lease(now) || self.mode.session_lease().evicts(now, timeout)
     }
+
     /// Whether clients are admitted.
     pub fn is_serving(&self) -> bool {
         self.admission().is_ok()
@@ -127,6 +135,7 @@ impl SharedMode {
         shared.set(mode);
         shared
     }
+
     pub fn set(&self, mode: Mode) {
         if !matches!(mode, Mode::Looking | Mode::ReadOnly) {
             self.has_synchronised.store(true, Relaxed);
@@ -134,6 +143,7 @@ impl SharedMode {
         // Publishes the flags that `admission` reads after the mode.
         self.current.store(mode as u8, Release);
     }
+
     #[inline]
     pub(crate) fn has_long_lease(&self, now: Millis) -> bool {
         now.0 < self.lease_end.load(SeqCst)
@@ -162,6 +172,7 @@ impl SharedMode {
     pub(crate) fn has_synchronised(&self) -> bool {
         self.has_synchronised.load(Relaxed)
     }
+
     #[inline]
     pub fn get(&self) -> Mode {
         let modes = [

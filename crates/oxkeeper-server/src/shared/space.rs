@@ -50,7 +50,8 @@ impl Drop for Active<'_> {
 impl SpaceState {
     /// Bytes of transactions that the disk can still take; `None` if its size is unknown.
     pub fn room(&self) -> Option<u64> {
-        // The flag comes first: before the first measurement the limit is 0, which would read as a full disk.
+        // The flag comes first: before the first measurement the limit is 0, which would read as a
+        // full disk.
         self.is_measured.load(Acquire).then(|| {
             let room = self
                 .limit
@@ -83,7 +84,8 @@ impl SpaceState {
         self.written.load(Relaxed)
     }
 
-    /// Publishes a measurement that began at `written`. The next one is due after `step` more bytes.
+    /// Publishes a measurement that began at `written`. The next one is due after `step` more
+    /// bytes.
     pub fn publish(&self, written: u64, room: u64, step: u64, roll_bytes: u64) {
         self.roll_bytes.store(roll_bytes, Relaxed);
         self.limit.store(
@@ -125,7 +127,8 @@ impl SpaceState {
         Active::new(&self.stalled)
     }
 
-    /// The disk thread is finishing a leader's snapshot, so its writes must wait for space instead of failing.
+    /// The disk thread is finishing a leader's snapshot, so its writes must wait for space instead
+    /// of failing.
     pub fn installing(&self) -> Active<'_> {
         Active::new(&self.installing)
     }

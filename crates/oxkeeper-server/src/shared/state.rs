@@ -1,10 +1,11 @@
 //! The replicated state behind a reader-writer lock, and the outbox of each connection.
 //!
-//! **A client never sees new data before the watch event that announces it.** The core fills the outboxes while it holds
-//! the write lock. A connection reads through [`SharedState::read_after_drain`], which takes the read lock and then drains
-//! the outbox ahead of any response. A connection that has lent its sender to the core ([`Lent`]) takes it back before
-//! it reads. `tests/state_model.rs` checks every interleaving; locks come from `super::primitives` so that it can
-//! substitute loom's.
+//! **A client never sees new data before the watch event that announces it.** The core fills the
+//! outboxes while it holds the write lock. A connection reads through
+//! [`SharedState::read_after_drain`], which takes the read lock and then drains the outbox ahead of
+//! any response. A connection that has lent its sender to the core ([`Lent`]) takes it back before
+//! it reads. `tests/state_model.rs` checks every interleaving; locks come from `super::primitives`
+//! so that it can substitute loom's.
 
 use super::primitives::{
     AtomicBool, Mutex, MutexGuard, Ordering, RwLock, RwLockReadGuard, RwLockWriteGuard,
@@ -25,7 +26,8 @@ pub struct Lent<T>(Mutex<Option<T>>);
 #[derive(Debug)]
 pub struct Outbox<N> {
     waiting: Mutex<(Waiting<N>, ReadResponses)>,
-    /// Whether `waiting` is non-empty, so that reads can skip the lock. Written only under the lock.
+    /// Whether `waiting` is non-empty, so that reads can skip the lock. Written only under the
+    /// lock.
     any: AtomicBool,
 }
 
@@ -72,7 +74,8 @@ pub struct Drained<N> {
     pub overflowed: bool,
 }
 
-/// An outbox frees an empty buffer larger than this, so that an idle connection holds little memory.
+/// An outbox frees an empty buffer larger than this, so that an idle connection holds little
+/// memory.
 const KEPT_BYTES_MAX: usize = 512;
 
 impl<S> SharedState<S> {
@@ -82,7 +85,8 @@ impl<S> SharedState<S> {
         }
     }
 
-    /// Takes the read lock, then drains `outbox` into `out`. Responses may be appended until the guard is dropped.
+    /// Takes the read lock, then drains `outbox` into `out`. Responses may be appended until the
+    /// guard is dropped.
     pub fn read_after_drain<'a, N>(
         &'a self,
         outbox: &Outbox<N>,
@@ -95,7 +99,8 @@ impl<S> SharedState<S> {
 
     /// The read lock, for uses that respond to no client: prep, reports, snapshots.
     pub fn read(&self) -> RwLockReadGuard<'_, S> {
-        // In an embedded server a panic unwinds, and no client may see the half-applied transaction.
+        // In an embedded server a panic unwinds, and no client may see the half-applied
+        // transaction.
         self.state
             .read()
             .unwrap_or_else(|_| panic!("the core panicked while it changed the tree"))
@@ -128,14 +133,17 @@ impl<T> Lent<T> {
     pub fn lend(&self, value: T) {
         *self.lock() = Some(value);
     }
+
     /// Waits for any current borrower.
     pub fn take_back(&self) -> Option<T> {
         self.lock().take()
     }
+
     /// Runs `using` on the value, or returns `None` if it is not lent out.
     pub fn with<R>(&self, using: impl FnOnce(&mut T) -> R) -> Option<R> {
         self.lock().as_mut().map(using)
     }
+
     fn lock(&self) -> MutexGuard<'_, Option<T>> {
         self.0
             .lock()
@@ -153,7 +161,8 @@ impl<N> Default for Outbox<N> {
 }
 
 impl<N> Outbox<N> {
-    /// Adds output. Returns true if the outbox was empty, in which case the caller must notify the I/O thread.
+    /// Adds output. Returns true if the outbox was empty, in which case the caller must notify the
+    /// I/O thread.
     pub fn put(&self, fill: impl FnOnce(&mut Waiting<N>)) -> bool {
         self.put_with_reads(|waiting, _| fill(waiting))
     }
@@ -164,14 +173,16 @@ impl<N> Outbox<N> {
     ) -> bool {
         let (waiting, reads) = &mut *self.lock();
         fill(waiting, reads);
-        // Relaxed would suffice for client reads: the read lock orders them after stores made under the write lock.
-        // After a store outside that lock (a refused handshake, a command's output) the I/O thread is notified.
+        // Relaxed would suffice for client reads: the read lock orders them after stores made under
+        // the write lock. After a store outside that lock (a refused handshake, a command's output)
+        // the I/O thread is notified.
         let was_empty = !self.any.load(Ordering::Relaxed);
         self.any.store(true, Ordering::Release);
         was_empty
     }
 
-    /// Appends the bytes to `out` and returns the remaining content. They are complete unless a pipelined read is in flight.
+    /// Appends the bytes to `out` and returns the remaining content. They are complete unless a
+    /// pipelined read is in flight.
     pub fn drain(&self, out: &mut Vec<u8>) -> Drained<N> {
         self.drain_spliced(out, &mut Splices::default())
     }
@@ -217,7 +228,8 @@ impl<N> Outbox<N> {
         self.lock().0.overflowed
     }
 
-    /// Whether the outbox holds a notice or has overflowed, which cannot wait until the socket is writable.
+    /// Whether the outbox holds a notice or has overflowed, which cannot wait until the socket is
+    /// writable.
     pub fn is_urgent(&self) -> bool {
         self.any.load(Ordering::Acquire) && {
             let (waiting, _) = &*self.lock();

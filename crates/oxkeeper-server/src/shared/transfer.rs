@@ -17,7 +17,8 @@ const MOVE_WAIT_MAX: Duration = Duration::from_secs(11);
 #[derive(Default)]
 pub(crate) struct TransferMailbox {
     pub requests: Mutex<Vec<(TransferGoal, Sender<TransferResult>)>>,
-    /// This server is about to lead, so its quorum port keeps early learners waiting instead of turning them away.
+    /// This server is about to lead, so its quorum port keeps early learners waiting instead of
+    /// turning them away.
     pub is_target: AtomicBool,
     /// No more writes can be held, so connections must wait.
     pub is_full: AtomicBool,
@@ -28,7 +29,8 @@ pub(crate) struct TransferMailbox {
 pub struct Leadership(pub(crate) Arc<CoreQueue>);
 
 impl Leadership {
-    /// Blocks until `target` leads, or the transfer is refused or fails. The caller checks authorisation.
+    /// Blocks until `target` leads, or the transfer is refused or fails. The caller checks
+    /// authorisation.
     pub fn move_to(&self, target: ServerId) -> Result<(), TransferError> {
         self.request(TransferGoal::Server(target), MOVE_WAIT_MAX)
             .map(drop)

@@ -1,4 +1,5 @@
-//! The views of the tree that sliced reads are using. The core preserves them whenever it changes the tree.
+//! The views of the tree that sliced reads are using. The core preserves them whenever it changes
+//! the tree.
 
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::{Arc, Mutex};
@@ -14,7 +15,8 @@ pub(crate) struct ViewGuard {
 }
 
 impl Views {
-    /// Pins the current state. The caller holds the read lock, so the core sees the pin before its next change.
+    /// Pins the current state. The caller holds the read lock, so the core sees the pin before its
+    /// next change.
     pub fn pin(&self, tree: &Tree) -> ViewGuard {
         self.pin_id(tree.view_id())
     }

@@ -1,13 +1,15 @@
-//! Which of this server's client writes wait, so that the ensemble's queues stay bounded. `peer::flow_control` decides.
+//! Which of this server's client writes wait, so that the ensemble's queues stay bounded.
+//! `peer::flow_control` decides.
 
 use oxkeeper_machine::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use oxkeeper_proto::extension::flow_control::WritePause;
 
-/// Large writes wait while a member's clients have this much in flight. That bounds the requests queued for the leader, and
-/// what the member adds to other queues before it learns of a pause.
+/// Large writes wait while a member's clients have this much in flight. That bounds the requests
+/// queued for the leader, and what the member adds to other queues before it learns of a pause.
 pub(crate) const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
 
-/// The pause that keeps a queue below its limit. The gaps leave room for the writes that are already in flight.
+/// The pause that keeps a queue below its limit. The gaps leave room for the writes that are
+/// already in flight.
 pub(crate) fn pause_for(bytes: usize, limit: usize) -> WritePause {
     if bytes > limit / 8 * 7 {
         WritePause::All

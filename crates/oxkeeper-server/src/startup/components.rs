@@ -1,4 +1,5 @@
-//! One start function for each background component, which hands it only the shared parts that it needs.
+//! One start function for each background component, which hands it only the shared parts that it
+//! needs.
 
 use super::Host;
 use super::ports::ClientPorts;
@@ -99,7 +100,8 @@ impl Context {
         // A simulated process is killed as a whole.
         if !oxkeeper_machine::is_simulated() {
             self.supervisor().halt();
-            // The snapshot thread ends when the core is dropped, which a core thread that panicked has not done.
+            // The snapshot thread ends when the core is dropped, which a core thread that panicked
+            // has not done.
             self.core.abandon();
             self.supervisor().join_all();
         }

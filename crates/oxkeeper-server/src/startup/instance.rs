@@ -59,7 +59,8 @@ impl Instance {
         self.context.metrics.slow_log.set_threshold(threshold);
     }
 
-    /// Breaks the reference cycles of a server whose threads were killed from outside, as the simulator does.
+    /// Breaks the reference cycles of a server whose threads were killed from outside, as the
+    /// simulator does.
     pub fn abandon(self) {
         self.context.core.abandon();
     }
@@ -76,7 +77,8 @@ impl Instance {
         self.failure()
     }
 
-    /// Stops cleanly, but does not wait for helper threads, which may be stuck in a name lookup or a connect.
+    /// Stops cleanly, but does not wait for helper threads, which may be stuck in a name lookup or
+    /// a connect.
     pub fn stop_before_exit(self) {
         self.drain(Workers::Detach);
         // Freeing millions of znodes takes seconds. A simulated exit frees nothing by itself.

@@ -41,9 +41,11 @@ pub(crate) struct Host<'a> {
     pub is_interrupted: &'a dyn Fn() -> bool,
 }
 
-/// Recovers the state, opens the ports and starts the threads. A failed start leaves no thread running.
+/// Recovers the state, opens the ports and starts the threads. A failed start leaves no thread
+/// running.
 ///
-/// With `http`, it first completes a pending `restore` command. `build` constructs the replica, which the simulator wraps.
+/// With `http`, it first completes a pending `restore` command. `build` constructs the replica,
+/// which the simulator wraps.
 pub(crate) fn launch<R: CoreReplica + 'static>(
     settings: ServerSettings,
     http: Option<HttpOptions>,
@@ -136,7 +138,8 @@ fn start_components<R: CoreReplica + 'static>(
         context.metrics.use_null_provider();
     }
 
-    // Binding the peer ports may take retries. Until it succeeds, clients are refused instead of left waiting.
+    // Binding the peer ports may take retries. Until it succeeds, clients are refused instead of
+    // left waiting.
     let peer_ports = ensemble
         .map(|ensemble| PeerPorts::bind(&context, ensemble, &features))
         .transpose()?;
@@ -213,8 +216,8 @@ fn start_components<R: CoreReplica + 'static>(
     })
 }
 
-/// Checks that no other server has these ports or directories, and locks the directories. Call it before anything is
-/// written, and hold the lock while the server runs.
+/// Checks that no other server has these ports or directories, and locks the directories. Call it
+/// before anything is written, and hold the lock while the server runs.
 pub fn lock_resources(settings: &ServerSettings) -> Result<DirLock, StartError> {
     let FileOptions { dirs, recover, .. } = &settings.files;
     // The lock's error is the clearer one if both are taken.

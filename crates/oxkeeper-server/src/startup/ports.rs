@@ -1,4 +1,5 @@
-//! The client and peer ports. They are bound before any component starts, and served after all the others run.
+//! The client and peer ports. They are bound before any component starts, and served after all the
+//! others run.
 
 use super::StartError;
 use super::components::Context;
@@ -52,7 +53,8 @@ impl ClientPorts {
             .collect::<io::Result<_>>();
         let (polls, handles) = pollers.map_err(|error| {
             let text = format!(
-                "cannot set up {io_threads} I/O threads: {error}. Lower nio.numSelectorThreads or raise ulimit -n"
+                "cannot set up {io_threads} I/O threads: {error}. Lower nio.numSelectorThreads or \
+                 raise ulimit -n"
             );
             io::Error::new(error.kind(), text)
         })?;
@@ -79,7 +81,8 @@ impl ClientPorts {
             port.io.iter().for_each(IoHandle::wake);
             port.sasl_workers.stop();
         });
-        // Keep the configured IP, so that a membership with the same address does not move the port.
+        // Keep the configured IP, so that a membership with the same address does not move the
+        // port.
         let addresses = port.options.client_address.zip(client_address);
         port.listens_at(
             addresses.map(|(configured, bound)| SocketAddr::new(configured.ip(), bound.port())),
@@ -122,8 +125,8 @@ impl ClientPorts {
     }
 }
 
-/// Binds every port and releases it again. Listening during a long recovery would leave clients and peers waiting, where a
-/// refusal sends them to another server.
+/// Binds every port and releases it again. Listening during a long recovery would leave clients and
+/// peers waiting, where a refusal sends them to another server.
 pub(super) fn check_free(settings: &ServerSettings) -> Result<(), StartError> {
     let peers = settings
         .ensemble
@@ -212,7 +215,8 @@ impl PeerPorts {
         Ok(PeerPorts { shared, thread })
     }
 
-    /// Starts accepting peers. If recovery found a `hole` in the log, also starts fetching it from them.
+    /// Starts accepting peers. If recovery found a `hole` in the log, also starts fetching it from
+    /// them.
     pub fn start(self, hole: Option<Hole>) -> io::Result<(Arc<PeerShared>, Member)> {
         let PeerPorts { shared, thread } = self;
         let thread = shared

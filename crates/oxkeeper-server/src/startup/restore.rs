@@ -1,4 +1,5 @@
-//! Carries out the AdminServer's `restore` command, between the restart that it causes and recovery.
+//! Carries out the AdminServer's `restore` command, between the restart that it causes and
+//! recovery.
 
 use super::StartError;
 use crate::peer::restore_barrier::RestoreBarrier;
@@ -48,8 +49,8 @@ pub(super) fn finish(
     }))
 }
 
-/// Returns the highest epoch of all voters, or `None` if the operator has cancelled the restore. Sets the parent history that
-/// all voters agree on.
+/// Returns the highest epoch of all voters, or `None` if the operator has cancelled the restore.
+/// Sets the parent history that all voters agree on.
 fn wait_for_voters(
     settings: &ServerSettings,
     disk: &dyn Disk,
@@ -75,8 +76,8 @@ fn wait_for_voters(
             }
             Err(reason) if reason != logged => {
                 tracing::warn!(
-                    "the restore is waiting: {reason}. Send the same snapshot to every voter, or cancel by deleting {} \
-                     on all that have it",
+                    "the restore is waiting: {reason}. Send the same snapshot to every voter, or \
+                     cancel by deleting {} on all that have it",
                     path.display()
                 );
                 logged = reason;

@@ -25,7 +25,8 @@ pub(crate) struct Moment {
     pub micros: u64,
 }
 
-/// The millisecond ticks between two microsecond readings. Unlike truncated durations, these add up without bias.
+/// The millisecond ticks between two microsecond readings. Unlike truncated durations, these add up
+/// without bias.
 pub(crate) fn millis_between(start: u64, end: u64) -> u64 {
     (end / 1000).saturating_sub(start / 1000)
 }
@@ -39,6 +40,7 @@ impl Clock {
     pub(crate) fn micros(&self) -> u64 {
         self.start.elapsed().as_micros() as u64
     }
+
     pub(crate) fn moment(&self) -> Moment {
         let micros = self.micros();
         Moment {
@@ -49,19 +51,23 @@ impl Clock {
             micros,
         }
     }
+
     pub fn now(&self) -> Now {
         Now {
             monotonic: self.monotonic(),
             wall: Clock::wall(),
         }
     }
+
     pub fn monotonic(&self) -> Millis {
         Millis(self.start.elapsed().as_millis() as i64)
     }
+
     /// Since the Unix epoch.
     pub fn wall() -> Millis {
         Millis(time::wall().as_millis() as i64)
     }
+
     /// The time remaining to a monotonic deadline.
     pub fn until(&self, deadline: Millis) -> Duration {
         Duration::from_millis((deadline.0 - self.monotonic().0).max(0) as u64)

@@ -12,7 +12,8 @@ pub fn set(config: &Path) {
     TARGET.get_or_init(|| quoted_path(config));
 }
 
-/// The absolute path of this server's zoo.cfg, quoted for a shell. `ZOO_CFG` if it is embedded or has no such file.
+/// The absolute path of this server's zoo.cfg, quoted for a shell. `ZOO_CFG` if it is embedded or
+/// has no such file.
 pub(crate) fn command_target() -> &'static str {
     TARGET.get().map_or(ZOO_CFG, String::as_str)
 }

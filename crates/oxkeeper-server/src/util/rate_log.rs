@@ -24,7 +24,8 @@ impl RateLog {
         }
     }
 
-    /// Passes the lines that are due to `emit`: at most the repetitions of the previous message, and this one.
+    /// Passes the lines that are due to `emit`: at most the repetitions of the previous message,
+    /// and this one.
     pub fn log(&mut self, text: String, now: Millis, mut emit: impl FnMut(&str)) {
         match &mut self.last {
             Some(last) if last.text == text => {

@@ -1,5 +1,6 @@
-//! A log file that rotates by size, like logback's `FixedWindowRollingPolicy`: `x.log` becomes `x.log.1`, that becomes
-//! `x.log.2`, and the oldest is removed. It must not log, because the logger itself uses it.
+//! A log file that rotates by size, like logback's `FixedWindowRollingPolicy`: `x.log` becomes
+//! `x.log.1`, that becomes `x.log.2`, and the oldest is removed. It must not log, because the
+//! logger itself uses it.
 
 use std::fs::{File, OpenOptions, create_dir_all, rename};
 use std::io::{self, Write};
@@ -35,7 +36,8 @@ impl RotatingFile {
             Some(open) => open,
             None => self.reopen()?,
         };
-        // If rotation fails the file keeps growing, which loses no lines. The next append tries again.
+        // If rotation fails the file keeps growing, which loses no lines. The next append tries
+        // again.
         if bytes >= self.bytes_max && self.rotate().is_ok() {
             (file, bytes) = self.reopen()?;
         }
@@ -56,8 +58,8 @@ impl RotatingFile {
         Ok((file, bytes))
     }
 
-    /// Shifts archives only up to the first free number and stops at the first error, so that repeated attempts
-    /// overwrite nothing but the oldest archive, once.
+    /// Shifts archives only up to the first free number and stops at the first error, so that
+    /// repeated attempts overwrite nothing but the oldest archive, once.
     fn rotate(&self) -> io::Result<()> {
         let free = (1..self.files_kept)
             .find(|number| !self.numbered(*number).exists())

@@ -1,7 +1,8 @@
 //! Owns the threads of one server, and halts the server when one of them fails.
 //!
-//! A halted server behaves like a killed process: it writes and acknowledges nothing further, and closes its ports. The
-//! host process is never ended from here; the binary does that in its failure handler.
+//! A halted server behaves like a killed process: it writes and acknowledges nothing further, and
+//! closes its ports. The host process is never ended from here; the binary does that in its failure
+//! handler.
 #![warn(missing_docs)]
 
 use super::command_target::with_command_target;
@@ -43,7 +44,8 @@ impl Failure {
         self.kind
     }
 
-    /// The exit status for a process that ends because of this failure, as in ZooKeeper's `ExitCode`.
+    /// The exit status for a process that ends because of this failure, as in ZooKeeper's
+    /// `ExitCode`.
     pub fn exit_code(&self) -> i32 {
         match self.kind {
             // QUORUM_PACKET_ERROR
@@ -100,7 +102,8 @@ impl Supervisor {
         self.0.threads.sleep(duration)
     }
 
-    /// Registers how to make a component's threads end. `target` is held weakly, because it usually owns this supervisor.
+    /// Registers how to make a component's threads end. `target` is held weakly, because it usually
+    /// owns this supervisor.
     pub fn on_halt<T: Send + Sync + 'static>(
         &self,
         target: &Arc<T>,
@@ -112,9 +115,11 @@ impl Supervisor {
             .on_cancel(move || target.upgrade().map_or((), |target| action(&target)));
     }
 
-    /// Logs `message`, calls the failure handler and halts the server. The caller must then abandon its work.
+    /// Logs `message`, calls the failure handler and halts the server. The caller must then abandon
+    /// its work.
     pub fn fail(&self, kind: FailureKind, message: String) {
-        // Other errors after a halt are its consequence, such as a write that no longer waits for disk space.
+        // Other errors after a halt are its consequence, such as a write that no longer waits for
+        // disk space.
         if !self.0.is_halted.swap(true, SeqCst) || kind == FailureKind::Panic {
             let message = with_command_target(&message);
             // The binary flushes errors at once, so this line survives an exit in the handler.

@@ -14,7 +14,8 @@ pub use oxkeeper_launcher::{TIMEOUT, eventually};
 
 pub type TestServer = ServerOver<false>;
 
-/// With `IS_TLS`, every connection uses TLS: `connections_tls.rs` reruns the tests of `connections.rs` that way.
+/// With `IS_TLS`, every connection uses TLS: `connections_tls.rs` reruns the tests of
+/// `connections.rs` that way.
 pub struct ServerOver<const IS_TLS: bool> {
     server: Server,
     pub address: SocketAddr,
@@ -28,13 +29,16 @@ impl<const IS_TLS: bool> ServerOver<IS_TLS> {
     pub fn start(lines: &str) -> Self {
         Self::start_on(Arc::new(FaultDisk::new()), lines)
     }
+
     pub fn start_on(disk: Arc<dyn Disk>, lines: &str) -> Self {
         Self::start_with(disk, lines, None)
     }
+
     /// One of the servers that `lines` names.
     pub fn start_member(disk: Arc<dyn Disk>, lines: &str, my_id: usize) -> Self {
         Self::start_with(disk, lines, Some(my_id as i64))
     }
+
     fn start_with(disk: Arc<dyn Disk>, lines: &str, my_id: Option<i64>) -> Self {
         let secure = if IS_TLS {
             tls::port_lines() + "ssl.clientAuth=want\n"
@@ -73,10 +77,12 @@ impl<const IS_TLS: bool> ServerOver<IS_TLS> {
             disk,
         }
     }
+
     pub fn stop(mut self) -> Arc<dyn Disk> {
         self.server.stop().unwrap();
         self.disk
     }
+
     pub fn socket(&self) -> TcpStream {
         let socket = TcpStream::connect(self.address).unwrap();
         let socket = if IS_TLS {
@@ -88,13 +94,16 @@ impl<const IS_TLS: bool> ServerOver<IS_TLS> {
         socket.set_nodelay(true).unwrap();
         socket
     }
+
     pub fn client(&self) -> Client {
         Client::open(self.socket())
     }
+
     /// The response to a four-letter word.
     pub fn query(&self, word: &str) -> String {
         self.query_bytes(word.as_bytes())
     }
+
     pub fn query_bytes(&self, bytes: &[u8]) -> String {
         let mut socket = self.socket();
         socket.write_all(bytes).unwrap();
@@ -104,6 +113,7 @@ impl<const IS_TLS: bool> ServerOver<IS_TLS> {
         socket.read_to_string(&mut response).unwrap();
         response
     }
+
     /// A metric from `mntr`.
     pub fn metric(&self, name: &str) -> String {
         let all = self.query("mntr");

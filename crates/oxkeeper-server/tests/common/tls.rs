@@ -22,6 +22,7 @@ pub fn port_lines() -> String {
         store_lines()
     )
 }
+
 pub fn store_lines() -> String {
     let (own, others) = (store("member.pem"), store("ca.pem"));
     format!(
@@ -31,7 +32,8 @@ pub fn store_lines() -> String {
     )
 }
 
-/// A client that presents this store's certificate; `member.pem` has the subject `CN=member,O=Example\, Inc.`
+/// A client that presents this store's certificate; `member.pem` has the subject
+/// `CN=member,O=Example\, Inc.`
 pub fn client(own: Option<&str>) -> Arc<Context> {
     let mut options = Options::new("ssl.");
     options.key_store = own.map(|name| StoreFile::new(store(name)));

@@ -1,4 +1,5 @@
-//! Scrapes running servers: the metrics have ZooKeeper's shapes, and every one of them moves when its event happens.
+//! Scrapes running servers: the metrics have ZooKeeper's shapes, and every one of them moves when
+//! its event happens.
 
 mod scrape;
 
@@ -13,6 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 const DATA: &str = "/data/version-2";
+
 /// Nothing times out, however slow the machine is.
 const PATIENT: &str =
     "initLimit=100\nsyncLimit=100\nminSessionTimeout=600000\nmaxSessionTimeout=600000\n";
@@ -175,9 +177,13 @@ fn exceed_a_quota(client: &mut Client) {
 
 fn clients(moved: &mut Moved) {
     let target = Target::standalone(&format!(
-        "{PATIENT}ensembleAuthName=ours\nauthProvider.1=org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider\n\
-         jvm.pause.monitor=true\njvm.pause.sleep.time.ms=5\nconnection_throttle_tokens=3\n\
-         connection_throttle_fill_time=10000000\nconnection_throttle_freeze_time=0"
+        "{PATIENT}ensembleAuthName=ours\n\
+         authProvider.1=org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider\n\
+         jvm.pause.monitor=true\n\
+         jvm.pause.sleep.time.ms=5\n\
+         connection_throttle_tokens=3\n\
+         connection_throttle_fill_time=10000000\n\
+         connection_throttle_freeze_time=0"
     ));
     let [mut writer, mut watcher, dropped] = [(); 3].map(|()| target.server.client());
     let watch = |op, path| request(1, op, &[text(path), vec![1]].concat());
@@ -261,7 +267,11 @@ fn ttl_nodes(moved: &mut Moved) {
 }
 
 fn failures(moved: &mut Moved) {
-    let lines = "tickTime=50\nminSessionTimeout=100\nmaxSessionTimeout=600000\naudit.enable=true\nlog.dir=/dev/null/x";
+    let lines = "tickTime=50\n\
+                 minSessionTimeout=100\n\
+                 maxSessionTimeout=600000\n\
+                 audit.enable=true\n\
+                 log.dir=/dev/null/x";
     let target = Target::standalone(lines);
     let _silent = Client::resume(target.server.socket(), 100, 0, &[0; 16]);
     target.wait_for("stale_sessions_expired", 1);

@@ -26,8 +26,11 @@ impl Target {
     pub fn start(disk: Arc<dyn Disk>, lines: &str, id: usize) -> Target {
         let [port, admin_port] = free_ports(2).try_into().unwrap();
         let lines = format!(
-            "{lines}\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={admin_port}\n\
-             metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={port}\n\
+            "{lines}\n\
+             admin.serverAddress=127.0.0.1\n\
+             admin.serverPort={admin_port}\n\
+             metricsProvider.httpHost=127.0.0.1\n\
+             metricsProvider.httpPort={port}\n\
              metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
         );
         Target {

@@ -1,4 +1,5 @@
-//! One member's quorum and election ports on loopback, with a channel in place of the core, and scripted peers.
+//! One member's quorum and election ports on loopback, with a channel in place of the core, and
+//! scripted peers.
 
 use oxkeeper_proto::election::{Greeting, Notification, PeerState};
 use oxkeeper_replica::{Input as ReplicaInput, State};
@@ -49,6 +50,7 @@ impl Core for Forwarder {
         events.drain(..).for_each(|event| drop(self.0.send(event)));
         is_last
     }
+
     fn next_deadline(&self) -> Millis {
         Millis(i64::MAX)
     }
@@ -159,12 +161,14 @@ impl Member {
             }
         }
     }
+
     pub fn wait_peer<T>(&mut self, what: &str, mut choose: impl FnMut(Input) -> Option<T>) -> T {
         self.wait(what, |event| match event {
             CoreEvent::Input(ReplicaInput::Peer(input)) => choose(input),
             _ => None,
         })
     }
+
     pub fn wait_link(&mut self, peer: i64, up: bool) {
         self.wait_peer(&format!("server {peer} up: {up}"), |input| match input {
             Input::ElectionLink { peer: of, up: now } if of == ServerId(peer) && now == up => {
@@ -173,6 +177,7 @@ impl Member {
             _ => None,
         });
     }
+
     pub fn wait_vote(&mut self) -> (i64, Notification) {
         self.wait_peer("a notification", |input| match input {
             Input::Notification { from, notification } => Some((from.0, notification)),
@@ -232,6 +237,7 @@ pub fn greeting(server: i64, port: u16) -> Vec<u8> {
     .write(&mut bytes);
     bytes
 }
+
 pub fn frame(notification: &Notification) -> Vec<u8> {
     let mut bytes = Vec::new();
     notification.write_frame(&mut bytes);
@@ -243,6 +249,7 @@ pub fn accept(listener: &TcpListener) -> TcpStream {
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     socket
 }
+
 /// A greeting with an address, as servers from 3.5 on send it.
 pub fn read_greeting(socket: &mut TcpStream) -> (i64, String) {
     let mut head = [0; 20];
@@ -255,6 +262,7 @@ pub fn read_greeting(socket: &mut TcpStream) -> (i64, String) {
         String::from_utf8(text).unwrap(),
     )
 }
+
 pub fn read_vote(socket: &mut TcpStream) -> Notification {
     Notification::read(&read_frame(socket).unwrap())
         .unwrap()

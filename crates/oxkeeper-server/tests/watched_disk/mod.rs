@@ -1,4 +1,5 @@
-//! An in-memory disk with a hook before each create, listing and sync, so that a test can block or fail the call.
+//! An in-memory disk with a hook before each create, listing and sync, so that a test can block or
+//! fail the call.
 #![allow(dead_code)]
 
 use oxkeeper_storage::disk::{DirEntry, Disk, DiskFile};
@@ -52,7 +53,8 @@ impl WatchedDisk {
         }
     }
 
-    /// Fails one write or sync of the log. Other files are written in the background, and no response depends on them.
+    /// Fails one write or sync of the log. Other files are written in the background, and no
+    /// response depends on them.
     pub fn fail_log_call(&self, nth: i64) {
         self.log_calls_left.store(nth, Relaxed);
     }
@@ -81,31 +83,40 @@ impl Disk for WatchedDisk {
         (self.before)(Call::Create);
         self.watched(path, self.disk.create(path))
     }
+
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.watched(path, self.disk.open(path))
     }
+
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.disk.open_read(path)
     }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.disk.rename(from, to)
     }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.disk.remove(path)
     }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         (self.before)(Call::List);
         self.disk.list(dir)
     }
+
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         self.disk.create_dir_all(dir)
     }
+
     fn is_dir(&self, path: &Path) -> bool {
         self.disk.is_dir(path)
     }
+
     fn exists(&self, path: &Path) -> bool {
         self.disk.exists(path)
     }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         (self.before)(Call::SyncDir);
         self.disk.sync_dir(dir)
@@ -116,6 +127,7 @@ impl DiskFile for WatchedFile {
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         self.file.read_at(offset, into)
     }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         if let Err(error) = self.count_call() {
             // A failed write is torn, and the restart must cope with that.
@@ -125,17 +137,21 @@ impl DiskFile for WatchedFile {
 
         self.file.write_at(offset, bytes)
     }
+
     fn sync_data(&self) -> io::Result<()> {
         (self.before)(Call::Sync);
         self.count_call()?;
         self.file.sync_data()
     }
+
     fn set_length(&self, length: u64) -> io::Result<()> {
         self.file.set_length(length)
     }
+
     fn allocate(&self, length: u64) -> io::Result<()> {
         self.file.allocate(length)
     }
+
     fn length(&self) -> io::Result<u64> {
         self.file.length()
     }
@@ -156,14 +172,17 @@ impl Gate {
             }
         })
     }
+
     pub fn shut(&self) -> Shut<'_> {
         self.set(true);
         Shut(self)
     }
+
     fn set(&self, shut: bool) {
         *self.shut.0.lock().unwrap() = shut;
         self.shut.1.notify_all();
     }
+
     pub fn pass(&self) {
         let mut shut = self.shut.0.lock().unwrap();
         while *shut {

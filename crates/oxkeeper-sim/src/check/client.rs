@@ -1,5 +1,5 @@
-//! Checks responses against the committed transactions and the model: in session order, and in real-time order for writes and for reads
-//! after a sync.
+//! Checks responses against the committed transactions and the model: in session order, and in
+//! real-time order for writes and for reads after a sync.
 
 use super::Checks;
 use crate::keeper::KeeperRequest;
@@ -112,7 +112,8 @@ impl Checks {
         }
     }
 
-    /// Checks a response from a read-only server, which accepts no writes and may expose uncommitted state.
+    /// Checks a response from a read-only server, which accepts no writes and may expose
+    /// uncommitted state.
     pub fn on_read_only_reply(
         &mut self,
         client: usize,

@@ -1,4 +1,5 @@
-//! Rules for what a client connection carries. They are checked on its bytes, and so rely on none of the server's own records.
+//! Rules for what a client connection carries. They are checked on its bytes, and so rely on none
+//! of the server's own records.
 //!
 //! | Rule | Violated when |
 //! |---|---|
@@ -20,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A request needs at most a few rounds: a probe or a session upgrade, then its own transaction.
 const ROUNDS_MAX: u64 = 10;
+
 /// While a snapshot is short of memory, larger writes wait and the others proceed.
 const SMALL_WRITE_BYTES: usize = 2 << 10;
 
@@ -81,7 +83,8 @@ impl Request {
 struct Write {
     server: usize,
     connection: u64,
-    /// The write before it on the same connection, unless a full disk may refuse that one without a transaction.
+    /// The write before it on the same connection, unless a full disk may refuse that one without a
+    /// transaction.
     previous: Option<i32>,
 }
 
@@ -89,7 +92,8 @@ pub(super) struct Ledger {
     arrived: BTreeMap<(SessionId, i32), Write>,
     /// Each write's transaction, and whether the leader executed the write, successfully or not.
     committed: BTreeMap<(SessionId, i32), (Zxid, bool)>,
-    /// Since when a client could rely on each connection having replaced its session's earlier ones.
+    /// Since when a client could rely on each connection having replaced its session's earlier
+    /// ones.
     fences: BTreeMap<(SessionId, u64), u64>,
     /// The server and the zxid of each connection's first read.
     first_reads: BTreeMap<(SessionId, u64), (usize, Zxid)>,
@@ -97,8 +101,8 @@ pub(super) struct Ledger {
     last_writes: BTreeMap<(SessionId, u64), (usize, Zxid)>,
     /// By server. A round ends with the response to a write that arrived in it.
     rounds: Vec<u64>,
-    /// If leaders commit handshakes, the first response after one is a fence. Otherwise a deposed leader may have accepted it, and the
-    /// fence is the first write or sync.
+    /// If leaders commit handshakes, the first response after one is a fence. Otherwise a deposed
+    /// leader may have accepted it, and the fence is the first write or sync.
     commits_handshakes: bool,
     may_refuse: bool,
     may_pause_large_writes: bool,
@@ -339,7 +343,8 @@ impl Checks {
         }
     }
 
-    /// The write's connection is older than the read's. Under a ZooKeeper leader, only one server can order the two.
+    /// The write's connection is older than the read's. Under a ZooKeeper leader, only one server
+    /// can order the two.
     fn check_not_overtaken(
         &mut self,
         session: SessionId,
@@ -348,7 +353,8 @@ impl Checks {
     ) {
         if write.1 > read.1 && (write.0 == read.0 || !self.has_foreign_led) {
             let text = format!(
-                "session {session} reads at {} on server {}; its earlier write through server {} takes effect at {}",
+                "session {session} reads at {} on server {}; its earlier write through server {} \
+                 takes effect at {}",
                 read.1,
                 read.0 + 1,
                 write.0 + 1,

@@ -1,4 +1,5 @@
-//! Checks at the end of a run: every server has the model's tree, and no ephemeral node outlives its session.
+//! Checks at the end of a run: every server has the model's tree, and no ephemeral node outlives
+//! its session.
 
 use super::Checks;
 use oxkeeper_tree::Tree;
@@ -54,7 +55,8 @@ impl Checks {
         }
     }
 
-    /// Only the sessions in `living` have been active after `since` (simulated microseconds). Every other older session must have ended.
+    /// Only the sessions in `living` have been active after `since` (simulated microseconds). Every
+    /// other older session must have ended.
     pub fn check_live_sessions(&mut self, living: &[SessionId], since: u64) {
         if let Some(left) = self.dead_session(living, since) {
             self.fail(

@@ -1,4 +1,5 @@
-//! Applies the same rules to simulated ZooKeeper members: their leaders and commits count like ours.
+//! Applies the same rules to simulated ZooKeeper members: their leaders and commits count like
+//! ours.
 
 use super::{Broadcast, Checks};
 use crate::foreign::Database;
@@ -19,7 +20,8 @@ impl Checks {
         self.establish(h, epoch, history.last_logged(), |zxid| history.holds(zxid));
     }
 
-    /// A ZooKeeper member takes over an Oxkeeper server's files. Its snapshot may contain logged transactions that are not yet delivered.
+    /// A ZooKeeper member takes over an Oxkeeper server's files. Its snapshot may contain logged
+    /// transactions that are not yet delivered.
     pub fn on_files_taken(&mut self, base: Zxid, log: impl Iterator<Item = Zxid>) {
         let before = self.model.last;
         if before < base {
@@ -76,7 +78,8 @@ impl Checks {
         }
     }
 
-    /// An Oxkeeper leader has processed an ACK. Counts it if the commit needed a ZooKeeper member for its quorum.
+    /// An Oxkeeper leader has processed an ACK. Counts it if the commit needed a ZooKeeper member
+    /// for its quorum.
     pub fn on_foreign_ack(
         &mut self,
         running: &Running,
@@ -121,7 +124,8 @@ impl Checks {
         Some(zxids)
     }
 
-    /// The last transaction in a state. A ZooKeeper leader starts at ⟨e, 0⟩, which is not a transaction.
+    /// The last transaction in a state. A ZooKeeper leader starts at ⟨e, 0⟩, which is not a
+    /// transaction.
     pub fn last_txn(&self, state: Zxid) -> Zxid {
         if !self.is_ensemble || state.counter() != 0 {
             return state;

@@ -1,6 +1,8 @@
-//! HoldBounded: a server that has lost its leader keeps a connection for at most a quarter of its session timeout, and at most 2 s.
+//! HoldBounded: a server that has lost its leader keeps a connection for at most a quarter of its
+//! session timeout, and at most 2 s.
 //!
-//! This module also tracks when each server has no leader, and counts the kinds of holds for [`crate::coverage`].
+//! This module also tracks when each server has no leader, and counts the kinds of holds for
+//! [`crate::coverage`].
 
 use super::Checks;
 use crate::host::Running;
@@ -22,7 +24,8 @@ pub(super) struct HoldView {
     is_read_only: bool,
     /// By Zab's role. An observer master relays even while it holds its own clients.
     is_follower: bool,
-    /// By Zab's role, not the serving mode: the simulated microseconds and the core's round at which it lost its leader.
+    /// By Zab's role, not the serving mode: the simulated microseconds and the core's round at
+    /// which it lost its leader.
     leaderless: Option<(u64, u64)>,
     /// The epoch in which it last had a leader.
     epoch: Option<Epoch>,
@@ -45,7 +48,8 @@ struct Hold {
 }
 
 impl Checks {
-    /// `None` in the round in which the server loses its leader, because the core tells the I/O threads only at the end of it.
+    /// `None` in the round in which the server loses its leader, because the core tells the I/O
+    /// threads only at the end of it.
     pub(super) fn leaderless_since(&self, h: usize) -> Option<u64> {
         let (since, round) = self.holds[h].leaderless?;
         (crate::machine::core_round(h) > round).then_some(since)
@@ -120,7 +124,8 @@ impl Checks {
     pub fn on_serve(&mut self, h: usize, mode: Mode) {
         self.holds[h].is_read_only = mode == Mode::ReadOnly;
         match mode {
-            // A hold that closes its connections drops their activity, as ZooKeeper does when it loses its leader.
+            // A hold that closes its connections drops their activity, as ZooKeeper does when it
+            // loses its leader.
             Mode::Looking if self.holds[h].connections.is_empty() => {
                 self.session_views[h].unreported.clear()
             }
@@ -191,7 +196,8 @@ impl Checks {
             .for_each(|(name, _)| self.count(name));
     }
 
-    /// Runs after a tick. The first late tick may have read the clock before the process was paused.
+    /// Runs after a tick. The first late tick may have read the clock before the process was
+    /// paused.
     pub(super) fn check_hold_time(&mut self, h: usize) {
         let now = self.millis(h);
         let HoldView {
@@ -206,7 +212,8 @@ impl Checks {
         let is_overdue = |timeout: Millis| held > Millis(timeout.0 / 4).min(HOLD_MAX);
         if let Some((session, timeout)) = hold.overdue.and_then(|conn| connections.get(&conn)) {
             let text = format!(
-                "server {} has held the connection of session {session} for {} ms; the timeout is {} ms",
+                "server {} has held the connection of session {session} for {} ms; the timeout is \
+                 {} ms",
                 h + 1,
                 held.0,
                 timeout.0

@@ -1,9 +1,11 @@
 //! LearnerOrder: the response order that a ZooKeeper learner relies on.
 //!
-//! Its `CommitProcessor` keeps the writes and syncs of all sessions in one queue (`queuedWriteRequests`), and treats each COMMIT, INFORM
-//! and SYNC either as the response to the head or as another server's write. A response that overtakes another is therefore misattributed,
-//! and the server stalls for good when that request reaches the head. So each request must become one transaction with its session and xid,
-//! or one SYNC, sent in request order. The rule is checked for every learner, although Oxkeeper learners do not need it.
+//! Its `CommitProcessor` keeps the writes and syncs of all sessions in one queue
+//! (`queuedWriteRequests`), and treats each COMMIT, INFORM and SYNC either as the response to the
+//! head or as another server's write. A response that overtakes another is therefore misattributed,
+//! and the server stalls for good when that request reaches the head. So each request must become
+//! one transaction with its session and xid, or one SYNC, sent in request order. The rule is
+//! checked for every learner, although Oxkeeper learners do not need it.
 
 use super::Checks;
 use oxkeeper_proto::quorum::{Forwarded, Packet};
@@ -52,6 +54,7 @@ impl LearnerRequest {
                 is_sync: op == OpCode::Sync.number(),
             })
     }
+
     pub fn link(&self) -> LinkId {
         self.link
     }

@@ -1,7 +1,7 @@
 //! What a leader has heard from its learners, which decides when it may and must expire a session.
 //!
-//! ExpiryWithoutQuorum: a leader expires no session that is due later than the grace period after it
-//! last heard from a quorum. All times are on the leader's clock.
+//! ExpiryWithoutQuorum: a leader expires no session that is due later than the grace period after
+//! it last heard from a quorum. All times are on the leader's clock.
 
 use super::{Checks, SessionActivity};
 use crate::foreign::plan::Others;
@@ -106,7 +106,8 @@ impl Checks {
     pub(crate) fn on_lease_observation(&mut self, h: usize, seen: LeaseObservation) {
         let now = self.millis(h);
         let view = &mut self.session_views[h];
-        // A learner with a faster clock overestimates the leader's, but knows nothing of the future.
+        // A learner with a faster clock overestimates the leader's, but knows nothing of the
+        // future.
         let past = |age: Millis| now.min(now - age);
 
         match seen {
@@ -135,7 +136,8 @@ impl Checks {
         }
     }
 
-    /// Runs at each tick of a leader. Notes whether it lacks a quorum, has been paused or holds its writes.
+    /// Runs at each tick of a leader. Notes whether it lacks a quorum, has been paused or holds its
+    /// writes.
     pub(crate) fn review_quorum(&mut self, h: usize, quorums: &Quorums) {
         let now = self.millis(h);
         let recently = now - self.grace();

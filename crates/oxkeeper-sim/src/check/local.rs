@@ -1,4 +1,5 @@
-//! LocalSession: a local session is served only by the server that opened it, and lasts for its timeout, no more or less.
+//! LocalSession: a local session is served only by the server that opened it, and lasts for its
+//! timeout, no more or less.
 
 use super::Checks;
 use crate::swarm::USUAL_SYNC_LIMIT_MAX;

@@ -1,7 +1,8 @@
 //! Lock rules: which client may hold the lock, with which fence, and what remains after a release.
 //!
-//! Only mutual exclusion depends on time: a holder trusts its session's `lives_until` by its own clock, and servers expire the session by
-//! theirs. It is checked under the conditions of ToldBeforeExpiry (`told`), and otherwise only while both sessions are alive.
+//! Only mutual exclusion depends on time: a holder trusts its session's `lives_until` by its own
+//! clock, and servers expire the session by theirs. It is checked under the conditions of
+//! ToldBeforeExpiry (`told`), and otherwise only while both sessions are alive.
 
 use super::Checks;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
@@ -11,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The parent of the lock nodes.
 pub const LOCK_DIR: &str = "/lock";
+
 /// The node that is written under the lock. It holds the last writer's fence.
 pub const STORE: &str = "/fenced";
 
@@ -53,7 +55,8 @@ impl Checks {
                 let prefix = path[..path.rfind('-').map_or(path.len(), |at| at + 1)].to_string();
                 if let Some((_, prefix)) = self.locks.left.get(&(session, prefix)) {
                     let text = format!(
-                        "{path} of session {session} is created at {zxid}; {prefix} had already left the queue"
+                        "{path} of session {session} is created at {zxid}; {prefix} had already \
+                         left the queue"
                     );
                     self.fail("LockLeftBehind", text);
                 }
@@ -150,7 +153,8 @@ impl Checks {
         self.locks.largest = self.locks.largest.max(fence);
     }
 
-    /// A contender with a live session considers its nodes deleted. `prefix` is their name without the sequence number.
+    /// A contender with a live session considers its nodes deleted. `prefix` is their name without
+    /// the sequence number.
     pub fn on_lock_left(&mut self, session: SessionId, prefix: &str) {
         let prefix = format!("{LOCK_DIR}/{prefix}");
         let is_left = |node: &&String| {

@@ -1,7 +1,9 @@
-//! MajorityOfMembers: every delivered transaction and every established epoch is on the disks of a majority of the committed membership.
+//! MajorityOfMembers: every delivered transaction and every established epoch is on the disks of a
+//! majority of the committed membership.
 //!
-//! CommitWithQuorum relies on the servers' own memberships and on the production quorum code. This rule trusts neither: it takes the
-//! membership from the last delivered reconfiguration and counts the voters itself.
+//! CommitWithQuorum relies on the servers' own memberships and on the production quorum code. This
+//! rule trusts neither: it takes the membership from the last delivered reconfiguration and counts
+//! the voters itself.
 
 use super::Checks;
 use crate::foreign::plan::Others;
@@ -13,7 +15,8 @@ use oxkeeper_types::ensemble::{Ensemble, MemberRules};
 use oxkeeper_types::{Epoch, OpCode, Zxid};
 
 pub(super) struct Majority {
-    /// The voters' indices. `None` disables the rule: with weights, file-based membership changes or ZooKeeper members.
+    /// The voters' indices. `None` disables the rule: with weights, file-based membership changes
+    /// or ZooKeeper members.
     voters: Option<Vec<usize>>,
     /// By server: the latest zxid and epoch that were durable when it sent a packet or served.
     durable: Vec<(Zxid, Epoch)>,
@@ -89,8 +92,8 @@ impl Checks {
         }
     }
 
-    /// A new leader completes a change that it stored but never logged, as in ZooKeeper. No transaction delivers that
-    /// membership, so the epoch itself needs its majority.
+    /// A new leader completes a change that it stored but never logged, as in ZooKeeper. No
+    /// transaction delivers that membership, so the epoch itself needs its majority.
     pub(crate) fn on_membership_activated(&mut self, h: usize, list: &Ensemble) {
         let Some((&epoch, leader)) = self.leaders.last_key_value() else {
             return;

@@ -1,7 +1,8 @@
 //! The checkers. The first violation ends the run.
 //!
-//! Every rule refers to one sequence: the transactions that serving servers have applied ([`Checks::commit`]), which the model applies too.
-//! Protocol rules are in `zab` and `learner_order`, client rules in `client`, `connection` and `watch`, and the others in `hold`,
+//! Every rule refers to one sequence: the transactions that serving servers have applied
+//! ([`Checks::commit`]), which the model applies too. Protocol rules are in `zab` and
+//! `learner_order`, client rules in `client`, `connection` and `watch`, and the others in `hold`,
 //! `lease`, `lock`, `session`, `told` and `final_state`.
 
 mod arrival;
@@ -91,7 +92,8 @@ pub struct Checks {
     learner_queues: BTreeMap<(usize, LinkId), VecDeque<learner_order::Awaited>>,
     /// Transactions first broadcast in the current step.
     fresh: Vec<Zxid>,
-    /// The undelivered transactions in each snapshot that a leader has sent, by the snapshot's zxid.
+    /// The undelivered transactions in each snapshot that a leader has sent, by the snapshot's
+    /// zxid.
     sent: BTreeMap<Zxid, Vec<Zxid>>,
     /// By server: the number of process starts.
     lives: Vec<u64>,
@@ -113,7 +115,8 @@ pub struct Checks {
     last_xids: BTreeMap<SessionId, i32>,
     /// When each session was created, in simulated microseconds, and by which transaction.
     created: BTreeMap<SessionId, (u64, Zxid)>,
-    /// By server: the start of the current disk operation, and when the checker first saw it, by the server's clock.
+    /// By server: the start of the current disk operation, and when the checker first saw it, by
+    /// the server's clock.
     jobs: Vec<(u64, Millis)>,
     apply_batch_max: i64,
     tick: Millis,
@@ -123,7 +126,8 @@ pub struct Checks {
     pub has_strangers: bool,
     /// Some members are simulated ZooKeeper servers.
     pub is_mixed: bool,
-    /// One of them has led. A deposed ZooKeeper leader responds to `sync` with stale state (ZOOKEEPER-1675).
+    /// One of them has led. A deposed ZooKeeper leader responds to `sync` with stale state
+    /// (ZOOKEEPER-1675).
     has_foreign_led: bool,
     /// `None` if local sessions are off.
     local: Option<local::LocalSessions>,
@@ -133,17 +137,19 @@ pub struct Checks {
     ledger: connection::Ledger,
     holds: Vec<hold::HoldView>,
     majority: majority::Majority,
-    /// The oracle's latest grant, and the transactions that were delivered under a grant from one voter's disk.
+    /// The oracle's latest grant, and the transactions that were delivered under a grant from one
+    /// voter's disk.
     pub(crate) grant: Option<crate::oracle::Grant>,
     pub(crate) lone_commits: u64,
-    /// The earliest time at which each session may expire, given its responses, in simulated microseconds. `None`: its client has closed
-    /// it.
+    /// The earliest time at which each session may expire, given its responses, in simulated
+    /// microseconds. `None`: its client has closed it.
     alive: BTreeMap<SessionId, Option<u64>>,
     /// Subtracted from that time. `None` if pauses void the guarantee.
     expiry_slack_us: Option<u64>,
     /// The share of the timeout that is guaranteed, as clocks may run fast.
     expiry_percent: u64,
-    /// The sessions whose expiry is committed, and those among them whose clients are yet to be checked.
+    /// The sessions whose expiry is committed, and those among them whose clients are yet to be
+    /// checked.
     expired: BTreeSet<SessionId>,
     pub(crate) unchecked_expiries: Vec<SessionId>,
     conditions: told::Conditions,
@@ -153,7 +159,8 @@ pub struct Checks {
     fixed_membership: Option<Ensemble>,
     counter_max: Option<u32>,
     pub counts: Counts,
-    /// Further counts, by their names in [`crate::coverage`]. [`Counts`] is released and cannot grow.
+    /// Further counts, by their names in [`crate::coverage`]. [`Counts`] is released and cannot
+    /// grow.
     pub(crate) named_counts: BTreeMap<&'static str, u64>,
 }
 
@@ -194,7 +201,8 @@ pub struct Counts {
     pub full_batches: u64,
     /// Clean shutdowns.
     pub orderly_stops: u64,
-    /// Servers that kept their clients through a leader transfer, and those that fell back to disconnecting them.
+    /// Servers that kept their clients through a leader transfer, and those that fell back to
+    /// disconnecting them.
     pub transfers_kept: u64,
     pub transfers_aborted: u64,
     /// Files that were corrupted or deleted, and degraded servers that were repaired.

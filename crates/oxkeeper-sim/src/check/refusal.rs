@@ -1,7 +1,7 @@
 //! Checks the writes that fail without a transaction during a shortage of memory or disk space.
 //!
-//! Such a write changes nothing, so it is correct if it behaves like a sync followed by a read: it sees everything that was
-//! acknowledged before it began, and its error is true of that state.
+//! Such a write changes nothing, so it is correct if it behaves like a sync followed by a read: it
+//! sees everything that was acknowledged before it began, and its error is true of that state.
 
 use super::Checks;
 use crate::model::parent_of;

@@ -1,11 +1,15 @@
-//! SessionExpiry: sessions expire neither early nor much too late. There is one rule for each point of view.
+//! SessionExpiry: sessions expire neither early nor much too late. There is one rule for each point
+//! of view.
 //!
-//! 1. A *leader or standalone server* expires a session after a timeout without activity, by its own clock and counted from when it began
-//!    to track sessions. While it has a quorum, it may be late only by tick rounding, or by the lease of a learner that has stopped
-//!    reporting. Neither depends on `syncLimit`.
-//! 2. A *learner* reports every active session in its next PING response. This also holds in every run.
-//! 3. A *client* that got a response keeps its session for the timeout after it sent the request, less the activity that a partitioned
-//!    learner can fail to report. This depends on real time, and is checked only if [`crate::fault::times_are_kept`].
+//! 1. A *leader or standalone server* expires a session after a timeout without activity, by its
+//!    own clock and counted from when it began to track sessions. While it has a quorum, it may be
+//!    late only by tick rounding, or by the lease of a learner that has stopped reporting. Neither
+//!    depends on `syncLimit`.
+//! 2. A *learner* reports every active session in its next PING response. This also holds in every
+//!    run.
+//! 3. A *client* that got a response keeps its session for the timeout after it sent the request,
+//!    less the activity that a partitioned learner can fail to report. This depends on real time,
+//!    and is checked only if [`crate::fault::times_are_kept`].
 
 use super::Checks;
 use crate::host::Running;
@@ -91,7 +95,8 @@ pub(super) struct SessionView {
     /// The current step is a tick.
     has_ticked: bool,
     next_check_at: Millis,
-    /// Sessions established in the current role, or kept into it. Late activity from earlier connections does not count.
+    /// Sessions established in the current role, or kept into it. Late activity from earlier
+    /// connections does not count.
     served: BTreeSet<SessionId>,
     /// On a learner: each session's first activity that it has not reported to the leader.
     pub(super) unreported: BTreeMap<SessionId, Millis>,
@@ -122,8 +127,8 @@ impl Checks {
         self.clocks[h].now(self.now).monotonic
     }
 
-    /// A server starts or stops tracking expiry. Every global session gets a full timeout from now. The rules still apply to the
-    /// connections that it keeps.
+    /// A server starts or stops tracking expiry. Every global session gets a full timeout from now.
+    /// The rules still apply to the connections that it keeps.
     pub(super) fn set_tracks_sessions(&mut self, h: usize, keeps: bool) {
         let (now, connections) = (self.millis(h), &self.holds[h].connections);
         let SessionView {
@@ -143,7 +148,8 @@ impl Checks {
         };
     }
 
-    /// A session is alive until its transactions are applied, because a handshake may wait for them.
+    /// A session is alive until its transactions are applied, because a handshake may wait for
+    /// them.
     pub(crate) fn allow_renewals_by_txns(&mut self, h: usize, after: Zxid, through: Zxid) {
         if self.session_views[h].tracking_since.is_none() || through <= after {
             return;
@@ -185,14 +191,16 @@ impl Checks {
         self.session_views[h].end_handshake(now, |(_, waiting)| *waiting == Some(conn));
     }
 
-    /// A leader accepts a learner's handshake. It may have renewed the session while the handshake waited.
+    /// A leader accepts a learner's handshake. It may have renewed the session while the handshake
+    /// waited.
     pub(super) fn on_revalidated(&mut self, h: usize, session: SessionId) {
         let now = self.millis(h);
         self.session_views[h].end_handshake(now, |waiting| *waiting == (session, None));
         self.on_session_activity(h, SessionActivity::Resumed(session));
     }
 
-    /// FIFO client order: a session's writes are committed in the order of submission, across servers.
+    /// FIFO client order: a session's writes are committed in the order of submission, across
+    /// servers.
     pub(super) fn check_session_order(&mut self, entry: &TxnEntry) {
         let (session, xid) = (entry.header.session, entry.header.cxid);
         if xid <= 0 || is_refused(&entry.txn) {
@@ -290,7 +298,8 @@ impl Checks {
         );
     }
 
-    /// A leader or standalone server has created a transaction. An xid of 0 means that no client requested it.
+    /// A leader or standalone server has created a transaction. An xid of 0 means that no client
+    /// requested it.
     pub(super) fn on_broadcast(&mut self, h: usize, txn: &Bytes) {
         let Ok(TxnEntry { header, txn, .. }) = TxnEntry::read(txn) else {
             return;
@@ -336,7 +345,8 @@ impl Checks {
         self.check_expiry_quorum(h, session, heard + timeout);
         if now - heard < timeout {
             let text = format!(
-                "server {} ends session {session} {} ms after its last activity, by its own clock; the timeout is {} ms",
+                "server {} ends session {session} {} ms after its last activity, by its own \
+                 clock; the timeout is {} ms",
                 h + 1,
                 (now - heard).0,
                 timeout.0
@@ -410,7 +420,8 @@ impl Checks {
         }
         if let Some((session, silent, timeout)) = overdue {
             let text = format!(
-                "server {} keeps session {session}, which has been idle for {} ms; the timeout is {} ms",
+                "server {} keeps session {session}, which has been idle for {} ms; the timeout is \
+                 {} ms",
                 h + 1,
                 silent.0,
                 timeout.0
@@ -419,7 +430,8 @@ impl Checks {
         }
     }
 
-    /// A server that has stopped serving a session need not report input that it never responded to.
+    /// A server that has stopped serving a session need not report input that it never responded
+    /// to.
     pub(super) fn on_service_ended(&mut self, h: usize, session: SessionId) {
         self.session_views[h].served.remove(&session);
         self.session_views[h].unreported.remove(&session);
@@ -452,8 +464,8 @@ impl Checks {
         }
     }
 
-    /// A request sent at `asked_at` got a response, so the server saw activity then or later. The slack covers activity that a learner
-    /// fails to report while it serves without its leader.
+    /// A request sent at `asked_at` got a response, so the server saw activity then or later. The
+    /// slack covers activity that a learner fails to report while it serves without its leader.
     pub fn session_is_alive(&mut self, session: SessionId, timeout_ms: i32, asked_at: u64) {
         if let Some(slack) = self.expiry_slack_us {
             let lease_us = (timeout_ms as u64 / 6 + 2 * TOUCH_DELAY_MS_MAX as u64) * 1000;
@@ -471,10 +483,12 @@ impl Checks {
             }
         }
     }
+
     /// Its client is about to close it.
     pub fn session_may_end(&mut self, session: SessionId) {
         self.alive.insert(session, None);
     }
+
     /// A session's close is committed.
     pub(super) fn on_session_closed(&mut self, session: SessionId, is_expiry: bool) {
         if is_expiry && self.expired.insert(session) {

@@ -1,7 +1,8 @@
 //! ToldBeforeExpiry: no client considers itself connected while its session has expired.
 //!
-//! The rule is checked on the client's side, for a client that gives up after exactly two thirds of its timeout. Its conditions are
-//! those of the guarantee in `docs/ZAB.md`: all members are Oxkeeper, clock rates are close, and what the client receives is timely.
+//! The rule is checked on the client's side, for a client that gives up after exactly two thirds of
+//! its timeout. Its conditions are those of the guarantee in `docs/ZAB.md`: all members are
+//! Oxkeeper, clock rates are close, and what the client receives is timely.
 
 use super::Checks;
 use crate::clock::Clock;
@@ -9,13 +10,16 @@ use std::collections::VecDeque;
 
 /// The largest ratio of two clock rates, in percent.
 const RATE_RATIO_MAX: i64 = 106;
-/// Data must reach the client within this fraction of its timeout after the last answered request reached the server.
+
+/// Data must reach the client within this fraction of its timeout after the last answered request
+/// reached the server.
 const DELAY_DIVISOR: u64 = 9;
 
 /// What one client has heard from its servers. Times are simulated microseconds.
 #[derive(Default)]
 pub(crate) struct Contact {
-    /// For each send of the server: its undelivered bytes, and when the latest request that it has answered arrived.
+    /// For each send of the server: its undelivered bytes, and when the latest request that it has
+    /// answered arrived.
     in_flight: VecDeque<(usize, u64)>,
     /// When the latest request arrived whose response the client has.
     answered: Option<u64>,
@@ -97,7 +101,8 @@ impl Checks {
         self.conditions.zookeeper_until = Some(if has_zookeeper { u64::MAX } else { self.now });
     }
 
-    /// Whether members and clocks have met the conditions for as long as a lease and a session can last.
+    /// Whether members and clocks have met the conditions for as long as a lease and a session can
+    /// last.
     pub(crate) fn is_guaranteed(&self, timeout_us: u64, client: &Clock) -> bool {
         let since = self
             .now

@@ -1,4 +1,5 @@
-//! TransferBounded: no pause of a leader transfer outlasts the run. From its switch on, a transfer is a hold like any other.
+//! TransferBounded: no pause of a leader transfer outlasts the run. From its switch on, a transfer
+//! is a hold like any other.
 //!
 //! The ordinary client rules check order and watches across a transfer.
 

@@ -1,8 +1,9 @@
 //! Checks that one client receives exactly the expected watch events, in order.
 //!
-//! On one connection the sequence follows from the registrations and the model's changes, and each event must precede any response that
-//! shows its change. After a reconnect, setWatches2 produces one event for each watch whose node has changed. The protocol cannot report a
-//! node that was created and deleted in between, or anything that a persistent watch missed.
+//! On one connection the sequence follows from the registrations and the model's changes, and each
+//! event must precede any response that shows its change. After a reconnect, setWatches2 produces
+//! one event for each watch whose node has changed. The protocol cannot report a node that was
+//! created and deleted in between, or anything that a persistent watch missed.
 
 use crate::model::{Model, ModelChange};
 use oxkeeper_proto::client::EventType;
@@ -92,6 +93,7 @@ impl ClientWatches {
     pub fn len(&self) -> usize {
         self.held.len()
     }
+
     pub fn is_empty(&self) -> bool {
         self.held.is_empty()
     }
@@ -159,6 +161,7 @@ impl ClientWatches {
         self.held.insert((watching, path.to_string()));
         self.armed.insert((watching, path.to_string()));
     }
+
     /// removeWatches of any kind.
     pub fn remove_all(&mut self, path: &str) {
         self.held.retain(|(_, p)| p != path);
@@ -233,8 +236,9 @@ impl ClientWatches {
                 "{kind:?} on {path} came after a reconnect, and nothing watched has changed there"
             ));
         }
-        // Each list in setWatches2 is handled separately, so a deleted node fires for its data watch and again for its child watch, unlike
-        // on a live connection. Such events have no zxid; an event with one is live.
+        // Each list in setWatches2 is handled separately, so a deleted node fires for its data
+        // watch and again for its child watch, unlike on a live connection. Such events have no
+        // zxid; an event with one is live.
         let replayed = zxid <= Zxid::ZERO;
         let for_its_data = replayed
             && kind == EventType::NodeDeleted

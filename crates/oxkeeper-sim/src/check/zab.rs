@@ -64,7 +64,8 @@ impl Checks {
         self.learner_queues.retain(|(server, _), _| *server != h);
     }
 
-    /// Elections prefer the later currentEpoch, so it must imply that leader's initial history (ZOOKEEPER-3911, 4643, 4646).
+    /// Elections prefer the later currentEpoch, so it must imply that leader's initial history
+    /// (ZOOKEEPER-3911, 4643, 4646).
     fn check_epoch_history(&mut self, h: usize, running: &Running) {
         let durable = running.durable;
         if self
@@ -96,7 +97,8 @@ impl Checks {
         self.elected_at[h] = None;
     }
 
-    /// Whether `zxid` directly follows `before`. A standalone server's counter overflows into the epoch.
+    /// Whether `zxid` directly follows `before`. A standalone server's counter overflows into the
+    /// epoch.
     fn is_successor(&self, before: Zxid, zxid: Zxid) -> bool {
         let counts_on = !self.is_ensemble || zxid.epoch() == before.epoch();
         if counts_on {
@@ -117,7 +119,8 @@ impl Checks {
         }
         match self.broadcast.get(&zxid) {
             Some(known) if known.txn == *txn => {}
-            // A standalone server reuses the zxid of an undelivered transaction that was lost with the page cache.
+            // A standalone server reuses the zxid of an undelivered transaction that was lost with
+            // the page cache.
             Some(_) if !self.is_ensemble && zxid > self.model.last => {
                 self.broadcast.insert(
                     zxid,
@@ -178,8 +181,9 @@ impl Checks {
         (leader.life == self.lives[leader.by]).then_some(leader.by)
     }
 
-    /// A correct member must not be rejected for a protocol violation. There are two benign cases: an epoch promised to a leader that
-    /// failed, and a membership version from the very first leader that the others lost in a power failure.
+    /// A correct member must not be rejected for a protocol violation. There are two benign cases:
+    /// an epoch promised to a leader that failed, and a membership version from the very first
+    /// leader that the others lost in a power failure.
     pub fn on_link_end(&mut self, h: usize, why: &LinkEnd) {
         const BENIGN: [&str; 2] = ["in LEADERINFO", "the learner is ahead of the leader"];
         if let LinkEnd::Misbehaved(how) = why
@@ -262,7 +266,8 @@ impl Checks {
         }
     }
 
-    /// A quorum has accepted a leader's history, which ends at `history`. `knows` tests whether it contains a zxid.
+    /// A quorum has accepted a leader's history, which ends at `history`. `knows` tests whether it
+    /// contains a zxid.
     pub(super) fn establish(
         &mut self,
         h: usize,
@@ -280,7 +285,8 @@ impl Checks {
             );
             return self.fail("Leadership1", text);
         }
-        // The last ACK can arrive after others have moved to a later epoch, whose transactions this leader need not have.
+        // The last ACK can arrive after others have moved to a later epoch, whose transactions this
+        // leader need not have.
         let earlier = self.model.digests.range(..Zxid::new(epoch, 0)).next_back();
         let delivered = earlier.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         if self.leaders.range(epoch..).next().is_none() {
@@ -296,7 +302,8 @@ impl Checks {
         );
         if !knows(delivered) {
             let text = format!(
-                "server {} leads epoch {} with a history through {history} that lacks {delivered}, which was delivered",
+                "server {} leads epoch {} with a history through {history} that lacks \
+                 {delivered}, which was delivered",
                 h + 1,
                 epoch.0
             );
@@ -313,7 +320,8 @@ impl Checks {
 
     /// Checks SilentDisk after one of the server's threads has run.
     pub fn on_woken(&mut self, h: usize, running: &Running, pace: &Pace, options: &RunOptions) {
-        // The disk thread also writes `.history`. The limit counts from the first request that waits for it.
+        // The disk thread also writes `.history`. The limit counts from the first request that
+        // waits for it.
         let is_awaited = running.disk_requests > 0 || running.shadow.last() > running.durable.log;
         let (now, since) = (
             self.millis(h),
@@ -387,7 +395,8 @@ impl Checks {
             Packet::Ack { zxid } => durable.log < *zxid,
             Packet::LeaderInfo { epoch, .. } => durable.accepted < *epoch,
             Packet::AckEpoch(ack) => {
-                // A supporter that disowns its history claims nothing about its disk. PrimaryIntegrity judges its leader.
+                // A supporter that disowns its history claims nothing about its disk.
+                // PrimaryIntegrity judges its leader.
                 let is_disowned =
                     (ack.current_epoch, ack.kept) == (Some(Epoch(0)), Some(Zxid::ZERO));
                 running
@@ -445,7 +454,8 @@ impl Checks {
         }
     }
 
-    /// After an ACK, the leader must have committed everything that a quorum of its synced followers has.
+    /// After an ACK, the leader must have committed everything that a quorum of its synced
+    /// followers has.
     pub fn on_ack(&mut self, h: usize, running: &Running, zab: &ZabReport, quorums: &Quorums) {
         if !zab.is_established_leader() {
             return;
@@ -478,7 +488,8 @@ impl Checks {
         }
     }
 
-    /// Whatever an ACK committed must be durable on a quorum. The leader counts only after its own sync.
+    /// Whatever an ACK committed must be durable on a quorum. The leader counts only after its own
+    /// sync.
     pub fn on_commit(
         &mut self,
         h: usize,
@@ -523,8 +534,8 @@ impl Checks {
             return;
         }
         let (last, digest) = running.applied;
-        // A fuzzy ZooKeeper snapshot is ahead of its zxid until the following commits are applied. That can take several steps, during
-        // which reads wait.
+        // A fuzzy ZooKeeper snapshot is ahead of its zxid until the following commits are applied.
+        // That can take several steps, during which reads wait.
         let is_behind = running.observed.is_none() && last < self.arrived(h);
         if self.is_mixed && (last == running.shadow.base || is_behind) {
             // This server may be the first to deliver the snapshot's transactions.
@@ -583,8 +594,9 @@ impl Checks {
         running.observed = Some(last);
     }
 
-    /// The undelivered transactions in a server's history through `last`. A leader can send its whole history in a snapshot and fail before
-    /// it is established; another server then delivers them.
+    /// The undelivered transactions in a server's history through `last`. A leader can send its
+    /// whole history in a snapshot and fail before it is established; another server then delivers
+    /// them.
     fn undelivered(&self, running: &Running, last: Zxid) -> Option<Vec<Zxid>> {
         let (before, base) = (self.model.last, running.shadow.base);
         let mut zxids = self.undelivered_within(base)?;
@@ -592,8 +604,8 @@ impl Checks {
         Some(zxids)
     }
 
-    /// The same for the history before the log: a snapshot, or files that were corrupted during recovery. `None` if its contents are
-    /// unknown.
+    /// The same for the history before the log: a snapshot, or files that were corrupted during
+    /// recovery. `None` if its contents are unknown.
     pub(super) fn undelivered_within(&self, base: Zxid) -> Option<Vec<Zxid>> {
         let before = self.model.last;
         if before >= base {

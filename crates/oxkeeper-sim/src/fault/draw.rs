@@ -1,4 +1,5 @@
-//! Draws a run's faults from its seed. Each kind has its own random stream, so that adding a kind does not change the others.
+//! Draws a run's faults from its seed. Each kind has its own random stream, so that adding a kind
+//! does not change the others.
 
 use super::{Fault, Strain, Target, Transport, corruption, machine, peers, strain, transfer};
 use crate::foreign::plan as foreign;
@@ -53,8 +54,8 @@ fn bursts(options: &RunOptions) -> Vec<(u64, Fault)> {
         .collect()
 }
 
-/// Disks that hang, nearly always for longer than `syncLimit`. Not in runs with clock faults, so that those still check expiry times
-/// ([`times_are_kept`]).
+/// Disks that hang, nearly always for longer than `syncLimit`. Not in runs with clock faults, so
+/// that those still check expiry times ([`times_are_kept`]).
 fn hanging_disks(options: &RunOptions) -> Vec<(u64, Fault)> {
     let r = &mut Random::new(options.seed, "hanging disks");
     let span = options.duration_ms * 1000;
@@ -254,7 +255,8 @@ fn allowed(fault: &Fault, options: &RunOptions) -> bool {
     }
 }
 
-/// Whether the run has [`Fault::LeaderLeavesHalf`], which needs a learner that is synchronised by snapshot.
+/// Whether the run has [`Fault::LeaderLeavesHalf`], which needs a learner that is synchronised by
+/// snapshot.
 pub fn leaves_half(options: &RunOptions) -> bool {
     peers::plan(options)
         .iter()
@@ -265,6 +267,7 @@ pub fn leaves_half(options: &RunOptions) -> bool {
 pub fn times_are_kept(options: &RunOptions) -> bool {
     !plan(options).iter().any(|(_, fault)| is_late(fault))
 }
+
 fn is_late(fault: &Fault) -> bool {
     use Fault::{DiskHangs, DiskSlow, FilesSlow, Pause, Slow, Strain as Besides};
     matches!(

@@ -1,5 +1,6 @@
-//! Drills: one fault in a converged, healthy ensemble, where the outcome is known exactly. The other rules allow a server to close a
-//! connection at any time, and to keep a session for as long as faults go on.
+//! Drills: one fault in a converged, healthy ensemble, where the outcome is known exactly. The
+//! other rules allow a server to close a connection at any time, and to keep a session for as long
+//! as faults go on.
 
 mod leases;
 
@@ -20,26 +21,39 @@ use oxkeeper_types::limits::OUTBOX_BYTES_HIGH;
 
 /// Longer than any hold.
 const FAILOVER_US: u64 = 2_500_000;
-/// A connection is held for a quarter of its session timeout. That must suffice for an election after the leader is killed.
+
+/// A connection is held for a quarter of its session timeout. That must suffice for an election
+/// after the leader is killed.
 const KILL_SESSION_MS_MIN: u64 = 2000;
+
 /// An election takes longer if the leader is silent, and an observer first waits for its master.
 const SESSION_MS_MIN: u64 = 4000;
+
 /// Shorter sessions can time out from the usual jitter of disks and networks.
 const LEASE_SESSION_MS_MIN: u64 = 1500;
-/// What must remain of `syncLimit` and of a client's patience when learners suspect a silent leader: a second probe and an election.
+
+/// What must remain of `syncLimit` and of a client's patience when learners suspect a silent
+/// leader: a second probe and an election.
 const SILENT_FAILOVER_US: u64 = 1_500_000;
-/// An observer delays its election by up to 200 ms, redials a master that is not ready after 100 ms, and then synchronises.
+
+/// An observer delays its election by up to 200 ms, redials a master that is not ready after 100
+/// ms, and then synchronises.
 const OBSERVER_REJOIN_US: u64 = 400_000;
+
 /// The longest time for which one learner hears the leader after the others.
 const LATE_US_MAX: u64 = 1_500_000;
+
 /// A follower that its live leader refuses closes its connections within this time.
 const REFUSED_US_MAX: u64 = 900_000;
+
 /// The share of the runs with a slow reader, which costs megabytes of copying.
 const SLOW_READER_PERCENT: u64 = 10;
 const PARTITION_PERCENT: u64 = 60;
+
 /// The `commitLogCount` that avoids a snapshot after a failover, without load and with it.
 const IDLE_WINDOW_MIN: usize = 20;
 const LOADED_WINDOW_MIN: usize = 100;
+
 /// Load can cause a truncation, which waits for a snapshot in progress.
 const LOADED_SNAPSHOT_US_MAX: u64 = 20_000;
 const POLL_US: u64 = 200_000;
@@ -52,9 +66,11 @@ enum Drill {
     LeaderVanishes,
     /// The same while the leader still reaches its clients.
     LeaderIsolated,
-    /// ToldBeforeExpiry: a server and its idle clients are cut off together until their sessions have expired.
+    /// ToldBeforeExpiry: a server and its idle clients are cut off together until their sessions
+    /// have expired.
     Partition,
-    /// SessionExpiry: a dead client's session expires although its follower's link is reset periodically.
+    /// SessionExpiry: a dead client's session expires although its follower's link is reset
+    /// periodically.
     DeadClient,
     /// HoldBounded: a follower that its live leader refuses lets its clients move.
     FollowerRefused,
@@ -93,8 +109,8 @@ fn suspicion_us(options: &RunOptions) -> u64 {
     sync_suspicion_us(options).min((options.session_timeout_ms * 1000 / 3).max(2_500_000))
 }
 
-/// A hold ends `syncLimit` after the last lease grant, which can be half a tick older than the leader's last packet. See
-/// `docs/SIMULATION.md`.
+/// A hold ends `syncLimit` after the last lease grant, which can be half a tick older than the
+/// leader's last packet. See `docs/SIMULATION.md`.
 fn observers_have_time(options: &RunOptions, drill: Drill) -> bool {
     let failover_us = match drill {
         Drill::LeaderKilled => OBSERVER_REJOIN_US,
@@ -104,7 +120,8 @@ fn observers_have_time(options: &RunOptions, drill: Drill) -> bool {
 }
 
 impl Drill {
-    /// In ensemble drills, the remaining voters must be a quorum, and no server may need a snapshot or a second election.
+    /// In ensemble drills, the remaining voters must be a quorum, and no server may need a snapshot
+    /// or a second election.
     fn fits(self, options: &RunOptions) -> bool {
         let has_spare_voter =
             options.voters >= 3 && !options.weighted && options.members == Members::Same;
@@ -278,7 +295,8 @@ impl World {
         if self.hosts.len() > voters && r.chance(80) {
             self.client_goes_to(0, voters + r.index(self.hosts.len() - voters));
         }
-        // Responses to pings wait behind a pending write, so a client's patience counts from this read.
+        // Responses to pings wait behind a pending write, so a client's patience counts from this
+        // read.
         self.connected_clients()
             .into_iter()
             .for_each(|(c, _)| self.submit_read(c, r));

@@ -1,7 +1,9 @@
-//! Losses of the leader while clients have requests in flight, and the hazards around them: sessions that have just moved, proposals that
-//! only the old leader has logged, and a second failure during the hold.
+//! Losses of the leader while clients have requests in flight, and the hazards around them:
+//! sessions that have just moved, proposals that only the old leader has logged, and a second
+//! failure during the hold.
 //!
-//! The losses are ordinary faults. The [`Step`]s are attached to them, so that the shrinker removes both together.
+//! The losses are ordinary faults. The [`Step`]s are attached to them, so that the shrinker removes
+//! both together.
 
 use super::{Fault, Target, Undo};
 use crate::network::Kind;
@@ -15,7 +17,8 @@ use oxkeeper_storage::fault_disk::Loss;
 pub(crate) enum Step {
     /// Most clients submit a few requests.
     Load,
-    /// A client leaves writes on a connection that it abandons without a FIN. They can reach the leader only after `stuck_us`.
+    /// A client leaves writes on a connection that it abandons without a FIN. They can reach the
+    /// leader only after `stuck_us`.
     Abandon { stuck_us: u64 },
     /// Resets the leader's quorum connections, which loses the proposals in flight.
     ResetLinks,
@@ -85,7 +88,8 @@ pub(crate) fn steps_before(options: &RunOptions, at: u64, fault: &Fault) -> Vec<
     }
     let (delay, sync) = (options.network_delay_us, options.disk_sync_us);
     let mut steps = match is_isolation && r.chance(70) {
-        // The others elect at once, so the leader can return with its lost proposals before its hold ends.
+        // The others elect at once, so the leader can return with its lost proposals before its
+        // hold ends.
         true => vec![(3 * delay, Step::Load), (2 * delay, Step::ResetLinks)],
         false => vec![(r.below(5 * delay + sync), Step::Load)],
     };
@@ -149,8 +153,8 @@ impl World {
         }
     }
 
-    /// The client then resumes its session elsewhere, syncs and reads. It does not write, as a later write would expose a stale one to
-    /// the server itself.
+    /// The client then resumes its session elsewhere, syncs and reads. It does not write, as a
+    /// later write would expose a stale one to the server itself.
     fn abandon_connection(&mut self, r: &mut Random, leader: usize, stuck_us: u64) {
         let (c, servers) = (r.index(self.clients.len()), self.hosts.len());
         let Some((key, previous)) = self.clients[c].conn else {
@@ -175,7 +179,8 @@ impl World {
             .max(self.now + stuck_us + r.below(300_000));
     }
 
-    /// A server has begun to hold its connections. Faults at planned times rarely hit so short a window, so some start from here.
+    /// A server has begun to hold its connections. Faults at planned times rarely hit so short a
+    /// window, so some start from here.
     pub(crate) fn disturb_hold(&mut self) {
         if self.healed || !is_enabled(&self.options) {
             return;

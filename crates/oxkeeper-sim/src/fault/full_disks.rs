@@ -1,7 +1,9 @@
-//! Disks of limited size, which the servers' own files and another program fill, and an operator frees.
+//! Disks of limited size, which the servers' own files and another program fill, and an operator
+//! frees.
 //!
-//! The rule `FullDisk`: no server exits for lack of space, only writes that add data are refused, and only in runs with
-//! such disks or a memory budget. Once space has returned, `Liveness` requires that every client gets a write accepted.
+//! The rule `FullDisk`: no server exits for lack of space, only writes that add data are refused,
+//! and only in runs with such disks or a memory budget. Once space has returned, `Liveness`
+//! requires that every client gets a write accepted.
 
 use super::Fault;
 use crate::machine::PacedDisk;
@@ -163,7 +165,8 @@ impl World {
         }
     }
 
-    /// A server that was told to stop gives up a stalled write, and other faults may end one at any time.
+    /// A server that was told to stop gives up a stalled write, and other faults may end one at any
+    /// time.
     pub(crate) fn check_exit_for_space(&mut self, h: usize, code: i32) {
         let host = &self.hosts[h];
         let is_serving = host
@@ -232,36 +235,47 @@ impl Disk for LimitedDisk {
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.limited(path, self.disk.create(path))
     }
+
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.limited(path, self.disk.open(path))
     }
+
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.disk.open_read(path)
     }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.disk.rename(from, to)
     }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.disk.remove(path)
     }
+
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.disk.link(from, to)
     }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         self.disk.list(dir)
     }
+
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         self.disk.create_dir_all(dir)
     }
+
     fn is_dir(&self, path: &Path) -> bool {
         self.disk.is_dir(path)
     }
+
     fn exists(&self, path: &Path) -> bool {
         self.disk.exists(path)
     }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.disk.sync_dir(dir)
     }
+
     fn space(&self, dir: &Path) -> Option<Space> {
         let (volume, total) = (self.volume(dir), self.volumes.total.load(Relaxed));
         let space = Space {
@@ -305,13 +319,16 @@ impl DiskFile for LimitedFile {
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         self.file.read_at(offset, into)
     }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.require(offset + bytes.len() as u64)?;
         self.file.write_at(offset, bytes)
     }
+
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
     }
+
     fn set_length(&self, length: u64) -> io::Result<()> {
         self.require(length)?;
         if self.is_reserve {
@@ -320,6 +337,7 @@ impl DiskFile for LimitedFile {
         }
         self.file.set_length(length)
     }
+
     fn allocate(&self, length: u64) -> io::Result<()> {
         if self.fits(length)? {
             self.file.allocate(length)
@@ -327,6 +345,7 @@ impl DiskFile for LimitedFile {
             Err(io::ErrorKind::StorageFull.into())
         }
     }
+
     fn reserve(&self, offset: u64, bytes: u64) -> io::Result<()> {
         if offset + bytes > self.length()? {
             self.set_length(offset + bytes)
@@ -334,6 +353,7 @@ impl DiskFile for LimitedFile {
             Ok(())
         }
     }
+
     fn length(&self) -> io::Result<u64> {
         if self.is_reserve {
             Ok(self.disk.volumes.held[self.volume].load(Relaxed))

@@ -1,6 +1,8 @@
-//! In a third of the ensembles only a quorum is restarted after the faults, and must elect, synchronise and serve alone.
+//! In a third of the ensembles only a quorum is restarted after the faults, and must elect,
+//! synchronise and serve alone.
 //!
-//! Restarting every server would hide dependencies on one that should be dispensable, such as a history that only the failed leader has.
+//! Restarting every server would hide dependencies on one that should be dispensable, such as a
+//! history that only the failed leader has.
 
 use crate::foreign::plan::Others;
 use crate::members::Members;
@@ -24,7 +26,8 @@ use std::sync::Arc;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LeftDead {
     Nobody,
-    /// Prefers servers that were down, then the leader. The others do not need them if they kept every acknowledged write.
+    /// Prefers servers that were down, then the leader. The others do not need them if they kept
+    /// every acknowledged write.
     Failed,
     Anybody,
 }
@@ -41,7 +44,8 @@ impl LeftDead {
     }
 }
 
-/// Whether these voters are a quorum. Without weights this avoids the production code, which is under test.
+/// Whether these voters are a quorum. Without weights this avoids the production code, which is
+/// under test.
 fn can_serve(options: &RunOptions, list: &Ensemble, alive: &BTreeSet<ServerId>) -> bool {
     if options.weighted {
         Quorums::of(list).contains(alive)
@@ -51,7 +55,8 @@ fn can_serve(options: &RunOptions, list: &Ensemble, alive: &BTreeSet<ServerId>) 
 }
 
 impl World {
-    /// Runs before any restart at the end of the faults. Stops as many voters as the quorum can spare.
+    /// Runs before any restart at the end of the faults. Stops as many voters as the quorum can
+    /// spare.
     pub(super) fn leave_dead(&mut self) {
         let policy = self.options.left_dead();
         let will_start_empty = self.has_impostors()
@@ -107,8 +112,9 @@ impl World {
         self.check.has_strangers || Others::of(&self.options).liars
     }
 
-    /// Peers that met an impostor under the ID of a voter that is still empty take it for a replaced disk. It cannot vote
-    /// until a leader has repaired it, so the quorum has no server to spare for it.
+    /// Peers that met an impostor under the ID of a voter that is still empty take it for a
+    /// replaced disk. It cannot vote until a leader has repaired it, so the quorum has no server to
+    /// spare for it.
     fn impersonated_empty_voter(&self) -> Option<usize> {
         self.hosts[..self.options.voters].iter().position(|host| {
             self.has_impostors()
@@ -117,8 +123,8 @@ impl World {
         })
     }
 
-    /// If corruption has also degraded others, no quorum may be left to repair such a voter. Then this does what its log
-    /// tells the operator, and returns true.
+    /// If corruption has also degraded others, no quorum may be left to repair such a voter. Then
+    /// this does what its log tells the operator, and returns true.
     pub(crate) fn accept_loss_of_impersonated_voter(&mut self) -> bool {
         let voters = self.hosts[..self.options.voters].iter();
         let intact = voters
@@ -174,7 +180,8 @@ impl World {
         true
     }
 
-    /// Restarts the dead servers after the others have served every client. Returns false on a violation.
+    /// Restarts the dead servers after the others have served every client. Returns false on a
+    /// violation.
     pub(crate) fn restart_dead_servers(&mut self) -> bool {
         if self.options.left_dead() == LeftDead::Nobody {
             return true;

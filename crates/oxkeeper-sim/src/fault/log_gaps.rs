@@ -1,5 +1,5 @@
-//! Log gaps on every voter: all servers lose power, and each voter's log then lacks a different transaction. No server may vote until it
-//! has fetched its missing transaction from a peer.
+//! Log gaps on every voter: all servers lose power, and each voter's log then lacks a different
+//! transaction. No server may vote until it has fetched its missing transaction from a peer.
 
 use super::corruption;
 use crate::random::Random;
@@ -15,11 +15,13 @@ use std::path::{Path, PathBuf};
 
 /// The interval between checks for degraded servers.
 const REPAIR_POLL_US: u64 = 200_000;
+
 /// The distance between two voters' lost transactions. Repair needs the neighbours of each.
 const APART: usize = 3;
 
 impl World {
-    /// Runs after the faults have ended. Returns whether every client was served again, or true if the run has no gaps.
+    /// Runs after the faults have ended. Returns whether every client was served again, or true if
+    /// the run has no gaps.
     pub(crate) fn recover_from_log_gaps(&mut self) -> bool {
         let r = &mut Random::new(self.options.seed, "holes");
         if !corruption::is_possible(&self.options) || !r.chance(40) {

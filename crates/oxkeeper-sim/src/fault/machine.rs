@@ -1,4 +1,5 @@
-//! Single-machine faults: clean shutdowns, slow access to one kind of file, and crashes while a history is replaced.
+//! Single-machine faults: clean shutdowns, slow access to one kind of file, and crashes while a
+//! history is replaced.
 
 use super::draw::target;
 use super::{Fault, Target, Undo};

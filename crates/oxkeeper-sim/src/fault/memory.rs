@@ -1,7 +1,8 @@
 //! Memory budgets that the workload's tree outgrows for part of a run.
 //!
-//! The rule `Memory`: without a reserve for small writes, a leader proposes no create while its tree is at the ceiling of its
-//! budget, and a standalone server none at the budget itself. `FullDisk` checks what is refused, and `Liveness` that writes resume.
+//! The rule `Memory`: without a reserve for small writes, a leader proposes no create while its
+//! tree is at the ceiling of its budget, and a standalone server none at the budget itself.
+//! `FullDisk` checks what is refused, and `Liveness` that writes resume.
 
 use crate::mutants::Mutant;
 use crate::random::Random;
@@ -116,7 +117,8 @@ impl Budget {
                     || mode == Mode::Leader && needed >= memory_ceiling(budget) =>
             {
                 Err(format!(
-                    "proposes a create although its tree needs {needed} bytes of a budget of {budget}"
+                    "proposes a create although its tree needs {needed} bytes of a budget of \
+                     {budget}"
                 ))
             }
             _ => Ok(()),

@@ -1,7 +1,8 @@
 //! Faults. They are drawn from the seed as a list, so that the shrinker can leave some out.
 //!
-//! Every fault ends, after a delay or when the run is healed. Faults that Zab cannot survive are excluded: loss of synced data when the
-//! other voters are not a quorum, and loss that a voter cannot detect (only observers are wiped).
+//! Every fault ends, after a delay or when the run is healed. Faults that Zab cannot survive are
+//! excluded: loss of synced data when the other voters are not a quorum, and loss that a voter
+//! cannot detect (only observers are wiped).
 
 mod corruption;
 mod draw;
@@ -166,7 +167,8 @@ pub enum Fault {
     Rolling {
         pause_us: u64,
     },
-    /// A synced file is corrupted or deleted: while the server runs or, with `restart_us`, while it is down.
+    /// A synced file is corrupted or deleted: while the server runs or, with `restart_us`, while it
+    /// is down.
     Rot {
         server: usize,
         seed: u64,
@@ -182,7 +184,8 @@ pub enum Fault {
         epoch: i64,
         member: usize,
     },
-    /// A leader's disk dies while a learner installs its snapshot, and stays dead until the others serve.
+    /// A leader's disk dies while a learner installs its snapshot, and stays dead until the others
+    /// serve.
     LeaderLeavesHalf,
     /// The next membership is rolled out by editing each server's files.
     NextList {
@@ -528,7 +531,8 @@ impl World {
         self.trace
             .note(self.now, Actor::World, "heal", &[], String::new);
         self.healed = true;
-        // Revives a learner that `LeaderLeavesHalf` keeps down. A leader whose disk has died stays down.
+        // Revives a learner that `LeaderLeavesHalf` keeps down. A leader whose disk has died stays
+        // down.
         let dead = if self.snapshot_abort.take().is_none() && self.died {
             self.hosts.iter().position(|h| h.dead)
         } else {

@@ -1,7 +1,8 @@
-//! Faults of whoever speaks at the quorum port: strangers in a member's name, and a leader whose disk dies while its snapshot is being
-//! installed elsewhere.
+//! Faults of whoever speaks at the quorum port: strangers in a member's name, and a leader whose
+//! disk dies while its snapshot is being installed elsewhere.
 //!
-//! Drawn from a stream of their own, behind the other faults of a run, so that those stay what they are.
+//! Drawn from a stream of their own, behind the other faults of a run, so that those stay what they
+//! are.
 
 use super::{Fault, Target, Undo};
 use crate::foreign::plan::Others;
@@ -18,11 +19,14 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// Microseconds after which a stranger is gone.
 const IMPOSTOR_US: u64 = 100_000;
+
 /// A planted bug: microseconds until the stranger comes again, for ever.
 const IMPOSTOR_RETRY_US: u64 = 300_000;
 
-/// Microseconds that the installation goes on behind the end of the leader's disk: its link is closed long before.
+/// Microseconds that the installation goes on behind the end of the leader's disk: its link is
+/// closed long before.
 const INSTALL_US: u64 = 1_500_000;
+
 /// A window that a learner is soon behind, so that it needs a snapshot.
 const WINDOW_MAX: usize = 20;
 
@@ -33,7 +37,8 @@ pub enum SnapshotAbort {
     NewEpoch { learner: usize },
     /// The leader of that is cut off from the other voter, and goes on logging.
     Alone { learner: usize },
-    /// The learner comes back to the leader alone, and is given its history; while it is being installed, the leader's disk dies.
+    /// The learner comes back to the leader alone, and is given its history; while it is being
+    /// installed, the leader's disk dies.
     Courting { learner: usize, leader: usize },
 }
 
@@ -179,7 +184,8 @@ impl World {
         }
     }
 
-    /// The voter that the leader is to be without stays cut off when another fault ends and makes the network whole.
+    /// The voter that the leader is to be without stays cut off when another fault ends and makes
+    /// the network whole.
     pub(super) fn cut_alone(&mut self) {
         let Some(alone) = self.alone else { return };
         for h in (0..self.hosts.len()).filter(|h| *h != alone) {
@@ -188,8 +194,9 @@ impl World {
         }
     }
 
-    /// An image is being installed: its sender's disk dies now, for good, and the network is whole again. The
-    /// installation goes on for [`INSTALL_US`], so that the learner has lost its leader by the end of it.
+    /// An image is being installed: its sender's disk dies now, for good, and the network is whole
+    /// again. The installation goes on for [`INSTALL_US`], so that the learner has lost its leader
+    /// by the end of it.
     pub(crate) fn on_snapshot_install(&mut self, learner: usize) {
         let Some((_, leader)) = self.snapshot_abort.take_if(|(waits, _)| *waits == learner) else {
             return;
@@ -209,9 +216,11 @@ impl World {
         self.net.heal(self.now);
     }
 
-    /// While the leader's disk is dead, removes the status from LEADERINFO, as a leader of release 0.1.0 sends it.
+    /// While the leader's disk is dead, removes the status from LEADERINFO, as a leader of release
+    /// 0.1.0 sends it.
     ///
-    /// With the status, the learner requests a snapshot at once. Without it, the learner gets a TRUNC that it cannot carry out.
+    /// With the status, the learner requests a snapshot at once. Without it, the learner gets a
+    /// TRUNC that it cannot carry out.
     pub(crate) fn without_leader_status(
         &mut self,
         key: ConnKey,

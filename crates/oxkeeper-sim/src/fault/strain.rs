@@ -1,4 +1,5 @@
-//! Stress scenarios of wide runs: leaders that do not know that they are deposed, many idle sessions and request floods.
+//! Stress scenarios of wide runs: leaders that do not know that they are deposed, many idle
+//! sessions and request floods.
 //!
 //! The sessions and floods are generated in `workload/crowd.rs`.
 
@@ -10,8 +11,10 @@ use crate::world::{Crash, Event, World};
 
 /// Time for clients to move to their side before the partition.
 const GATHER_US: u64 = 1_000_000;
+
 /// The longest interval between two rounds of requests on both sides.
 const WAVE_US_MAX: u64 = 400_000;
+
 /// How far the leader's crash may be from the expiry of the idle sessions.
 const KILL_JITTER_US: u64 = 400_000;
 
@@ -20,7 +23,8 @@ const SLOW_PPM: [i64; 6] = [10_000, 20_000, 40_000, 80_000, 200_000, 500_000];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Strain {
-    /// Prepares to partition the leader, some clients and possibly a few servers. The others elect and write, and clients query both sides.
+    /// Prepares to partition the leader, some clients and possibly a few servers. The others elect
+    /// and write, and clients query both sides.
     Deposed { seed: u64, us: u64 },
     /// The partition begins.
     Cut { seed: u64, us: u64, leader: usize },
@@ -68,7 +72,8 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             add(r.between(span / 20, span * 2 / 3), strain);
         }
     }
-    // The expiries would exhaust one short epoch after another, and each new leader resets all timeouts.
+    // The expiries would exhaust one short epoch after another, and each new leader resets all
+    // timeouts.
     if options.counter_max().is_none() && r.chance(40) {
         let sessions = match r.below(20) {
             0 => r.between(1000, 3000),
@@ -180,7 +185,8 @@ impl World {
             }
             self.flood(c, r.draw(), r.between(1, 8));
         }
-        // Time for the server to forward the requests. With a long delay, the client stays and the previous server's requests arrive late.
+        // Time for the server to forward the requests. With a long delay, the client stays and the
+        // previous server's requests arrive late.
         let us = if r.chance(30) {
             r.between(20_000, 800_000)
         } else {
@@ -217,7 +223,8 @@ impl World {
         self.after(r.between(5_000, 100_000), Event::Undo(undo));
     }
 
-    /// Whether each node (servers first) is on the leader's side: a minority of the voters, some observers and some clients.
+    /// Whether each node (servers first) is on the leader's side: a minority of the voters, some
+    /// observers and some clients.
     fn sides(&self, seed: u64, leader: usize) -> Vec<bool> {
         let r = &mut Random::new(seed, "sides");
         let (servers, voters) = (self.hosts.len(), self.options.voters);
@@ -277,7 +284,8 @@ impl World {
                 leader,
             })),
         );
-        // A stale confirmation would affect only the first sync, so these clients wait until the other side has written.
+        // A stale confirmation would affect only the first sync, so these clients wait until the
+        // other side has written.
         if r.chance(60) {
             let servers = self.hosts.len();
             for (c, client) in self

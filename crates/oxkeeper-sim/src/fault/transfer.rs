@@ -1,4 +1,5 @@
-//! Leader transfers, requested through any server or caused by stopping the leader, often with a fault in their midst.
+//! Leader transfers, requested through any server or caused by stopping the leader, often with a
+//! fault in their midst.
 
 use super::draw::target;
 use super::{Fault, Strain, Target, Undo};
@@ -93,7 +94,8 @@ fn has_stale_writes(options: &RunOptions) -> bool {
 }
 
 impl World {
-    /// Moves a client to another server. Its last writes and its FIN reach the previous one only after the transfer.
+    /// Moves a client to another server. Its last writes and its FIN reach the previous one only
+    /// after the transfer.
     fn leave_stale_writes(&mut self) {
         let r = &mut Random::new(self.options.seed ^ self.now, "stale connection");
         let (c, servers) = (r.index(self.clients.len()), self.hosts.len());
@@ -117,7 +119,8 @@ impl World {
         self.client_goes_to(c, (previous + 1 + r.index(servers - 1)) % servers);
     }
 
-    /// Server `h` has paused its writes. Faults at planned times rarely hit so short a window, so some start from here.
+    /// Server `h` has paused its writes. Faults at planned times rarely hit so short a window, so
+    /// some start from here.
     pub(crate) fn disturb_transfer(&mut self, h: usize, target: ServerId) {
         let r = &mut Random::new(self.options.seed ^ self.now, "disturbed transfers");
         let target = target.0 as usize - 1;

@@ -1,4 +1,5 @@
-//! Faults below TCP and at its ends: staggered cuts, little bandwidth, resets that one end sees, refused connections and new addresses.
+//! Faults below TCP and at its ends: staggered cuts, little bandwidth, resets that one end sees,
+//! refused connections and new addresses.
 
 use super::{Fault, Target, Undo};
 use crate::foreign::plan::Others;
@@ -10,13 +11,15 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// Time for clients to move to the servers that are about to be cut off.
 const GATHER_US: u64 = 200_000;
+
 /// The longest time for which one link outlasts the others.
 const STAGGER_US_MAX: u64 = 2_000_000;
 
 /// The seed chooses the servers and clients when the fault begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Transport {
-    /// The leader or another server, alone or with a minority, loses its peers but not its clients. One link may last longer.
+    /// The leader or another server, alone or with a minority, loses its peers but not its clients.
+    /// One link may last longer.
     StaggeredCut { seed: u64, us: u64 },
     /// All links of one server or client are this slow.
     Bandwidth {
@@ -32,7 +35,8 @@ pub enum Transport {
     DeadClient { seed: u64, period_us: u64, us: u64 },
     /// The next of those resets.
     ResetLink { server: usize },
-    /// A running server gets a new address: its connections stay silent for ever, and new ones work.
+    /// A running server gets a new address: its connections stay silent for ever, and new ones
+    /// work.
     NewAddress { seed: u64 },
     /// All disks stall while a client has writes in flight.
     StalledWrites { seed: u64, us: u64 },
@@ -40,7 +44,8 @@ pub enum Transport {
     Reconnect { client: usize, seed: u64 },
 }
 
-/// Whether TCP retransmits with backoff. Otherwise data flows as soon as a cut ends, which brief failover hazards need.
+/// Whether TCP retransmits with backoff. Otherwise data flows as soon as a cut ends, which brief
+/// failover hazards need.
 pub(crate) fn has_backoff(options: &RunOptions) -> bool {
     !Others::of(options).liars && Random::new(options.seed, "retransmission backoff").chance(50)
 }

@@ -1,4 +1,5 @@
-//! A ZooKeeper server's durable state: a snapshot, the following transactions and two epochs, with ZooKeeper's truncation behaviour.
+//! A ZooKeeper server's durable state: a snapshot, the following transactions and two epochs, with
+//! ZooKeeper's truncation behaviour.
 //!
 //! [`super::files`] converts it to and from real files.
 
@@ -23,8 +24,8 @@ pub struct Database {
     pub log: Vec<(Zxid, Bytes)>,
     pub accepted: Epoch,
     pub current: Epoch,
-    /// ⟨e, 0⟩ after this server was established as leader. It is not a transaction, but counts as the last zxid
-    /// (`DataTree.lastProcessedZxid` after `Leader.startZkServer`).
+    /// ⟨e, 0⟩ after this server was established as leader. It is not a transaction, but counts as
+    /// the last zxid (`DataTree.lastProcessedZxid` after `Leader.startZkServer`).
     pub epoch_start: Zxid,
     /// The history that a leader's snapshot has replaced, whose files remain.
     earlier: Option<Box<Earlier>>,
@@ -35,10 +36,12 @@ impl Database {
     pub fn last_logged(&self) -> Zxid {
         self.log.last().map_or(self.base.zxid, |(zxid, _)| *zxid)
     }
+
     /// The zxid reported to peers (`QuorumPeer.getLastLoggedZxid`).
     pub fn last_shown(&self) -> Zxid {
         self.last_logged().max(self.epoch_start)
     }
+
     /// Whether `zxid` is in the log, or not after the snapshot.
     pub fn holds(&self, zxid: Zxid) -> bool {
         zxid <= self.base.zxid
@@ -47,6 +50,7 @@ impl Database {
                 .binary_search_by_key(&zxid, |(logged, _)| *logged)
                 .is_ok()
     }
+
     pub fn append(&mut self, zxid: Zxid, txn: Bytes) {
         assert!(
             zxid > self.last_logged(),
@@ -70,8 +74,9 @@ impl Database {
         self.epoch_start = Zxid::ZERO;
     }
 
-    /// Truncates after the first transaction that is not before `to`, like `FileTxnLog.truncate`: if `to` is not in the log, one extra
-    /// transaction stays. Returns false if no log reaches back to `to`.
+    /// Truncates after the first transaction that is not before `to`, like `FileTxnLog.truncate`:
+    /// if `to` is not in the log, one extra transaction stays. Returns false if no log reaches back
+    /// to `to`.
     pub fn truncate(&mut self, to: Zxid) -> bool {
         if to < self.base.zxid {
             let Some(earlier) = self.earlier.take().filter(|earlier| to >= earlier.0.zxid) else {
@@ -97,6 +102,7 @@ impl Database {
         }
         tree
     }
+
     /// The state before the log.
     pub fn base_tree(&self, options: TreeOptions) -> Tree {
         let mut tree = match &self.base.image {

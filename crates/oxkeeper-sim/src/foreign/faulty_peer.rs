@@ -1,8 +1,10 @@
 //! Faulty peers, which violate the protocol in random ways.
 //!
-//! Zab is not Byzantine fault tolerant, so a faulty peer never counts towards a commit. It is a non-member, an observer, a leader that
-//! never delivers a valid history, or a forged vote (an election may have any outcome). The checks are that no server panics, all other
-//! rules hold, every client is served afterwards, and a detectable violation closes the link ([`FaultyPeer::expects_close`]).
+//! Zab is not Byzantine fault tolerant, so a faulty peer never counts towards a commit. It is a
+//! non-member, an observer, a leader that never delivers a valid history, or a forged vote (an
+//! election may have any outcome). The checks are that no server panics, all other rules hold,
+//! every client is served afterwards, and a detectable violation closes the link
+//! ([`FaultyPeer::expects_close`]).
 
 use crate::fault::Target;
 use crate::random::Random;
@@ -79,7 +81,8 @@ pub struct FaultyPeer {
 }
 
 impl FaultyPeer {
-    /// A faulty learner. It may use the ID of one of the `observers`, which count towards no quorum.
+    /// A faulty learner. It may use the ID of one of the `observers`, which count towards no
+    /// quorum.
     pub fn learner(seed: u64, observers: &[ServerId]) -> FaultyPeer {
         let mut random = Random::new(seed, "liar");
         let until = *random.pick(&[
@@ -93,12 +96,14 @@ impl FaultyPeer {
         let id = observer.or_else(|| random.chance(80).then_some(UNKNOWN_ID));
         FaultyPeer::new(random, until, false, id, observer.is_some())
     }
+
     /// A faulty leader.
     pub fn leader(seed: u64) -> FaultyPeer {
         let mut random = Random::new(seed, "liar");
         let until = *random.pick(&[Until::Beginning, Until::Promise, Until::Promise]);
         FaultyPeer::new(random, until, true, None, false)
     }
+
     fn new(
         random: Random,
         until: Until,
@@ -387,7 +392,8 @@ impl FaultyPeer {
         vec![WireOutput::Packet(packet)]
     }
 
-    /// Legal but unusual packets: extreme numbers, duplicates, unknown sessions and unknown opcodes.
+    /// Legal but unusual packets: extreme numbers, duplicates, unknown sessions and unknown
+    /// opcodes.
     fn unusual_packets(&mut self) -> Vec<WireOutput> {
         let session = SessionId(self.random.draw() as i64 | 0x7000_0000_0000_0000);
         let forward = |op: i32, body: &'static [u8]| {
@@ -443,7 +449,8 @@ impl FaultyPeer {
             let at = 4 + self.random.index(bytes.len() - 4);
             bytes[at] = self.random.draw() as u8;
         }
-        // The server cannot reject what may still be the start of a packet, so the link is closed instead.
+        // The server cannot reject what may still be the start of a packet, so the link is closed
+        // instead.
         match oxkeeper_proto::quorum::read(&bytes.clone().into(), i32::MAX as usize) {
             Ok(PacketRead::Partial) => WireOutput::Cut,
             Ok(PacketRead::Whole { .. }) | Err(_) => WireOutput::Bytes(bytes),

@@ -1,7 +1,8 @@
-//! Converts between a simulated ZooKeeper member's history and real files, so that either implementation can replace the other.
+//! Converts between a simulated ZooKeeper member's history and real files, so that either
+//! implementation can replace the other.
 //!
-//! The production writers produce the files, but the snapshot is fuzzy like ZooKeeper's: it starts at the zxid in its name, and later
-//! transactions are applied while it is written.
+//! The production writers produce the files, but the snapshot is fuzzy like ZooKeeper's: it starts
+//! at the zxid in its name, and later transactions are applied while it is written.
 
 use super::database::{Base, Database, read};
 use super::stream::Stream;
@@ -24,7 +25,8 @@ use std::sync::Arc;
 /// The most transactions applied while a snapshot is written.
 const FUZZY_MAX: u64 = 12;
 
-/// ZooKeeper ignores Oxkeeper's hidden files, so a member that is upgraded for the second time finds its old record.
+/// ZooKeeper ignores Oxkeeper's hidden files, so a member that is upgraded for the second time
+/// finds its old record.
 pub(super) fn keep_history_record(from: &FaultDisk, to: &FaultDisk, dirs: &Dirs) {
     for (dir, name) in [(&dirs.snapshots, HISTORY_FILE), (&dirs.logs, PAIRING_FILE)] {
         let path = dir.join(name);
@@ -40,7 +42,8 @@ pub(super) fn keep_history_record(from: &FaultDisk, to: &FaultDisk, dirs: &Dirs)
 }
 
 impl Database {
-    /// Writes the history to an empty disk. Everything through `committed` is known to be committed.
+    /// Writes the history to an empty disk. Everything through `committed` is known to be
+    /// committed.
     pub fn write(
         &self,
         disk: &FaultDisk,
@@ -89,7 +92,8 @@ impl Database {
         r: &mut Random,
     ) -> StorageResult<()> {
         let begin = r.index(self.log.len() + 1);
-        // Recovery applies the whole log, committed or not, before a snapshot starts. After that, only committed transactions are applied.
+        // Recovery applies the whole log, committed or not, before a snapshot starts. After that,
+        // only committed transactions are applied.
         let applied = self
             .log
             .partition_point(|(zxid, _)| *zxid <= committed)
@@ -121,8 +125,8 @@ impl Database {
         Ok(())
     }
 
-    /// Reads an Oxkeeper server's files with the production recovery. Keeps the log from the oldest snapshot within it, so that it can be
-    /// truncated.
+    /// Reads an Oxkeeper server's files with the production recovery. Keeps the log from the oldest
+    /// snapshot within it, so that it can be truncated.
     pub fn of_files(
         disk: &FaultDisk,
         dirs: &Dirs,

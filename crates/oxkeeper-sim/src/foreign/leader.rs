@@ -1,7 +1,8 @@
 //! A model of ZooKeeper's leader (`Leader`, `LearnerHandler`, `SessionTrackerImpl`).
 //!
-//! Each learner has a queue, which is sent once it contains NEWLEADER. An ACK counts only for the transaction that it names. Outstanding
-//! proposals are sent without a COMMIT, which follows later. A SYNC follows the COMMIT of the last proposal.
+//! Each learner has a queue, which is sent once it contains NEWLEADER. An ACK counts only for the
+//! transaction that it names. Outstanding proposals are sent without a COMMIT, which follows later.
+//! A SYNC follows the COMMIT of the last proposal.
 
 mod sync;
 
@@ -131,6 +132,7 @@ impl Leader {
     pub(super) fn links(&self) -> Vec<LinkId> {
         self.handlers.keys().copied().collect()
     }
+
     pub(super) fn deadline(&self) -> Millis {
         let streams = self
             .handlers
@@ -141,6 +143,7 @@ impl Leader {
             });
         streams.fold(self.next_half_tick, Millis::min)
     }
+
     fn epoch_zxid(&self) -> Zxid {
         Zxid::new(self.epoch, 0)
     }
@@ -433,6 +436,7 @@ impl Leader {
             handler.queue.push(packet);
         }
     }
+
     fn send_all(&mut self, core: &mut Core, observers: bool, packet: &Packet) {
         let gets = |handler: &Handler| {
             handler.observer == observers
@@ -538,7 +542,8 @@ impl Leader {
         )
     }
 
-    /// A leader with an exhausted counter resigns, dropping its outstanding proposals (ZOOKEEPER-1277).
+    /// A leader with an exhausted counter resigns, dropping its outstanding proposals
+    /// (ZOOKEEPER-1277).
     fn next_zxid(&self, core: &Core) -> Result<Zxid, End> {
         let next = Zxid(self.last_proposed.0 + 1);
         if next.counter() > core.settings.counter_max {

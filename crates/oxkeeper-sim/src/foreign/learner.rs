@@ -1,7 +1,9 @@
-//! A model of ZooKeeper's follower and observer (`Learner`, `Follower`, `Observer`, `CommitProcessor`).
+//! A model of ZooKeeper's follower and observer (`Learner`, `Follower`, `Observer`,
+//! `CommitProcessor`).
 //!
-//! One thread reads the link, and blocks while it writes an epoch or a snapshot; another syncs the log and acknowledges. The model reports
-//! a violation for any packet order that would make ZooKeeper exit (status 12 or 13), close the link or misbehave.
+//! One thread reads the link, and blocks while it writes an epoch or a snapshot; another syncs the
+//! log and acknowledges. The model reports a violation for any packet order that would make
+//! ZooKeeper exit (status 12 or 13), close the link or misbehave.
 
 use super::database::read;
 use super::{Core, End, Input, Output, PeerEvent, Release};
@@ -50,7 +52,8 @@ pub struct Learner {
     link: Option<LinkId>,
     last_received: Millis,
     epoch: Epoch,
-    /// After DIFF, transactions are logged. After SNAP or TRUNC, commits are applied in memory until NEWLEADER.
+    /// After DIFF, transactions are logged. After SNAP or TRUNC, commits are applied in memory
+    /// until NEWLEADER.
     logs: bool,
     last_queued: Zxid,
     not_logged: VecDeque<(Zxid, Bytes)>,
@@ -64,8 +67,8 @@ pub struct Learner {
     queued: RequestQueue,
 }
 
-/// This server's pending writes and syncs, in order. A response belongs to the first of them or to another server
-/// (`CommitProcessor.queuedWriteRequests`).
+/// This server's pending writes and syncs, in order. A response belongs to the first of them or to
+/// another server (`CommitProcessor.queuedWriteRequests`).
 #[derive(Default)]
 struct RequestQueue {
     session: SessionId,
@@ -99,12 +102,15 @@ impl Learner {
     pub fn leader(&self) -> ServerId {
         self.leader
     }
+
     pub(super) fn links(&self) -> Vec<LinkId> {
         self.link.into_iter().collect()
     }
+
     fn link(&self) -> LinkId {
         self.link.expect("a connected learner has a link")
     }
+
     fn timeout(&self, core: &Core) -> Millis {
         let is_late = match core.settings.release {
             Release::V34 => self.stage == Stage::Serving,
@@ -116,10 +122,12 @@ impl Learner {
             core.settings.init_time()
         }
     }
+
     /// A blocked reader cannot time out.
     fn is_blocked(&self) -> bool {
         matches!(self.stage, Stage::Promising { .. } | Stage::Accepting)
     }
+
     pub(super) fn deadline(&self, core: &Core) -> Millis {
         if self.is_blocked() {
             return Millis(i64::MAX);
@@ -132,8 +140,9 @@ impl Learner {
         }
     }
 
-    /// Ends the role, and logs what the ACK of NEWLEADER promised. Releases before 3.9 can lose that here (ZOOKEEPER-4643, 4646, 4785); no
-    /// ensemble survives those bugs, so the model omits them.
+    /// Ends the role, and logs what the ACK of NEWLEADER promised. Releases before 3.9 can lose
+    /// that here (ZOOKEEPER-4643, 4646, 4785); no ensemble survives those bugs, so the model omits
+    /// them.
     pub(super) fn end(&mut self, core: &mut Core) {
         if !matches!(self.stage, Stage::Accepting | Stage::Accepted) {
             return;
@@ -355,8 +364,8 @@ impl Learner {
         Ok(())
     }
 
-    /// Queues a proposal during synchronisation (`enforceContinuousProposal`). Since 3.9.5 a gap closes the link; earlier releases only
-    /// warn.
+    /// Queues a proposal during synchronisation (`enforceContinuousProposal`). Since 3.9.5 a gap
+    /// closes the link; earlier releases only warn.
     fn queue(&mut self, core: &Core, zxid: Zxid, txn: Bytes) -> Result<(), End> {
         let last = self.last_queued;
         if last != Zxid::ZERO && zxid.0 != last.0 + 1 && zxid.epoch() <= last.epoch() {
@@ -376,7 +385,8 @@ impl Learner {
         }
         let first = self.not_logged.front().map(|(zxid, _)| *zxid);
         if first.is_none() {
-            // These releases log all proposals at NEWLEADER, then find none for this COMMIT and drop the link (ZOOKEEPER-4394).
+            // These releases log all proposals at NEWLEADER, then find none for this COMMIT and
+            // drop the link (ZOOKEEPER-4394).
             let is_known = matches!(core.settings.release, Release::V380 | Release::V386);
             return Err(if is_known && self.stage == Stage::Accepted {
                 End::Looking
@@ -543,7 +553,8 @@ impl Learner {
         Ok(())
     }
 
-    /// `FollowerZooKeeperServer.commit` exits with status 12 unless this is the oldest pending transaction.
+    /// `FollowerZooKeeperServer.commit` exits with status 12 unless this is the oldest pending
+    /// transaction.
     fn commit(&mut self, _core: &Core, zxid: Zxid) -> Result<(), End> {
         match self.pending.pop_front() {
             Some((first, txn)) if first == zxid => self.match_response(&txn),
@@ -554,7 +565,8 @@ impl Learner {
         }
     }
 
-    /// Matches a commit with the pending requests. One that is not the oldest would never get its response.
+    /// Matches a commit with the pending requests. One that is not the oldest would never get its
+    /// response.
     fn match_response(&mut self, txn: &Bytes) -> Result<(), End> {
         let header = read(txn).header;
         if header.session != self.queued.session || self.queued.requests.is_empty() {

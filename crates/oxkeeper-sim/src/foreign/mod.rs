@@ -1,13 +1,15 @@
 //! Simulated peers: models of several ZooKeeper releases ("foreign" members), and faulty peers.
 //!
-//! A member is a sans-I/O state machine ([`Peer`]) whose history outlives its process. It follows ZooKeeper's `QuorumPeer`, `Learner`,
-//! `Leader`, `LearnerHandler` and `FastLeaderElection`. If Oxkeeper sends something that would make ZooKeeper exit or stall, the model
-//! reports it ([`PeerEvent::Objects`]) and the run fails.
+//! A member is a sans-I/O state machine ([`Peer`]) whose history outlives its process. It follows
+//! ZooKeeper's `QuorumPeer`, `Learner`, `Leader`, `LearnerHandler` and `FastLeaderElection`. If
+//! Oxkeeper sends something that would make ZooKeeper exit or stall, the model reports it
+//! ([`PeerEvent::Objects`]) and the run fails.
 //!
-//! Request preparation (`Prep`), session tracking (`Tracker`) and the tree are not under test here, so the models use Oxkeeper's.
+//! Request preparation (`Prep`), session tracking (`Tracker`) and the tree are not under test here,
+//! so the models use Oxkeeper's.
 //!
-//! Reading order: [`Peer`], [`votes`], [`learner`], [`leader`], [`plan`] (which members, and when), [`faulty_peer`], [`port`] (the
-//! network).
+//! Reading order: [`Peer`], [`votes`], [`learner`], [`leader`], [`plan`] (which members, and when),
+//! [`faulty_peer`], [`port`] (the network).
 
 pub mod database;
 pub mod faulty_peer;
@@ -40,13 +42,17 @@ use votes::{Sent, Votes};
 /// Releases that differ in what they acknowledge when, and in what they send.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Release {
-    /// Acknowledges NEWLEADER before it logs a DIFF. Notifications have no configuration, and a leader synchronises only from memory.
+    /// Acknowledges NEWLEADER before it logs a DIFF. Notifications have no configuration, and a
+    /// leader synchronises only from memory.
     V34,
-    /// 3.8.0 and 3.8.1 log proposals concurrently with the ACK of NEWLEADER, and acknowledge each before or after it.
+    /// 3.8.0 and 3.8.1 log proposals concurrently with the ACK of NEWLEADER, and acknowledge each
+    /// before or after it.
     V380,
-    /// Later 3.8 releases make all proposals durable before the ACK of NEWLEADER, and acknowledge each after UPTODATE.
+    /// Later 3.8 releases make all proposals durable before the ACK of NEWLEADER, and acknowledge
+    /// each after UPTODATE.
     V386,
-    /// 3.9.5 makes committed transactions durable before the ACK of NEWLEADER, and logs the others after UPTODATE.
+    /// 3.9.5 makes committed transactions durable before the ACK of NEWLEADER, and logs the others
+    /// after UPTODATE.
     V395,
 }
 
@@ -78,6 +84,7 @@ impl Settings {
     fn init_time(&self) -> Millis {
         Millis(self.tick.0 * self.init_limit)
     }
+
     fn sync_time(&self) -> Millis {
         Millis(self.tick.0 * self.sync_limit)
     }
@@ -156,10 +163,11 @@ pub enum PeerEvent {
     Acknowledges { zxid: Zxid },
     /// ZooKeeper would exit or stall here.
     Objects(String),
-    /// This member has accepted a later epoch from a failed leader, so it cannot join until another leader is elected. A ZooKeeper leader
-    /// does not resign for that; an operator must intervene.
+    /// This member has accepted a later epoch from a failed leader, so it cannot join until another
+    /// leader is elected. A ZooKeeper leader does not resign for that; an operator must intervene.
     LocksOut { id: ServerId },
-    /// The log cannot be truncated, so ZooKeeper would exit at every start until an operator intervenes.
+    /// The log cannot be truncated, so ZooKeeper would exit at every start until an operator
+    /// intervenes.
     NeedsHelp,
 }
 
@@ -199,14 +207,17 @@ impl Core {
     pub fn send(&mut self, link: LinkId, packet: Packet) {
         self.out.push(Output::Send { link, packet });
     }
+
     pub fn report(&mut self, event: PeerEvent) {
         self.out.push(Output::Tell(event));
     }
+
     /// Blocks the role until all earlier writes are durable.
     pub fn wait_for_disk(&mut self) {
         let generation = self.generation;
         self.enqueue(Job::Wait { generation });
     }
+
     /// Syncs the log in the background.
     pub fn sync_log(&mut self) {
         let (through, generation) = (self.history.last_logged(), self.generation);
@@ -223,6 +234,7 @@ impl Core {
             }),
         }
     }
+
     fn enqueue(&mut self, job: Job) {
         self.jobs.push_back(job);
         if self.jobs.len() == 1 {
@@ -285,13 +297,16 @@ impl Peer {
     pub fn history(&self) -> &Database {
         &self.core.history
     }
+
     pub fn release(&self) -> Release {
         self.core.settings.release
     }
+
     /// Its quorum port is open.
     pub fn listens(&self) -> bool {
         matches!(self.role, Role::Leader(_))
     }
+
     pub fn state(&self) -> PeerState {
         self.core.votes.state()
     }
@@ -393,7 +408,8 @@ impl Peer {
         }
     }
 
-    /// Ends the role. Logged proposals become part of the history (`ZKDatabase.fastForwardDataBase`).
+    /// Ends the role. Logged proposals become part of the history
+    /// (`ZKDatabase.fastForwardDataBase`).
     fn leave(&mut self, end: End) {
         match end {
             End::Looking => {}

@@ -1,4 +1,5 @@
-//! Draws which members are ZooKeeper servers, when they are replaced or rolled back, and the protocol faults.
+//! Draws which members are ZooKeeper servers, when they are replaced or rolled back, and the
+//! protocol faults.
 
 use super::Release;
 use super::faulty_peer::ProtocolFault;
@@ -8,7 +9,8 @@ use crate::mutants::Mutant;
 use crate::random::Random;
 use crate::swarm::RunOptions;
 
-/// Mutants that only simulated peers can detect, so their runs always have them. Other mutants run without, to keep their recorded seeds.
+/// Mutants that only simulated peers can detect, so their runs always have them. Other mutants run
+/// without, to keep their recorded seeds.
 const BUGS: &[Mutant] = &[
     Mutant::AckOnceForMany,
     Mutant::PingWithoutTable,
@@ -31,6 +33,7 @@ impl Others {
         members: false,
         liars: false,
     };
+
     pub const ALL: Others = Others {
         members: true,
         liars: true,
@@ -42,6 +45,7 @@ impl Others {
             liars: r.chance(12),
         }
     }
+
     /// The kinds that these options allow.
     pub fn of(options: &RunOptions) -> Others {
         let others = match options.planted {
@@ -58,7 +62,8 @@ impl Others {
     }
 }
 
-/// The initial ZooKeeper members: at least one voter but never all, because clients need an Oxkeeper server.
+/// The initial ZooKeeper members: at least one voter but never all, because clients need an
+/// Oxkeeper server.
 pub fn first(options: &RunOptions) -> Vec<(usize, Release)> {
     let r = &mut Random::new(options.seed, "foreign members");
     if !Others::of(options).members {

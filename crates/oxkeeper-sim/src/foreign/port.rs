@@ -1,7 +1,8 @@
 //! Connects the simulated peers to the world's network.
 //!
-//! A ZooKeeper member occupies a host instead of its Oxkeeper process. Election connections follow `QuorumCnxManager`: the higher ID
-//! connects, and a server that accepts a connection from a lower ID closes it and connects back.
+//! A ZooKeeper member occupies a host instead of its Oxkeeper process. Election connections follow
+//! `QuorumCnxManager`: the higher ID connects, and a server that accepts a connection from a lower
+//! ID closes it and connects back.
 
 mod faulty_peers;
 
@@ -27,8 +28,10 @@ use std::io::ErrorKind;
 /// A learner's attempts to connect to its leader, and the pause between them.
 const DIALS_MAX: u32 = 5;
 const DIAL_PAUSE_US: u64 = 100_000;
+
 /// The downtime of a replacement.
 const REPLACED_US: u64 = 300_000;
+
 /// How long an operator stops a leader, so that the others elect.
 const OPERATOR_STOP_US: u64 = 4_000_000;
 
@@ -121,9 +124,11 @@ impl World {
     pub(crate) fn is_foreign(&self, h: usize) -> bool {
         self.foreign_peers.hosts.contains_key(&h)
     }
+
     fn member(&mut self, h: usize) -> Option<&mut Member> {
         self.foreign_peers.hosts.get_mut(&h)?.member.as_mut()
     }
+
     /// Whether its election port is open.
     pub(crate) fn is_foreign_up(&self, h: usize) -> bool {
         self.foreign_peers
@@ -131,6 +136,7 @@ impl World {
             .get(&h)
             .is_some_and(|foreign_host| foreign_host.member.is_some())
     }
+
     /// Whether its quorum port is open.
     pub(crate) fn foreign_listens(&self, h: usize) -> bool {
         self.foreign_peers
@@ -139,6 +145,7 @@ impl World {
             .and_then(|foreign_host| foreign_host.member.as_ref())
             .is_some_and(|m| m.peer.listens())
     }
+
     pub(crate) fn foreign_leader(&self) -> Option<usize> {
         self.foreign_peers
             .hosts
@@ -239,7 +246,8 @@ impl World {
         true
     }
 
-    /// Replaces a member with Oxkeeper or with this release, keeping its files. One Oxkeeper voter always remains for the clients.
+    /// Replaces a member with Oxkeeper or with this release, keeping its files. One Oxkeeper voter
+    /// always remains for the clients.
     pub(crate) fn replace_member(&mut self, h: usize, by: Option<Release>) {
         let ours = (0..self.options.voters)
             .filter(|voter| !self.is_foreign(*voter))
@@ -463,13 +471,15 @@ impl World {
                 .send(self.now, end.key, end.side, Message::Bytes(bytes));
         }
     }
+
     fn close_foreign(&mut self, name: u64) {
         if let Some(end) = self.foreign_peers.ends.remove(&name) {
             self.net.close(self.now, end.key, end.side);
         }
     }
 
-    /// Opens a connection to another machine's port. Returns the local end, or `None` if the port is closed.
+    /// Opens a connection to another machine's port. Returns the local end, or `None` if the port
+    /// is closed.
     fn open_from(&mut self, kind: Kind, from: [usize; 2], to: usize) -> Option<(u64, ConnKey)> {
         let mine = machine::with(|kernel| kernel.name());
         let port = if kind == Kind::Election {
@@ -516,7 +526,8 @@ impl World {
         }
     }
 
-    /// Handles an Oxkeeper server's connection to a ZooKeeper member or a faulty leader. Returns false for any other connection.
+    /// Handles an Oxkeeper server's connection to a ZooKeeper member or a faulty leader. Returns
+    /// false for any other connection.
     pub(crate) fn dialled_foreign(
         &mut self,
         from: usize,
@@ -570,7 +581,8 @@ impl World {
         true
     }
 
-    /// Consumes a message for a simulated peer, and returns any other. `other` names the sender's end.
+    /// Consumes a message for a simulated peer, and returns any other. `other` names the sender's
+    /// end.
     pub(crate) fn take_foreign(
         &mut self,
         other: Option<u64>,

@@ -1,7 +1,8 @@
-//! A fuzzy snapshot as ZooKeeper writes it: node by node, while the tree changes (`SerializeUtils.serializeSnapshot`,
-//! `DataTree.serializeNode`).
+//! A fuzzy snapshot as ZooKeeper writes it: node by node, while the tree changes
+//! (`SerializeUtils.serializeSnapshot`, `DataTree.serializeNode`).
 //!
-//! Each node is at the announced zxid or later, so the reader must replay the commits since that zxid.
+//! Each node is at the announced zxid or later, so the reader must replay the commits since that
+//! zxid.
 
 use bytes::Bytes;
 use oxkeeper_proto::jute::Writer;

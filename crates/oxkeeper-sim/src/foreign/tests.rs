@@ -8,6 +8,7 @@ use oxkeeper_types::SessionId;
 use oxkeeper_types::node::OwnerRules;
 
 const LINK: LinkId = LinkId(9);
+
 const AT: Now = Now {
     monotonic: Millis(1_000),
     wall: Millis(1_000),
@@ -51,7 +52,8 @@ fn txn(zxid: Zxid) -> Bytes {
     txn.into()
 }
 
-/// Returns what a follower of server 3 sends in response to `packets`. Its disk completes writes at once.
+/// Returns what a follower of server 3 sends in response to `packets`. Its disk completes writes at
+/// once.
 fn follows(release: Release, packets: Vec<Packet>) -> Vec<Packet> {
     let (mut peer, _) = Peer::start(settings(release), Database::default(), AT);
     let found = |state, from| {

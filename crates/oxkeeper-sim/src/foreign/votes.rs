@@ -1,7 +1,8 @@
 //! A model of ZooKeeper's election (`FastLeaderElection.lookForLeader`, `WorkerReceiver`).
 //!
-//! It differs from Oxkeeper's: a quorum waits 200 ms for a better vote and discards others meanwhile; a settled server responds with the
-//! vote of its election; and a looking server responds only to an older round.
+//! It differs from Oxkeeper's: a quorum waits 200 ms for a better vote and discards others
+//! meanwhile; a settled server responds with the vote of its election; and a looking server
+//! responds only to an older round.
 
 use super::Release;
 use oxkeeper_proto::election::{Notification, PeerState};
@@ -35,6 +36,7 @@ impl Vote {
             epoch: n.peer_epoch,
         }
     }
+
     fn is_above(&self, other: &Vote) -> bool {
         (self.epoch, self.zxid, self.leader) > (other.epoch, other.zxid, other.leader)
     }
@@ -107,18 +109,23 @@ impl Votes {
             is_deciding: false,
         }
     }
+
     pub fn is_voter(&self, server: ServerId) -> bool {
         self.voters.contains(&server)
     }
+
     pub fn has_quorum(&self, servers: &BTreeSet<ServerId>) -> bool {
         2 * servers.intersection(&self.voters).count() > self.voters.len()
     }
+
     pub fn config(&self) -> &str {
         &self.config
     }
+
     pub fn state(&self) -> PeerState {
         self.state
     }
+
     pub fn due(&self) -> Option<Millis> {
         (self.state == PeerState::Looking).then_some(self.due)
     }
@@ -144,7 +151,8 @@ impl Votes {
         self.count(now);
     }
 
-    /// Puts the established leader's epoch into the vote (`QuorumPeer.updateElectionVote`, ZOOKEEPER-1732).
+    /// Puts the established leader's epoch into the vote (`QuorumPeer.updateElectionVote`,
+    /// ZOOKEEPER-1732).
     pub fn establish(&mut self, epoch: Epoch) {
         self.settled.0.epoch = epoch;
     }
@@ -292,6 +300,7 @@ impl Votes {
                 .collect(),
         )
     }
+
     fn leads(&self, ballots: &BTreeMap<ServerId, Ballot>, n: &Notification) -> bool {
         if n.leader == self.me {
             return n.round == self.round;
@@ -327,10 +336,12 @@ impl Votes {
         }
         self.notify_all(out);
     }
+
     fn notify_all(&self, out: &mut Sent) {
         let others = self.voters.iter().filter(|voter| **voter != self.me);
         out.extend(others.map(|voter| (*voter, self.notification(self.proposal, self.round))));
     }
+
     fn notification(&self, vote: Vote, round: i64) -> Notification {
         let is_old = self.release == Release::V34;
         Notification {

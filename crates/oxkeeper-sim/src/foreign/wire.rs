@@ -9,6 +9,7 @@ use oxkeeper_proto::quorum::{Packet, PacketRead, SNAP_SIGNATURE, read};
 use oxkeeper_types::ServerId;
 
 const PACKET_BYTES_MAX: usize = 16 << 20;
+
 /// Notifications of 3.4 end after the version.
 const OLD_NOTIFICATION_BYTES: usize = 40;
 
@@ -79,6 +80,7 @@ impl Ballots {
             peer: Some(peer),
         }
     }
+
     pub fn take(&mut self, new: &[u8]) -> Vec<Notification> {
         self.bytes.extend_from_slice(new);
         if self.peer.is_none() {

@@ -61,7 +61,8 @@ impl PacedDisk {
         done
     }
 
-    /// Installing a leader's snapshot blocks the log and has a time limit. A local snapshot has neither constraint, so it is slower.
+    /// Installing a leader's snapshot blocks the log and has a time limit. A local snapshot has
+    /// neither constraint, so it is slower.
     fn snapshot_us(&self, of_log: bool) -> u64 {
         self.pace.snapshot_us.load(Relaxed) * if of_log { 1 } else { 8 }
     }
@@ -162,12 +163,15 @@ impl Disk for PacedDisk {
         pass_point("before a file is made");
         self.paced(path, self.disk.create(path))
     }
+
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.paced(path, self.disk.open(path))
     }
+
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.disk.open_read(path)
     }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         pass_point("before a file is named");
         if self.planted == Some(Mutant::SnapshotNamedTooLate) {
@@ -186,6 +190,7 @@ impl Disk for PacedDisk {
             .rename(from, to)
             .inspect(|()| pass_point("after an image was installed"))
     }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         pass_point("before a file is removed");
         let stays = matches!(
@@ -198,18 +203,23 @@ impl Disk for PacedDisk {
             self.disk.remove(path)
         }
     }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         self.disk.list(dir)
     }
+
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         self.disk.create_dir_all(dir)
     }
+
     fn is_dir(&self, path: &Path) -> bool {
         self.disk.is_dir(path)
     }
+
     fn exists(&self, path: &Path) -> bool {
         self.disk.exists(path)
     }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.sync("", || self.disk.sync_dir(dir))
     }
@@ -219,6 +229,7 @@ impl DiskFile for PacedFile {
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         self.file.read_at(offset, into)
     }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         pass_point("before a write");
         let done = self.file.write_at(offset, bytes);
@@ -228,13 +239,16 @@ impl DiskFile for PacedFile {
             done
         }
     }
+
     fn write_durable_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.write_at(offset, bytes)?;
         self.sync_data()
     }
+
     fn sync_data(&self) -> io::Result<()> {
         self.disk.sync(&self.name, || self.file.sync_data())
     }
+
     fn set_length(&self, length: u64) -> io::Result<()> {
         let cuts = length < self.file.length()?;
         if cuts && self.disk.planted == Some(Mutant::LostTruncation) {
@@ -243,9 +257,11 @@ impl DiskFile for PacedFile {
             self.file.set_length(length)
         }
     }
+
     fn allocate(&self, length: u64) -> io::Result<()> {
         self.file.allocate(length)
     }
+
     fn length(&self) -> io::Result<u64> {
         self.file.length()
     }

@@ -1,5 +1,5 @@
-//! Injects built-in mutants between a replica and its server, by altering outputs and forging inputs. Mutants of the server's own threads
-//! are source mutants (`cargo xtask mutants`).
+//! Injects built-in mutants between a replica and its server, by altering outputs and forging
+//! inputs. Mutants of the server's own threads are source mutants (`cargo xtask mutants`).
 
 use super::timing_mutants::TimingMutants;
 use crate::mutants::Mutant;
@@ -91,6 +91,7 @@ impl FaultInjector {
         }
         Some(input)
     }
+
     pub fn next_forged_input(&mut self) -> Option<Input> {
         self.forged.pop_front()
     }
@@ -332,6 +333,7 @@ fn is_truncation(done: &Persisted) -> bool {
         Persisted::Truncated { .. } | Persisted::CannotTruncate { .. }
     )
 }
+
 fn is_sync(output: &PeerOutput) -> bool {
     matches!(
         output,
@@ -341,6 +343,7 @@ fn is_sync(output: &PeerOutput) -> bool {
         }
     )
 }
+
 /// The link over which a transaction is acknowledged.
 fn is_ack(output: &PeerOutput) -> Option<LinkId> {
     match output {

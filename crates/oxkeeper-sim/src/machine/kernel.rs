@@ -1,4 +1,5 @@
-//! The scheduler for the threads of all machines. One thread runs at a time, until it parks; each wake-up is an event in the world's queue.
+//! The scheduler for the threads of all machines. One thread runs at a time, until it parks; each
+//! wake-up is an event in the world's queue.
 
 use super::sockets::Sockets;
 use super::stack::ThreadStack;
@@ -15,9 +16,11 @@ use std::net::SocketAddr;
 
 /// The usual maximum wake-up latency.
 const WAKE_US: u64 = 40;
+
 /// The usual and the worst latency of link readers in runs with `late_readers`.
 const LATE_US: u64 = 400;
 const LATE_US_MAX: u64 = 20_000;
+
 /// The longest preemption.
 const PREEMPTED_US_MAX: u64 = 4_000;
 
@@ -39,7 +42,8 @@ struct Task {
     waking: bool,
     /// It was unparked while running, so the next park returns at once.
     token: bool,
-    /// The timeout of the current park, and the earliest scheduled timer event. Few timeouts fire, so timer events are reused.
+    /// The timeout of the current park, and the earliest scheduled timer event. Few timeouts fire,
+    /// so timer events are reused.
     deadline: u64,
     timer: u64,
 }
@@ -234,7 +238,8 @@ pub fn resume(thread: u64) {
     });
 }
 
-/// Unwinds a process's threads and discards the effects of their destructors. Returns its connections.
+/// Unwinds a process's threads and discards the effects of their destructors. Returns its
+/// connections.
 pub fn kill(machine: usize) -> Vec<(ConnKey, Side)> {
     let (conns, orders, seen) = with(|kernel| {
         let conns = kernel.sockets.forget(machine);
@@ -269,7 +274,8 @@ pub fn kill(machine: usize) -> Vec<(ConnKey, Side)> {
     conns
 }
 
-/// Parks the running thread until it is unparked or its machine's clock reaches `until` microseconds.
+/// Parks the running thread until it is unparked or its machine's clock reaches `until`
+/// microseconds.
 pub(super) fn park(until: Option<u64>) {
     // Destructors must not block while a process is unwound.
     if std::thread::panicking() {
@@ -301,7 +307,8 @@ pub(super) fn park(until: Option<u64>) {
         }
         task.yielder
     });
-    // SAFETY: the yielder belongs to the coroutine that runs this very code, and lives as long as it.
+    // SAFETY: the yielder belongs to the coroutine that runs this very code, and lives as long as
+    // it.
     unsafe { (*yielder).suspend(()) }
 }
 
@@ -310,6 +317,7 @@ impl Kernel {
         self.names += 1;
         self.names
     }
+
     /// Takes the pending orders and observations, if any.
     pub fn take_left(&mut self) -> Option<Left> {
         if self.orders.is_empty() && self.seen.is_empty() {
@@ -321,23 +329,29 @@ impl Kernel {
             std::mem::replace(&mut self.seen, seen),
         ))
     }
+
     pub fn clock(&self) -> &Clock {
         self.clock.as_ref().expect("set before a thread runs")
     }
+
     pub(super) fn random(&mut self) -> &mut Random {
         self.random.as_mut().expect("set at the start of a run")
     }
+
     /// The running thread's machine; `None` if the world is the caller.
     pub(super) fn machine(&self) -> Option<usize> {
         Some(self.tasks[&self.current?].machine)
     }
+
     pub(super) fn current(&self) -> Option<u64> {
         self.current
     }
+
     pub(super) fn thread_name(&self) -> &str {
         self.current
             .map_or("", |current| &self.tasks[&current].name)
     }
+
     /// If the running thread is to yield now, returns until when, by its machine's clock.
     pub(super) fn gives_way(&mut self) -> Option<u64> {
         let passes = self.passes;
@@ -450,12 +464,14 @@ impl Kernel {
         *left -= 1;
         *left == 0
     }
+
     /// The process crashes after `length` more sends or disk operations.
     pub(super) fn crash_after(&mut self, length: u32) {
         if let Some(machine) = self.machine() {
             self.machines[machine].crash_countdown = Some(length);
         }
     }
+
     /// Counts a send or a disk operation. Returns whether the process crashes before it.
     pub(super) fn is_crash_due(&mut self) -> bool {
         let Some(machine) = self.machine() else {

@@ -1,4 +1,5 @@
-//! Captures server logs: all of them for a printed trace, and those about quorum links for the checkers.
+//! Captures server logs: all of them for a printed trace, and those about quorum links for the
+//! checkers.
 
 use super::kernel::with;
 use super::watched::Observation;
@@ -37,9 +38,11 @@ impl Subscriber for Log {
     fn register_callsite(&self, _: &'static Metadata<'static>) -> Interest {
         Interest::sometimes()
     }
+
     fn enabled(&self, of: &Metadata<'_>) -> bool {
         *of.level() <= Level::INFO && (of.target() == OF_LINKS || IS_READ.load(Relaxed))
     }
+
     fn event(&self, event: &Event<'_>) {
         let mut message = Message(String::new());
         event.record(&mut message);
@@ -49,11 +52,16 @@ impl Subscriber for Log {
             }
         });
     }
+
     fn new_span(&self, _: &Attributes<'_>) -> Id {
         Id::from_u64(1)
     }
+
     fn record(&self, _: &Id, _: &Record<'_>) {}
+
     fn record_follows_from(&self, _: &Id, _: &Id) {}
+
     fn enter(&self, _: &Id) {}
+
     fn exit(&self, _: &Id) {}
 }

@@ -1,8 +1,9 @@
 //! Simulated machines for the server's threads: scheduler, clocks, sockets and disks.
 //!
-//! The server runs unmodified. Each thread is a coroutine that runs until it blocks, and the seed decides which runs next. Network output
-//! and everything that takes time goes to the world's event queue as an [`Order`]. Each input and output of a replica goes to the checkers
-//! as an [`Observation`].
+//! The server runs unmodified. Each thread is a coroutine that runs until it blocks, and the seed
+//! decides which runs next. Network output and everything that takes time goes to the world's event
+//! queue as an [`Order`]. Each input and output of a replica goes to the checkers as an
+//! [`Observation`].
 
 mod deadlines;
 mod disk;

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 struct Simulated;
 
-/// Makes this process's servers run on simulated machines. `is_read`: whether their logs are printed.
+/// Makes this process's servers run on simulated machines. `is_read`: whether their logs are
+/// printed.
 pub fn install(is_read: bool) {
     oxkeeper_machine::install(&Simulated);
     super::log::install(is_read);
@@ -19,10 +20,12 @@ pub fn install(is_read: bool) {
 fn micros(time: Duration) -> u64 {
     time.as_micros() as u64
 }
+
 /// The error for a closed socket.
 fn gone() -> io::Error {
     ErrorKind::NotConnected.into()
 }
+
 fn machine() -> usize {
     with(|kernel| kernel.machine()).expect("only threads of a machine have sockets")
 }
@@ -31,12 +34,15 @@ impl Simulation for Simulated {
     fn now(&self) -> Duration {
         with(|kernel| Duration::from_micros(kernel.clock().monotonic_us(kernel.now)))
     }
+
     fn wall(&self) -> Duration {
         with(|kernel| Duration::from_millis(kernel.clock().now(kernel.now).wall.0.max(0) as u64))
     }
+
     fn random(&self) -> u64 {
         with(|kernel| kernel.random().draw())
     }
+
     fn read_file(&self, _path: &Path) -> io::Result<Vec<u8>> {
         let machine = machine();
         let file = with(|kernel| kernel.oracle_files.get(&machine).copied());
@@ -46,15 +52,19 @@ impl Simulation for Simulated {
     fn spawn(&self, name: String, work: Box<dyn FnOnce()>) {
         kernel::spawn(machine(), name, work);
     }
+
     fn current(&self) -> ThreadId {
         ThreadId(with(|kernel| kernel.current()).expect("only threads of a machine wait"))
     }
+
     fn park(&self, until: Option<Duration>) {
         park(until.map(micros));
     }
+
     fn unpark(&self, thread: ThreadId) {
         with(|kernel| kernel.unpark(thread.0));
     }
+
     fn pass(&self) {
         if !std::thread::panicking()
             && let Some(until) = with(|kernel| kernel.gives_way())
@@ -62,6 +72,7 @@ impl Simulation for Simulated {
             park(Some(until));
         }
     }
+
     fn exit(&self, code: i32) -> ! {
         let machine = machine();
         with(|kernel| kernel.orders.push(Order::Exit { machine, code }));
@@ -74,6 +85,7 @@ impl Simulation for Simulated {
         let machine = machine();
         Ok(SocketId(with(|kernel| kernel.listen(machine, address))))
     }
+
     fn accept(&self, listener: SocketId) -> io::Result<(SocketId, SocketAddr)> {
         with(|kernel| {
             let listener = kernel.sockets.all.get_mut(&listener.0).ok_or_else(gone)?;
@@ -81,6 +93,7 @@ impl Simulation for Simulated {
             Ok((SocketId(socket), peer))
         })
     }
+
     fn connect(&self, to: SocketAddr) -> io::Result<SocketId> {
         let machine = machine();
         with(|kernel| {
@@ -98,9 +111,11 @@ impl Simulation for Simulated {
             Ok(SocketId(socket))
         })
     }
+
     fn own(&self, socket: SocketId) -> io::Result<SocketAddr> {
         with(|kernel| kernel.sockets.all.get(&socket.0).map(|socket| socket.own)).ok_or_else(gone)
     }
+
     fn peer(&self, socket: SocketId) -> io::Result<SocketAddr> {
         with(|kernel| {
             kernel
@@ -111,6 +126,7 @@ impl Simulation for Simulated {
         })
         .ok_or_else(gone)
     }
+
     fn take_error(&self, socket: SocketId) -> Option<io::Error> {
         with(|kernel| kernel.sockets.all.get_mut(&socket.0)?.error.take()).map(io::Error::from)
     }
@@ -150,6 +166,7 @@ impl Simulation for Simulated {
             Ok(n)
         })
     }
+
     fn receive(&self, socket: SocketId, into: &mut [u8], keeps: bool) -> io::Result<usize> {
         with(|kernel| {
             let socket = kernel.sockets.all.get_mut(&socket.0).ok_or_else(gone)?;
@@ -174,6 +191,7 @@ impl Simulation for Simulated {
             Ok(n)
         })
     }
+
     fn arrived(&self, socket: SocketId) -> usize {
         with(|kernel| {
             kernel
@@ -183,6 +201,7 @@ impl Simulation for Simulated {
                 .map_or(0, |socket| socket.input.len())
         })
     }
+
     fn wait(&self, socket: SocketId, until: Option<Duration>) {
         with(|kernel| {
             let current = kernel.current().expect("only threads of a machine wait");
@@ -192,6 +211,7 @@ impl Simulation for Simulated {
         });
         park(until.map(micros));
     }
+
     fn shut_down(&self, socket: SocketId, how: Shutdown) {
         with(|kernel| {
             if how != Shutdown::Read {
@@ -205,6 +225,7 @@ impl Simulation for Simulated {
             }
         });
     }
+
     fn close(&self, socket: SocketId) {
         with(|kernel| kernel.close(socket.0));
     }
@@ -223,6 +244,7 @@ impl Simulation for Simulated {
             PollId(poll)
         })
     }
+
     fn watch(&self, socket: SocketId, poll: PollId, token: usize) {
         with(|kernel| {
             let Some(watched) = kernel.sockets.all.get_mut(&socket.0) else {
@@ -244,6 +266,7 @@ impl Simulation for Simulated {
             }
         });
     }
+
     fn unwatch(&self, socket: SocketId) {
         with(|kernel| {
             if let Some(socket) = kernel.sockets.all.get_mut(&socket.0) {
@@ -251,6 +274,7 @@ impl Simulation for Simulated {
             }
         });
     }
+
     fn wake(&self, poll: PollId, token: usize) {
         with(|kernel| {
             kernel.post_event(
@@ -263,6 +287,7 @@ impl Simulation for Simulated {
             )
         });
     }
+
     fn poll(&self, poll: PollId, until: Option<Duration>, events: &mut Vec<Event>) {
         let waits = with(|kernel| {
             let current = kernel.current();

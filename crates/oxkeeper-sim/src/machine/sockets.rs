@@ -1,4 +1,5 @@
-//! TCP sockets as a program sees them: two byte streams with a window each, shutdown and refused connections.
+//! TCP sockets as a program sees them: two byte streams with a window each, shutdown and refused
+//! connections.
 //!
 //! Latency and loss are in [`crate::network`].
 
@@ -11,6 +12,7 @@ use std::net::SocketAddr;
 
 /// The client, quorum and election ports.
 pub const SERVER_PORTS: [u16; 3] = [2181, 2888, 3888];
+
 #[derive(Default)]
 pub struct Sockets {
     pub all: BTreeMap<u64, Socket>,
@@ -70,6 +72,7 @@ impl Socket {
             waiting: Vec::new(),
         }
     }
+
     /// The free part of the window.
     pub fn room(&self, window: usize) -> usize {
         window.saturating_sub(self.unread)
@@ -105,6 +108,7 @@ impl Kernel {
         self.sockets.listeners.insert((machine, address.port()), id);
         id
     }
+
     pub fn listens(&self, machine: usize, port: u16) -> bool {
         self.sockets.listeners.contains_key(&(machine, port))
     }
@@ -128,12 +132,14 @@ impl Kernel {
         self.notify(listener, true, false);
         Some(id)
     }
+
     /// Binds a socket to its network connection. `other` is the peer's socket.
     pub fn joined(&mut self, socket: u64, conn: (ConnKey, Side), other: Option<u64>) {
         if let Some(socket) = self.sockets.all.get_mut(&socket) {
             (socket.conn, socket.other) = (Some(conn), other);
         }
     }
+
     /// Completes an outbound connection attempt.
     pub fn dialled(&mut self, socket: u64, result: Result<SocketAddr, ErrorKind>) {
         let Some(dialling) = self.sockets.all.get_mut(&socket) else {
@@ -145,6 +151,7 @@ impl Kernel {
         }
         self.notify(socket, result.is_err(), result.is_err());
     }
+
     pub fn is_open(&self, socket: u64) -> bool {
         self.sockets.all.contains_key(&socket)
     }
@@ -180,6 +187,7 @@ impl Kernel {
         }
         self.notify(id, true, bytes.is_none());
     }
+
     /// The peer has read this many of the bytes that the socket sent.
     pub fn was_read(&mut self, id: u64, bytes: usize) {
         let Some(socket) = self.sockets.all.get_mut(&id) else {
@@ -209,6 +217,7 @@ impl Kernel {
         }
         waiting.into_iter().for_each(|thread| self.unpark(thread));
     }
+
     pub(super) fn post_event(&mut self, poll: u64, event: Event) {
         let Some(poll) = self.sockets.polls.get_mut(&poll) else {
             return;
@@ -240,6 +249,7 @@ impl Kernel {
             self.orders.push(Order::Close { key, side });
         }
     }
+
     pub(super) fn close(&mut self, id: u64) {
         self.end(id);
         if let Some(socket) = self.sockets.all.remove(&id) {

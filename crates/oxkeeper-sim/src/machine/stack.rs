@@ -1,11 +1,12 @@
-//! Coroutine stacks. They start at different page offsets; otherwise the few hot lines of all threads would evict each other from the CPU
-//! cache.
+//! Coroutine stacks. They start at different page offsets; otherwise the few hot lines of all
+//! threads would evict each other from the CPU cache.
 
 use corosensei::stack::{DefaultStack, STACK_ALIGNMENT, Stack, StackPointer};
 
 /// Bytes. Only what is touched takes memory.
 const STACK_BYTES: usize = 512 << 10;
 const PAGE_BYTES: usize = 4096;
+
 /// A prime number of cache lines.
 const STEP_BYTES: usize = 13 * 64;
 
@@ -25,12 +26,14 @@ impl ThreadStack {
     }
 }
 
-// SAFETY: it is the system's own stack with its guard page, less than a page shorter at its beginning.
+// SAFETY: it is the system's own stack with its guard page, less than a page shorter at its
+// beginning.
 unsafe impl Stack for ThreadStack {
     fn base(&self) -> StackPointer {
         StackPointer::new(self.stack.base().get() - self.free)
             .expect("no stack begins at the first page")
     }
+
     fn limit(&self) -> StackPointer {
         self.stack.limit()
     }

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The type of the failover message that lists pairs of session and timeout.
 const CLAIM: Xid = Xid(11);
+
 /// The longest hold, in simulated microseconds.
 const HOLD_US_MAX: u64 = 2_000_000;
 
@@ -119,7 +120,8 @@ impl TimingMutants {
         true
     }
 
-    /// Establishes a connection as soon as its handshake has a response. `from` is the offset of the new controls.
+    /// Establishes a connection as soon as its handshake has a response. `from` is the offset of
+    /// the new controls.
     pub fn establish_early(&mut self, out: &mut Outputs, from: usize) {
         for control in out.controls.split_off(from) {
             if let Control::Established { conn, .. } | Control::Close { conn, .. } = &control {

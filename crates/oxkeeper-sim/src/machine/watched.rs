@@ -1,4 +1,5 @@
-//! A replica under observation: the checkers see all its inputs and outputs in order, and each output is a crash point.
+//! A replica under observation: the checkers see all its inputs and outputs in order, and each
+//! output is a crash point.
 
 use super::deadlines::Deadlines;
 use super::disk::pass_point;
@@ -147,6 +148,7 @@ impl Watched {
             held_sessions: Vec::new(),
         }
     }
+
     fn observe(&self, seen: Observation) {
         observe(self.machine, seen);
     }
@@ -242,7 +244,8 @@ impl Watched {
         }
     }
 
-    /// A held request or handshake renews its session again when it is replayed. `held` is the count before the step.
+    /// A held request or handshake renews its session again when it is replayed. `held` is the
+    /// count before the step.
     fn observe_replay(&mut self, held: usize, session: Option<SessionId>) {
         match self.replica.held_inputs() {
             0 => {
@@ -329,7 +332,8 @@ impl Watched {
         }
     }
 
-    /// A leader with an exhausted epoch accepts no requests, and closes its links once its proposals are committed.
+    /// A leader with an exhausted epoch accepts no requests, and closes its links once its
+    /// proposals are committed.
     fn is_used_up(&self) -> bool {
         self.counter_max.is_some_and(|max| {
             let report = self.replica.report();
@@ -338,7 +342,8 @@ impl Watched {
         })
     }
 
-    /// Reorders outputs as a ZooKeeper 3.8 learner would. Returns the link on which to inject UPTODATE now.
+    /// Reorders outputs as a ZooKeeper 3.8 learner would. Returns the link on which to inject
+    /// UPTODATE now.
     fn pass_old_learner(&mut self, out: &mut Outputs, from: usize) -> Option<LinkId> {
         let (of, old) = self.old_learner.as_mut()?;
         let mut up_to_date = None;
@@ -460,6 +465,7 @@ impl CoreReplica for Watched {
             mutants.alter_effects(now.monotonic, self.replica.report().mode, effects);
         }
     }
+
     fn apply(
         &mut self,
         state: &mut State,
@@ -495,25 +501,32 @@ impl CoreReplica for Watched {
         self.fault_injector.tamper_with_deliveries(&mut effects.io);
         self.report_outputs(&mut effects.io, from);
     }
+
     fn has_committed(&self) -> bool {
         self.replica.has_committed()
     }
+
     fn next_deadline(&self) -> Millis {
         self.fault_injector
             .alter_deadline(self.replica.next_deadline())
     }
+
     fn refuses_growth(&self) -> bool {
         self.replica.refuses_growth()
     }
+
     fn report(&self) -> Report {
         self.replica.report()
     }
+
     fn write_stats(&self) -> WriteStats {
         self.replica.write_stats().clone()
     }
+
     fn local_sessions(&self) -> Option<ExpiryBuckets> {
         self.replica.local_sessions()
     }
+
     fn observe_transfer(&self, event: TransferEvent) {
         self.observe(Observation::Transfer(event));
     }

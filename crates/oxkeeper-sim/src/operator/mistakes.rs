@@ -428,8 +428,8 @@ impl World {
         );
     }
 
-    /// Starts `first` and then one server after the other. With `discards`, those that stay out give up their data.
-    /// Returns whether all serve in the end.
+    /// Starts `first` and then one server after the other. With `discards`, those that stay out
+    /// give up their data. Returns whether all serve in the end.
     fn start_all(&mut self, first: Option<usize>, discards: bool, r: &mut Random) -> bool {
         let order: Vec<usize> = first
             .into_iter()

@@ -1,7 +1,8 @@
-//! The last phase of some runs: an operator makes mistakes on any subset of the voters, and then repairs the ensemble as the
-//! manual says.
+//! The last phase of some runs: an operator makes mistakes on any subset of the voters, and then
+//! repairs the ensemble as the manual says.
 //!
-//! Several histories can exist here, so the checkers of the earlier phases, which assume one, are off. These rules apply:
+//! Several histories can exist here, so the checkers of the earlier phases, which assume one, are
+//! off. These rules apply:
 //!
 //! | Rule | Requirement |
 //! |---|---|
@@ -35,8 +36,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The share of eligible runs that have this phase.
 const PERCENT: u64 = 40;
+
 /// The share of mild runs that begin with [`World::replace_disk_while_others_lag`].
 const OPENING_PERCENT: u64 = 20;
+
 /// Long enough for an election, a digest comparison and a repair.
 const SETTLE_US: u64 = 8_000_000;
 
@@ -117,8 +120,8 @@ impl World {
         self.repair_as_documented(r);
     }
 
-    /// Only an emptied voter and lagging ones run, and they would be a quorum. Random subsets almost never get here.
-    /// Returns whether all rules hold.
+    /// Only an emptied voter and lagging ones run, and they would be a quorum. Random subsets
+    /// almost never get here. Returns whether all rules hold.
     fn replace_disk_while_others_lag(&mut self, r: &mut Random) -> bool {
         let (voters, first) = (self.options.voters, r.index(self.options.voters));
         let order: Vec<usize> = (0..voters).map(|n| (first + n) % voters).collect();

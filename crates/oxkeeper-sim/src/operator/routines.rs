@@ -1,5 +1,5 @@
-//! What operators do on purpose. ZooKeeper survives each of these, so none may lose a write, and only foreign files may
-//! need a manual step.
+//! What operators do on purpose. ZooKeeper survives each of these, so none may lose a write, and
+//! only foreign files may need a manual step.
 
 use super::SETTLE_US;
 use super::mistakes::{foreign_tree, install, is_visible, mirror};

@@ -25,7 +25,8 @@ impl World {
         (self.has_role(h) && server.is_serving()).then(|| server.clone())
     }
 
-    /// The operator's paths in any file of any server. Temporary files do not count, because every start removes them.
+    /// The operator's paths in any file of any server. Temporary files do not count, because every
+    /// start removes them.
     fn paths_on_disk(&self) -> BTreeSet<String> {
         let mut paths = BTreeSet::new();
         let is_temporary = |path: &Path| {

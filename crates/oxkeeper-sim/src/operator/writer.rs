@@ -1,4 +1,5 @@
-//! A client that creates one uniquely named node on one server, so that its name can be searched for on the disks.
+//! A client that creates one uniquely named node on one server, so that its name can be searched
+//! for on the disks.
 
 use crate::network::Message;
 use crate::random::Random;

@@ -1,5 +1,5 @@
-//! The shrinker: shortens a failing run and removes faults, unusual settings and clients while the same rule still fails. The caller runs
-//! each candidate, as that may need a child process.
+//! The shrinker: shortens a failing run and removes faults, unusual settings and clients while the
+//! same rule still fails. The caller runs each candidate, as that may need a child process.
 
 pub mod simplify;
 
@@ -48,7 +48,8 @@ struct Search<'a> {
     breaks: &'a mut dyn FnMut(&Reduction) -> bool,
 }
 
-/// Returns the smallest reduction that still `breaks`, found within `tries` runs. `first` must break, and `options` are the seed's own.
+/// Returns the smallest reduction that still `breaks`, found within `tries` runs. `first` must
+/// break, and `options` are the seed's own.
 pub fn shrink(
     options: &RunOptions,
     first: Reduction,

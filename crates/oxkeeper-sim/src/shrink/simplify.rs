@@ -1,5 +1,5 @@
-//! The unusual settings of a run, and how to reset each by name. The shrinker resets those that a failure does not need, and reports the
-//! rest.
+//! The unusual settings of a run, and how to reset each by name. The shrinker resets those that a
+//! failure does not need, and reports the rest.
 //!
 //! Faults are drawn from the seed's original settings, so they stay the same.
 
@@ -188,7 +188,8 @@ fn limits(o: &RunOptions) -> String {
     )
 }
 
-/// Applies `--simplify`: setting names, `until=MILLISECONDS` (the length of the fault phase) and `clients=NUMBER`.
+/// Applies `--simplify`: setting names, `until=MILLISECONDS` (the length of the fault phase) and
+/// `clients=NUMBER`.
 pub fn simplify(options: RunOptions, words: &[String]) -> Result<RunOptions, String> {
     if words.is_empty() {
         return Ok(options);

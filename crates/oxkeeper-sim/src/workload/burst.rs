@@ -1,5 +1,6 @@
-//! Bursts: several sessions on one server submit syncs and writes at once, some then close, and all other clients write elsewhere.
-//! Violations of LearnerOrder need this, and independent clients rarely produce it.
+//! Bursts: several sessions on one server submit syncs and writes at once, some then close, and all
+//! other clients write elsewhere. Violations of LearnerOrder need this, and independent clients
+//! rarely produce it.
 
 use super::requests::{self, Operation};
 use crate::random::Random;
@@ -9,6 +10,7 @@ use oxkeeper_types::OpCode;
 
 /// Time for the clients to move to the server.
 const GATHER_US: u64 = 1_000_000;
+
 /// The most requests per client and wave.
 const REQUESTS_MAX: u64 = 6;
 

@@ -1,4 +1,5 @@
-//! One client: its session, connection and pending requests. Faults make it move, disappear and return.
+//! One client: its session, connection and pending requests. Faults make it move, disappear and
+//! return.
 
 use super::contender::{Contender, Locks};
 use super::depth::Depth;
@@ -25,8 +26,10 @@ use std::collections::BTreeMap;
 /// The connect timeout, and the pause between attempts.
 const DIAL_TIMEOUT_US: u64 = 700_000;
 const DIAL_PAUSE_US: u64 = 60_000;
+
 /// The pause for a client that reconnects at once.
 const HASTY_PAUSE_US: u64 = 1_000;
+
 /// The usual and the worst drift of a client's clock in runs with clock faults.
 const DRIFT_PPM: u64 = 10_000;
 const DRIFT_PPM_MAX: u64 = 100_000;
@@ -152,10 +155,12 @@ impl Client {
             .for_each(Contender::session_is_over);
         (self.seen, self.synced) = (Zxid::ZERO, Zxid::ZERO);
     }
+
     /// Chooses the server for the next connection.
     pub(crate) fn next_is(&mut self, server: usize, servers: usize) {
         self.next_server = (server + servers - 1) % servers;
     }
+
     /// Whether it has had a write acknowledged, and held the lock, since the faults ended.
     pub fn is_served(&self) -> bool {
         self.served
@@ -164,9 +169,11 @@ impl Client {
                 .as_ref()
                 .is_none_or(|contender| contender.had_turn)
     }
+
     pub fn is_idle(&self) -> bool {
         self.pending.is_empty()
     }
+
     /// Whether a request from this time or earlier has no response.
     pub(crate) fn has_waited_since(&self, at: u64) -> bool {
         self.pending.values().any(|pending| pending.asked_at <= at)
@@ -233,7 +240,8 @@ impl World {
         if client.conn.is_none() {
             return;
         }
-        // The real client closes its socket once the session is closed, without waiting for the server's FIN.
+        // The real client closes its socket once the session is closed, without waiting for the
+        // server's FIN.
         if client.session.on_tick(now) || client.session.state() == SessionState::Closed {
             return self.client_disconnects(c, true);
         }
@@ -283,7 +291,8 @@ impl World {
             if number.is_multiple_of(3) {
                 data.resize(self.options.knobs.data_bytes.max(data.len()), b'.');
             }
-            // After the faults, a lock may wait for a session to expire, and each leader change by `reconfig` resets all timeouts.
+            // After the faults, a lock may wait for a session to expire, and each leader change by
+            // `reconfig` resets all timeouts.
             let may_ask_for_members = !self.healed || self.options.locks == Locks::None;
             let asks_for_members = self.options.members == Members::Asked
                 && client.random.chance(1)
@@ -297,7 +306,8 @@ impl World {
         }
     }
 
-    /// Reads the connection's Keeper flags, or uses an extension that they allow. Returns whether it sent anything.
+    /// Reads the connection's Keeper flags, or uses an extension that they allow. Returns whether
+    /// it sent anything.
     fn submit_keeper(&mut self, c: usize) -> bool {
         let now = self.client_millis(c);
         let client = &mut self.clients[c];
@@ -453,7 +463,8 @@ impl World {
             session.state() == SessionState::Connected && contact.is_timely(self.now);
         if is_connected && self.check.has_expired(session.id()) && self.is_guaranteed(c) {
             let text = format!(
-                "session {} of {} ms has expired, and client {} considers itself connected to server {}",
+                "session {} of {} ms has expired, and client {} considers itself connected to \
+                 server {}",
                 session.id(),
                 session.timeout_ms(),
                 c + 1,
@@ -606,7 +617,8 @@ impl World {
         }
         let client = &mut self.clients[c];
         client.generation += 1;
-        // The client treats its close as done when the connection ends, although it may not be committed.
+        // The client treats its close as done when the connection ends, although it may not be
+        // committed.
         client
             .pending
             .retain(|_, pending| pending.asked != Operation::Close);
@@ -652,6 +664,7 @@ impl World {
         }
         self.clients[c].renew();
     }
+
     pub(crate) fn client_returns(&mut self, c: usize) {
         if self.clients[c].away && !self.clients[c].retired {
             self.clients[c].away = false;

@@ -1,7 +1,8 @@
-//! A lock contender: it queues with the production recipe's state machines, holds the lock, writes under it and releases it. It can also
-//! give up or lose its session at any step.
+//! A lock contender: it queues with the production recipe's state machines, holds the lock, writes
+//! under it and releases it. It can also give up or lose its session at any step.
 //!
-//! This module decides the timing; `oxkeeper_recipes::core` decides the requests and when the lock is held.
+//! This module decides the timing; `oxkeeper_recipes::core` decides the requests and when the lock
+//! is held.
 
 use super::requests::Operation;
 use crate::check::{Holder, LOCK_DIR, STORE};
@@ -28,6 +29,7 @@ const MOVES_PERCENT: u64 = 8;
 
 /// How often a holder writes when it could.
 const WRITES_PERCENT: u64 = 8;
+
 /// The mean pause between two attempts to lock.
 const REST_US: u64 = 500_000;
 
@@ -92,8 +94,8 @@ pub struct Contender {
     left: Option<Placed>,
     /// The ticket of a fenced write in flight.
     writing: Option<u64>,
-    /// It has held the lock since the faults ended. Always true with short epochs, where sessions may never expire because each new leader
-    /// resets their timeouts.
+    /// It has held the lock since the faults ended. Always true with short epochs, where sessions
+    /// may never expire because each new leader resets their timeouts.
     pub had_turn: bool,
     planted: Option<Mutant>,
     /// For the `lock-while-closing` mutant: `lives_until` before the close began.
@@ -123,8 +125,8 @@ impl Contender {
 
     /// The session has ended, possibly with its program.
     pub(super) fn session_is_over(&mut self) {
-        // Never after holding the lock: a recreated parent can reuse sequence numbers, and a write for the old node would succeed under the
-        // new one.
+        // Never after holding the lock: a recreated parent can reuse sequence numbers, and a write
+        // for the old node would succeed under the new one.
         let goes_on = !matches!(self.phase, Phase::Resting) && self.random.chance(40);
         self.same_id = goes_on && matches!(self.phase, Phase::InLine(_));
         self.rest(0);
@@ -314,7 +316,8 @@ impl World {
         }
     }
 
-    /// Like [`oxkeeper_recipes::Seat::transaction`]: the write succeeds only while the lock node exists.
+    /// Like [`oxkeeper_recipes::Seat::transaction`]: the write succeeds only while the lock node
+    /// exists.
     fn write_under_lock(&mut self, c: usize, placed: &Placed) {
         let fence = placed.fence.0.to_string();
         let check = match self.options.planted {

@@ -1,6 +1,8 @@
-//! Load spikes: hundreds of sessions that go idle after their first bytes, and hundreds of requests from one client.
+//! Load spikes: hundreds of sessions that go idle after their first bytes, and hundreds of requests
+//! from one client.
 //!
-//! Responses to idle sessions are ignored, so each costs little more than its two transactions. The session rules and the model check them.
+//! Responses to idle sessions are ignored, so each costs little more than its two transactions. The
+//! session rules and the model check them.
 
 use super::requests;
 use crate::network::Message;
@@ -14,11 +16,14 @@ use oxkeeper_types::{CreateMode, OpCode, SessionId, Xid, Zxid, acl};
 
 /// The number of ephemeral paths that idle sessions compete for.
 const PLACES: u64 = 40;
-/// Connection generations from here on belong to no client's session, so their responses are dropped.
+
+/// Connection generations from here on belong to no client's session, so their responses are
+/// dropped.
 pub(super) const CROWD_GENERATION: u64 = 1 << 40;
 
 impl World {
-    /// Opens sessions from the clients' machines on all servers at once. Returns their timeout in milliseconds.
+    /// Opens sessions from the clients' machines on all servers at once. Returns their timeout in
+    /// milliseconds.
     pub(crate) fn open_idle_sessions(&mut self, seed: u64, sessions: u64) -> u64 {
         let r = &mut Random::new(seed, "crowd");
         let timeout_ms = r.between(
@@ -85,7 +90,8 @@ impl World {
         self.flush_client(c);
     }
 
-    /// While a leader is partitioned, its side mostly syncs and reads, and the other side mostly writes.
+    /// While a leader is partitioned, its side mostly syncs and reads, and the other side mostly
+    /// writes.
     pub(crate) fn submit_on_both_sides(&mut self, seed: u64, leader: usize) {
         let r = &mut Random::new(seed, "wave");
         for c in 0..self.clients.len() {
@@ -126,7 +132,8 @@ pub(super) fn append_handshake(bytes: &mut Vec<u8>, timeout_ms: i32) {
     frame::append(bytes, |b| connect.write(&mut Writer::new(b)));
 }
 
-/// A handshake and pipelined requests: possibly an ephemeral create, and possibly a close followed by a create that comes too late.
+/// A handshake and pipelined requests: possibly an ephemeral create, and possibly a close followed
+/// by a create that comes too late.
 fn initial_bytes(r: &mut Random, timeout_ms: i32) -> Vec<u8> {
     let mut bytes = Vec::new();
     append_handshake(&mut bytes, timeout_ms);

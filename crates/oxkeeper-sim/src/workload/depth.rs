@@ -1,4 +1,5 @@
-//! Deep pipelines: now and then a client sends dozens of requests at once. It sends fewer afterwards, so a run costs no more.
+//! Deep pipelines: now and then a client sends dozens of requests at once. It sends fewer
+//! afterwards, so a run costs no more.
 
 use crate::random::Random;
 use crate::swarm::RunOptions;

@@ -95,6 +95,7 @@ impl Operation {
                 | Close
         )
     }
+
     /// The watch that the response registers.
     pub fn watch(&self, found: bool) -> Option<(Watching, &str)> {
         match self {
@@ -115,7 +116,8 @@ impl Operation {
     }
 }
 
-/// A `reconfig` that makes a server a voter or an observer, or removes it. The leader may refuse it.
+/// A `reconfig` that makes a server a voter or an observer, or removes it. The leader may refuse
+/// it.
 pub fn members(r: &mut Random, machines: usize) -> (Operation, Request) {
     let machine = r.index(machines);
     let request = match r.below(4) {
@@ -132,9 +134,11 @@ pub fn members(r: &mut Random, machines: usize) -> (Operation, Request) {
 pub(crate) fn top(r: &mut Random) -> String {
     format!("/n{}", r.below(4))
 }
+
 fn child(r: &mut Random) -> String {
     format!("/n{}/c{}", r.below(4), r.below(4))
 }
+
 pub(crate) fn any(r: &mut Random) -> String {
     match r.below(4) {
         0 => top(r),

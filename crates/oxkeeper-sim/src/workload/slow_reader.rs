@@ -1,6 +1,7 @@
 //! The bytes of a client that is sent more watch events than a server buffers, and keeps pinging.
 //!
-//! It sets data watches on long paths that do not exist. Each fires at once, so the events cost no transaction.
+//! It sets data watches on long paths that do not exist. Each fires at once, so the events cost no
+//! transaction.
 
 use super::crowd::{CROWD_GENERATION, append_handshake};
 use oxkeeper_proto::client::{RequestHeader, XID_PING, XID_SET_WATCHES};
@@ -10,6 +11,7 @@ use oxkeeper_types::OpCode;
 
 /// Belongs to no client's session, so the responses are dropped.
 pub(crate) const GENERATION: u64 = 2 * CROWD_GENERATION;
+
 /// One request stays just below `jute.maxbuffer`.
 const PATH_BYTES: usize = 8000;
 const PATHS_PER_REQUEST: usize = 128;
@@ -32,7 +34,8 @@ pub(crate) fn ping() -> Vec<u8> {
     bytes
 }
 
-/// Requests, and the size of their events. Only the last request's events exceed `limit`, so a server reads them all.
+/// Requests, and the size of their events. Only the last request's events exceed `limit`, so a
+/// server reads them all.
 pub(crate) fn requests(limit: usize) -> (Vec<u8>, usize) {
     let count = limit / (PATH_BYTES * PATHS_PER_REQUEST) + 1;
     let mut bytes = Vec::new();

@@ -1,4 +1,5 @@
-//! The pairwise rules of release 0.1.1. `oxkeeper_replica::admission` has replaced them, and no server calls them.
+//! The pairwise rules of release 0.1.1. `oxkeeper_replica::admission` has replaced them, and no
+//! server calls them.
 
 pub use crate::recovery::rollback::DataState;
 pub use oxkeeper_tree::content_proof::{is_pristine, oldest_node, unproven_after};
@@ -37,7 +38,8 @@ fn holds(member: &MemberStatus, identity: Identity) -> bool {
     member.identity.is_some_and(|own| own.id == identity.id)
 }
 
-/// Whether `later` holds a history that `earlier` should adopt, and that `earlier` must not overwrite.
+/// Whether `later` holds a history that `earlier` should adopt, and that `earlier` must not
+/// overwrite.
 fn precedes(earlier: &MemberStatus, later: &MemberStatus) -> bool {
     match (earlier.confirmed(), later.confirmed()) {
         // An ensemble that started empty may have run up a higher epoch.
@@ -63,7 +65,8 @@ fn is_foreign(a: &MemberStatus, b: &MemberStatus) -> bool {
     if holds(b, identity) {
         return lacks_commits(b, a);
     }
-    // A history that began empty has given its identity to every member, unless that ran ZooKeeper or lost the file.
+    // A history that began empty has given its identity to every member, unless that ran ZooKeeper
+    // or lost the file.
     let began_empty = identity.origin.zxid <= Zxid::ZERO;
     let is_stranger = b.identity.is_some() || a.remembered.is_none();
     let is_copy = a.position.matches(b.position)
@@ -71,7 +74,8 @@ fn is_foreign(a: &MemberStatus, b: &MemberStatus) -> bool {
     b.confirmed().is_some() || (began_empty && is_stranger && !is_copy)
 }
 
-/// Whether an established leader in the history of `b` lacked transactions that `a` knows to be committed.
+/// Whether an established leader in the history of `b` lacked transactions that `a` knows to be
+/// committed.
 fn lacks_commits(b: &MemberStatus, a: &MemberStatus) -> bool {
     let Some((in_a, in_b)) = last_common(&a.terms, &b.terms) else {
         return false;
@@ -82,7 +86,8 @@ fn lacks_commits(b: &MemberStatus, a: &MemberStatus) -> bool {
     has_writes_from(b, in_b + 1) && (has_writes_from(a, in_a + 1) || a.committed > fork.after)
 }
 
-/// Whether an ensemble term from index `from` on holds a transaction, which only an established leader proposes.
+/// Whether an ensemble term from index `from` on holds a transaction, which only an established
+/// leader proposes.
 fn has_writes_from(member: &MemberStatus, from: usize) -> bool {
     let ends = member
         .terms
@@ -147,13 +152,15 @@ pub fn distrust(member: &MemberStatus, witness: &MemberStatus) -> Option<Distrus
     (is_suspect && lacks_identity(member, witness)).then_some(Distrust::Unknown)
 }
 
-/// Remembered as the directory of a member that has none, once it has shown an epoch that this ensemble never had.
+/// Remembered as the directory of a member that has none, once it has shown an epoch that this
+/// ensemble never had.
 pub const STRAY_DIRECTORY: u64 = u64::MAX;
 
-/// Whether `witness` must ignore the vote of a member that runs ZooKeeper or an older release and is in `epoch`.
+/// Whether `witness` must ignore the vote of a member that runs ZooKeeper or an older release and
+/// is in `epoch`.
 ///
-/// It would win the election, and nothing shows where its data comes from. A member that `witness` has already met
-/// without a status is taken to have been in the elections that `witness` missed.
+/// It would win the election, and nothing shows where its data comes from. A member that `witness`
+/// has already met without a status is taken to have been in the elections that `witness` missed.
 pub fn is_unexplained(epoch: Epoch, witness: &MemberStatus) -> bool {
     let has_changed = witness.remembered.is_some_and(|directory| directory != 0);
     let has_history = witness.confirmed().is_some() && !witness.is_empty && !witness.is_degraded;
@@ -163,9 +170,11 @@ pub fn is_unexplained(epoch: Epoch, witness: &MemberStatus) -> bool {
     has_history && epoch > witness.current_epoch && (has_changed || is_beyond_quorum)
 }
 
-/// Whether `member` has the same state as `witness`, but may have acknowledged more in its previous directory.
+/// Whether `member` has the same state as `witness`, but may have acknowledged more in its previous
+/// directory.
 ///
-/// It counts once every voter has shown that it has no more, as when the survivor's files were copied to the others.
+/// It counts once every voter has shown that it has no more, as when the survivor's files were
+/// copied to the others.
 pub fn is_copy_on_new_disk(member: &MemberStatus, witness: &MemberStatus) -> bool {
     let is_replaced = witness
         .remembered
@@ -187,17 +196,20 @@ fn lacks_identity(member: &MemberStatus, witness: &MemberStatus) -> bool {
         .is_some_and(|identity| member.confirmed().is_none() || !holds(member, identity))
 }
 
-/// Whether a majority of `new` voters can exist without a member of some majority of `old`, so that both could commit.
+/// Whether a majority of `new` voters can exist without a member of some majority of `old`, so that
+/// both could commit.
 pub fn is_override(old: &BTreeSet<ServerId>, new: &BTreeSet<ServerId>) -> bool {
     let majority = |voters: &BTreeSet<ServerId>| voters.len() / 2 + 1;
     let needed_from_old = majority(new).saturating_sub(new.difference(old).count());
     !old.is_empty() && old.len() >= needed_from_old + majority(old)
 }
 
-/// Whether `me` may vote again with its rolled-back files. `voters` must hold the state of every voter.
+/// Whether `me` may vote again with its rolled-back files. `voters` must hold the state of every
+/// voter.
 ///
-/// Only just enough members resume to form a quorum, newest data first. That quorum needs all of them, so it elects a
-/// leader with the newest data that is left. The other members are repaired from that leader.
+/// Only just enough members resume to form a quorum, newest data first. That quorum needs all of
+/// them, so it elects a leader with the newest data that is left. The other members are repaired
+/// from that leader.
 pub fn should_resume(
     me: ServerId,
     voters: &BTreeMap<ServerId, DataState>,

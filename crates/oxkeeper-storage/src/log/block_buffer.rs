@@ -1,8 +1,8 @@
 //! An aligned write buffer for a log file, suitable for direct I/O.
 //!
-//! Both the file offset and the memory address of the first byte are multiples of [`BLOCK_BYTES`], so the content,
-//! padded to whole blocks, can bypass the page cache. A trailing partial block stays in the buffer, and is written
-//! again with the next batch.
+//! Both the file offset and the memory address of the first byte are multiples of [`BLOCK_BYTES`],
+//! so the content, padded to whole blocks, can bypass the page cache. A trailing partial block
+//! stays in the buffer, and is written again with the next batch.
 
 use crate::disk::BLOCK_BYTES;
 
@@ -22,10 +22,12 @@ impl BlockBuffer {
     pub fn offset(&self) -> u64 {
         self.offset
     }
+
     /// The file offset just past the last byte.
     pub fn end(&self) -> u64 {
         self.offset + self.content().len() as u64
     }
+
     pub fn content(&self) -> &[u8] {
         &self.memory[self.start..]
     }
@@ -41,14 +43,15 @@ impl BlockBuffer {
             "wrote more than the reserved {bytes} bytes"
         );
     }
+
     /// Appends zeros up to this offset in the file.
     pub fn pad_to(&mut self, end: u64) {
         let bytes = (end - self.end()) as usize;
         self.append(bytes, |memory| memory.resize(memory.len() + bytes, 0));
     }
 
-    /// Marks everything before `end` as written. Keeps only the partial block before `end`, and shrinks the allocation
-    /// to `kept_bytes_max`.
+    /// Marks everything before `end` as written. Keeps only the partial block before `end`, and
+    /// shrinks the allocation to `kept_bytes_max`.
     pub fn written_to(&mut self, end: u64, kept_bytes_max: usize) {
         assert!(
             self.offset <= end && end <= self.end(),
@@ -66,6 +69,7 @@ impl BlockBuffer {
             self.move_to(Vec::with_capacity(kept_bytes_max));
         }
     }
+
     /// Resets the buffer for a new file.
     pub fn clear(&mut self) {
         self.memory.truncate(self.start);
@@ -80,6 +84,7 @@ impl BlockBuffer {
             self.move_to(Vec::with_capacity(capacity));
         }
     }
+
     fn move_to(&mut self, mut memory: Vec<u8>) {
         let start = memory.as_ptr().align_offset(BLOCK_BYTES as usize);
         memory.resize(start, 0);

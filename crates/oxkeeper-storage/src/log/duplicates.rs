@@ -1,7 +1,8 @@
 //! Distinguishes duplicate transactions in a log from corruption.
 //!
-//! A ZooKeeper follower before 3.9 can log a transaction twice: if it reaches the log during an election, the zxid
-//! reported to the new leader omits it, and the leader sends it again (ZOOKEEPER-4541). Replay skips such duplicates.
+//! A ZooKeeper follower before 3.9 can log a transaction twice: if it reaches the log during an
+//! election, the zxid reported to the new leader omits it, and the leader sends it again
+//! (ZOOKEEPER-4541). Replay skips such duplicates.
 
 use super::reader::{LogFileReader, Next, Opened, RawRecord};
 use crate::disk::Disk;
@@ -16,7 +17,8 @@ pub(super) struct DuplicateFinder {
 }
 
 impl DuplicateFinder {
-    /// Whether an identical record occurs earlier in `files`. `record` must come from the last of them.
+    /// Whether an identical record occurs earlier in `files`. `record` must come from the last of
+    /// them.
     pub fn is_duplicate(
         &mut self,
         disk: &dyn Disk,
@@ -44,7 +46,8 @@ impl DuplicateFinder {
                 if found.offset >= end || found.zxid > record.zxid {
                     break;
                 }
-                // Error records may reuse a transaction's zxid (see `repeats_zxid`), so compare only the first record.
+                // Error records may reuse a transaction's zxid (see `repeats_zxid`), so compare
+                // only the first record.
                 if found.zxid == record.zxid && last != found.zxid {
                     self.cursor = Some((index, reader));
                     return Ok(found.body == record.body);

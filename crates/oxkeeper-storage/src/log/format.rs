@@ -11,13 +11,18 @@ use oxkeeper_types::Zxid;
 pub const MAGIC: [u8; 4] = *b"ZKLG";
 pub const VERSION: i32 = 2;
 pub const HEADER_BYTES: usize = 16;
+
 /// The checksum and length that precede a body.
 pub const RECORD_HEAD_BYTES: usize = 12;
+
 /// The byte after every body (`EOR`).
 pub const RECORD_END: u8 = 0x42;
+
 /// The shortest body: a transaction header alone (closeSession without paths).
 pub const BODY_BYTES_MIN: usize = 32;
-/// ZooKeeper extends a file when fewer bytes than this are left (`FilePadding.calculateFileSizeWithPadding`).
+
+/// ZooKeeper extends a file when fewer bytes than this are left
+/// (`FilePadding.calculateFileSizeWithPadding`).
 const PADDING_MARGIN: u64 = 4096;
 
 pub fn header() -> [u8; HEADER_BYTES] {
@@ -51,8 +56,8 @@ pub const fn record_bytes(body_bytes: usize) -> usize {
     RECORD_HEAD_BYTES + body_bytes + 1
 }
 
-/// The size that the record at the start of `bytes` claims, if its header is plausible. The upper half of the checksum
-/// is always zero, which rules out most offsets.
+/// The size that the record at the start of `bytes` claims, if its header is plausible. The upper
+/// half of the checksum is always zero, which rules out most offsets.
 pub(super) fn claimed_bytes(bytes: &[u8]) -> Option<usize> {
     let [0, 0, 0, 0, _, _, _, _, length @ ..] = *bytes.first_chunk::<RECORD_HEAD_BYTES>()? else {
         return None;

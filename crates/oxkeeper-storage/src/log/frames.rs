@@ -1,6 +1,8 @@
-//! Reads the records of a log without validating them, for tools that dump, repair or truncate files.
+//! Reads the records of a log without validating them, for tools that dump, repair or truncate
+//! files.
 //!
-//! It stops and fails at the same points as ZooKeeper's tools. The server uses [`super::reader`] instead.
+//! It stops and fails at the same points as ZooKeeper's tools. The server uses [`super::reader`]
+//! instead.
 
 use super::format::HEADER_BYTES;
 use crate::disk::Disk;
@@ -90,7 +92,8 @@ impl Frames {
         };
         let checksum = i64::from_be_bytes(head[..8].try_into().expect("8 bytes"));
         let length = i32::from_be_bytes(head[8..].try_into().expect("4 bytes"));
-        // ZooKeeper rejects any record longer than its buffer. We accept it if the file really contains it.
+        // ZooKeeper rejects any record longer than its buffer. We accept it if the file really
+        // contains it.
         let bytes = usize::try_from(length).map_err(|_| FrameError::Length(length))?;
         if bytes > RECORD_BYTES_MAX && bytes as u64 > self.left {
             return Err(FrameError::Length(length));
@@ -107,7 +110,8 @@ impl Frames {
         }))
     }
 
-    /// The byte after a record's body, which is [`super::format::RECORD_END`] if the record is complete.
+    /// The byte after a record's body, which is [`super::format::RECORD_END`] if the record is
+    /// complete.
     pub fn end_byte(&mut self) -> Result<u8, FrameError> {
         let [byte] = self.array()?;
         Ok(byte)

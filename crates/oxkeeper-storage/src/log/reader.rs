@@ -1,7 +1,7 @@
 //! Reads a single log file, or a whole log from a given zxid.
 //!
-//! [`LogFileReader`] reports how a file ends, and the caller decides what to do: recovery truncates a torn tail,
-//! learner synchronisation waits for more, and tools print it.
+//! [`LogFileReader`] reports how a file ends, and the caller decides what to do: recovery truncates
+//! a torn tail, learner synchronisation waits for more, and tools print it.
 
 use super::format::{self, HEADER_BYTES, RECORD_HEAD_BYTES, record_bytes};
 use super::order::{comes_next, hides_hole, repeats_zxid};
@@ -17,8 +17,9 @@ use std::sync::Arc;
 
 /// The read size. Larger reads are no faster, because each then needs fresh memory from the kernel.
 const CHUNK_BYTES: usize = 64 << 10;
-/// The unit in which a crash may lose parts of a write. Unwritten parts of a log are zero, so an all-zero sector inside
-/// a record indicates a torn write. etcd's WAL uses the same test.
+
+/// The unit in which a crash may lose parts of a write. Unwritten parts of a log are zero, so an
+/// all-zero sector inside a record indicates a torn write. etcd's WAL uses the same test.
 const SECTOR_BYTES: u64 = 512;
 
 /// One record, its checksum verified.
@@ -72,6 +73,7 @@ impl Stop {
             }
         }
     }
+
     /// Converts this into an error about `path`. `last_good` is the last transaction read.
     pub fn into_error(self, path: &Path, last_good: Zxid) -> StorageError {
         let (offset, expected, got) = match self {
@@ -116,7 +118,8 @@ pub struct LogFileReader {
 }
 
 impl LogFileReader {
-    /// Opens a log and checks its magic number. Like ZooKeeper, it ignores the version and dbid (DK028).
+    /// Opens a log and checks its magic number. Like ZooKeeper, it ignores the version and dbid
+    /// (DK028).
     pub fn open(disk: &dyn Disk, path: &Path) -> StorageResult<Opened> {
         let file = disk
             .open_read(path)
@@ -163,16 +166,19 @@ impl LogFileReader {
     pub fn path(&self) -> &Path {
         &self.path
     }
+
     /// Where the next record starts.
     pub fn offset(&self) -> u64 {
         self.offset
     }
+
     /// The file length at the last check.
     pub fn length(&self) -> u64 {
         self.length
     }
 
-    /// The next record, or why there is none. A stop discards the read-ahead, so a later call sees new appends.
+    /// The next record, or why there is none. A stop discards the read-ahead, so a later call sees
+    /// new appends.
     pub fn read_next(&mut self) -> StorageResult<Next> {
         let stop = match self.read_record()? {
             Next::Record(record) => return Ok(Next::Record(record)),
@@ -312,8 +318,8 @@ pub struct Beyond {
     /// Where the first and the last whole, valid record after the stop start.
     pub next_record: Option<u64>,
     pub last_record: Option<u64>,
-    /// The bytes from the stop to the next record or the end have a valid checksum. The record was therefore written
-    /// completely, and its length field is corrupt.
+    /// The bytes from the stop to the next record or the end have a valid checksum. The record was
+    /// therefore written completely, and its length field is corrupt.
     pub is_whole: bool,
 }
 
@@ -340,7 +346,8 @@ fn validate(offset: u64, record: &[u8]) -> Option<Stop> {
     ))
 }
 
-/// Like [`validate`], but without buffering the record: a corrupt length must not decide how much is allocated.
+/// Like [`validate`], but without buffering the record: a corrupt length must not decide how much
+/// is allocated.
 fn validate_in_file(
     file: &dyn DiskFile,
     offset: u64,
@@ -396,7 +403,8 @@ fn corrupt(offset: u64, is_torn: bool, expected: String, got: String) -> Stop {
     }
 }
 
-/// Whether the record's part of some sector is all zeros. Ignores the first four bytes, which are always zero.
+/// Whether the record's part of some sector is all zeros. Ignores the first four bytes, which are
+/// always zero.
 fn has_unwritten_sector(offset: u64, record: &[u8]) -> bool {
     has_zero_sector(offset + 4, &record[4..])
 }
@@ -438,7 +446,8 @@ pub struct LogReader {
 }
 
 impl LogReader {
-    /// Reads transactions with `zxid >= from`, starting in the newest file that may hold the first of them.
+    /// Reads transactions with `zxid >= from`, starting in the newest file that may hold the first
+    /// of them.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, from: Zxid) -> StorageResult<LogReader> {
         let files = logs_from(&list_logs(&*disk, dir)?, from)
             .iter()
@@ -462,14 +471,15 @@ impl LogReader {
         self
     }
 
-    /// The total size of the files left to read, for comparison with a snapshot (`snapshotSizeFactor`).
+    /// The total size of the files left to read, for comparison with a snapshot
+    /// (`snapshotSizeFactor`).
     pub fn size_bytes(&self) -> u64 {
         self.files.iter().map(|f| f.length).sum::<u64>()
             + self.current.as_ref().map_or(0, |(f, _)| f.length)
     }
 
-    /// The next transaction, or `None` at the current end of the log; a later call sees new appends. Fails on a gap, or
-    /// on corruption in any file but the last.
+    /// The next transaction, or `None` at the current end of the log; a later call sees new
+    /// appends. Fails on a gap, or on corruption in any file but the last.
     pub fn read_next(&mut self) -> StorageResult<Option<RawRecord>> {
         loop {
             if self.current.is_none() && !self.open_next()? {

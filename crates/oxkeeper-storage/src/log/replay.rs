@@ -1,7 +1,7 @@
 //! Reads the log at start-up, passes each transaction to [`crate::recover()`], and checks for gaps.
 //!
-//! A record torn by a crash at the end of the last file is truncated and reported. Corruption anywhere else is an
-//! error.
+//! A record torn by a crash at the end of the last file is truncated and reported. Corruption
+//! anywhere else is an error.
 
 use super::duplicates::DuplicateFinder;
 use super::order::{comes_next, hides_hole, is_next_number, repeats_zxid};
@@ -16,7 +16,9 @@ use std::path::{Path, PathBuf};
 
 /// How far past a clean end to look for unexpected data.
 const CLEAN_WINDOW_BYTES: u64 = 1 << 20;
-/// The records of a torn batch start within this distance of each other. Earlier releases assume the same value.
+
+/// The records of a torn batch start within this distance of each other. Earlier releases assume
+/// the same value.
 const TORN_BYTES_MAX: u64 = 16 << 20;
 const _: () = assert!(UNSYNCED_BYTES_MAX as u64 <= TORN_BYTES_MAX);
 
@@ -80,18 +82,18 @@ pub struct Gap {
 pub struct Range<'a> {
     /// Replay starts after this transaction.
     pub after: Zxid,
-    /// Fail on a gap directly after `after`, instead of only reporting it. If the epoch changes there, `after` itself
-    /// must be in the log to prove continuity.
+    /// Fail on a gap directly after `after`, instead of only reporting it. If the epoch changes
+    /// there, `after` itself must be in the log to prove continuity.
     pub refuse_gap: bool,
-    /// The log is known to have been durable up to here, so an earlier end is not a torn write. [`Zxid::NONE`] if
-    /// unknown.
+    /// The log is known to have been durable up to here, so an earlier end is not a torn write.
+    /// [`Zxid::NONE`] if unknown.
     pub synced: Zxid,
     /// The zxids of all snapshots, complete or not, which reveal gaps at epoch boundaries.
     pub snapshots: &'a [Zxid],
 }
 
-/// Passes each transaction in `range` to `visit`, in order, and repairs the tail. A gap between two transactions is
-/// always an error.
+/// Passes each transaction in `range` to `visit`, in order, and repairs the tail. A gap between two
+/// transactions is always an error.
 pub fn replay_log(
     disk: &dyn Disk,
     dir: &Path,
@@ -104,7 +106,8 @@ pub fn replay_log(
         synced,
         snapshots,
     } = range;
-    // A killed process may have left unsynced directory changes. Make the state that recovery sees durable.
+    // A killed process may have left unsynced directory changes. Make the state that recovery sees
+    // durable.
     disk.sync_dir(dir)
         .map_err(|e| StorageError::io("sync directory", dir, e))?;
     let mut report = LogReport::default();
@@ -178,8 +181,8 @@ pub fn replay_log(
     Ok(report)
 }
 
-/// After a process crash, some records may be only in the page cache. They now count in elections and acknowledgements,
-/// so they must survive a power loss.
+/// After a process crash, some records may be only in the page cache. They now count in elections
+/// and acknowledgements, so they must survive a power loss.
 fn make_durable(disk: &dyn Disk, newest: &LogFile) -> StorageResult<()> {
     let file = disk
         .open_read(&newest.path)
@@ -188,9 +191,9 @@ fn make_durable(disk: &dyn Disk, newest: &LogFile) -> StorageResult<()> {
         .map_err(|e| StorageError::io("sync", &newest.path, e))
 }
 
-/// Removes files that a crash left without a complete record; nothing in them was acknowledged. Such a file misleads
-/// readers: its name implies that older files end before its zxid, but one may since have grown past it. ZooKeeper
-/// removes only an empty last file (DK027).
+/// Removes files that a crash left without a complete record; nothing in them was acknowledged.
+/// Such a file misleads readers: its name implies that older files end before its zxid, but one may
+/// since have grown past it. ZooKeeper removes only an empty last file (DK027).
 fn remove_without_records(
     disk: &dyn Disk,
     dir: &Path,
@@ -203,7 +206,8 @@ fn remove_without_records(
     for file in logs.into_iter().rev() {
         let is_last = kept.is_empty();
         let opened = match LogFileReader::open(disk, &file.path) {
-            // Corruption is harmless in a file that replay skips, because a later one starts at or before `from`.
+            // Corruption is harmless in a file that replay skips, because a later one starts at or
+            // before `from`.
             Err(StorageError::Damaged(_))
                 if kept.last().is_some_and(|later| later.first <= from) =>
             {
@@ -264,7 +268,8 @@ fn count_skipped(skipped: &mut Option<Repeated>, path: &Path, record: &RawRecord
         .count += 1;
 }
 
-/// Zxids must increase. ZooKeeper only warns when it logs one that does not, and applies it again on replay.
+/// Zxids must increase. ZooKeeper only warns when it logs one that does not, and applies it again
+/// on replay.
 fn check_order(path: &Path, record: &RawRecord, report: &mut LogReport) -> StorageResult<()> {
     if let Some(last) = report.last_logged.filter(|last| record.zxid <= *last) {
         let (expected, got) = (
@@ -304,8 +309,9 @@ fn check_end(
     let offset = stop.offset();
     let reason = match &stop {
         Stop::Bad { .. } => return Err(stop.into_error(path, last_good)),
-        // An old crash may have left this end, and the next file reveals any gap, except at an epoch boundary. A server
-        // that maintains `.lastSynced` truncates torn tails, so below `synced` any further records mean corruption.
+        // An old crash may have left this end, and the next file reveals any gap, except at an
+        // epoch boundary. A server that maintains `.lastSynced` truncates torn tails, so below
+        // `synced` any further records mean corruption.
         _ if !is_last => {
             let is_known = last_good < synced;
             let beyond = if is_known {
@@ -324,7 +330,8 @@ fn check_end(
         Stop::Clean { .. } => "zeros, but bytes after them".to_string(),
         Stop::Torn { expected, got, .. } => format!("expected {expected}, got {got}"),
     };
-    // A valid record more than a batch away was written after this offset was synced, which rules out a torn write.
+    // A valid record more than a batch away was written after this offset was synced, which rules
+    // out a torn write.
     let beyond = reader.look_beyond(u64::MAX)?;
     if beyond.is_whole {
         let got = format!("{reason}; its checksum matches a different length");

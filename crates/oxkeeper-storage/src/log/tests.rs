@@ -46,6 +46,7 @@ impl Fixture {
         disk.create_dir_all(&dirs.logs).unwrap();
         Fixture { disk, dirs }
     }
+
     fn writer(&self, options: LogOptions, last: i64) -> LogWriter {
         LogWriter::new(
             Arc::new(self.disk.clone()),
@@ -54,6 +55,7 @@ impl Fixture {
             Zxid(last),
         )
     }
+
     /// A log with one file per list of zxids.
     fn with_files(files: &[&[i64]]) -> Fixture {
         let fixture = Fixture::new();
@@ -67,12 +69,15 @@ impl Fixture {
         }
         fixture
     }
+
     fn path(&self, first: i64) -> PathBuf {
         self.dirs.log_path(Zxid(first))
     }
+
     fn damage(&self, first: i64, change: impl FnOnce(&mut Vec<u8>)) {
         self.disk.damage(&self.path(first), change);
     }
+
     fn replay(&self, after: i64) -> (Vec<i64>, StorageResult<LogReport>) {
         let mut zxids = Vec::new();
         let report = replay_log(
@@ -87,6 +92,7 @@ impl Fixture {
         );
         (zxids, report)
     }
+
     fn read_from(&self, from: i64) -> Vec<i64> {
         let mut reader =
             LogReader::open(Arc::new(self.disk.clone()), &self.dirs.logs, Zxid(from)).unwrap();
@@ -102,6 +108,7 @@ fn body(zxid: i64) -> Vec<u8> {
     body.extend((0..(zxid * 37 % 300) as u8 as usize).map(|i| (i as i64 + zxid) as u8 | 1));
     body
 }
+
 fn record_length(zxid: i64) -> usize {
     format::record_bytes(body(zxid).len())
 }
@@ -620,6 +627,7 @@ fn observer_sees_each_sync_and_its_file() {
                 .unwrap()
                 .push(format!("begin {}", path.display()));
         }
+
         fn sync_ended(&mut self, path: &Path, file_bytes: u64) {
             self.0
                 .lock()

@@ -1,7 +1,8 @@
 //! Durably truncates the history after a zxid.
 //!
-//! The newest files are removed first, and the file that holds the zxid is truncated last, so a crash always leaves a
-//! prefix of the old history. ZooKeeper truncates first and syncs nothing (DK030, BG029, BG030).
+//! The newest files are removed first, and the file that holds the zxid is truncated last, so a
+//! crash always leaves a prefix of the old history. ZooKeeper truncates first and syncs nothing
+//! (DK030, BG029, BG030).
 
 use super::format::HEADER_BYTES;
 use super::order::{comes_next, hides_hole, repeats_zxid};
@@ -24,8 +25,9 @@ pub struct Truncated {
     pub cut: Option<(PathBuf, u64)>,
 }
 
-/// Removes every transaction after `zxid`, including the snapshots that contain any. Returns `None` and changes nothing
-/// if the remaining files could not rebuild the history up to `zxid`; the server then needs a snapshot from the leader.
+/// Removes every transaction after `zxid`, including the snapshots that contain any. Returns `None`
+/// and changes nothing if the remaining files could not rebuild the history up to `zxid`; the
+/// server then needs a snapshot from the leader.
 pub fn truncate_history(
     disk: &dyn Disk,
     dirs: &Dirs,
@@ -51,9 +53,10 @@ pub fn truncate_history(
     }))
 }
 
-/// Whether a snapshot plus the log can rebuild the history up to `zxid`, or up to the preceding transaction if `zxid`
-/// is absent. They cannot if that part of the log was purged or replaced by a leader's snapshot. Truncating would then
-/// fall back to an older snapshot and lose acknowledged writes.
+/// Whether a snapshot plus the log can rebuild the history up to `zxid`, or up to the preceding
+/// transaction if `zxid` is absent. They cannot if that part of the log was purged or replaced by a
+/// leader's snapshot. Truncating would then fall back to an older snapshot and lose acknowledged
+/// writes.
 fn leads_to(
     disk: &dyn Disk,
     dirs: &Dirs,
@@ -105,8 +108,8 @@ pub fn truncate_log(disk: &dyn Disk, dir: &Path, zxid: Zxid) -> StorageResult<Tr
         remove_durably(disk, dir, &log.path)?;
         done.removed.push(log.path.clone());
     }
-    // Continue into older files: a file may hold nothing to keep despite its name, and with duplicate transactions the
-    // previous file may need truncating too.
+    // Continue into older files: a file may hold nothing to keep despite its name, and with
+    // duplicate transactions the previous file may need truncating too.
     let mut truncated_from = None;
     for log in logs[..later].iter().rev() {
         let end = match end_of(disk, log, zxid) {
@@ -144,8 +147,8 @@ struct End {
     has_more: bool,
 }
 
-/// Finds the first transaction after `zxid`, even if `zxid` itself is absent (BG029), or else the end of the records.
-/// Returns `None` if the file holds no transaction up to `zxid`.
+/// Finds the first transaction after `zxid`, even if `zxid` itself is absent (BG029), or else the
+/// end of the records. Returns `None` if the file holds no transaction up to `zxid`.
 fn end_of(disk: &dyn Disk, log: &LogFile, zxid: Zxid) -> StorageResult<Option<End>> {
     let Opened::Log(mut reader) = LogFileReader::open(disk, &log.path)? else {
         return Ok(None);
@@ -184,9 +187,10 @@ pub fn cut(disk: &dyn Disk, path: &Path, length: u64) -> StorageResult<()> {
         .map_err(|e| StorageError::io("sync", path, e))
 }
 
-/// Removes the files that a leader's snapshot at `zxid` replaces, and returns them: first older snapshots, then the
-/// log. No older snapshot may remain, because recovery from it could not detect the gap before a log that starts a new
-/// epoch. Newer snapshots are kept, since recovery may have skipped one as unreadable.
+/// Removes the files that a leader's snapshot at `zxid` replaces, and returns them: first older
+/// snapshots, then the log. No older snapshot may remain, because recovery from it could not detect
+/// the gap before a log that starts a new epoch. Newer snapshots are kept, since recovery may have
+/// skipped one as unreadable.
 pub fn remove_history_before(
     disk: &dyn Disk,
     dirs: &Dirs,
@@ -222,7 +226,8 @@ pub(crate) fn remove_if_present(disk: &dyn Disk, dir: &Path, name: &str) -> Stor
     }
 }
 
-/// Removes a file and syncs its directory. The file may be missing, because `oxkeeper cleanup` can run concurrently.
+/// Removes a file and syncs its directory. The file may be missing, because `oxkeeper cleanup` can
+/// run concurrently.
 pub fn remove_durably(disk: &dyn Disk, dir: &Path, path: &Path) -> StorageResult<()> {
     match disk.remove(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {

@@ -1,4 +1,5 @@
-//! Examines a corrupt part of a log file in bounded memory, however long the file is and whatever its lengths claim.
+//! Examines a corrupt part of a log file in bounded memory, however long the file is and whatever
+//! its lengths claim.
 
 use super::format::{self, BODY_BYTES_MIN, RECORD_END, RECORD_HEAD_BYTES, record_bytes};
 use super::reader::{Beyond, record_at};
@@ -85,7 +86,8 @@ impl<'a> Window<'a> {
         Ok(range.start)
     }
 
-    /// The first or last valid record that starts after the first byte of `range`, and ends within it.
+    /// The first or last valid record that starts after the first byte of `range`, and ends within
+    /// it.
     fn find_record(&mut self, range: Range<u64>, last: bool) -> io::Result<Option<u64>> {
         let (file, size) = (self.file, self.size);
         let mut pieces = self.pieces(range.end.min(range.start + 1)..range.end);

@@ -1,14 +1,16 @@
-//! Appends to the log, and preallocates, rolls and syncs its files (DK016-DK023). A batch is encoded into one buffer,
-//! which a single disk call writes and makes durable. There is no clock here; a [`SyncObserver`] times the syncs.
+//! Appends to the log, and preallocates, rolls and syncs its files (DK016-DK023). A batch is
+//! encoded into one buffer, which a single disk call writes and makes durable. There is no clock
+//! here; a [`SyncObserver`] times the syncs.
 //!
-//! Preallocation has two levels. The file is extended sparsely in steps of `preAllocSize`, so a sync rarely changes its
-//! length. The first write to a block still costs a metadata commit, so zeros are also written a little ahead of the
-//! records. With 20 KB batches on ext4, that reduced a sync from 162 µs to 106 µs. Large batches skip the zeros,
-//! because writing every byte twice costs more than the metadata.
+//! Preallocation has two levels. The file is extended sparsely in steps of `preAllocSize`, so a
+//! sync rarely changes its length. The first write to a block still costs a metadata commit, so
+//! zeros are also written a little ahead of the records. With 20 KB batches on ext4, that reduced a
+//! sync from 162 µs to 106 µs. Large batches skip the zeros, because writing every byte twice costs
+//! more than the metadata.
 //!
-//! Within preallocated space, whole blocks are written, which allows direct I/O ([`DiskFile::write_durable_at`]). The
-//! last block of a batch is rewritten with the next batch. Its synced bytes are unchanged, so a torn rewrite cannot
-//! lose them.
+//! Within preallocated space, whole blocks are written, which allows direct I/O
+//! ([`DiskFile::write_durable_at`]). The last block of a batch is rewritten with the next batch.
+//! Its synced bytes are unchanged, so a torn rewrite cannot lose them.
 
 use super::block_buffer::BlockBuffer;
 use super::format::{self, HEADER_BYTES};
@@ -25,10 +27,12 @@ use std::sync::Arc;
 
 /// The default for [`LogOptions::zero_ahead_bytes`].
 pub const ZERO_AHEAD_BYTES: u64 = 512 << 10;
+
 /// Only batches below this many bytes are followed by zeros.
 const ZEROS_FOR_BATCHES_BELOW: u64 = 64 << 10;
-/// The most bytes that may be unsynced at once; a larger batch is synced in parts. Recovery relies on this to
-/// distinguish a torn write from corruption.
+
+/// The most bytes that may be unsynced at once; a larger batch is synced in parts. Recovery relies
+/// on this to distinguish a torn write from corruption.
 pub const UNSYNCED_BYTES_MAX: usize = 12 << 20;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -43,7 +47,8 @@ pub struct LogOptions {
     pub file_bytes_max: Option<u64>,
     /// `forceSync`. If false, a power loss can lose acknowledged writes.
     pub force_sync: bool,
-    /// `jute.maxbuffer` and its extra size: a longer transaction could not be read back, so it is not written.
+    /// `jute.maxbuffer` and its extra size: a longer transaction could not be read back, so it is
+    /// not written.
     pub record_bytes_max: usize,
 }
 
@@ -63,6 +68,7 @@ impl Default for LogOptions {
 /// Notified before and after each sync of a log file, so that it can time them.
 pub trait SyncObserver: Send {
     fn sync_begins(&mut self, path: &Path);
+
     /// `file_bytes`: length of the file, for the warning about a slow sync ([`slow_sync_text`]).
     fn sync_ended(&mut self, path: &Path, file_bytes: u64);
 }
@@ -70,15 +76,17 @@ pub trait SyncObserver: Send {
 /// The warning about a slow sync, in ZooKeeper's wording because operators search for it.
 pub fn slow_sync_text(thread: &str, took_ms: u64, file_bytes: u64) -> String {
     format!(
-        "fsync-ing the write ahead log in {thread} took {took_ms}ms which will adversely effect operation latency.\
-         File size is {file_bytes} bytes. See the ZooKeeper troubleshooting guide"
+        "fsync-ing the write ahead log in {thread} took {took_ms}ms which will adversely effect \
+         operation latency.File size is {file_bytes} bytes. See the ZooKeeper troubleshooting \
+         guide"
     )
 }
 
-/// Writes the log. The first append starts a new file instead of continuing one from an earlier run.
+/// Writes the log. The first append starts a new file instead of continuing one from an earlier
+/// run.
 ///
-/// After an error the state of the files is unknown, and no method may be called again. [`crate::Persister`] enforces
-/// this.
+/// After an error the state of the files is unknown, and no method may be called again.
+/// [`crate::Persister`] enforces this.
 pub struct LogWriter {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dirs: Dirs,
@@ -97,7 +105,8 @@ pub struct LogWriter {
     observer: Option<Box<dyn SyncObserver>>,
     /// The content of `.lastSynced`, on an ensemble member; see [`crate::last_synced`].
     pub(crate) noted: Option<LastSynced>,
-    /// `noted` records what a damaged log should hold, and is preserved until the log is repaired or replaced.
+    /// `noted` records what a damaged log should hold, and is preserved until the log is repaired
+    /// or replaced.
     pub(crate) is_evidence: bool,
     /// The value of [`LogWriter::bytes_appended`] at the last periodic update of `.lastSynced`.
     noted_at: u64,
@@ -121,7 +130,8 @@ struct Current {
 }
 
 impl LogWriter {
-    /// `last` is the last transaction in the log (or of the snapshot, if that is newer): appends must come after it.
+    /// `last` is the last transaction in the log (or of the snapshot, if that is newer): appends
+    /// must come after it.
     pub fn new(disk: Arc<dyn Disk>, dirs: Dirs, options: LogOptions, last: Zxid) -> LogWriter {
         let (ahead, unsynced) = (options.zero_ahead_bytes, options.unsynced_bytes_max);
         assert!(
@@ -151,9 +161,11 @@ impl LogWriter {
             anchor: None,
         }
     }
+
     pub fn set_observer(&mut self, observer: Box<dyn SyncObserver>) {
         self.observer = Some(observer);
     }
+
     /// See [`crate::Persister::fit_to_volume`].
     pub(crate) fn fit_to_volume(&mut self, disk: Arc<dyn Disk>, margin: u64) {
         assert!(
@@ -170,14 +182,17 @@ impl LogWriter {
         *zero_ahead_bytes =
             (margin / 8 / BLOCK_BYTES * BLOCK_BYTES).clamp(BLOCK_BYTES, *zero_ahead_bytes);
     }
+
     /// The last transaction appended.
     pub fn last(&self) -> Zxid {
         self.last
     }
+
     /// Bytes of records written since start-up, for `snapSizeLimitInKb`.
     pub fn bytes_appended(&self) -> u64 {
         self.bytes_appended
     }
+
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }
@@ -227,11 +242,13 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Writes what was appended and makes it durable. That takes one sync, and one more for the name of a new file.
+    /// Writes what was appended and makes it durable. That takes one sync, and one more for the
+    /// name of a new file.
     pub fn sync(&mut self) -> StorageResult<()> {
         self.write_out(self.options.force_sync)?;
 
-        // Sync the directory after creating a file. ZooKeeper does not, so it can lose a whole new log (DK021).
+        // Sync the directory after creating a file. ZooKeeper does not, so it can lose a whole new
+        // log (DK021).
         let new_file = self.new_file.take();
         if new_file.is_some() {
             let dir = &self.dirs.logs;
@@ -260,9 +277,11 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Syncs and closes the current file. The next append starts a new one, named after its zxid (DK019).
+    /// Syncs and closes the current file. The next append starts a new one, named after its zxid
+    /// (DK019).
     pub fn roll(&mut self) -> StorageResult<()> {
-        // Only one file may have unsynced records, or a crash could keep the second file and lose the end of the first.
+        // Only one file may have unsynced records, or a crash could keep the second file and lose
+        // the end of the first.
         self.sync()?;
         self.close_file()
     }
@@ -273,7 +292,8 @@ impl LogWriter {
         };
         self.buffer.clear();
         if current.allocated > current.written {
-            // Frees the zeros that were written ahead. Readers skip them, so this need not be durable.
+            // Frees the zeros that were written ahead. Readers skip them, so this need not be
+            // durable.
             current
                 .file
                 .set_length(current.written)
@@ -313,7 +333,8 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Writes the buffered records, as whole blocks if the file is long enough, and syncs them if `durable` is set.
+    /// Writes the buffered records, as whole blocks if the file is long enough, and syncs them if
+    /// `durable` is set.
     fn write_out(&mut self, durable: bool) -> StorageResult<()> {
         let LogWriter {
             current: Some(current),
@@ -393,8 +414,8 @@ fn observed(
 }
 
 impl Current {
-    /// Extends the file well past `end`. A full disk is not an error here, because the records themselves may still
-    /// fit.
+    /// Extends the file well past `end`. A full disk is not an error here, because the records
+    /// themselves may still fit.
     fn preallocate(&mut self, end: u64, step: u64) -> StorageResult<()> {
         let wanted = format::padded_size(end, self.allocated.max(HEADER_BYTES as u64), step);
         if wanted <= self.allocated {

@@ -1,8 +1,8 @@
 //! `--accept-data-loss-after`: discards the unreadable end of a history at the operator's request.
 //!
-//! [`recover`] always rejects corruption and gaps. This module finds the last recoverable transaction and moves later
-//! files aside without deleting them. The operator must name that transaction, so repeating the command discards
-//! nothing more.
+//! [`recover`] always rejects corruption and gaps. This module finds the last recoverable
+//! transaction and moves later files aside without deleting them. The operator must name that
+//! transaction, so repeating the command discards nothing more.
 
 use crate::disk::Disk;
 use crate::epoch_file::read_epoch;
@@ -20,7 +20,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Bounds the search for the last recoverable transaction, in which each attempt may hit another error.
+/// Bounds the search for the last recoverable transaction, in which each attempt may hit another
+/// error.
 const ATTEMPTS_MAX: usize = 100;
 
 /// A file that was moved aside.
@@ -49,12 +50,13 @@ impl fmt::Display for Moved {
 /// Tells the operator how to start a server that has no configuration file for `oxkeeper resolve`.
 pub fn advice(last: Zxid) -> String {
     format!(
-        "Only if no backup has more, start once with --accept-data-loss-after {last}, which discards everything after zxid \
-         {last}. The affected files are moved aside, not deleted"
+        "Only if no backup has more, start once with --accept-data-loss-after {last}, which \
+         discards everything after zxid {last}. The affected files are moved aside, not deleted"
     )
 }
 
-/// The zxid with which [`accept_loss_after`] lets a degraded member vote again. The error is the reason why there is none.
+/// The zxid with which [`accept_loss_after`] lets a degraded member vote again. The error is the
+/// reason why there is none.
 pub fn last_recoverable(
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
@@ -70,8 +72,9 @@ pub fn last_recoverable(
     }
 }
 
-/// The last transaction that recovery would reach if the log ended where `refusal` occurred. Returns `None` unless the
-/// cause is corruption or a gap in the log, or mismatched directories. Changes nothing.
+/// The last transaction that recovery would reach if the log ended where `refusal` occurred.
+/// Returns `None` unless the cause is corruption or a gap in the log, or mismatched directories.
+/// Changes nothing.
 pub fn last_kept(
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
@@ -120,8 +123,8 @@ fn failure_position(refusal: &StorageError, dirs: &Dirs) -> Option<(PathBuf, u64
     (path.parent() == Some(&dirs.logs)).then(|| (path.clone(), offset))
 }
 
-/// Moves aside the data that recovery rejects, provided that `last` is the last recoverable transaction. Moves nothing
-/// if recovery succeeds.
+/// Moves aside the data that recovery rejects, provided that `last` is the last recoverable
+/// transaction. Moves nothing if recovery succeeds.
 pub fn accept_loss_after(
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
@@ -164,7 +167,8 @@ pub fn accept_loss_after(
             if has_loss {
                 accept_files(disk, dirs, options)?;
             } else if kept == last && options.epochs && !identity::is_trusted(&*disk, dirs)? {
-                // Copied files are intact, but peers that remember another directory ignore their vote.
+                // Copied files are intact, but peers that remember another directory ignore their
+                // vote.
                 identity::accept(&*disk, dirs, epochs)?;
             }
             return Ok(Vec::new());
@@ -191,8 +195,8 @@ pub fn accept_loss_after(
     Ok(moved)
 }
 
-/// Moves everything after `last` into a subdirectory, newest first. A crash therefore leaves a prefix of the history,
-/// and repeating the command continues from there.
+/// Moves everything after `last` into a subdirectory, newest first. A crash therefore leaves a
+/// prefix of the history, and repeating the command continues from there.
 fn move_after(disk: &dyn Disk, dirs: &Dirs, last: Zxid) -> StorageResult<Vec<Moved>> {
     let mut aside = Aside {
         disk,
@@ -224,8 +228,9 @@ fn move_after(disk: &dyn Disk, dirs: &Dirs, last: Zxid) -> StorageResult<Vec<Mov
             }
         }
     }
-    // Drop `currentEpoch` with its transactions: a server that claims an epoch whose history it has lost could win an
-    // election against one with more data. Recovery derives it again from the last zxid.
+    // Drop `currentEpoch` with its transactions: a server that claims an epoch whose history it has
+    // lost could win an election against one with more data. Recovery derives it again from the
+    // last zxid.
     let is_stale = match read_epoch(disk, &dirs.snapshots, CURRENT_EPOCH) {
         Ok(epoch) => epoch.is_some_and(|epoch| epoch > last.epoch()),
         Err(StorageError::BadEpochFile { .. }) => true,
@@ -241,8 +246,8 @@ fn move_after(disk: &dyn Disk, dirs: &Dirs, last: Zxid) -> StorageResult<Vec<Mov
     Ok(aside.moved)
 }
 
-/// Returns `None` if nothing in the file is kept, `Some(None)` if all of it is, and otherwise the offset to truncate
-/// at. Corruption counts only in the newest file that is kept (`is_end`).
+/// Returns `None` if nothing in the file is kept, `Some(None)` if all of it is, and otherwise the
+/// offset to truncate at. Corruption counts only in the newest file that is kept (`is_end`).
 fn end_of(
     disk: &dyn Disk,
     path: &Path,

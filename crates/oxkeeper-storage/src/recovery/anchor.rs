@@ -1,4 +1,5 @@
-//! Binds `.history` to the files beside it. Hidden files survive `cp *` and `rm *`, and would then describe other data.
+//! Binds `.history` to the files beside it. Hidden files survive `cp *` and `rm *`, and would then
+//! describe other data.
 
 use crate::disk::Disk;
 use crate::error::StorageResult;
@@ -12,7 +13,8 @@ use oxkeeper_types::Zxid;
 pub struct Anchor {
     /// The zxid in the name of the file.
     pub(crate) zxid: Zxid,
-    /// For a log: the Adler-32 of its first transaction, which covers its time, its session and the tree's digest.
+    /// For a log: the Adler-32 of its first transaction, which covers its time, its session and the
+    /// tree's digest.
     pub(crate) checksum: Option<u32>,
 }
 
@@ -54,8 +56,8 @@ impl Anchor {
         }
     }
 
-    /// Whether the file is still there, or a later snapshot up to `snapshot_ahead` has replaced it. Corruption is for
-    /// recovery to judge.
+    /// Whether the file is still there, or a later snapshot up to `snapshot_ahead` has replaced it.
+    /// Corruption is for recovery to judge.
     pub(crate) fn holds(
         self,
         disk: &dyn Disk,

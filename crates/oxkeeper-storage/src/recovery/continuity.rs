@@ -1,8 +1,10 @@
 //! Follows the digests during replay, to find transactions that are missing between two epochs.
 //!
-//! Zxids do not show where an epoch ended, so a log that was overwritten with an older copy of itself looks complete. The digests
-//! of the next epoch then differ. That alone proves nothing: ZooKeeper writes some wrong digests, and its members can differ in ways
-//! that no client sees. A gap therefore needs a second piece of evidence, from `.history` or from the transactions' version counters.
+//! Zxids do not show where an epoch ended, so a log that was overwritten with an older copy of
+//! itself looks complete. The digests of the next epoch then differ. That alone proves nothing:
+//! ZooKeeper writes some wrong digests, and its members can differ in ways that no client sees. A
+//! gap therefore needs a second piece of evidence, from `.history` or from the transactions'
+//! version counters.
 
 use crate::disk::Disk;
 use crate::error::{StorageError, StorageResult};
@@ -16,8 +18,9 @@ use oxkeeper_types::Zxid;
 use oxkeeper_types::history::{Term, TermKind};
 use std::path::{Path, PathBuf};
 
-const ADVICE: &str = "A log file is missing, or was overwritten with an older copy. If the rest of the ensemble is healthy, \
-    run `oxkeeper resolve --discard ZOO_CFG` so that this server resyncs. Otherwise restore a backup into an empty directory";
+const ADVICE: &str = "A log file is missing, or was overwritten with an older copy. If the rest \
+                      of the ensemble is healthy, run `oxkeeper resolve --discard ZOO_CFG` so \
+                      that this server resyncs. Otherwise restore a backup into an empty directory";
 
 pub(super) struct Continuity {
     is_member: bool,
@@ -98,7 +101,8 @@ impl Continuity {
                 self.boundaries.clear();
                 self.lacks_a_write = false;
 
-                // A later writer may have recovered the same wrong tree. A standalone server starts a new log with each run.
+                // A later writer may have recovered the same wrong tree. A standalone server starts
+                // a new log with each run.
                 self.mismatch.take_if(|mismatch| {
                     let is_same_log = mismatch.log.as_deref().is_none_or(|log| log == path);
                     mismatch.zxid.epoch() == self.last.epoch() && (self.is_member || is_same_log)
@@ -116,7 +120,8 @@ impl Continuity {
         self.lacks_a_write
     }
 
-    /// Fails if transactions are proven to be missing, and the last digest shows that their effect is missing too.
+    /// Fails if transactions are proven to be missing, and the last digest shows that their effect
+    /// is missing too.
     pub(super) fn refuse_gap(&self, disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
         if self.is_verified || self.mismatch.is_none() || self.boundaries.is_empty() {
             return Ok(());

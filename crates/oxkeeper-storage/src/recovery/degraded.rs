@@ -1,8 +1,9 @@
 //! Degraded members: ensemble members that have lost data they had synced.
 //!
-//! [`recover()`] refuses such files. Here the member starts anyway, with no history and no vote, until a leader's snapshot
-//! replaces its files, a peer fills the gap ([`crate::recovery::gap`]) or the ensemble resumes from a restore ([`crate::recovery::rollback`]).
-//! Starting degraded writes only the marker file `wounded`.
+//! [`recover()`] refuses such files. Here the member starts anyway, with no history and no vote,
+//! until a leader's snapshot replaces its files, a peer fills the gap ([`crate::recovery::gap`]) or
+//! the ensemble resumes from a restore ([`crate::recovery::rollback`]). Starting degraded writes
+//! only the marker file `wounded`.
 
 use crate::disk::Disk;
 use crate::epoch_file::{read_epoch, write_epoch};
@@ -33,8 +34,8 @@ use std::sync::Arc;
 #[allow(deprecated)]
 pub use crate::legacy::is_wounded;
 
-/// Like [`recover()`], but changes no file if it refuses, and starts degraded if peers can repair the loss
-/// ([`RecoverOptions::heals`]).
+/// Like [`recover()`], but changes no file if it refuses, and starts degraded if peers can repair
+/// the loss ([`RecoverOptions::heals`]).
 pub fn recover_member(
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
@@ -43,7 +44,8 @@ pub fn recover_member(
     recover_and_classify(disk, dirs, options).map(|(recovered, _)| recovered)
 }
 
-/// Like [`recover_member`], and also returns what the member reports to peers that were rolled back.
+/// Like [`recover_member`], and also returns what the member reports to peers that were rolled
+/// back.
 pub fn recover_and_classify(
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
@@ -78,7 +80,8 @@ pub fn recover_and_classify(
             return Ok((degraded(&*disk, dirs, options, why, None)?, state));
         }
     }
-    // A degraded start pairs the empty directory with this one, so afterwards only the marker shows what is missing.
+    // A degraded start pairs the empty directory with this one, so afterwards only the marker shows
+    // what is missing.
     let lacked_logs = mark.as_ref().is_some_and(|mark| mark.kind == Kind::NoLogs);
     if lacks_logs || (lacked_logs && !identity::has_logs(&*disk, dirs)?) {
         let rolled_back_to = rolled_back_to(&disk, dirs, options, None)?;
@@ -186,7 +189,8 @@ fn rolled_back_to(
         Err(error) if is_loss(&error) => return Ok(None),
         other => other?,
     };
-    // Another member's backup splits the same transactions into other files, which only looks like a hole.
+    // Another member's backup splits the same transactions into other files, which only looks like
+    // a hole.
     let digests_match = options.tree.digest_enabled && report.digest_mismatch.is_none();
     let is_contiguous =
         hole.is_none_or(|hole| digests_match || is_next_number(hole.after, hole.before));
@@ -246,8 +250,8 @@ pub fn is_permanent(disk: &dyn Disk, dirs: &Dirs) -> bool {
     Marker::load(disk, dirs).is_some_and(|mark| mark.kind == Kind::Lost)
 }
 
-/// Called when a leader's history up to `last` starts to replace the files, or with `None` when the evidence of the loss is
-/// removed. The member then stays degraded until a repair completes.
+/// Called when a leader's history up to `last` starts to replace the files, or with `None` when the
+/// evidence of the loss is removed. The member then stays degraded until a repair completes.
 pub(crate) fn on_replacement(
     disk: &dyn Disk,
     dirs: &Dirs,
@@ -268,7 +272,8 @@ pub(crate) fn on_replacement(
     .store(disk, dirs)
 }
 
-/// Makes the files as they are the member's whole history, and drops the evidence that there was more.
+/// Makes the files as they are the member's whole history, and drops the evidence that there was
+/// more.
 pub(crate) fn accept_files(
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
@@ -285,7 +290,8 @@ pub(crate) fn accept_files(
         },
     )?;
     if let Some(Epochs { accepted, current }) = &mut recovered.epochs {
-        // Claiming an epoch whose history is gone could win an election against a member with more data.
+        // Claiming an epoch whose history is gone could win an election against a member with more
+        // data.
         *current = recovered.last.epoch().min(*current);
         // Keeping the promise ensures that the lost zxids are not issued again.
         *accepted = promised.max(recovered.last.epoch());
@@ -298,7 +304,8 @@ pub(crate) fn accept_files(
     Ok(recovered)
 }
 
-/// Keeps a running member degraded across restarts, until a leader has repaired it or the operator accepts its files.
+/// Keeps a running member degraded across restarts, until a leader has repaired it or the operator
+/// accepts its files.
 pub fn mark(disk: &dyn Disk, dirs: &Dirs, why: &str) -> StorageResult<()> {
     Marker::lost(why.to_owned()).store(disk, dirs)
 }
@@ -312,8 +319,8 @@ pub(crate) fn heal(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
     remove_durably(disk, &dirs.snapshots, &dirs.snapshots.join(DEGRADED_MARKER))
 }
 
-/// Whether the error means that data was lost which peers can supply. Other errors need the operator, such as a missing
-/// directory, a full disk or a record from a newer release.
+/// Whether the error means that data was lost which peers can supply. Other errors need the
+/// operator, such as a missing directory, a full disk or a record from a newer release.
 pub fn is_loss(refusal: &StorageError) -> bool {
     match refusal {
         StorageError::Damaged(_)
@@ -350,8 +357,9 @@ pub(crate) fn is_bad_medium(error: &io::Error) -> bool {
     }
 }
 
-/// The highest epoch that the files show this server to have accepted. Implausibly high values are ignored.
-/// `currentEpoch` is only a fallback, because too high a value locks the server out until the next election.
+/// The highest epoch that the files show this server to have accepted. Implausibly high values are
+/// ignored. `currentEpoch` is only a fallback, because too high a value locks the server out until
+/// the next election.
 pub(crate) fn promised(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Epoch> {
     let read = |name: &str| match read_epoch(disk, &dirs.snapshots, name) {
         Err(error) if is_loss(&error) => Ok(None),

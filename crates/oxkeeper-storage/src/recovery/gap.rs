@@ -1,8 +1,9 @@
 //! Refills a gap in the middle of a log from another member's log.
 //!
-//! Each zxid has one proposer, and a log that holds a transaction also holds everything before it in that leader's
-//! history. A member that has the transactions on both sides of a gap therefore has those in between (`docs/ZAB.md`). A
-//! lost tail cannot be refilled, because its extent is unknown.
+//! Each zxid has one proposer, and a log that holds a transaction also holds everything before it
+//! in that leader's history. A member that has the transactions on both sides of a gap therefore
+//! has those in between (`docs/ZAB.md`). A lost tail cannot be refilled, because its extent is
+//! unknown.
 
 use crate::disk::{Disk, read_all};
 use crate::epoch_file::replace_file;
@@ -64,7 +65,8 @@ impl Hole {
         })
     }
 
-    /// Writes the missing transactions back into the log. Returns false and changes nothing if they do not fit the gap.
+    /// Writes the missing transactions back into the log. Returns false and changes nothing if they
+    /// do not fit the gap.
     pub fn fill(&self, disk: &dyn Disk, dirs: &Dirs, txns: &[Bytes]) -> StorageResult<bool> {
         if !self.fits(txns) {
             return Ok(false);
@@ -100,8 +102,8 @@ impl Hole {
             return Ok(false);
         }
         file.extend_from_slice(parts.rest);
-        // Only the header may be corrupt. If the content would not change, the next recovery would fail in the same
-        // way.
+        // Only the header may be corrupt. If the content would not change, the next recovery would
+        // fail in the same way.
         if txns.is_empty() && damaged.starts_with(file) {
             return Ok(false);
         }
@@ -128,8 +130,9 @@ impl Hole {
     }
 }
 
-/// Passes the transactions between `after` and `before` to `take`, for a member that has lost them. Returns false if
-/// this log does not connect the two or `take` returns false; the caller must then discard what it received.
+/// Passes the transactions between `after` and `before` to `take`, for a member that has lost them.
+/// Returns false if this log does not connect the two or `take` returns false; the caller must then
+/// discard what it received.
 pub fn txns_between(
     disk: &dyn Disk,
     dirs: &Dirs,
@@ -142,7 +145,8 @@ pub fn txns_between(
         .map(|snapshot| snapshot.zxid)
         .collect();
     let logs = list_logs(disk, &dirs.logs)?;
-    // Zxids show no gap between epochs, so nothing that is missing or unreadable within the range may be skipped.
+    // Zxids show no gap between epochs, so nothing that is missing or unreadable within the range
+    // may be skipped.
     let expected = LastSynced::load(disk, dirs)?.map_or(Vec::new(), |noted| noted.logs);
     if expected.iter().any(|first| {
         after < *first && *first < before && logs.iter().all(|log| log.first != *first)
@@ -194,7 +198,8 @@ pub fn txns_between(
     Ok(false)
 }
 
-/// The transaction before `first`, from the preceding log file, or from the counter if that file was purged.
+/// The transaction before `first`, from the preceding log file, or from the counter if that file
+/// was purged.
 fn last_before(disk: &dyn Disk, logs: &[LogFile], first: Zxid) -> Option<Zxid> {
     let of_file = |log: &LogFile| Parts::of(&read_all(disk, &log.path).ok()?).last;
     let by_number = (first.counter() > 1).then_some(Zxid(first.0 - 1));

@@ -1,6 +1,8 @@
-//! The `.history` file: which history a data directory holds, and what this member remembers of its peers.
+//! The `.history` file: which history a data directory holds, and what this member remembers of its
+//! peers.
 //!
-//! A separate `dataLogDir` gets a `.dataDir` file, by which the two directories recognise each other.
+//! A separate `dataLogDir` gets a `.dataDir` file, by which the two directories recognise each
+//! other.
 
 use crate::disk::{Disk, read_all};
 use crate::epoch_file::{read_epoch, replace_file};
@@ -21,7 +23,8 @@ pub use super::pairing::{check_pairing, is_pairing_error};
 pub const HISTORY_FILE: &str = ".history";
 pub const PAIRING_FILE: &str = ".dataDir";
 
-/// The content of `.history`. [`oxkeeper_types::history::MemberStatus`] explains the fields that peers see.
+/// The content of `.history`. [`oxkeeper_types::history::MemberStatus`] explains the fields that
+/// peers see.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct HistoryRecord {
@@ -29,19 +32,23 @@ pub struct HistoryRecord {
     pub directory: u64,
     /// The member that used the directory. A copy that runs under another ID is another directory.
     pub server: Option<ServerId>,
-    /// The rest is void if the files do not match this. `None` while they are being replaced, and from release 0.1.1.
+    /// The rest is void if the files do not match this. `None` while they are being replaced, and
+    /// from release 0.1.1.
     pub anchor: Option<Anchor>,
-    /// The last snapshot that was begun before the log had reached it. After a crash, recovery moves such a log aside, and
-    /// the snapshot stands in for the anchor.
+    /// The last snapshot that was begun before the log had reached it. After a crash, recovery
+    /// moves such a log aside, and the snapshot stands in for the anchor.
     pub snapshot_ahead: Option<Zxid>,
     pub identity: Option<Identity>,
-    /// Stored ahead of each `currentEpoch`. A higher one in that file was written by another program, or copied in.
+    /// Stored ahead of each `currentEpoch`. A higher one in that file was written by another
+    /// program, or copied in.
     pub epoch: Epoch,
     pub committed: Zxid,
-    /// Another program may have written the transactions after this zxid, so `terms` proves nothing about them.
+    /// Another program may have written the transactions after this zxid, so `terms` proves nothing
+    /// about them.
     pub unverified_after: Option<Zxid>,
     pub is_trusted: bool,
-    /// The operator has decided that this history wins. It lasts until the member serves, or the decision lapses.
+    /// The operator has decided that this history wins. It lasts until the member serves, or the
+    /// decision lapses.
     pub is_chosen: bool,
     /// With `is_chosen`: the wall clock at that decision, unless an older release stored it.
     pub chosen_at: Option<Millis>,
@@ -54,7 +61,8 @@ pub struct HistoryRecord {
 }
 
 impl HistoryRecord {
-    /// `dir` is `dataDir/version-2`. A corrupt file counts as missing: peers then treat the directory as unknown.
+    /// `dir` is `dataDir/version-2`. A corrupt file counts as missing: peers then treat the
+    /// directory as unknown.
     pub fn load(disk: &dyn Disk, dir: &Path) -> StorageResult<Option<HistoryRecord>> {
         Ok(read_text(disk, &dir.join(HISTORY_FILE))?.and_then(|text| HistoryRecord::parse(&text)))
     }
@@ -97,7 +105,8 @@ impl HistoryRecord {
         }
     }
 
-    /// The identity remains as a suggestion, so that a backup continues after the whole ensemble was rolled back.
+    /// The identity remains as a suggestion, so that a backup continues after the whole ensemble
+    /// was rolled back.
     fn void(self) -> HistoryRecord {
         let identity = self.identity.map(|identity| Identity {
             confirmed: false,
@@ -170,8 +179,14 @@ impl HistoryRecord {
                 .map(|time| format!("chosenAt={:x}\n", time.0)),
         );
         text += &format!(
-            "directory={directory:x}\nepoch={:x}\ncommitted={:x}\ntrusted={is_trusted}\nlogDir={has_log_dir}\n\
-             voters={}\npeers={}\nterms={}\n",
+            "directory={directory:x}\n\
+             epoch={:x}\n\
+             committed={:x}\n\
+             trusted={is_trusted}\n\
+             logDir={has_log_dir}\n\
+             voters={}\n\
+             peers={}\n\
+             terms={}\n",
             epoch.0,
             committed.0,
             join(self.voters.iter().map(|id| format!("{:x}", id.0)).collect()),
@@ -285,7 +300,8 @@ pub fn read_id(disk: &dyn Disk, dir: &Path) -> StorageResult<Option<HistoryId>> 
         .map(|identity| identity.id))
 }
 
-/// Marks `dir` as the start of the history `id`. `origin` is the restored snapshot, with the zxid of its new epoch.
+/// Marks `dir` as the start of the history `id`. `origin` is the restored snapshot, with the zxid
+/// of its new epoch.
 pub fn write_restored(
     disk: &dyn Disk,
     dir: &Path,
@@ -408,8 +424,9 @@ pub fn reconcile(
     record
 }
 
-/// Finds the transactions of a standalone ZooKeeper, which changes no epoch and no hidden file: it starts a log that
-/// `.lastSynced` does not list. Call it before that file is updated. A crash can look the same, which at worst keeps a needless copy.
+/// Finds the transactions of a standalone ZooKeeper, which changes no epoch and no hidden file: it
+/// starts a log that `.lastSynced` does not list. Call it before that file is updated. A crash can
+/// look the same, which at worst keeps a needless copy.
 pub fn note_unlisted_logs(
     disk: &dyn Disk,
     dirs: &Dirs,
@@ -438,7 +455,8 @@ pub(crate) fn is_trusted(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<bool> {
     Ok(HistoryRecord::load_matching(disk, dirs)?.is_some_and(|record| record.is_trusted))
 }
 
-/// Records that the operator has accepted the files as they are, and that other members may have lost theirs.
+/// Records that the operator has accepted the files as they are, and that other members may have
+/// lost theirs.
 pub(crate) fn accept(disk: &dyn Disk, dirs: &Dirs, epochs: Option<Epochs>) -> StorageResult<()> {
     let stored = HistoryRecord::load_matching(disk, dirs)?.unwrap_or_default();
     let stored = stored.in_epoch(epochs.map_or(Epoch(0), |epochs| epochs.current));

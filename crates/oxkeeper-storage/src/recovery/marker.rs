@@ -9,7 +9,8 @@ use std::io;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
-    /// Stays until a leader has repaired the member, because the files may look valid and still lack transactions.
+    /// Stays until a leader has repaired the member, because the files may look valid and still
+    /// lack transactions.
     Lost,
     /// Dropped once the files pass recovery. A peer may have the missing transactions.
     Gap,
@@ -28,8 +29,8 @@ const NAMES: [(Kind, &str); 4] = [
 
 const ZXID_KEY: &str = " lastZxid=";
 
-/// Not valid UTF-8. Earlier releases make a marker permanent by storing its decoded text again, which changes this byte and
-/// so invalidates the `kind` line.
+/// Not valid UTF-8. Earlier releases make a marker permanent by storing its decoded text again,
+/// which changes this byte and so invalidates the `kind` line.
 const END: &[u8] = b"\n\xff";
 
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,6 +1,8 @@
-//! Recovery at start-up ([`startup`]), and from data that is lost, replaced, or belongs to another history.
+//! Recovery at start-up ([`startup`]), and from data that is lost, replaced, or belongs to another
+//! history.
 //!
-//! `oxkeeper_replica::admission` decides which history wins. The other modules collect the evidence and carry out the result:
+//! `oxkeeper_replica::admission` decides which history wins. The other modules collect the evidence
+//! and carry out the result:
 //!
 //! | Module | Job |
 //! |---|---|

@@ -15,7 +15,8 @@ use std::io;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mismatch {
     NoLogs,
-    /// Peers must not repair this: a start would overwrite `.dataDir`, the only evidence of whose logs these are.
+    /// Peers must not repair this: a start would overwrite `.dataDir`, the only evidence of whose
+    /// logs these are.
     NoSnapshots,
     Foreign,
 }
@@ -61,30 +62,33 @@ impl Mismatch {
         let (snapshots, logs) = (dirs.snapshots.display(), dirs.logs.display());
         match self {
             Mismatch::NoLogs => format!(
-                "this server kept its transaction logs in a separate dataLogDir, but {logs} is empty. Mount that volume, or \
-                 correct dataLogDir"
+                "this server kept its transaction logs in a separate dataLogDir, but {logs} is \
+                 empty. Mount that volume, or correct dataLogDir"
             ),
             Mismatch::NoSnapshots => {
                 format!(
-                    "{logs} holds transaction logs, but {snapshots} is empty. Mount that volume, or correct dataDir"
+                    "{logs} holds transaction logs, but {snapshots} is empty. Mount that volume, \
+                     or correct dataDir"
                 )
             }
             Mismatch::Foreign => format!(
-                "the snapshots in {snapshots} and the logs in {logs} belong to different ensembles. Check dataDir, \
-                 dataLogDir and their mounts"
+                "the snapshots in {snapshots} and the logs in {logs} belong to different \
+                 ensembles. Check dataDir, dataLogDir and their mounts"
             ),
         }
     }
 }
 
-/// Fails if one of `dataDir` and `dataLogDir` is not mounted, or belongs to another ensemble. Changes nothing.
+/// Fails if one of `dataDir` and `dataLogDir` is not mounted, or belongs to another ensemble.
+/// Changes nothing.
 pub fn check_pairing(disk: &dyn Disk, dirs: &Dirs, options: &RecoverOptions) -> StorageResult<()> {
     let Some(mismatch) = Mismatch::find(disk, dirs, options)? else {
         return Ok(());
     };
     let mut problem = mismatch.describe(dirs);
     if options.epochs && mismatch != Mismatch::Foreign {
-        problem += ". If the volume is lost, `oxkeeper resolve --discard ZOO_CFG` copies the ensemble's data";
+        problem += ". If the volume is lost, `oxkeeper resolve --discard ZOO_CFG` copies the \
+                    ensemble's data";
     }
     Err(StorageError::io(
         PAIRING_ACTION,
@@ -106,8 +110,9 @@ pub fn is_pairing_error(error: &StorageError) -> bool {
     )
 }
 
-/// Before the first start of this release, only `.lastSynced` shows that there were logs; or, after ZooKeeper, a member that has
-/// had a leader but would start with an empty tree. ZooKeeper creates the log directory at every start.
+/// Before the first start of this release, only `.lastSynced` shows that there were logs; or, after
+/// ZooKeeper, a member that has had a leader but would start with an empty tree. ZooKeeper creates
+/// the log directory at every start.
 fn expects_log_dir(
     disk: &dyn Disk,
     dirs: &Dirs,

@@ -1,4 +1,5 @@
-//! Keeps data that is about to be replaced, in a `replaced-ZXID` subdirectory that nothing deletes automatically.
+//! Keeps data that is about to be replaced, in a `replaced-ZXID` subdirectory that nothing deletes
+//! automatically.
 //!
 //! With a separate `dataLogDir`, both directories get a subdirectory of the same name.
 
@@ -96,7 +97,8 @@ impl Replaced {
         Ok(())
     }
 
-    /// Runs `fill`, and removes what it wrote if it fails: the originals are still in place, and the disk may be full.
+    /// Runs `fill`, and removes what it wrote if it fails: the originals are still in place, and
+    /// the disk may be full.
     fn filled(
         self,
         disk: &dyn Disk,
@@ -118,9 +120,11 @@ impl Replaced {
     }
 }
 
-/// Moves a stopped server's whole state aside and leaves its directories empty. `None` if there was no snapshot or log.
+/// Moves a stopped server's whole state aside and leaves its directories empty. `None` if there was
+/// no snapshot or log.
 ///
-/// After a crash, what is left still has `.lastSynced` and the epochs, so the server notices the loss.
+/// After a crash, what is left still has `.lastSynced` and the epochs, so the server notices the
+/// loss.
 pub fn move_all(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Option<Replaced>> {
     let (mut paths, newest) = data_files(disk, dirs)?;
     let has_files = !paths.is_empty();
@@ -149,10 +153,12 @@ pub fn move_all(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Option<Replaced>>
     Ok(Some(replaced))
 }
 
-/// Preserves the transactions after `shared` before a leader replaces the history with one that ends at `new_last`.
-/// The originals stay in place. `None` if the files hold nothing after `shared`.
+/// Preserves the transactions after `shared` before a leader replaces the history with one that
+/// ends at `new_last`. The originals stay in place. `None` if the files hold nothing after
+/// `shared`.
 ///
-/// A short tail is kept alone, because an ordinary failover can leave one. [`Zxid::NONE`] keeps everything.
+/// A short tail is kept alone, because an ordinary failover can leave one. [`Zxid::NONE`] keeps
+/// everything.
 pub fn keep_after(
     disk: &Arc<dyn Disk>,
     dirs: &Dirs,
@@ -224,8 +230,8 @@ fn keep_all(disk: &dyn Disk, dirs: &Dirs, new_last: Zxid) -> StorageResult<Optio
         .map(Some)
 }
 
-/// Logs newest first, then snapshots newest first, so that removing them in order leaves a prefix of the history; and the
-/// highest zxid in their names.
+/// Logs newest first, then snapshots newest first, so that removing them in order leaves a prefix
+/// of the history; and the highest zxid in their names.
 fn data_files(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<(Vec<PathBuf>, Zxid)> {
     let logs = if disk.is_dir(&dirs.logs) {
         list_logs(disk, &dirs.logs)?
@@ -244,7 +250,8 @@ fn data_files(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<(Vec<PathBuf>, Zxid
     Ok((paths, zxids.into_iter().max().unwrap_or(Zxid::ZERO)))
 }
 
-/// Copies a file durably. Unreadable sectors become zeros, so that one bad sector does not block a repair.
+/// Copies a file durably. Unreadable sectors become zeros, so that one bad sector does not block a
+/// repair.
 pub(crate) fn copy(disk: &dyn Disk, from: &Path, to: &Path) -> StorageResult<()> {
     let source = disk
         .open_read(from)

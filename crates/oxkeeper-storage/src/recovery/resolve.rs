@@ -1,9 +1,11 @@
-//! `oxkeeper resolve`: an operator's decision about this server's history, and the files that carry it to a running server.
+//! `oxkeeper resolve`: an operator's decision about this server's history, and the files that carry
+//! it to a running server.
 //!
-//! `.resolve` is written atomically, with one `key=value` per line: `keep` (a hexadecimal zxid) or `discard=true`,
-//! `time` in milliseconds since 1970, and `awaited`. The server removes it before it applies the decision, and the
-//! command removes it when it gives up, so only one of the two succeeds. For an awaited request the server then writes
-//! `.resolved`, which the command removes: the lines `time=` and `applied=true` or `false`, and a message.
+//! `.resolve` is written atomically, with one `key=value` per line: `keep` (a hexadecimal zxid) or
+//! `discard=true`, `time` in milliseconds since 1970, and `awaited`. The server removes it before
+//! it applies the decision, and the command removes it when it gives up, so only one of the two
+//! succeeds. For an awaited request the server then writes `.resolved`, which the command removes:
+//! the lines `time=` and `applied=true` or `false`, and a message.
 
 use crate::disk::{Disk, read_all};
 use crate::epoch_file::replace_file;
@@ -25,6 +27,7 @@ use std::{fmt, io};
 pub const ZOO_CFG: &str = "ZOO_CFG";
 const REQUEST_FILE: &str = ".resolve";
 const OUTCOME_FILE: &str = ".resolved";
+
 /// Long enough for a restart, and too short for a leftover request to surprise the operator.
 const LIFETIME_MS: u64 = 60_000;
 
@@ -75,7 +78,8 @@ impl Decision {
                         Err("this server has no data to keep, and db.autocreate is false".into())
                     }
                     Ok(last) => Err(format!(
-                        "this server's history ends at zxid {last}, not {named}. Nothing was changed"
+                        "this server's history ends at zxid {last}, not {named}. Nothing was \
+                         changed"
                     )),
                     Err(error) => Err(error.to_string()),
                 }
@@ -88,8 +92,8 @@ impl Decision {
         self.apply_at(None, disk, dirs, options)
     }
 
-    /// The caller holds the directory lock, and no server uses the files. [`Decision::Keep`] lapses if another member has
-    /// a write from after the wall-clock `time`.
+    /// The caller holds the directory lock, and no server uses the files. [`Decision::Keep`] lapses
+    /// if another member has a write from after the wall-clock `time`.
     pub fn apply_at(
         self,
         time: Option<Millis>,
@@ -123,8 +127,8 @@ fn keep(
     if options.epochs {
         prepare_dirs(&*disk, dirs, options)?;
         identity::choose(&*disk, dirs, time)?;
-        text += "; the other members adopt it once enough are running for a quorum, unless they are serving or \
-                 commit a write before then";
+        text += "; the other members adopt it once enough are running for a quorum, unless they \
+                 are serving or commit a write before then";
     }
     text.extend(moved.iter().map(|moved| format!("; {moved}")));
     Ok(text)
@@ -153,12 +157,13 @@ pub fn keep_advice(last: Zxid, config: &str, options: &RecoverOptions) -> String
     };
 
     format!(
-        "Only if {condition}, run `oxkeeper resolve --keep {last} {config}`, which discards everything after zxid \
-         {last}{scope}. The affected files are moved aside, not deleted"
+        "Only if {condition}, run `oxkeeper resolve --keep {last} {config}`, which discards \
+         everything after zxid {last}{scope}. The affected files are moved aside, not deleted"
     )
 }
 
-/// A warning if these files were kept, and the other members have yet to adopt them. `config` is quoted for a shell.
+/// A warning if these files were kept, and the other members have yet to adopt them. `config` is
+/// quoted for a shell.
 #[doc(hidden)]
 pub fn pending_warning(
     disk: &dyn Disk,
@@ -177,7 +182,8 @@ pub struct Request {
     pub decision: Decision,
     /// The wall clock at submission, which also identifies the request.
     pub time: Millis,
-    /// A command waits for the outcome. Otherwise the server has submitted the request itself, and is about to restart.
+    /// A command waits for the outcome. Otherwise the server has submitted the request itself, and
+    /// is about to restart.
     pub is_awaited: bool,
 }
 
@@ -240,7 +246,8 @@ impl Request {
         ))
     }
 
-    /// Removes the file, and returns false if it was gone. So a request is either applied or withdrawn, never both.
+    /// Removes the file, and returns false if it was gone. So a request is either applied or
+    /// withdrawn, never both.
     pub fn take(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<bool> {
         let path = dirs.snapshots.join(REQUEST_FILE);
         match disk

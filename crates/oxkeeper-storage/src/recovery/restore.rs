@@ -1,10 +1,14 @@
-//! Replaces a server's history with a tree from a backup, for both `oxkeeper restore` and the HTTP command.
+//! Replaces a server's history with a tree from a backup, for both `oxkeeper restore` and the HTTP
+//! command.
 //!
-//! 1. [`stage`] detaches the tree from its source and writes it to a staging directory. It has no sessions and no membership,
-//!    and starts a new epoch and a descendant history, so no peer or client mistakes it for a part of the old one.
-//! 2. [`install`] moves the old files aside and the new one in. Every start calls it, so a crash cannot leave half a restore.
+//! 1. [`stage`] detaches the tree from its source and writes it to a staging directory. It has no
+//!    sessions and no membership, and starts a new epoch and a descendant history, so no peer or
+//!    client mistakes it for a part of the old one.
+//! 2. [`install`] moves the old files aside and the new one in. Every start calls it, so a crash
+//!    cannot leave half a restore.
 //!
-//! A running server cannot do either. It keeps an [`Upload`] and restarts, and then finds it [`Pending`].
+//! A running server cannot do either. It keeps an [`Upload`] and restarts, and then finds it
+//! [`Pending`].
 
 use super::degraded;
 use super::identity::{HISTORY_FILE, HistoryRecord, read_id, write_restored};
@@ -30,10 +34,13 @@ use std::sync::Arc;
 
 /// The file in the snapshot directory that the next start restores.
 pub const PENDING: &str = "restore.pending";
+
 /// Named like an unfinished snapshot, so that recovery removes it after a crash.
 const PARTIAL: &str = ".snapshot.upload.tmp";
+
 /// In the snapshot directory. A complete snapshot in it commits the restore.
 pub const STAGING: &str = ".restore";
+
 /// Leaves room for later elections.
 pub const EPOCH_MAX: Epoch = Epoch(1 << 30);
 
@@ -68,7 +75,8 @@ impl Upload {
         Ok(())
     }
 
-    /// Refuses a record above `record_bytes_max`, as ZooKeeper does. Call it before [`Upload::validate`], which has no such limit.
+    /// Refuses a record above `record_bytes_max`, as ZooKeeper does. Call it before
+    /// [`Upload::validate`], which has no such limit.
     pub fn check_lengths(&self, record_bytes_max: usize) -> StorageResult<()> {
         snapshot::reader::verify_within(
             &*self.disk,
@@ -83,7 +91,8 @@ impl Upload {
         self.validate_within(options, u64::MAX)
     }
 
-    /// Like [`Upload::validate`]. If the tree needs more than `memory_max`, it checks only the records and the checksums.
+    /// Like [`Upload::validate`]. If the tree needs more than `memory_max`, it checks only the
+    /// records and the checksums.
     pub fn validate_within(&self, options: TreeOptions, memory_max: u64) -> StorageResult<Zxid> {
         load(
             &*self.disk,
@@ -93,7 +102,8 @@ impl Upload {
         .map(|tree| tree.last_processed())
     }
 
-    /// Stores the running server's epoch and history again if its files were moved away. The restore builds on both.
+    /// Stores the running server's epoch and history again if its files were moved away. The
+    /// restore builds on both.
     pub fn remember(
         &self,
         dirs: &Dirs,
@@ -213,7 +223,8 @@ pub fn highest_epoch(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Epoch> {
         .map_or(promised, |epoch| epoch.max(promised)))
 }
 
-/// The point of no return. All servers that stage the same tree, epoch and parent get the same state. `progress` counts bytes.
+/// The point of no return. All servers that stage the same tree, epoch and parent get the same
+/// state. `progress` counts bytes.
 pub fn stage(
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
@@ -267,7 +278,8 @@ pub fn stage(
         .inspect_err(|_| drop(remove_durably(&*disk, &staging.snapshots, &file.path)))
 }
 
-/// Closes all sessions, whose clients may have given up their locks since, and forgets the source's membership.
+/// Closes all sessions, whose clients may have given up their locks since, and forgets the source's
+/// membership.
 fn detach(tree: &mut Tree, zxid: Zxid) {
     let owners = tree
         .sessions_with_ephemerals()
@@ -294,8 +306,8 @@ fn detach(tree: &mut Tree, zxid: Zxid) {
     tree.set_last_processed(zxid);
 }
 
-/// Interprets a raw `ephemeralOwner`. A server tells TTLs from sessions by `extendedTypesEnabled`, which a restore may not
-/// know, and a wrong guess would delete data. The session table settles it.
+/// Interprets a raw `ephemeralOwner`. A server tells TTLs from sessions by `extendedTypesEnabled`,
+/// which a restore may not know, and a wrong guess would delete data. The session table settles it.
 pub fn owner(tree: &Tree, raw: i64) -> Owner {
     // The current encoding, and that of ZooKeeper 3.5.3.
     let has_ttl_mark = matches!(raw as u64 >> 40, 0xff_0000 | 0x80_0000);

@@ -1,8 +1,9 @@
 //! Rolled-back members: their files are consistent, but older than what the member had synced.
 //!
-//! On one member that is data loss, and the member must not vote. On all of them it is a restore from a backup, and the
-//! ensemble must serve. The files look the same in both cases, so `oxkeeper_replica::admission` decides
-//! from the statuses of all voters. The decision is stored in a marker file, and the next recovery applies it.
+//! On one member that is data loss, and the member must not vote. On all of them it is a restore
+//! from a backup, and the ensemble must serve. The files look the same in both cases, so
+//! `oxkeeper_replica::admission` decides from the statuses of all voters. The decision is stored in
+//! a marker file, and the next recovery applies it.
 
 use crate::disk::{Disk, read_all};
 use crate::epoch_file::replace_file;
@@ -27,7 +28,8 @@ pub enum DataState {
     NotRolledBack,
     /// Consistent up to this zxid, or it was until a repair began. Not voting.
     RolledBack(Zxid),
-    /// Voting, but with nothing that contradicts a restore: it has already resumed, or it has no transaction log.
+    /// Voting, but with nothing that contradicts a restore: it has already resumed, or it has no
+    /// transaction log.
     Resumed,
 }
 

@@ -1,10 +1,12 @@
 //! Rebuilds a server's state from its newest valid snapshot, the log after it and the epoch files.
 //!
-//! Recovery must never lose data silently. It reports what it repairs, such as a torn tail or an unfinished file, and
-//! fails on anything that it cannot repair without loss. The rules are DK005-DK010 (directories), DK051 (snapshots),
-//! DK061 (ephemeral nodes), DK078-DK080 (epochs) and DK092-DK097 (missing files).
+//! Recovery must never lose data silently. It reports what it repairs, such as a torn tail or an
+//! unfinished file, and fails on anything that it cannot repair without loss. The rules are
+//! DK005-DK010 (directories), DK051 (snapshots), DK061 (ephemeral nodes), DK078-DK080 (epochs) and
+//! DK092-DK097 (missing files).
 //!
-//! It must not run while another server uses the directories. [`crate::persist`] continues from [`Recovered::last`].
+//! It must not run while another server uses the directories. [`crate::persist`] continues from
+//! [`Recovered::last`].
 
 use crate::disk::Disk;
 use crate::epoch_file::{read_epoch, write_epoch};
@@ -34,6 +36,7 @@ use std::sync::Arc;
 
 /// The most snapshots to try (ZooKeeper's `FileSnap.deserialize`).
 const SNAPSHOTS_TRIED_MAX: usize = 100;
+
 /// Bounds [`Recovered::recent`] so that it fits alongside a tree that fills a small memory limit.
 const RECENT_BYTES_MAX: usize = 8 << 20;
 
@@ -55,7 +58,8 @@ pub struct RecoverOptions {
     /// The other servers form a quorum without this one, so they can repair its losses
     /// ([`crate::recovery::degraded::recover_member`]).
     pub heals: bool,
-    /// How many of the last replayed transactions to keep in [`Recovered::recent`] (`commitLogCount`).
+    /// How many of the last replayed transactions to keep in [`Recovered::recent`]
+    /// (`commitLogCount`).
     pub recent_max: usize,
     /// `jute.maxbuffer` plus the extra size. Recovery fails on a longer log record (DK031).
     pub record_bytes_max: usize,
@@ -89,7 +93,8 @@ pub struct Epochs {
 #[derive(Debug)]
 pub struct Recovered {
     pub tree: Tree,
-    /// The last transaction. [`Zxid::NONE`] for an untrusted empty database, so that the server does not vote (DK092).
+    /// The last transaction. [`Zxid::NONE`] for an untrusted empty database, so that the server
+    /// does not vote (DK092).
     pub last: Zxid,
     /// `None` for a standalone server.
     pub epochs: Option<Epochs>,
@@ -109,7 +114,8 @@ pub struct Recent {
 /// What recovery found and did. The server logs everything here except the counts.
 #[derive(Debug, Default)]
 pub struct RecoveryReport {
-    /// Why the server is degraded: it has lost synced data, and has no history and no vote until its peers repair it.
+    /// Why the server is degraded: it has lost synced data, and has no history and no vote until
+    /// its peers repair it.
     pub wound: Option<String>,
     /// Set if the loss is a gap in the log, which a peer can fill without a leader.
     pub hole: Option<Hole>,
@@ -118,18 +124,21 @@ pub struct RecoveryReport {
     /// Newer snapshots that could not be used, and why.
     pub rejected: Vec<(PathBuf, String)>,
     pub log: LogReport,
-    /// Time spent replaying the log on top of the snapshot. Only for metrics: it is real time, even in a simulation.
+    /// Time spent replaying the log on top of the snapshot. Only for metrics: it is real time, even
+    /// in a simulation.
     pub replay_time: std::time::Duration,
     /// Transactions that the fuzzy snapshot already contained, in whole or in part.
     pub refused: u64,
-    /// The first zxid at which the tree's digest differed from that in a transaction or the snapshot.
+    /// The first zxid at which the tree's digest differed from that in a transaction or the
+    /// snapshot.
     pub digest_mismatch: Option<Zxid>,
-    /// The digest of a fuzzy snapshot refers to a transaction that is not in the log, so the state may be inconsistent.
+    /// The digest of a fuzzy snapshot refers to a transaction that is not in the log, so the state
+    /// may be inconsistent.
     pub snapshot_digest_missed: bool,
     /// Nodes whose ACL is missing from the snapshot. Only super users can access them.
     pub acls_missing: usize,
-    /// The path and size of the snapshot's largest node, if ZooKeeper would refuse to read it. Recovery continues,
-    /// because the write was accepted and clients can read the node.
+    /// The path and size of the snapshot's largest node, if ZooKeeper would refuse to read it.
+    /// Recovery continues, because the write was accepted and clients can read the node.
     pub too_long: Option<(String, usize)>,
     /// Unknown sessions whose ephemeral nodes were removed.
     pub stale_sessions: Vec<SessionId>,
@@ -214,7 +223,8 @@ pub fn recover(
     } else {
         None
     };
-    // Remove the markers last, so that they survive a crash during recovery. ZooKeeper removes them first.
+    // Remove the markers last, so that they survive a crash during recovery. ZooKeeper removes them
+    // first.
     for marker in markers {
         disk.remove(&marker)
             .map_err(|e| StorageError::io("remove", &marker, e))?;
@@ -252,7 +262,8 @@ fn sync_dir(disk: &dyn Disk, dir: &Path) -> StorageResult<()> {
         .map_err(|e| StorageError::io("sync directory", dir, e))
 }
 
-/// Creates missing directories if that is allowed (DK009), and checks that logs and snapshots are not mixed (DK008).
+/// Creates missing directories if that is allowed (DK009), and checks that logs and snapshots are
+/// not mixed (DK008).
 pub fn prepare_dirs(disk: &dyn Disk, dirs: &Dirs, options: &RecoverOptions) -> StorageResult<()> {
     for dir in [&dirs.logs, &dirs.snapshots] {
         if disk.is_dir(dir) {
@@ -317,7 +328,8 @@ fn refuse_mixed(
     }
 }
 
-/// Removes unfinished snapshots (DK005). Temporary epoch files stay, because one may hold the valid epoch (DK079).
+/// Removes unfinished snapshots (DK005). Temporary epoch files stay, because one may hold the valid
+/// epoch (DK079).
 pub(crate) fn remove_leftovers(
     disk: &dyn Disk,
     dirs: &Dirs,
@@ -459,8 +471,8 @@ fn replay(
     })?;
     report.replay_time = started.elapsed();
     if let Some(Gap { path, after, found }) = &report.log.gap {
-        // With `.lastSynced`, every transaction is logged, so any gap is a loss, even beyond the recorded zxid
-        // (simulator seed 95816).
+        // With `.lastSynced`, every transaction is logged, so any gap is a loss, even beyond the
+        // recorded zxid (simulator seed 95816).
         if synced != Zxid::NONE
             || (!comes_next(*after, *found) && replayer.continues_another_tree())
         {
@@ -475,13 +487,14 @@ fn replay(
         }
         tail.forget_before(*found);
     }
-    // Zxids show no gap between epochs. But if the log does not reach back to the snapshot and no digest in it fits, it
-    // continues some other snapshot.
+    // Zxids show no gap between epochs. But if the log does not reach back to the snapshot and no
+    // digest in it fits, it continues some other snapshot.
     if let (Some(got), Some(path)) = (replayer.first, report.log.files.first())
         && options.epochs
         && *path == dirs.log_path(got)
         && !is_next_number(after, got)
-        // An older release's blank snapshot has another digest, and only a standalone run can precede the first leader.
+        // An older release's blank snapshot has another digest, and only a standalone run can
+        // precede the first leader.
         && ((after, got) != (Zxid::ZERO, Zxid::new(Epoch(1), 1)) || replayer.continuity.lacks_a_write())
         && replayer.continues_another_tree()
     {
@@ -498,9 +511,10 @@ fn replay(
         && report.log.transactions == 0
         && report.log.last_logged.is_some_and(|last| last < after)
     {
-        // An interrupted installation of a leader's snapshot leaves such logs, and they may belong to another history.
-        // Once more transactions follow, the break would be undetectable and learners would get them as committed
-        // (BG013, simulator seed 2808). Move them aside instead of deleting them, since they may be the only copy.
+        // An interrupted installation of a leader's snapshot leaves such logs, and they may belong
+        // to another history. Once more transactions follow, the break would be undetectable and
+        // learners would get them as committed (BG013, simulator seed 2808). Move them aside
+        // instead of deleting them, since they may be the only copy.
         let older = history_before(disk, dirs, after)?;
         Replaced::create(disk, dirs, report.log.last_logged.unwrap_or(after))?
             .take(disk, dirs, &older)?;
@@ -573,7 +587,8 @@ struct Replayer {
 }
 
 impl Replayer {
-    /// Whether no digest in the log matches, for a reason other than the charset of the JVM that wrote it.
+    /// Whether no digest in the log matches, for a reason other than the charset of the JVM that
+    /// wrote it.
     fn continues_another_tree(&mut self) -> bool {
         let never_matches = self.digest_mismatch.is_some() && !self.digest_matched;
         never_matches && (self.continuity.lacks_a_write() || !self.tree.digest_depends_on_charset())
@@ -596,8 +611,8 @@ impl Replayer {
             offset: record.offset,
             zxid: record.zxid,
             what: format!("its checksum is valid, but {e}"),
-            advice: "A newer release may have written it. Start that release, or run `oxkeeper resolve --discard ZOO_CFG` \
-                     so that this server resyncs from its ensemble",
+            advice: "A newer release may have written it. Start that release, or run `oxkeeper \
+                     resolve --discard ZOO_CFG` so that this server resyncs from its ensemble",
         })?;
         let mismatches = self.tree.digest_mismatches();
         self.continuity
@@ -616,7 +631,8 @@ impl Replayer {
     }
 }
 
-/// Handles a missing snapshot, which means either a new server or data loss (DK092-DK094, ZOOKEEPER-2325).
+/// Handles a missing snapshot, which means either a new server or data loss (DK092-DK094,
+/// ZOOKEEPER-2325).
 fn without_snapshot(
     disk: &Arc<dyn Disk>,
     dirs: &Dirs,
@@ -673,8 +689,8 @@ fn without_snapshot(
     Ok(tree)
 }
 
-/// Reads the epoch files and derives missing values (DK078-DK080, `QuorumPeer.loadDataBase`). If peers can repair this
-/// server, it derives only values that are certain.
+/// Reads the epoch files and derives missing values (DK078-DK080, `QuorumPeer.loadDataBase`). If
+/// peers can repair this server, it derives only values that are certain.
 fn recover_epochs(
     disk: &dyn Disk,
     dirs: &Dirs,
@@ -683,7 +699,8 @@ fn recover_epochs(
     report: &mut RecoveryReport,
 ) -> StorageResult<Epochs> {
     let dir = &dirs.snapshots;
-    // With db.autocreate=false an empty member has no zxid. Its epoch is still 0: leaders refuse a negative one.
+    // With db.autocreate=false an empty member has no zxid. Its epoch is still 0: leaders refuse a
+    // negative one.
     let last = last.max(Zxid::ZERO);
     for name in [ACCEPTED_EPOCH, CURRENT_EPOCH] {
         if matches!(read_epoch(disk, dir, name), Ok(Some(Epoch(-1)))) {
@@ -692,7 +709,8 @@ fn recover_epochs(
     }
     let found = [CURRENT_EPOCH, ACCEPTED_EPOCH].map(|name| read_epoch(disk, dir, name));
     match found {
-        // The lost value could be anything between the last transaction's epoch and the accepted one.
+        // The lost value could be anything between the last transaction's epoch and the accepted
+        // one.
         [Ok(None), Ok(Some(promised))] if options.heals && promised > last.epoch() => {
             return Err(StorageError::LostEpoch {
                 path: dir.join(CURRENT_EPOCH),
@@ -703,7 +721,8 @@ fn recover_epochs(
                 path: dir.join(ACCEPTED_EPOCH),
             });
         }
-        // Write `acceptedEpoch` first, so that a crash between the two writes does not look like a loss.
+        // Write `acceptedEpoch` first, so that a crash between the two writes does not look like a
+        // loss.
         [Ok(None), Ok(None)] => {
             write_epoch(disk, dir, ACCEPTED_EPOCH, last.epoch())?;
             report.epochs_derived.push((ACCEPTED_EPOCH, last.epoch()));
@@ -721,16 +740,18 @@ fn recover_epochs(
     };
     let promised = read_epoch(disk, dir, ACCEPTED_EPOCH)?;
     if last.epoch() > current {
-        // A crash between syncing and renaming the temporary file leaves the valid epoch there (BG016).
+        // A crash between syncing and renaming the temporary file leaves the valid epoch there
+        // (BG016).
         match read_epoch(disk, dir, &tmp_name(CURRENT_EPOCH))
             .ok()
             .flatten()
             .filter(|tmp| *tmp >= last.epoch())
         {
             Some(tmp) => current = derive(CURRENT_EPOCH, tmp)?,
-            // A crash during synchronisation. The leader's history is written before `currentEpoch`, so that NEWLEADER
-            // is never acknowledged without it, and the epoch was already accepted. Until the rest arrives, this server
-            // loses elections to any that has it.
+            // A crash during synchronisation. The leader's history is written before
+            // `currentEpoch`, so that NEWLEADER is never acknowledged without it, and the epoch was
+            // already accepted. Until the rest arrives, this server loses elections to any that has
+            // it.
             None if promised.is_some_and(|promised| promised >= last.epoch()) => {}
             None => {
                 return Err(StorageError::CurrentEpochBehind {
@@ -743,7 +764,8 @@ fn recover_epochs(
     }
     let accepted = match promised {
         Some(epoch) => epoch,
-        // ZooKeeper uses the last zxid's epoch even if `currentEpoch` is later, and then refuses to start.
+        // ZooKeeper uses the last zxid's epoch even if `currentEpoch` is later, and then refuses to
+        // start.
         None => derive(ACCEPTED_EPOCH, last.epoch().max(current))?,
     };
     if accepted < current {

@@ -11,13 +11,18 @@ use std::io::{self, Read, Write};
 pub const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 pub const SNAPPY_MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
 const SNAPPY_HEADER_BYTES: usize = 16;
+
 /// The uncompressed block size of snappy-java's output stream.
 const SNAPPY_BLOCK_BYTES: usize = 32 << 10;
+
 /// snappy-java allows blocks of up to 512 MiB, but snapshot writers use far smaller ones.
 const SNAPPY_BLOCK_BYTES_MAX: usize = 64 << 20;
+
 /// Bytes read from or written to the file at once.
 const BUFFER_BYTES: usize = 256 << 10;
-/// A large file is synced at this interval, so that a log on the same disk never waits for one huge write-back.
+
+/// A large file is synced at this interval, so that a log on the same disk never waits for one huge
+/// write-back.
 const SYNC_BYTES: u64 = 8 << 20;
 
 /// A buffered sequential writer.
@@ -38,6 +43,7 @@ impl FileSink {
             synced: 0,
         }
     }
+
     fn write_buffer(&mut self) -> io::Result<()> {
         self.file.write_at(self.written, &self.buffer)?;
         self.written += self.buffer.len() as u64;
@@ -48,6 +54,7 @@ impl FileSink {
             Ok(())
         }
     }
+
     /// Syncs what has left the buffer.
     fn sync(&mut self) -> io::Result<()> {
         if self.synced < self.written {
@@ -56,6 +63,7 @@ impl FileSink {
         }
         Ok(())
     }
+
     /// Flushes and syncs the file, and returns its length.
     pub fn finish(mut self) -> io::Result<u64> {
         self.write_buffer()?;
@@ -72,6 +80,7 @@ impl Write for FileSink {
         }
         Ok(bytes.len())
     }
+
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
@@ -95,6 +104,7 @@ impl Packer {
             Compression::Snappy => Packer::Snappy(Box::new(SnappyWriter::new(sink))),
         }
     }
+
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {
             Packer::None(sink) => sink.write_all(bytes),
@@ -102,6 +112,7 @@ impl Packer {
             Packer::Snappy(writer) => writer.write(bytes),
         }
     }
+
     pub(super) fn sync_written(&mut self) -> io::Result<()> {
         match self {
             Packer::None(sink) => sink.sync(),
@@ -109,6 +120,7 @@ impl Packer {
             Packer::Snappy(writer) => writer.sink.sync(),
         }
     }
+
     /// Ends the stream, syncs the file, and returns its length.
     pub fn finish(self) -> io::Result<u64> {
         match self {
@@ -139,6 +151,7 @@ impl SnappyWriter {
             encoder: snap::raw::Encoder::new(),
         }
     }
+
     fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
             let taken = bytes.len().min(SNAPPY_BLOCK_BYTES - self.block.len());
@@ -150,6 +163,7 @@ impl SnappyWriter {
         }
         Ok(())
     }
+
     fn write_block(&mut self) -> io::Result<()> {
         self.packed
             .resize(snap::raw::max_compress_len(self.block.len()), 0);
@@ -163,6 +177,7 @@ impl SnappyWriter {
         self.block.clear();
         Ok(())
     }
+
     fn finish(mut self) -> io::Result<u64> {
         if !self.block.is_empty() {
             self.write_block()?;

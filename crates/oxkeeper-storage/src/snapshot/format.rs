@@ -8,9 +8,9 @@
 //! zxid     long last processed zxid, then a seal                     if serializeLastProcessedZxid.enabled
 //! ```
 //!
-//! The checksum is cumulative and includes earlier seals. The file does not say which trailers it has. ZooKeeper goes
-//! by its current settings and fails to start when they change (BG037); we infer the trailers from the remaining
-//! length.
+//! The checksum is cumulative and includes earlier seals. The file does not say which trailers it
+//! has. ZooKeeper goes by its current settings and fails to start when they change (BG037); we
+//! infer the trailers from the remaining length.
 
 use oxkeeper_types::Zxid;
 
@@ -20,12 +20,15 @@ pub const HEADER_BYTES: usize = 16;
 pub const SEAL_BYTES: usize = 13;
 const DIGEST_BYTES: usize = 20;
 const ZXID_BYTES: usize = 8;
+
 /// The maximum size of everything after the body.
 pub const TAIL_BYTES_MAX: usize = 3 * SEAL_BYTES + DIGEST_BYTES + ZXID_BYTES;
+
 /// The end of an uncompressed snapshot: the string "/".
 pub const LAST_BYTES: [u8; 5] = [0, 0, 0, 1, b'/'];
 
-/// The tree digest at some transaction. In a fuzzy snapshot, that is at or after the zxid in the file's name.
+/// The tree digest at some transaction. In a fuzzy snapshot, that is at or after the zxid in the
+/// file's name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SnapshotDigest {
     /// 0 if the writer had applied nothing yet, in which case the digest is meaningless.
@@ -57,6 +60,7 @@ impl Checksum {
     pub fn update(&mut self, bytes: &[u8]) {
         self.0.write(bytes);
     }
+
     pub fn value(&self) -> u32 {
         self.0.finish()
     }
@@ -97,7 +101,8 @@ fn seal(out: &mut Vec<u8>, checksum: &mut Checksum, start: usize) {
     checksum.update(&out[sealed..]);
 }
 
-/// Reads and verifies the seals and trailers. The length determines which trailers are present (DK048).
+/// Reads and verifies the seals and trailers. The length determines which trailers are present
+/// (DK048).
 pub fn read_tail(mut checksum: Checksum, tail: &[u8]) -> Result<Trailers, BadTail> {
     let (with_digest, with_zxid) = match tail.len().checked_sub(SEAL_BYTES) {
         Some(0) => (false, false),
@@ -131,7 +136,8 @@ pub fn read_tail(mut checksum: Checksum, tail: &[u8]) -> Result<Trailers, BadTai
     Ok(trailers)
 }
 
-/// Adds `tail[from..at]` to the checksum, verifies the seal at `at`, and returns the offset after it.
+/// Adds `tail[from..at]` to the checksum, verifies the seal at `at`, and returns the offset after
+/// it.
 fn check_seal(
     checksum: &mut Checksum,
     tail: &[u8],

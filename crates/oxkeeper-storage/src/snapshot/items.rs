@@ -1,7 +1,7 @@
 //! Reads a snapshot record by record without building a tree, for tools and verification.
 //!
-//! This is a second, simple parser for the layout that `oxkeeper-tree` defines, and tests compare the two. It checks
-//! lengths, but not whether the nodes form a tree.
+//! This is a second, simple parser for the layout that `oxkeeper-tree` defines, and tests compare
+//! the two. It checks lengths, but not whether the nodes form a tree.
 
 use super::format::Trailers;
 use super::reader::{self, Body};
@@ -33,8 +33,8 @@ pub enum Item<'a> {
     },
 }
 
-/// Passes every record to `visit`, then verifies the seals. Records may therefore be visited before an error is
-/// returned.
+/// Passes every record to `visit`, then verifies the seals. Records may therefore be visited before
+/// an error is returned.
 pub fn read_items(
     disk: &dyn Disk,
     file: &SnapshotFile,
@@ -147,9 +147,11 @@ impl Body for ItemScanner<'_> {
         self.carry = carry;
         Ok(bytes.len())
     }
+
     fn is_done(&self) -> bool {
         matches!(self.phase, Phase::Done)
     }
+
     fn buffered_bytes(&self) -> usize {
         self.carry.len()
     }

@@ -1,7 +1,7 @@
 //! Snapshot files in ZooKeeper's format (DK033-DK061).
 //!
-//! This module handles the header, seals, trailers, compression and atomic creation. `oxkeeper-tree` encodes and
-//! decodes the body.
+//! This module handles the header, seals, trailers, compression and atomic creation.
+//! `oxkeeper-tree` encodes and decodes the body.
 
 pub mod compression;
 pub mod format;

@@ -15,7 +15,9 @@ use std::io::{self, Read};
 
 /// The number of decompressed bytes processed at once.
 const CHUNK_BYTES: usize = 256 << 10;
-/// A longer record is buffered only once the file's checksum has shown that its length is not corrupt.
+
+/// A longer record is buffered only once the file's checksum has shown that its length is not
+/// corrupt.
 const UNVERIFIED_BYTES_MAX: usize = 4 << 20;
 
 /// A snapshot in memory.
@@ -32,9 +34,11 @@ pub struct LoadedSnapshot {
 
 /// A consumer of a snapshot's body.
 pub(super) trait Body {
-    /// Returns how many of `bytes` belong to the body, or the body offset and description of an error.
+    /// Returns how many of `bytes` belong to the body, or the body offset and description of an
+    /// error.
     fn feed(&mut self, bytes: &[u8]) -> Result<usize, (u64, String)>;
     fn is_done(&self) -> bool;
+
     /// How much of an incomplete record is held in memory.
     fn buffered_bytes(&self) -> usize;
 }
@@ -43,9 +47,11 @@ impl Body for ImageLoader {
     fn feed(&mut self, bytes: &[u8]) -> Result<usize, (u64, String)> {
         ImageLoader::feed(self, bytes).map_err(|e| (e.at, e.to_string()))
     }
+
     fn is_done(&self) -> bool {
         ImageLoader::is_done(self)
     }
+
     fn buffered_bytes(&self) -> usize {
         ImageLoader::buffered_bytes(self)
     }
@@ -78,8 +84,8 @@ pub(crate) fn load_with(
     })
 }
 
-/// Like [`load`], but returns the tree even if the data after the nodes is corrupt. Dump tools use this, because
-/// ZooKeeper's do not check that part.
+/// Like [`load`], but returns the tree even if the data after the nodes is corrupt. Dump tools use
+/// this, because ZooKeeper's do not check that part.
 pub fn load_unsealed(
     disk: &dyn Disk,
     file: &SnapshotFile,
@@ -98,8 +104,8 @@ pub fn verify(disk: &dyn Disk, file: &SnapshotFile) -> StorageResult<Trailers> {
     read(disk, file, &mut ItemScanner::new(&mut |_| {}))
 }
 
-/// Like [`verify`], for a file from an untrusted source, whose checksum says nothing about its lengths.
-/// It stops once it has buffered more than `record_bytes_max` of one record.
+/// Like [`verify`], for a file from an untrusted source, whose checksum says nothing about its
+/// lengths. It stops once it has buffered more than `record_bytes_max` of one record.
 pub(crate) fn verify_within(
     disk: &dyn Disk,
     file: &SnapshotFile,
@@ -236,8 +242,8 @@ fn read_to_tail_end(source: &mut dyn Read, have: &[u8]) -> io::Result<Vec<u8>> {
     Ok(tail)
 }
 
-/// ZooKeeper's cheap check for a complete snapshot (DK050): the end of an uncompressed file, or the start of a
-/// compressed one.
+/// ZooKeeper's cheap check for a complete snapshot (DK050): the end of an uncompressed file, or the
+/// start of a compressed one.
 pub fn looks_valid(disk: &dyn Disk, file: &SnapshotFile) -> StorageResult<bool> {
     let handle = disk
         .open_read(&file.path)

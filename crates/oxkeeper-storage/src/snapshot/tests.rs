@@ -231,7 +231,8 @@ fn truncated_snapshot_is_rejected() {
             }
             match load(&disk, &file, TreeOptions::default()) {
                 Err(StorageError::Damaged(_)) => {}
-                // Trailers are optional, so an uncompressed file that ends right after an earlier seal is valid.
+                // Trailers are optional, so an uncompressed file that ends right after an earlier
+                // seal is valid.
                 Ok(_) if compression == Compression::None => {
                     assert!(
                         [whole.len() - 21, whole.len() - 54].contains(&kept),

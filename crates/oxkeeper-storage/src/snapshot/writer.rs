@@ -1,8 +1,8 @@
-//! Writes a snapshot under a temporary name, syncs it and renames it, so a file with a snapshot's name is always
-//! complete.
+//! Writes a snapshot under a temporary name, syncs it and renames it, so a file with a snapshot's
+//! name is always complete.
 //!
-//! ZooKeeper writes most snapshots directly to their final name without a sync (DK056), and must later guess which are
-//! complete.
+//! ZooKeeper writes most snapshots directly to their final name without a sync (DK056), and must
+//! later guess which are complete.
 
 use super::compression::{FileSink, Packer};
 use super::format::{self, Checksum, SnapshotDigest, Trailers};
@@ -86,7 +86,8 @@ impl SnapshotWriter {
             "a snapshot at {zxid} would have no name"
         );
         let dir = dirs.snapshots.clone();
-        // A second transfer of the same snapshot may start before the first writer is dropped and removes its file.
+        // A second transfer of the same snapshot may start before the first writer is dropped and
+        // removes its file.
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let tmp = dir.join(snapshot_tmp_name(
             zxid,
@@ -140,7 +141,8 @@ impl SnapshotWriter {
             .map_err(|e| StorageError::io("write", &self.tmp, e))
     }
 
-    /// Completes and syncs the file under its temporary name, so that it can be read. Only the first call's trailers count.
+    /// Completes and syncs the file under its temporary name, so that it can be read. Only the
+    /// first call's trailers count.
     pub fn seal(&mut self, trailers: &Trailers) -> StorageResult<SnapshotFile> {
         let length = match self.sealed {
             Some(length) => length,
@@ -181,13 +183,14 @@ impl SnapshotWriter {
         })
     }
 
-    /// Finishes a leader's snapshot, and removes the log and all other snapshots. The old history may hold transactions
-    /// that no other server has, so none of it may be replayed on top (BG013). The log writer must already have been
-    /// restarted ([`crate::Persister::restart_after`]).
+    /// Finishes a leader's snapshot, and removes the log and all other snapshots. The old history
+    /// may hold transactions that no other server has, so none of it may be replayed on top
+    /// (BG013). The log writer must already have been restarted
+    /// ([`crate::Persister::restart_after`]).
     ///
-    /// A crash leaves either the old history, at least up to this zxid, or only the new snapshot. That is why the log
-    /// is truncated first, while the old snapshots still match it. If the old history is corrupt, the
-    /// [degraded](crate::recovery::degraded) marker already invalidates it.
+    /// A crash leaves either the old history, at least up to this zxid, or only the new snapshot.
+    /// That is why the log is truncated first, while the old snapshots still match it. If the old
+    /// history is corrupt, the [degraded](crate::recovery::degraded) marker already invalidates it.
     pub fn install(self, trailers: &Trailers, dirs: &Dirs) -> StorageResult<SnapshotFile> {
         let (disk, zxid) = (self.disk.clone(), self.zxid);
         if !is_degraded(&*disk, dirs) {
@@ -218,8 +221,8 @@ impl Drop for SnapshotWriter {
     }
 }
 
-/// Writes a snapshot whose body comes from `next`, which appends one chunk and reports whether more follow. The tree
-/// needs to be locked only inside `next`.
+/// Writes a snapshot whose body comes from `next`, which appends one chunk and reports whether more
+/// follow. The tree needs to be locked only inside `next`.
 pub fn write_snapshot(
     disk: Arc<dyn Disk>,
     dirs: &Dirs,

@@ -306,7 +306,8 @@ fn a_tail_is_expendable_only_after_a_failover_of_running_processes() {
     }
 }
 
-/// Server 1 has digest 1, and server 2 leads. Digest 0 stands for ZooKeeper; `None` has not responded.
+/// Server 1 has digest 1, and server 2 leads. Digest 0 stands for ZooKeeper; `None` has not
+/// responded.
 fn audited(others: &[Option<u64>]) -> Audit {
     let at = |digest| Position {
         zxid: Zxid(9),

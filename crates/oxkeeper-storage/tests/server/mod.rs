@@ -32,6 +32,7 @@ impl Server {
     pub fn new() -> Server {
         Server::with_dirs(Dirs::new(Path::new("/data"), None))
     }
+
     pub fn with_dirs(dirs: Dirs) -> Server {
         Server {
             disk: FaultDisk::new(),
@@ -39,7 +40,9 @@ impl Server {
             options: RecoverOptions::default(),
         }
     }
-    /// A server that has logged `zxids` after a fresh start, with a snapshot after each zxid of `snapshots`.
+
+    /// A server that has logged `zxids` after a fresh start, with a snapshot after each zxid of
+    /// `snapshots`.
     pub fn with_history(zxids: impl IntoIterator<Item = i64>, snapshots: &[i64]) -> Server {
         let server = Server::new();
         let Recovered { mut tree, last, .. } = server.recover().unwrap();
@@ -60,6 +63,7 @@ impl Server {
         persister.close().unwrap();
         server
     }
+
     pub fn persister(&self, last: Zxid) -> Persister {
         let options = LogOptions {
             preallocate_bytes: 4096,
@@ -72,6 +76,7 @@ impl Server {
             last,
         ))
     }
+
     pub fn snapshot(&self, tree: &mut Tree, compression: Compression) -> PathBuf {
         let options = SnapshotOptions {
             compression,
@@ -81,6 +86,7 @@ impl Server {
             .unwrap()
             .path
     }
+
     /// Installs `tree` as if a leader had sent it.
     pub fn install(
         &self,
@@ -104,15 +110,18 @@ impl Server {
             zxid,
         )
     }
+
     pub fn recover(&self) -> StorageResult<Recovered> {
         recover(Arc::new(self.disk.clone()), &self.dirs, &self.options)
     }
+
     pub fn put(&self, path: &Path, bytes: &[u8]) {
         self.disk.create_dir_all(path.parent().unwrap()).unwrap();
         let file = self.disk.create(path).unwrap();
         file.write_at(0, bytes).unwrap();
         file.sync_data().unwrap();
     }
+
     pub fn put_epochs(&self, accepted: i64, current: i64) {
         self.disk.create_dir_all(&self.dirs.snapshots).unwrap();
         write_epoch(
@@ -130,6 +139,7 @@ impl Server {
         )
         .unwrap();
     }
+
     pub fn snapshots(&self) -> Vec<i64> {
         list_snapshots(&self.disk, &self.dirs.snapshots)
             .unwrap()
@@ -137,6 +147,7 @@ impl Server {
             .map(|s| s.zxid.0)
             .collect()
     }
+
     pub fn logs(&self) -> Vec<i64> {
         list_logs(&self.disk, &self.dirs.logs)
             .unwrap()

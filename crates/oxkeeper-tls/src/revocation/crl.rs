@@ -1,7 +1,8 @@
 //! One revocation list (RFC 5280, sections 5 and 6.3).
 //!
-//! `webpki` reads only version 2, while `openssl ca` also writes version 1. `x509-parser` needs over 15 times a list's size, so it gets
-//! only the small fields, and the entries are indexed in place.
+//! `webpki` reads only version 2, while `openssl ca` also writes version 1. `x509-parser` needs
+//! over 15 times a list's size, so it gets only the small fields, and the entries are indexed in
+//! place.
 
 use super::CLOCK_SKEW_SECONDS;
 use crate::asn1::{BIT_STRING, Elements, INTEGER, SEQUENCE};
@@ -44,7 +45,8 @@ pub(super) struct Crl {
     partition: Option<Vec<String>>,
     covers_cas: bool,
     covers_leaves: bool,
-    /// The result of the signature check for each CA key, so that a handshake does not hash the whole list.
+    /// The result of the signature check for each CA key, so that a handshake does not hash the
+    /// whole list.
     signers: Mutex<HashMap<Vec<u8>, bool>>,
 }
 
@@ -277,7 +279,8 @@ impl Crl {
             .is_ok()
     }
 
-    /// Whether the certificate, which names the distribution points `uris`, is in this list's scope.
+    /// Whether the certificate, which names the distribution points `uris`, is in this list's
+    /// scope.
     pub fn covers(&self, certificate: &X509Certificate<'_>, uris: &[String]) -> bool {
         self.issuer == subject::canonical(certificate.issuer())
             && self
@@ -300,7 +303,8 @@ impl Crl {
             == (&other.partition, other.covers_cas, other.covers_leaves)
     }
 
-    /// For lists of one CA. The date comes first: numbers are optional, and go back when a CA is restored from a backup.
+    /// For lists of one CA. The date comes first: numbers are optional, and go back when a CA is
+    /// restored from a backup.
     pub fn supersedes(&self, other: &Crl) -> bool {
         self.has_scope_of(other)
             && (self.this_update, &self.number) > (other.this_update, &other.number)
@@ -336,7 +340,8 @@ impl Crl {
         Ok(())
     }
 
-    /// Fails if the list is not authentic, or would clear the certificate although it is not current.
+    /// Fails if the list is not authentic, or would clear the certificate although it is not
+    /// current.
     pub fn revokes(
         &self,
         certificate: &X509Certificate<'_>,

@@ -10,9 +10,12 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use url::{Position, Url};
 
-/// The default of Java's `com.sun.security.crl.timeout` and `readtimeout`. As there, it applies to the connect and to each read.
+/// The default of Java's `com.sun.security.crl.timeout` and `readtimeout`. As there, it applies to
+/// the connect and to each read.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
-/// Ends a download that never stalls for long enough. An OCSP response is small, and must arrive within [`TIMEOUT`].
+
+/// Ends a download that never stalls for long enough. An OCSP response is small, and must arrive
+/// within [`TIMEOUT`].
 const CRL_TIME_MAX: Duration = Duration::from_secs(3600);
 const REDIRECTS_MAX: usize = 5;
 const HEADER_BYTES_MAX: usize = 64 << 10;
@@ -25,7 +28,8 @@ pub(super) enum Error {
     Unusable(String),
 }
 
-/// Aborts current and later downloads, so that their threads can be joined without waiting for [`TIMEOUT`].
+/// Aborts current and later downloads, so that their threads can be joined without waiting for
+/// [`TIMEOUT`].
 #[derive(Debug, Default)]
 pub(super) struct Cancellation(AssertUnwindSafe<watch::Sender<bool>>);
 

@@ -1,8 +1,9 @@
 //! Checks certificates against OCSP responders and revocation lists (CRLs).
 //!
-//! As in Java, every certificate below the trust anchor needs a current status from its issuer; an unknown status is a rejection.
-//! OCSP comes first if enabled, and the certificate's distribution points are its fallback. The configured file is consulted as well,
-//! and a revocation from any of them wins.
+//! As in Java, every certificate below the trust anchor needs a current status from its issuer; an
+//! unknown status is a rejection. OCSP comes first if enabled, and the certificate's distribution
+//! points are its fallback. The configured file is consulted as well, and a revocation from any of
+//! them wins.
 
 pub(crate) mod crl;
 mod download;
@@ -27,6 +28,7 @@ use x509_parser::prelude::{ParsedExtension, X509Certificate};
 /// Distribution points that are kept up to date. Only a trusted CA can name one.
 const POINTS_MAX: usize = 128;
 const RESPONDERS_MAX: usize = 32;
+
 /// Java's tolerance for the dates of CRLs and OCSP responses.
 const CLOCK_SKEW_SECONDS: u64 = 900;
 
@@ -39,7 +41,8 @@ pub(crate) struct Revocation {
     points: Mutex<VecDeque<Arc<RunningSource>>>,
     /// Likewise; `None` without OCSP.
     responders: Option<Mutex<VecDeque<Arc<Responder>>>>,
-    /// Whether a handshake may wait for a download. On an event loop it fails instead, and the next attempt succeeds.
+    /// Whether a handshake may wait for a download. On an event loop it fails instead, and the next
+    /// attempt succeeds.
     may_block: bool,
 }
 
@@ -66,13 +69,15 @@ impl Revocation {
         })
     }
 
-    /// Loads the lists that our own certificate names, since peers usually share its CA. Returns whether any source is known.
+    /// Loads the lists that our own certificate names, since peers usually share its CA. Returns
+    /// whether any source is known.
     pub fn prefetch(&self, certificate: &X509Certificate<'_>) -> bool {
         let locations: Vec<_> = distribution_points(certificate)
             .iter()
             .filter_map(|uri| Location::parse(uri))
             .collect();
-        // A source logs its own failures. All start at once, so that unreachable ones cost a single timeout.
+        // A source logs its own failures. All start at once, so that unreachable ones cost a single
+        // timeout.
         let points: Vec<_> = locations
             .iter()
             .map(|location| self.point(location.clone()))
@@ -83,7 +88,8 @@ impl Revocation {
         self.file.is_some() || !locations.is_empty() || self.responder(certificate).is_some()
     }
 
-    /// Verifies this CA's loaded lists and protects them against rollback, even before a handshake uses them.
+    /// Verifies this CA's loaded lists and protects them against rollback, even before a handshake
+    /// uses them.
     pub fn track(&self, ca: &X509Certificate<'_>, algorithms: &WebPkiSupportedAlgorithms) {
         let points = self
             .points
@@ -117,7 +123,8 @@ impl Revocation {
         responders.iter().for_each(|responder| responder.wait());
     }
 
-    /// Call it only for a validated path, or any peer could make the server open a URL of its choice.
+    /// Call it only for a validated path, or any peer could make the server open a URL of its
+    /// choice.
     pub fn check(
         &self,
         certificate: &X509Certificate<'_>,
@@ -167,7 +174,8 @@ impl Revocation {
                     let covering = lists.iter().filter(|list| list.covers(certificate, &uris));
                     let verdicts =
                         covering.map(|list| list.revokes(certificate, issuer, algorithms, now));
-                    // A file may hold several lists of one CA: a revocation outranks a pass, which outranks an unusable list.
+                    // A file may hold several lists of one CA: a revocation outranks a pass, which
+                    // outranks an unusable list.
                     let verdict = verdicts.max_by_key(|verdict| verdict.as_ref().ok().copied());
                     verdict.unwrap_or_else(|| {
                         Err(format!(

@@ -1,6 +1,7 @@
 //! Prevents an older CRL from replacing a newer one, which would undo revocations.
 //!
-//! Only lists that the CA has signed are remembered. Otherwise a forged list with a late date could block real ones.
+//! Only lists that the CA has signed are remembered. Otherwise a forged list with a late date could
+//! block real ones.
 
 use super::crl::Crl;
 use crate::trust::rules;
@@ -26,7 +27,8 @@ impl NewestLists {
         }
     }
 
-    /// Remembers `lists`, and replaces those that an earlier delivery supersedes. Returns whether there were any.
+    /// Remembers `lists`, and replaces those that an earlier delivery supersedes. Returns whether
+    /// there were any.
     pub fn apply(&self, lists: &mut [Arc<Crl>]) -> bool {
         let (ca, now) = (
             rules::parse(&self.ca).expect("it was parsed before"),

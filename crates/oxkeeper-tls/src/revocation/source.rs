@@ -1,4 +1,5 @@
-//! A file or URL with CRLs. Each has a thread that keeps it current, so a slow server delays neither handshakes nor other sources.
+//! A file or URL with CRLs. Each has a thread that keeps it current, so a slow server delays
+//! neither handshakes nor other sources.
 
 use super::crl::{self, Crl};
 use super::download::{self, Cancellation};
@@ -19,6 +20,7 @@ use x509_parser::prelude::X509Certificate;
 
 /// An event loop waits for the first read of a file up to this size, which takes milliseconds.
 const SMALL_FILE_BYTES_MAX: u64 = 1 << 20;
+
 /// Java caches a downloaded list for as long.
 const DOWNLOAD_INTERVAL: Duration = Duration::from_secs(30);
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -137,7 +139,8 @@ impl Source {
         })
     }
 
-    /// The last lists that loaded, or `None` during the first attempt. That is awaited if `may_block`, or for a small file.
+    /// The last lists that loaded, or `None` during the first attempt. That is awaited if
+    /// `may_block`, or for a small file.
     pub fn lists(&self, may_block: bool) -> Option<Lists> {
         let lists = self.lists.lock().unwrap_or_else(PoisonError::into_inner);
         let waits = lists.is_none() && (may_block || self.location.loads_quickly());

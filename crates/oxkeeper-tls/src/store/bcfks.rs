@@ -1,7 +1,8 @@
 //! Bouncy Castle's BCFKS stores (`BcFKSKeyStoreSpi`), for which there is no crate.
 //!
-//! A store is an encrypted list of entries and its HMAC. Each private key is encrypted once more. The HMAC and each
-//! ciphertext have their own key, which is derived from the password and the name of its purpose.
+//! A store is an encrypted list of entries and its HMAC. Each private key is encrypted once more.
+//! The HMAC and each ciphertext have their own key, which is derived from the password and the name
+//! of its purpose.
 
 use super::{Entries, Identity};
 use crate::asn1::{Algorithm, oid};
@@ -28,7 +29,8 @@ const CERTIFICATE: u32 = 0;
 const PRIVATE_KEY: u32 = 1;
 const PROTECTED_PRIVATE_KEY: u32 = 3;
 
-/// For the whole file: PBKDF2 iterations plus scrypt's N * r * p. By default each derivation takes 51,200.
+/// For the whole file: PBKDF2 iterations plus scrypt's N * r * p. By default each derivation takes
+/// 51,200.
 const KDF_ROUNDS_MAX: u64 = 10_000_000;
 pub const SCRYPT_BYTES_MAX: u64 = 256 << 20;
 const KEY_BYTES_MAX: u8 = 64;
@@ -40,11 +42,13 @@ pub enum Error {
     #[error("the password is wrong, or the file is corrupt")]
     Password,
     #[error(
-        "unsupported {0}; the file is corrupt, or needs converting to PKCS12 with keytool -importkeystore"
+        "unsupported {0}; the file is corrupt, or needs converting to PKCS12 with keytool \
+         -importkeystore"
     )]
     Unsupported(String),
     #[error(
-        "key derivation exceeds the limit of {KDF_ROUNDS_MAX} rounds per store or {} MiB; save the store with a lower cost",
+        "key derivation exceeds the limit of {KDF_ROUNDS_MAX} rounds per store or {} MiB; save \
+         the store with a lower cost",
         SCRYPT_BYTES_MAX >> 20
     )]
     Cost,
@@ -267,7 +271,8 @@ impl Keys<'_> {
         let iterations = NonZeroU32::new(parameters.iterations).ok_or_else(bad_parameters)?;
         let salt = parameters.salt.as_bytes();
         match parameters.prf.oid {
-            // The default. A reload delays handshakes, and AWS-LC's assembly is fast in every build profile.
+            // The default. A reload delays handshakes, and AWS-LC's assembly is fast in every build
+            // profile.
             HMAC_SHA512 => derive(PBKDF2_HMAC_SHA512, iterations, salt, secret, &mut key),
             HMAC_SHA3_512 => {
                 pbkdf2::pbkdf2::<SimpleHmac<Sha3_512>>(secret, salt, iterations.get(), &mut key)

@@ -1,7 +1,8 @@
 //! JKS stores (`sun.security.provider.JavaKeyStore`), for which there is no maintained crate.
 //!
-//! The format is big-endian: magic, version 1 or 2, a count, the entries, and a SHA-1 of the password, a fixed text and
-//! all preceding bytes. Keys are XORed with a chain of SHA-1 hashes, which is no real protection today.
+//! The format is big-endian: magic, version 1 or 2, a count, the entries, and a SHA-1 of the
+//! password, a fixed text and all preceding bytes. Keys are XORed with a chain of SHA-1 hashes,
+//! which is no real protection today.
 
 use super::{Entries, Identity};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
@@ -10,9 +11,11 @@ use x509_parser::asn1_rs::{FromDer, OctetString};
 use x509_parser::x509::AlgorithmIdentifier;
 
 const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
+
 /// Hashed between the password and the content.
 const WHITENER: &[u8] = b"Mighty Aphrodite";
 const SUM_BYTES: usize = 20;
+
 /// The OID of the key protection algorithm.
 const KEY_PROTECTOR: &str = "1.3.6.1.4.1.42.2.17.1.1";
 const PRIVATE_KEY: u32 = 1;
@@ -115,21 +118,25 @@ impl<'a> Bytes<'a> {
         self.0 = rest;
         Some(taken)
     }
+
     fn number(&mut self) -> Option<u32> {
         Some(u32::from_be_bytes(
             self.take(4)?.try_into().expect("4 bytes"),
         ))
     }
+
     /// Bytes with a two-byte length prefix.
     fn short(&mut self) -> Option<&'a [u8]> {
         let length = u16::from_be_bytes(self.take(2)?.try_into().expect("2 bytes"));
         self.take(length.into())
     }
+
     /// Bytes with a four-byte length prefix.
     fn long(&mut self) -> Option<&'a [u8]> {
         let length = self.number()?;
         self.take(length as usize)
     }
+
     fn certificate(&mut self, version: u32) -> Option<CertificateDer<'static>> {
         if version == 2 {
             let _form = self.short()?;

@@ -71,8 +71,9 @@ pub(crate) fn identities(file: &StoreFile) -> Result<Vec<Identity>, StoreError> 
 pub fn trusted(file: &StoreFile) -> Result<Vec<CertificateDer<'static>>, StoreError> {
     let found = read(file, &file.trust_files(), |bytes, _| pem::trusted(bytes))?;
     if found.trusted.is_empty() {
-        let why =
-            "found no trusted certificate; use the CA's PEM file, or import it with keytool -importcert".to_owned();
+        let why = "found no trusted certificate; use the CA's PEM file, or import it with keytool \
+                   -importcert"
+            .to_owned();
         return Err(StoreError::Content {
             path: file.path.clone(),
             why,
@@ -138,7 +139,8 @@ fn read_file(path: &Path) -> Result<Vec<u8>, StoreError> {
     })
 }
 
-/// The PKCS8 and PKCS12 libraries allocate whatever scrypt's parameters ask for, and offer no hook. So this finds the parameters by their OID.
+/// The PKCS8 and PKCS12 libraries allocate whatever scrypt's parameters ask for, and offer no hook.
+/// So this finds the parameters by their OID.
 fn check_scrypt_memory(der: &[u8]) -> Result<(), String> {
     let oid = bcfks::SCRYPT.as_bytes();
     for (at, _) in der

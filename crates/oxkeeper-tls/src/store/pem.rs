@@ -1,7 +1,7 @@
 //! PEM files: a private key with its certificate chain, or a list of trusted certificates.
 //!
-//! Like ZooKeeper's `PemReader`, and unlike the reader of `rustls`, this finds a block anywhere in the text: after a byte order mark,
-//! indented, or joined to the previous one without a line break.
+//! Like ZooKeeper's `PemReader`, and unlike the reader of `rustls`, this finds a block anywhere in
+//! the text: after a byte order mark, indented, or joined to the previous one without a line break.
 
 use super::{Entries, Identity};
 use base64::Engine;
@@ -14,7 +14,8 @@ use pkcs12::pbe_params::{EncryptedPrivateKeyInfo, Pkcs12PbeParams};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::asn1_rs::{Any, FromDer};
 
-const UNSUPPORTED_ENCRYPTION: &str = "the private key uses an unsupported encryption scheme; convert it with openssl pkcs8 -topk8 -v2 aes-256-cbc";
+const UNSUPPORTED_ENCRYPTION: &str = "the private key uses an unsupported encryption scheme; \
+                                      convert it with openssl pkcs8 -topk8 -v2 aes-256-cbc";
 
 pub fn identity(bytes: &[u8], password: &str) -> Result<Entries, String> {
     let text = String::from_utf8_lossy(bytes);

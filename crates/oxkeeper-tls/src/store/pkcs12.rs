@@ -5,8 +5,8 @@ use p12_keystore::error::Error;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
-/// As in Java, the store marks which certificates are trusted. Those in a key's chain are not, nor those that `openssl`
-/// added without `-jdktrust`.
+/// As in Java, the store marks which certificates are trusted. Those in a key's chain are not, nor
+/// those that `openssl` added without `-jdktrust`.
 pub fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
     super::check_scrypt_memory(bytes)?;
     let store =

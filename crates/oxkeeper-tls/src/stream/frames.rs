@@ -2,7 +2,8 @@
 
 const PREFIX_BYTES: u8 = 4;
 
-/// The position within the current frame. The text of a four-letter response reads as one very long frame, so it is not split.
+/// The position within the current frame. The text of a four-letter response reads as one very long
+/// frame, so it is not split.
 #[derive(Debug, Default)]
 pub(super) struct Frames {
     prefix_seen: u8,

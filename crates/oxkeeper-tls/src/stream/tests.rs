@@ -24,6 +24,7 @@ impl Issuer {
         std::fs::write(dir.path().join("ca.pem"), own.pem()).unwrap();
         Issuer { own, dir }
     }
+
     /// Options with a certificate for these hosts.
     fn member(&self, name: &str, hosts: &[&str]) -> Options {
         let mut params =

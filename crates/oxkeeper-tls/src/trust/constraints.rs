@@ -1,4 +1,5 @@
-//! Name constraints (RFC 5280, section 4.2.1.10), applied as in Java's `NameConstraintsExtension.verify`.
+//! Name constraints (RFC 5280, section 4.2.1.10), applied as in Java's
+//! `NameConstraintsExtension.verify`.
 
 use super::rules::{Role, refusal};
 use crate::asn1::{Elements, SEQUENCE};
@@ -11,7 +12,8 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 /// Names times subtrees, for one certificate and one CA.
 const COMPARISONS_MAX: usize = 1 << 16;
 
-/// Checks each certificate against the constraints of all CAs above it. `chain` runs from the leaf to the anchor.
+/// Checks each certificate against the constraints of all CAs above it. `chain` runs from the leaf
+/// to the anchor.
 pub(super) fn check(chain: &[&X509Certificate<'_>], role: Role) -> Result<(), Error> {
     for (depth, ca) in chain.iter().enumerate().skip(1) {
         for extension in ca
@@ -39,8 +41,8 @@ pub(super) fn check(chain: &[&X509Certificate<'_>], role: Role) -> Result<(), Er
 
 /// Whether a common name is subject to constraints, because host verification could accept it.
 ///
-/// A client's single label is usually a user name. It stays exempt where Java exempts it: if it is not a valid DNS label, and below
-/// an anchor, whose constraints Java ignores.
+/// A client's single label is usually a user name. It stays exempt where Java exempts it: if it is
+/// not a valid DNS label, and below an anchor, whose constraints Java ignores.
 fn is_host_name(name: &str, role: Role, is_below_anchor: bool) -> bool {
     let is_host_like = !name.is_empty()
         && name
@@ -110,7 +112,8 @@ impl<'a> Constraints<'a> {
             .map(GeneralName::IPAddress)
             .or(host.map(GeneralName::DNSName));
         let common = common.filter(|common| {
-            // Host verification skips an address of the wrong length, so that cannot stand in for the common name.
+            // Host verification skips an address of the wrong length, so that cannot stand in for
+            // the common name.
             let is_usable =
                 |name: &&GeneralName| !matches!(name, GeneralName::IPAddress(ip) if names::ip(ip).is_none());
             !all.iter().filter(is_usable).any(|name| has_same_type(name, common))
@@ -135,7 +138,8 @@ impl<'a> Constraints<'a> {
         }
     }
 
-    /// A name that cannot be compared with a subtree of its type is neither inside a permitted one nor outside an excluded one.
+    /// A name that cannot be compared with a subtree of its type is neither inside a permitted one
+    /// nor outside an excluded one.
     fn allows(&self, name: &GeneralName<'_>) -> bool {
         let mut permitted = self
             .permitted
@@ -160,7 +164,8 @@ fn has_same_type(a: &GeneralName<'_>, b: &GeneralName<'_>) -> bool {
     }
 }
 
-/// `None` if they cannot be compared. A wildcard is within a subtree if all its hosts are, or with `partly` if any is.
+/// `None` if they cannot be compared. A wildcard is within a subtree if all its hosts are, or with
+/// `partly` if any is.
 fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>, partly: bool) -> Option<bool> {
     use GeneralName::{DNSName, DirectoryName, IPAddress, RFC822Name, URI};
     let is_at = |host: &str, base: &str| {

@@ -1,15 +1,20 @@
 //! Builds a certification path from a peer's certificate to the trust store (RFC 5280, section 6).
 //!
-//! A certificate that works with ZooKeeper must keep working, so a test compares this module with Java's verdicts on
-//! the chains in `tests/pki`. `webpki` rejects version 1 certificates, `CA:TRUE` on a leaf and critical policies.
-//! AWS-LC's `X509_verify_cert` (aws-lc-sys 0.48), called once for each anchor, differs from Java on these chains:
+//! A certificate that works with ZooKeeper must keep working, so a test compares this module with
+//! Java's verdicts on the chains in `tests/pki`. `webpki` rejects version 1 certificates, `CA:TRUE`
+//! on a leaf and critical policies. AWS-LC's `X509_verify_cert` (aws-lc-sys 0.48), called once for
+//! each anchor, differs from Java on these chains:
 //!
-//! - `named-like-its-ca`, a leaf with its CA's subject and no key identifier: it takes the leaf for self-signed.
-//! - `two-intermediate-keys`, an intermediate CA with an old and a new key: it tries only the first.
+//! - `named-like-its-ca`, a leaf with its CA's subject and no key identifier: it takes the leaf for
+//!   self-signed.
+//! - `two-intermediate-keys`, an intermediate CA with an old and a new key: it tries only the
+//!   first.
 //! - `leaf-with-path-length`, with `CA:FALSE, pathlen:0`: it rejects the extension.
-//! - `dns-cn-label` and `ip-cn-outside`, whose common name is a single label or an address: it skips name constraints.
+//! - `dns-cn-label` and `ip-cn-outside`, whose common name is a single label or an address: it
+//!   skips name constraints.
 //!
-//! Using it would lock out the first three, and OCSP would still need our own usage rules and signature checks.
+//! Using it would lock out the first three, and OCSP would still need our own usage rules and
+//! signature checks.
 
 use super::rules::{self, Role};
 use super::{Trust, constraints, signature};
@@ -20,10 +25,12 @@ use x509_parser::prelude::X509Certificate;
 
 /// Certificates below the anchor; the default of Java's `jdk.tls.maxCertificateChainLength`.
 const PATH_LENGTH_MAX: usize = 10;
+
 /// Bounds the work that an unauthenticated peer can cause with CAs that sign each other.
 const SIGNATURES_MAX: usize = 100;
 
-/// `others`: the rest of what the peer sent, in any order. Certificates that the path does not need are ignored.
+/// `others`: the rest of what the peer sent, in any order. Certificates that the path does not need
+/// are ignored.
 pub(super) fn check(
     trust: &Trust,
     leaf: &CertificateDer<'_>,

@@ -1,4 +1,5 @@
-//! The rules that each certificate of a chain must meet, as in Java's `PKIXValidator` and `EndEntityChecker`.
+//! The rules that each certificate of a chain must meet, as in Java's `PKIXValidator` and
+//! `EndEntityChecker`.
 
 use crate::subject;
 use rustls::pki_types::UnixTime;
@@ -118,7 +119,8 @@ pub(crate) fn check_usage(certificate: &X509Certificate<'_>, role: Role) -> Resu
     Ok(())
 }
 
-/// Checks that a certificate is a CA that allows this many `intermediates` between itself and the leaf.
+/// Checks that a certificate is a CA that allows this many `intermediates` between itself and the
+/// leaf.
 pub(super) fn check_ca(
     certificate: &X509Certificate<'_>,
     intermediates: usize,
@@ -154,7 +156,8 @@ pub(super) fn check_ca(
     }
 }
 
-/// A pinned leaf certificate must not vouch for others. Before version 3 a certificate cannot be marked as a CA, and Java lets it issue.
+/// A pinned leaf certificate must not vouch for others. Before version 3 a certificate cannot be
+/// marked as a CA, and Java lets it issue.
 pub(super) fn check_anchor(certificate: &X509Certificate<'_>) -> Result<(), Error> {
     if certificate.version() == X509Version::V3 {
         check_ca(certificate, 0)

@@ -1,6 +1,8 @@
-//! Signatures on certificates, CRLs, OCSP responses and handshakes. The crypto provider verifies them; this module selects the algorithm.
+//! Signatures on certificates, CRLs, OCSP responses and handshakes. The crypto provider verifies
+//! them; this module selects the algorithm.
 //!
-//! The helpers of `rustls` are not used because they parse the certificate with `webpki`, which rejects some that Java accepts.
+//! The helpers of `rustls` are not used because they parse the certificate with `webpki`, which
+//! rejects some that Java accepts.
 
 use super::rules::refusal;
 use aws_lc_rs::rsa::RsaPssSaltLength;
@@ -17,6 +19,7 @@ use x509_parser::signature_algorithm::{RsaSsaPssParams, SignatureAlgorithm};
 use x509_parser::x509::SubjectPublicKeyInfo;
 
 const RSA_BITS_MIN: usize = 2048;
+
 /// SHA-1 with RSA (two spellings), with ECDSA and with DSA.
 const SHA1_SIGNATURES: [&str; 4] = [
     "1.2.840.113549.1.1.5",
@@ -51,7 +54,8 @@ pub(crate) fn check_certificate(
     }
 }
 
-/// Checks a sequence that starts with content, algorithm and signature. `None` if the algorithm is unsupported.
+/// Checks a sequence that starts with content, algorithm and signature. `None` if the algorithm is
+/// unsupported.
 pub(crate) fn is_signed_by(
     der: &[u8],
     signer: &X509Certificate<'_>,
@@ -146,7 +150,8 @@ pub(crate) fn check_key_size(certificate: &X509Certificate<'_>) -> Result<(), Er
     ))
 }
 
-/// `rustls` only knows salts as long as the digest, while OpenSSL 3.0 defaults to the longest that fits.
+/// `rustls` only knows salts as long as the digest, while OpenSSL 3.0 defaults to the longest that
+/// fits.
 fn pss_algorithm(parameters: &RsaSsaPssParams<'_>) -> Option<signature::RsaParameters> {
     let (_, algorithm) = [
         (OID_NIST_HASH_SHA256, &signature::RSA_PSS_2048_8192_SHA256),

@@ -1,5 +1,6 @@
-//! OCSP over loopback HTTP. `openssl ocsp` parses each request and signs each response. The tests own the socket, because
-//! its built-in server listens on every interface and cannot replay or withhold a response.
+//! OCSP over loopback HTTP. `openssl ocsp` parses each request and signs each response. The tests
+//! own the socket, because its built-in server listens on every interface and cannot replay or
+//! withhold a response.
 
 use super::*;
 use der::TagNumber;
@@ -127,7 +128,8 @@ impl Responder {
         std::fs::read(self.pki.dir.path().join("response")).unwrap()
     }
 
-    /// A good response with all dates moved to a leap year, signed again. OpenSSL always uses the current time.
+    /// A good response with all dates moved to a leap year, signed again. OpenSSL always uses the
+    /// current time.
     fn dated(&self, year: &[u8; 4], options: &str) -> Vec<u8> {
         let fields = |der| Vec::<AnyRef>::from_der(der).unwrap();
         let response = self.openssl(GOOD, options);

@@ -1,4 +1,5 @@
-//! Revocation lists and expiry warnings. The TLS guide's test in `tests/manual` covers lists that OpenSSL makes.
+//! Revocation lists and expiry warnings. The TLS guide's test in `tests/manual` covers lists that
+//! OpenSSL makes.
 
 #[path = "ocsp.rs"]
 mod ocsp;
@@ -23,6 +24,7 @@ use std::time::{Duration, Instant};
 type Ca = CertifiedIssuer<'static, KeyPair>;
 
 const SERVER: u64 = 1;
+
 /// Its encoding needs a leading zero.
 const CLIENT: u64 = 0x80;
 const INTERMEDIATE: u64 = 3;
@@ -570,7 +572,8 @@ fn the_notice_before_expiry_scales_with_the_lifetime() {
         (params.not_before, params.not_after) = (end - day * lifetime, end);
         let context = pki.context(params, &pki.root);
         assert_eq!(context.expiry_warnings(before(notice + 1)), [""; 0]);
-        let expected = "ssl.keyStore: certificate \"CN=server\" expires on Jan  1 00:00:00 2200 +00:00; renew it";
+        let expected = "ssl.keyStore: certificate \"CN=server\" expires on Jan  1 00:00:00 2200 \
+                        +00:00; renew it";
         assert_eq!(context.expiry_warnings(before(notice)), [expected]);
     }
     assert!(

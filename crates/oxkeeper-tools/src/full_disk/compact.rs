@@ -1,8 +1,9 @@
 //! Replaces the logs of a stopped server with one snapshot.
 //!
-//! If the snapshot does not fit, it is written to a scratch directory and linked into the data directory until the logs
-//! are gone. A server can start from that link after a crash at any point. If even the link does not fit, as on XFS, the old
-//! snapshots go first, so that no server starts until it exists.
+//! If the snapshot does not fit, it is written to a scratch directory and linked into the data
+//! directory until the logs are gone. A server can start from that link after a crash at any point.
+//! If even the link does not fit, as on XFS, the old snapshots go first, so that no server starts
+//! until it exists.
 
 use super::{Outcome, Report, remove, removing, used_bytes};
 use oxkeeper_storage::names::{
@@ -26,8 +27,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const SCRATCH_PREFIX: &str = "oxkeeper-cleanup-";
+
 /// What XFS sets aside to create a link, with plenty to spare.
 const LINK_BYTES: u64 = 1 << 20;
+
 /// A log of this size has its first transaction.
 const LOG_KEPT_BYTES: u64 = 3 << 20;
 
@@ -37,7 +40,8 @@ pub(super) fn compact(dirs: &Dirs, report: Report<'_>) -> Outcome {
     let Some(newest_log) = logs.last() else {
         return Ok(());
     };
-    // The lock refuses a ZooKeeper that it can see. Removing the newest log takes proof that there is none.
+    // The lock refuses a ZooKeeper that it can see. Removing the newest log takes proof that there
+    // is none.
     let is_closed = is_known_closed(&newest_log.path);
     let (mut tree, base) = load(dirs)?;
     let record =
@@ -73,7 +77,8 @@ pub(super) fn compact(dirs: &Dirs, report: Report<'_>) -> Outcome {
     record.map_or(Ok(()), |record| rebind(dirs, record))
 }
 
-/// Binds the history record to the remaining files. Otherwise the member would count as a copy on a new volume.
+/// Binds the history record to the remaining files. Otherwise the member would count as a copy on a
+/// new volume.
 fn rebind(dirs: &Dirs, mut record: HistoryRecord) -> Outcome {
     let anchor = Anchor::of_files(&RealDisk, dirs)?;
     if std::mem::replace(&mut record.anchor, anchor) != anchor {
@@ -85,7 +90,8 @@ fn rebind(dirs: &Dirs, mut record: HistoryRecord) -> Outcome {
     Ok(())
 }
 
-/// The state that a start would recover, and the snapshot that it begins with. Anything doubtful keeps its logs.
+/// The state that a start would recover, and the snapshot that it begins with. Anything doubtful
+/// keeps its logs.
 fn load(dirs: &Dirs) -> Result<(Tree, SnapshotFile), Box<dyn Error>> {
     let has = |name| dirs.snapshots.join(name).exists();
     let mut options = RecoverOptions {
@@ -179,7 +185,8 @@ fn write(
     Ok(Some(link))
 }
 
-/// Whether removing the old files frees enough to be worth the risk, and leaves a log that stops a start.
+/// Whether removing the old files frees enough to be worth the risk, and leaves a log that stops a
+/// start.
 fn can_make_room(dirs: &Dirs) -> bool {
     let Ok(logs) = list_logs(&RealDisk, &dirs.logs) else {
         return false;
@@ -216,7 +223,8 @@ fn make_room_and_link(dirs: &Dirs, source: &Path, link: &Path, report: Report<'_
     Ok(symlink(source, link).map_err(|e| StorageError::io("create", link, e))?)
 }
 
-/// A directory that only the data's owner can read, and that survives a power failure if the data does.
+/// A directory that only the data's owner can read, and that survives a power failure if the data
+/// does.
 fn create_scratch(dirs: &Dirs) -> Result<PathBuf, Box<dyn Error>> {
     let parent = std::env::var_os("TMPDIR")
         .filter(|dir| !dir.is_empty())
@@ -252,16 +260,19 @@ fn move_in(dirs: &Dirs, link: &SnapshotFile, report: Report<'_>) -> Outcome {
     if let Err(error) = copy() {
         let _ = fs::remove_file(&tmp);
         let (source, link) = (source.display(), link.path.display());
-        return Err(
-            format!("cannot move {source} to {link}: {error}. Keep it, free space and run this command again").into()
-        );
+        return Err(format!(
+            "cannot move {source} to {link}: {error}. Keep it, free space and run this command \
+             again"
+        )
+        .into());
     }
     report(&format!("Moved it to {}", link.path.display()));
     fs::remove_file(&source)?;
     Ok(source.parent().map_or(Ok(()), fs::remove_dir)?)
 }
 
-/// Completes a run that was interrupted while the newest snapshot was in a scratch directory, unless a server runs.
+/// Completes a run that was interrupted while the newest snapshot was in a scratch directory,
+/// unless a server runs.
 pub(super) fn finish_interrupted(dirs: &Dirs, report: Report<'_>) -> Outcome {
     let is_scratch = |dir: &Path| {
         dir.file_name()
@@ -293,7 +304,8 @@ pub(super) fn finish_interrupted(dirs: &Dirs, report: Report<'_>) -> Outcome {
     }
 }
 
-/// Keeps a file that root writes readable for the server, and no more readable for others than `model`.
+/// Keeps a file that root writes readable for the server, and no more readable for others than
+/// `model`.
 fn copy_access(model: &Path, path: &Path) -> io::Result<()> {
     let metadata = model.metadata()?;
     copy_owner(&metadata, path);
@@ -311,13 +323,14 @@ fn is_in_memory(dir: &Path) -> bool {
     rustix::fs::statfs(dir).is_ok_and(|stat| stat.f_type == TMPFS_MAGIC)
 }
 
-/// A write lease is granted only if no other process has the file open, even in another container (fcntl(2)).
+/// A write lease is granted only if no other process has the file open, even in another container
+/// (fcntl(2)).
 #[cfg(target_os = "linux")]
 fn is_known_closed(path: &Path) -> bool {
     use std::os::fd::AsRawFd;
     const F_SETSIG: libc::c_int = 10;
-    // SAFETY: both commands take an integer, and the descriptor is open. Until closing it ends the lease, another
-    // process's `open` raises SIGURG, which is ignored.
+    // SAFETY: both commands take an integer, and the descriptor is open. Until closing it ends the
+    // lease, another process's `open` raises SIGURG, which is ignored.
     File::open(path).is_ok_and(|file| unsafe {
         libc::fcntl(file.as_raw_fd(), F_SETSIG, libc::SIGURG);
         libc::fcntl(file.as_raw_fd(), libc::F_SETLEASE, libc::F_WRLCK) == 0

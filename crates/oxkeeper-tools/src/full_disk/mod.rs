@@ -1,4 +1,5 @@
-//! Frees a full disk when an ordinary purge cannot: keeps fewer snapshots, and replaces the logs with a new one.
+//! Frees a full disk when an ordinary purge cannot: keeps fewer snapshots, and replaces the logs
+//! with a new one.
 
 mod compact;
 
@@ -16,8 +17,10 @@ use std::time::{Duration, Instant};
 
 /// With this many margins of free space, a running server has resumed.
 const FULL_MARGINS: u64 = 2;
+
 /// Freeing only what it takes to resume would leave the disk full again in moments.
 const FREED_MARGINS: u64 = 8;
+
 /// How long a running server gets to begin its snapshot, and to finish it.
 const SNAPSHOT_START_WAIT: Duration = Duration::from_secs(2);
 const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(300);
@@ -25,7 +28,8 @@ const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(300);
 type Outcome = Result<(), Box<dyn Error>>;
 type Report<'a> = &'a mut dyn FnMut(&str);
 
-/// Does nothing unless a volume is full. `report` gets a line for each change. Fails if a volume stays full.
+/// Does nothing unless a volume is full. `report` gets a line for each change. Fails if a volume
+/// stays full.
 pub fn free(dirs: &Dirs, report: Report<'_>) -> Result<(), Box<dyn Error>> {
     let volumes = Volumes {
         dirs,
@@ -48,7 +52,8 @@ pub fn free(dirs: &Dirs, report: Report<'_>) -> Result<(), Box<dyn Error>> {
     let Some((dir, space, lack)) = volumes.short_of(FULL_MARGINS) else {
         return outcome;
     };
-    // A server sizes its thresholds by its quota, which may be far below the size that this assumes.
+    // A server sizes its thresholds by its quota, which may be far below the size that this
+    // assumes.
     if lack == Lack::Quota
         && probe(
             &RealDisk,
@@ -75,7 +80,10 @@ pub fn free(dirs: &Dirs, report: Report<'_>) -> Result<(), Box<dyn Error>> {
             bytes >> 10
         );
     }
-    Err((text + "\nMove or remove other files, or grow the volume. Never delete snapshots or logs by hand.").into())
+    Err((text
+        + "\n\
+           Move or remove other files, or grow the volume. Never delete snapshots or logs by hand.")
+        .into())
 }
 
 struct Volumes<'a> {
@@ -118,7 +126,8 @@ impl Volumes<'_> {
         })?)
     }
 
-    /// Only the server can write a snapshot without racing its own truncations. It does when its disk is full.
+    /// Only the server can write a snapshot without racing its own truncations. It does when its
+    /// disk is full.
     fn free_served(&self, report: Report<'_>) -> Outcome {
         let (start, mut last_active) = (Instant::now(), Instant::now());
         loop {
@@ -141,7 +150,8 @@ impl Volumes<'_> {
     }
 
     fn free_stopped(&self, report: Report<'_>) -> Outcome {
-        // First, because even the lock file may need space. A new snapshot can still replace a corrupt one.
+        // First, because even the lock file may need space. A new snapshot can still replace a
+        // corrupt one.
         if let Err(error) = self.purge(report) {
             report(&error.to_string());
         }

@@ -7,6 +7,7 @@ use jiff::{Timestamp, Zoned};
 
 /// Milliseconds in 400 years.
 const ERA_MS: i64 = 146_097 * 86_400_000;
+
 /// The range from the year 1200 to 9900, which is formatted without shifting.
 const FIRST_MS: i64 = -24_298_876_800_000;
 const LAST_MS: i64 = 250_246_627_200_000;
@@ -20,13 +21,14 @@ impl Dates {
     pub fn here() -> Dates {
         Dates(TimeZone::system())
     }
+
     #[cfg(test)]
     pub fn utc() -> Dates {
         Dates(TimeZone::UTC)
     }
 
-    /// The date, shifted into the supported range, and the years to add back. The calendar repeats every 400 years, so
-    /// any value from a corrupt record can be formatted.
+    /// The date, shifted into the supported range, and the years to add back. The calendar repeats
+    /// every 400 years, so any value from a corrupt record can be formatted.
     fn at(&self, millis: i64) -> (Zoned, i64) {
         let (eras, inside) = if (FIRST_MS..LAST_MS).contains(&millis) {
             (0, millis)

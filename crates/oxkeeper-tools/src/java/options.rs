@@ -19,6 +19,7 @@ impl Known {
             required: false,
         }
     }
+
     pub const fn value(short: char, long: &'static str, required: bool) -> Known {
         Known {
             short,
@@ -41,6 +42,7 @@ impl Given {
     pub fn has(&self, short: char) -> bool {
         self.options.iter().any(|(given, _)| *given == short)
     }
+
     /// The first value of an option.
     pub fn value(&self, short: char) -> Option<&str> {
         self.options

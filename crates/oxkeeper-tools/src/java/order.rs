@@ -1,11 +1,13 @@
-//! The iteration order of `java.util.HashMap`, in which ZooKeeper's tools print children and sessions.
+//! The iteration order of `java.util.HashMap`, in which ZooKeeper's tools print children and
+//! sessions.
 //!
-//! The table doubles when it is three quarters full, and each bucket keeps insertion order. If 9 or more keys share a
-//! bucket in a table of 64 or more, Java turns the bucket into a tree and their order may differ from ours. That is
-//! very unlikely by chance.
+//! The table doubles when it is three quarters full, and each bucket keeps insertion order. If 9 or
+//! more keys share a bucket in a table of 64 or more, Java turns the bucket into a tree and their
+//! order may differ from ours. That is very unlikely by chance.
 
 /// From this table size on, an overfull bucket becomes a tree; below it, the table grows instead.
 const TREES_FROM: usize = 64;
+
 /// The most entries in a bucket before either happens.
 const CHAIN_MAX: usize = 8;
 
@@ -25,8 +27,8 @@ fn spread(hash: u32) -> u32 {
     hash ^ (hash >> 16)
 }
 
-/// The indexes of `hashes` in iteration order, if they are inserted in order into a table that starts with `slots`
-/// buckets.
+/// The indexes of `hashes` in iteration order, if they are inserted in order into a table that
+/// starts with `slots` buckets.
 pub fn iteration(hashes: &[u32], slots: usize) -> Vec<usize> {
     let mut slots = slots;
     let slot = |hash: u32, slots: usize| hash as usize & (slots - 1);

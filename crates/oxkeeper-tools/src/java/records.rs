@@ -1,5 +1,5 @@
-//! Records in the format of Jute's `toString`: `'/a,v{s{31,s{'world,'anyone}}},1`. A top-level record ends with a
-//! newline.
+//! Records in the format of Jute's `toString`: `'/a,v{s{31,s{'world,'anyone}}},1`. A top-level
+//! record ends with a newline.
 
 use oxkeeper_types::Acl;
 

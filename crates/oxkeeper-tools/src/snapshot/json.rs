@@ -1,4 +1,5 @@
-//! Writes a tree in `ncdu`'s JSON format. A node with children is an array whose first element is the node itself.
+//! Writes a tree in `ncdu`'s JSON format. A node with children is an array whose first element is
+//! the node itself.
 
 use super::walk::{Step, walk};
 use oxkeeper_tree::Tree;

@@ -1,4 +1,5 @@
-//! `zkSnapShotToolkit.sh` and `oxkeeper snapshot`: prints the nodes and sessions of a snapshot as text or JSON.
+//! `zkSnapShotToolkit.sh` and `oxkeeper snapshot`: prints the nodes and sessions of a snapshot as
+//! text or JSON.
 //!
 //! The output and exit codes match ZooKeeper's `SnapshotFormatter`.
 

@@ -19,8 +19,8 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Loads a snapshot even if its checksums are wrong, because ZooKeeper's tools ignore them. Prints a warning in
-    /// that case.
+    /// Loads a snapshot even if its checksums are wrong, because ZooKeeper's tools ignore them.
+    /// Prints a warning in that case.
     pub fn load(path: &Path, console: &mut Console<'_>) -> Result<Snapshot, Stopped> {
         let file = SnapshotFile::named(&RealDisk, path).map_err(Stopped::uncaught)?;
         let options = TreeOptions {
@@ -54,7 +54,8 @@ pub fn children<'a>(node: &Node<'a>) -> Vec<Node<'a>> {
         .collect()
 }
 
-/// A node is entered before its children and left after them, each time with its depth below the start.
+/// A node is entered before its children and left after them, each time with its depth below the
+/// start.
 pub enum Step<'a> {
     Enter(Node<'a>, usize),
     Leave(Node<'a>, usize),

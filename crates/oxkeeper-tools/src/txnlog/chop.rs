@@ -10,9 +10,11 @@ use oxkeeper_types::Zxid;
 use std::io::{self, Write};
 use std::path::Path;
 
-/// Returns whether `target` now ends exactly at `zxid`, or why the copy failed. The outer error is a console error.
+/// Returns whether `target` now ends exactly at `zxid`, or why the copy failed. The outer error is
+/// a console error.
 ///
-/// ZooKeeper reports failure if `zxid` is the log's last transaction, although the copy is complete (TL082).
+/// ZooKeeper reports failure if `zxid` is the log's last transaction, although the copy is complete
+/// (TL082).
 pub fn chop(
     disk: &dyn Disk,
     log: &Path,
@@ -49,6 +51,7 @@ impl From<io::Error> for ChopError {
         ChopError::Console(error)
     }
 }
+
 impl From<FrameError> for ChopError {
     fn from(error: FrameError) -> ChopError {
         ChopError::Log(error.to_string())

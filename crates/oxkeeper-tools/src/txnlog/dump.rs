@@ -23,6 +23,7 @@ pub struct Mode {
 
 /// ZooKeeper's default `preAllocSize`.
 const PREALLOCATED_BYTES: u64 = 64 << 20;
+
 /// ZooKeeper extends the file when less than this is left.
 const MARGIN_BYTES: u64 = 4096;
 
@@ -121,7 +122,8 @@ fn dump_records(
 fn unreadable(path: &Path, count: u64, error: &dyn std::fmt::Display) -> Stopped {
     let path = path.display();
     Stopped::uncaught(format!(
-        "{path}: the record after {count} transactions cannot be read: {error}. Run `oxkeeper verify` to see whether a server can start"
+        "{path}: the record after {count} transactions cannot be read: {error}. Run `oxkeeper \
+         verify` to see whether a server can start"
     ))
 }
 
@@ -138,7 +140,8 @@ impl Answers {
             let mut line = String::new();
             if input.read_line(&mut line).map_err(Stopped::uncaught)? == 0 {
                 return Err(Stopped::uncaught(
-                    "the input ended without an answer: use --yes to fix all records without prompting",
+                    "the input ended without an answer: use --yes to fix all records without \
+                     prompting",
                 ));
             }
             self.0.extend(line.split_whitespace().map(str::to_owned));

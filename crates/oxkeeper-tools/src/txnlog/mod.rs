@@ -1,6 +1,8 @@
-//! `zkTxnLogToolkit.sh` and `oxkeeper txnlog`: prints a transaction log, or writes a repaired or truncated copy of it.
+//! `zkTxnLogToolkit.sh` and `oxkeeper txnlog`: prints a transaction log, or writes a repaired or
+//! truncated copy of it.
 //!
-//! The output, exit codes and files match ZooKeeper's `TxnLogToolkit`. The original is never changed.
+//! The output, exit codes and files match ZooKeeper's `TxnLogToolkit`. The original is never
+//! changed.
 
 mod chop;
 mod dump;
@@ -95,8 +97,8 @@ fn mode(given: &Given) -> dump::Mode {
     }
 }
 
-/// Writes the copy alongside the log. As in ZooKeeper, a failure is printed on standard output and does not change the
-/// exit code.
+/// Writes the copy alongside the log. As in ZooKeeper, a failure is printed on standard output and
+/// does not change the exit code.
 fn chop_copy(path: &Path, zxid: &str, console: &mut Console<'_>) -> Outcome {
     let number = decode_long(zxid)
         .ok_or_else(|| Stopped::uncaught(format!("{zxid:?} is not a zxid: expected a number")))?;

@@ -43,6 +43,7 @@ impl FileReport {
             what,
         }
     }
+
     pub fn is_damaged(&self) -> bool {
         self.state == State::Damaged
     }

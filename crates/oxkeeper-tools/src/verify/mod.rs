@@ -1,7 +1,7 @@
 //! `oxkeeper verify`: checks all of a server's files, and reports what would happen if it started.
 //!
-//! The verdict comes from the server's own recovery, run on an overlay disk. Nothing is changed unless the operator
-//! accepts data loss.
+//! The verdict comes from the server's own recovery, run on an overlay disk. Nothing is changed
+//! unless the operator accepts data loss.
 
 mod files;
 mod progress;
@@ -192,8 +192,8 @@ fn inspect_once(place: &Place, served: bool) -> Result<Report, StorageError> {
     };
     if logs(&RealDisk, &place.dirs)?.is_empty() {
         let text = format!(
-            "warning: {} holds no transaction log, so any writes after the newest snapshot are missing. If the server \
-             has a dataLogDir, pass it with --log-dir",
+            "warning: {} holds no transaction log, so any writes after the newest snapshot are \
+             missing. If the server has a dataLogDir, pass it with --log-dir",
             place.dirs.logs.display()
         );
         start.findings.push(Finding {

@@ -59,7 +59,9 @@ impl Start {
             ..Start::default()
         }
     }
-    /// The member would start degraded. `kept` is the last zxid that it can recover without its peers.
+
+    /// The member would start degraded. `kept` is the last zxid that it can recover without its
+    /// peers.
     pub fn degraded(recovered: &Recovered, kept: Option<Zxid>) -> Start {
         Start {
             findings: recovered.report.findings(),
@@ -68,6 +70,7 @@ impl Start {
             ..Start::default()
         }
     }
+
     pub fn refused(refusal: &StorageError, kept: Option<Zxid>) -> Start {
         let is_misconfigured = matches!(
             refusal,
@@ -83,6 +86,7 @@ impl Start {
             ..Start::default()
         }
     }
+
     /// Completes the advised commands. `config` is quoted for a shell.
     pub fn name_config(&mut self, config: &str, options: &RecoverOptions) {
         self.refusal = self
@@ -173,8 +177,9 @@ impl Report {
         if self.start.is_degraded {
             writeln!(
                 out,
-                "\nStart the server and the other members. It does not vote until their leader has repaired it, which \
-                 needs no command."
+                "\n\
+                 Start the server and the other members. It does not vote until their leader has \
+                 repaired it, which needs no command."
             )?;
         }
         if let Some(advice) = &self.start.advice {

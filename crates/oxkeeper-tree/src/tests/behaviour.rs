@@ -22,6 +22,7 @@ impl Fixture {
             changes: vec![],
         }
     }
+
     fn apply(&mut self, txn: Txn) -> Applied {
         self.zxid += 1;
         let header = TxnHeader {
@@ -40,18 +41,22 @@ impl Fixture {
             &mut self.changes,
         )
     }
+
     fn create(&mut self, path: &str, data: Option<&[u8]>) -> Applied {
         self.apply(create(path, data, open_acl(), false))
     }
+
     fn create_ephemeral(&mut self, path: &str) -> Applied {
         self.apply(create(path, None, open_acl(), true))
     }
+
     fn delete(&mut self, path: &str) -> Applied {
         self.apply(Txn::Delete {
             op: OpCode::Delete,
             path: path.into(),
         })
     }
+
     fn set_data(&mut self, path: &str, data: &str, version: i32) -> Applied {
         let data = Some(Bytes::copy_from_slice(data.as_bytes()));
         self.apply(Txn::SetData {
@@ -61,9 +66,11 @@ impl Fixture {
             version,
         })
     }
+
     fn text(&self, path: &str) -> String {
         String::from_utf8(self.tree.node(path).unwrap().data().unwrap().to_vec()).unwrap()
     }
+
     fn kinds(&self) -> Vec<(ChangeKind, &str)> {
         self.changes
             .iter()
@@ -565,7 +572,8 @@ fn the_digest_of_a_fuzzy_snapshot_is_compared_at_its_own_transaction_and_none_be
 
 #[test]
 fn the_digest_of_a_snapshot_that_is_older_than_its_name_is_ignored() {
-    // Both transactions carry a wrong digest. The snapshot's, also wrong, makes a third mismatch only if it is compared.
+    // Both transactions carry a wrong digest. The snapshot's, also wrong, makes a third mismatch
+    // only if it is compared.
     for (snapshot, mismatches) in [(2, 3), (3, 2)] {
         let (tree, _) = with_awaited(2, 0, snapshot);
         assert_eq!(

@@ -1,5 +1,5 @@
-//! Images: exact at the freeze whatever happens meanwhile, readable in any pieces; fuzzy snapshots of ZooKeeper
-//! converge.
+//! Images: exact at the freeze whatever happens meanwhile, readable in any pieces; fuzzy snapshots
+//! of ZooKeeper converge.
 
 use super::model::{Model, options};
 use super::random::{Op, history, step};
@@ -88,8 +88,8 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
         })
 }
 
-/// Serializes as ZooKeeper does: depth first, each node with the children that it has when its turn comes, while the
-/// transactions go on (`moments` says how many pass before each node).
+/// Serializes as ZooKeeper does: depth first, each node with the children that it has when its turn
+/// comes, while the transactions go on (`moments` says how many pass before each node).
 fn fuzzy_snapshot(states: &[Model], moments: &[usize]) -> Vec<u8> {
     let (mut out, mut moments) = (Vec::new(), moments.iter().cycle());
     let mut w = Writer::new(&mut out);
@@ -243,8 +243,9 @@ proptest! {
         assert!(tree.contains(path::CONFIG) && !tree.has_image(image.id));
     }
 
-    /// Sessions close with the list of their nodes. Without it, as before 3.6, a parent's pzxid may stay behind: the
-    /// snapshot no longer has the node that the session owned (ZOOKEEPER-3145), and no log can tell.
+    /// Sessions close with the list of their nodes. Without it, as before 3.6, a parent's pzxid may
+    /// stay behind: the snapshot no longer has the node that the session owned (ZOOKEEPER-3145),
+    /// and no log can tell.
     #[test]
     fn replay_over_a_fuzzy_snapshot_converges(
         ops in history(false, 50),
@@ -264,7 +265,8 @@ proptest! {
         let start = start.min(ops.len());
         let snapshot = fuzzy_snapshot(&states[start..], &moments);
         let mut loaded = load_in_pieces(&snapshot, 100).tree;
-        // ZooKeeper starts at the snapshot's zxid + 1; starting earlier must not hurt, nor a second time.
+        // ZooKeeper starts at the snapshot's zxid + 1; starting earlier must not hurt, nor a second
+        // time.
         for entry in &entries[start.saturating_sub(earlier)..] {
             loaded.replay(entry);
         }

@@ -1,5 +1,5 @@
-//! A simple model of the tree: a sorted map from path to node, written from the rules alone, with everything recomputed
-//! on demand.
+//! A simple model of the tree: a sorted map from path to node, written from the rules alone, with
+//! everything recomputed on demand.
 
 use crate::*;
 use oxkeeper_proto::jute::Writer;
@@ -166,7 +166,8 @@ impl Model {
         ErrorCode::Ok
     }
 
-    /// Applies a transaction; `creation_order` are the session's ephemerals as a closeSession without paths meets them.
+    /// Applies a transaction; `creation_order` are the session's ephemerals as a closeSession
+    /// without paths meets them.
     pub fn apply(&mut self, entry: &TxnEntry, creation_order: &[String]) -> ErrorCode {
         self.changes.clear();
         let error = self.apply_txn(&entry.header, &entry.txn, creation_order);

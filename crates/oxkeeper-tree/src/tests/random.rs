@@ -99,7 +99,8 @@ fn acl_list(n: u8) -> Vec<Acl> {
     }
 }
 
-/// The transaction that prep would make of a single operation; an error where it cannot be done, unless `raw`.
+/// The transaction that prep would make of a single operation; an error where it cannot be done,
+/// unless `raw`.
 fn prepare(model: &Model, op: &Op, raw: bool) -> Txn {
     let error = |code: ErrorCode| Txn::Error {
         code: code.number(),
@@ -133,7 +134,8 @@ fn prepare(model: &Model, op: &Op, raw: bool) -> Txn {
             {
                 return error(ErrorCode::NoNode);
             }
-            // The model counts quotas after a whole transaction, so a session's end must not delete parts of one.
+            // The model counts quotas after a whole transaction, so a session's end must not delete
+            // parts of one.
             let kind = if is_quota { &1 } else { kind };
             let parent_cversion = parent.map_or(1, |p| p.stat.cversion + 1);
             let (path, data, acl) = (path.clone(), data.clone().map(Bytes::from), acl_list(*acl));
@@ -288,7 +290,8 @@ fn quota_nodes(target: &str) -> [String; 3] {
         .map(|name| format!("/zookeeper/quota{target}{name}"))
 }
 
-/// Each part is prepared on the state that the parts before it leave; one refusal makes all of them errors.
+/// Each part is prepared on the state that the parts before it leave; one refusal makes all of them
+/// errors.
 fn prepare_multi(model: &Model, header: &TxnHeader, ops: &[Op], raw: bool) -> Txn {
     let (mut model, mut txns) = (model.clone(), Vec::new());
     for op in ops {

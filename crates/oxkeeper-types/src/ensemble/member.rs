@@ -1,4 +1,5 @@
-//! One `server.N` line: addresses, role, client address; parsed and written as ZooKeeper's `QuorumServer` does.
+//! One `server.N` line: addresses, role, client address; parsed and written as ZooKeeper's
+//! `QuorumServer` does.
 //!
 //! Names are not resolved: a host is a name as given, or an address in Java's format.
 
@@ -25,8 +26,8 @@ impl fmt::Display for Role {
     }
 }
 
-/// A host and a port. The host is a name as the operator wrote it, or an address in Java's spelling (IPv6 without
-/// shortening), since that is what ends up in the ensemble's text.
+/// A host and a port. The host is a name as the operator wrote it, or an address in Java's spelling
+/// (IPv6 without shortening), since that is what ends up in the ensemble's text.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct HostPort {
     host: String,
@@ -44,28 +45,34 @@ impl HostPort {
             port,
         })
     }
+
     pub fn any(port: u16) -> HostPort {
         HostPort {
             host: HostPort::ANY.to_string(),
             port,
         }
     }
+
     pub fn host(&self) -> &str {
         &self.host
     }
+
     /// 0 means any free port.
     pub fn port(&self) -> u16 {
         self.port
     }
+
     /// Whether it stands for all local addresses.
     pub fn is_any(&self) -> bool {
         self.host == HostPort::ANY || self.host == "0:0:0:0:0:0:0:0"
     }
+
     /// Whether it is a loopback host.
     pub fn is_loopback(&self) -> bool {
         let is_own = |ip: IpAddr| ip.is_loopback();
         self.host == "localhost" || self.host.parse().is_ok_and(is_own)
     }
+
     /// Whether the host is an address rather than a name.
     pub fn is_literal(&self) -> bool {
         self.host.contains(':') || self.host.parse::<Ipv4Addr>().is_ok()
@@ -101,7 +108,8 @@ pub struct Member {
     pub client: Option<HostPort>,
     /// Where it serves clients over TLS (a part that only 3.10 writes).
     pub secure_client: Option<HostPort>,
-    /// `client` comes from this server's own static file: it is used, but is no part of the ensemble's text.
+    /// `client` comes from this server's own static file: it is used, but is no part of the
+    /// ensemble's text.
     pub client_from_static: bool,
 }
 
@@ -129,7 +137,8 @@ impl fmt::Display for MemberError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             MemberError::Shape => f.write_str(
-                "expected host:quorumPort:electionPort[:participant|:observer][;[clientAddress:]clientPort], \
+                "expected \
+                 host:quorumPort:electionPort[:participant|:observer][;[clientAddress:]clientPort], \
                  an IPv6 address in brackets",
             ),
             MemberError::Bracket => f.write_str("'[' opens an IPv6 address; expected ']:port' after it"),
@@ -139,7 +148,8 @@ impl fmt::Display for MemberError {
             MemberError::Roles => f.write_str("the addresses of one server have different roles; give all the same"),
             MemberError::SamePorts => f.write_str("the quorum port and the election port must differ"),
             MemberError::ManyAddresses => {
-                f.write_str("several addresses for one server; set multiAddress.enabled=true to allow that")
+                f.write_str("several addresses for one server; set multiAddress.enabled=true to \
+                             allow that")
             }
         }
     }
@@ -148,7 +158,8 @@ impl fmt::Display for MemberError {
 impl std::error::Error for MemberError {}
 
 impl Member {
-    /// Reads the right-hand side of a `server.N` line (ZooKeeper's `QuorumServer.initializeWithAddressString`).
+    /// Reads the right-hand side of a `server.N` line (ZooKeeper's
+    /// `QuorumServer.initializeWithAddressString`).
     pub fn parse(id: ServerId, text: &str, rules: MemberRules) -> Result<Member, MemberError> {
         let mut parts = text.trim().split(';').map(str::trim);
         let servers = parts.next().unwrap_or_default();
@@ -255,7 +266,8 @@ fn member_address(text: &str) -> Result<(MemberAddress, Option<Role>), MemberErr
     Ok((address, role))
 }
 
-/// Splits at colons, except inside the brackets of an IPv6 address (ZooKeeper's `ConfigUtils.getHostAndPort`).
+/// Splits at colons, except inside the brackets of an IPv6 address (ZooKeeper's
+/// `ConfigUtils.getHostAndPort`).
 fn host_and_rest(text: &str) -> Result<Vec<&str>, MemberError> {
     let Some(inner) = text.strip_prefix('[') else {
         return Ok(text.split(':').collect());
@@ -283,7 +295,8 @@ fn parse_role(text: &str) -> Result<Role, MemberError> {
     }
 }
 
-/// A name as given; an address as `InetSocketAddress.getHostString` shows it, that is, IPv6 in eight plain groups.
+/// A name as given; an address as `InetSocketAddress.getHostString` shows it, that is, IPv6 in
+/// eight plain groups.
 fn normal_host(host: &str) -> Result<String, MemberError> {
     let host = host.trim();
     let bare = host

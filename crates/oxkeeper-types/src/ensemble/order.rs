@@ -1,14 +1,15 @@
 //! The order in which ZooKeeper's hash maps iterate over server ids.
 //!
-//! That order shows in `/zookeeper/config`, which is written from a `HashMap<Long, …>` filled from `Properties`. Ids up
-//! to 15 are ascending. Higher ones wrap, and ids that share a bucket keep the order of the properties, themselves a
-//! hash map of strings. All members of a mixed ensemble must hold the same bytes.
+//! That order shows in `/zookeeper/config`, which is written from a `HashMap<Long, …>` filled from
+//! `Properties`. Ids up to 15 are ascending. Higher ones wrap, and ids that share a bucket keep the
+//! order of the properties, themselves a hash map of strings. All members of a mixed ensemble must
+//! hold the same bytes.
 
 /// `HashMap`'s first table; it doubles when more than three quarters full.
 const TABLE_MIN: usize = 16;
 
-/// `ids` in the order of a Java `HashMap<Long, …>` that was filled from properties named `prefix` + id, of which there
-/// were `properties` with the others.
+/// `ids` in the order of a Java `HashMap<Long, …>` that was filled from properties named `prefix` +
+/// id, of which there were `properties` with the others.
 pub fn of_ids(ids: impl IntoIterator<Item = i64>, prefix: &str, properties: usize) -> Vec<i64> {
     let mut ids: Vec<i64> = ids.into_iter().collect();
     let slots = table_size(ids.len());
@@ -28,7 +29,8 @@ fn table_size(entries: usize) -> usize {
     slots
 }
 
-/// Both `HashMap` and `ConcurrentHashMap` fold the high half into the low half before they take the low bits.
+/// Both `HashMap` and `ConcurrentHashMap` fold the high half into the low half before they take the
+/// low bits.
 fn bucket(hash: u32, slots: usize) -> usize {
     (hash ^ (hash >> 16)) as usize & (slots - 1)
 }

@@ -1,5 +1,5 @@
-//! The text form against what ZooKeeper 3.9.5 prints for the same lines (captured from its `QuorumMaj` and
-//! `QuorumHierarchical`), and the errors of lines that are no members.
+//! The text form against what ZooKeeper 3.9.5 prints for the same lines (captured from its
+//! `QuorumMaj` and `QuorumHierarchical`), and the errors of lines that are no members.
 
 use super::*;
 
@@ -27,13 +27,19 @@ fn the_role_is_always_written_and_addresses_match_javas() {
     check(
         "server.1=127.0.0.1:2888:3888\nserver.2=zk2.example.com:2888:3888:observer;2181\n\
          server.3=[::1]:2888:3888:PARTICIPANT;[::1]:2181\nversion=100000002",
-        "server.1=127.0.0.1:2888:3888:participant\nserver.2=zk2.example.com:2888:3888:observer;0.0.0.0:2181\n\
-         server.3=[0:0:0:0:0:0:0:1]:2888:3888:participant;[0:0:0:0:0:0:0:1]:2181\nversion=100000002",
+        "server.1=127.0.0.1:2888:3888:participant\n\
+         server.2=zk2.example.com:2888:3888:observer;0.0.0.0:2181\n\
+         server.3=[0:0:0:0:0:0:0:1]:2888:3888:participant;[0:0:0:0:0:0:0:1]:2181\n\
+         version=100000002",
     );
     check(
-        "server.1=[fe80::1:0:0:2]:1:2;0.0.0.0:5\nserver.2=[::ffff:10.1.2.3]:1:2\nserver.3=Host-Name_x:1:2;[::]:3",
-        "server.1=[fe80:0:0:0:1:0:0:2]:1:2:participant;0.0.0.0:5\nserver.2=10.1.2.3:1:2:participant\n\
-         server.3=Host-Name_x:1:2:participant;[0:0:0:0:0:0:0:0]:3\nversion=0",
+        "server.1=[fe80::1:0:0:2]:1:2;0.0.0.0:5\n\
+         server.2=[::ffff:10.1.2.3]:1:2\n\
+         server.3=Host-Name_x:1:2;[::]:3",
+        "server.1=[fe80:0:0:0:1:0:0:2]:1:2:participant;0.0.0.0:5\n\
+         server.2=10.1.2.3:1:2:participant\n\
+         server.3=Host-Name_x:1:2:participant;[0:0:0:0:0:0:0:0]:3\n\
+         version=0",
     );
 }
 
@@ -42,8 +48,12 @@ fn large_ids_follow_zookeepers_hash_map_order() {
     check(
         "server.17=a:1:2\nserver.1=b:1:2\nserver.33=c:1:2;10.0.0.1:2181\nserver.16=d:1:2\n\
          server.2=zb:2:3|aa:4:5:observer",
-        "server.16=d:1:2:participant\nserver.33=c:1:2:participant;10.0.0.1:2181\nserver.1=b:1:2:participant\n\
-         server.17=a:1:2:participant\nserver.2=aa:4:5|zb:2:3:observer\nversion=0",
+        "server.16=d:1:2:participant\n\
+         server.33=c:1:2:participant;10.0.0.1:2181\n\
+         server.1=b:1:2:participant\n\
+         server.17=a:1:2:participant\n\
+         server.2=aa:4:5|zb:2:3:observer\n\
+         version=0",
     );
     let ids = [
         100, 101, 102, 200, 201, 116, 132, 148, 216, 255, 3, 19, 35, 51,
@@ -107,7 +117,8 @@ fn a_secure_client_part_is_kept() {
 
 #[test]
 fn invalid_member_lines_name_the_expected_form() {
-    let shape = "expected host:quorumPort:electionPort[:participant|:observer][;[clientAddress:]clientPort], \
+    let shape = "expected \
+                 host:quorumPort:electionPort[:participant|:observer][;[clientAddress:]clientPort], \
                  an IPv6 address in brackets";
     assert_eq!(refused("server.1=a:1"), format!("server.1=a:1: {shape}"));
     assert_eq!(refused("server.1="), format!("server.1=: {shape}"));
@@ -141,7 +152,8 @@ fn invalid_member_lines_name_the_expected_form() {
     );
     assert_eq!(
         refused("server.1=a:1:2:observer|b:1:2:participant"),
-        "server.1=a:1:2:observer|b:1:2:participant: the addresses of one server have different roles; give all the same"
+        "server.1=a:1:2:observer|b:1:2:participant: the addresses of one server have different \
+         roles; give all the same"
     );
     assert_eq!(
         refused("server.x=a:1:2"),
@@ -151,7 +163,8 @@ fn invalid_member_lines_name_the_expected_form() {
         Ensemble::from_text("server.1=a:1:2|b:1:2", MemberRules::default())
             .unwrap_err()
             .to_string(),
-        "server.1=a:1:2|b:1:2: several addresses for one server; set multiAddress.enabled=true to allow that"
+        "server.1=a:1:2|b:1:2: several addresses for one server; set multiAddress.enabled=true to \
+         allow that"
     );
 }
 
@@ -159,7 +172,8 @@ fn invalid_member_lines_name_the_expected_form() {
 fn groups_that_do_not_fit_the_voters_are_refused() {
     assert_eq!(
         refused("server.1=a:1:2\nserver.2=b:1:2\ngroup.1=1"),
-        "server.2 is in no group: with group.N or weight.N lines, every voter stands in exactly one group.N line"
+        "server.2 is in no group: with group.N or weight.N lines, every voter stands in exactly \
+         one group.N line"
     );
     assert_eq!(
         refused("server.1=a:1:2\ngroup.1=1\ngroup.2=1"),

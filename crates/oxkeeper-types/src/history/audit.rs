@@ -32,7 +32,8 @@ pub struct Digests<'a> {
     pub has_mismatch: bool,
 }
 
-/// Only a quorum without this server can take its vote away, so a false alarm cannot take down a majority.
+/// Only a quorum without this server can take its vote away, so a false alarm cannot take down a
+/// majority.
 pub fn audit(digests: &Digests, is_quorum: impl Fn(&BTreeSet<ServerId>) -> bool) -> Audit {
     let Digests {
         me,
@@ -70,7 +71,8 @@ pub fn audit(digests: &Digests, is_quorum: impl Fn(&BTreeSet<ServerId>) -> bool)
         _ if is_quorum(&allies) => Audit::Passed,
         _ if !is_complete => Audit::Pending,
         Some(leader) if dissenters.contains(leader) => Audit::DiffersFromLeader,
-        // ZooKeeper sometimes puts a wrong digest into a transaction. Then all its followers agree with each other.
+        // ZooKeeper sometimes puts a wrong digest into a transaction. Then all its followers agree
+        // with each other.
         Some(leader)
             if silent.contains(leader)
                 && *has_mismatch

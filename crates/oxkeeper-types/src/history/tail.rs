@@ -21,7 +21,8 @@ pub enum Tail {
     Expendable,
     /// The transactions after this zxid may have been committed.
     After(Zxid),
-    /// Likewise, and the leader may have other transactions under the same zxids, so only a snapshot can synchronise them.
+    /// Likewise, and the leader may have other transactions under the same zxids, so only a
+    /// snapshot can synchronise them.
     Conflicting(Zxid),
 }
 
@@ -72,9 +73,11 @@ pub fn tail(own: &[Term], last: Zxid, leader: &[Term]) -> Tail {
     }
 }
 
-/// Whether the terms that only the learner and only the leader have prove that the learner's tail was never committed.
+/// Whether the terms that only the learner and only the leader have prove that the learner's tail
+/// was never committed.
 ///
-/// A failover proves it only up to its own epoch: its candidate may have failed, and a later leader committed the tail.
+/// A failover proves it only up to its own epoch: its candidate may have failed, and a later leader
+/// committed the tail.
 fn is_abandoned(own: &[Term], leader: &[Term]) -> bool {
     let own_epoch = own.last().map(|term| term.epoch);
     let Some(first_later) = leader.iter().position(|term| Some(term.epoch) > own_epoch) else {

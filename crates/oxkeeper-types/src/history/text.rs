@@ -48,12 +48,14 @@ pub fn pending_decision(chosen_at: Option<Millis>, config: &str) -> String {
         .unwrap_or_default();
 
     format!(
-        "a decision to keep this server's history is pending{since}. Once a quorum runs, all members may lose the writes \
-         that this server does not have. To withdraw it and copy their data instead, run `oxkeeper resolve --discard {config}`"
+        "a decision to keep this server's history is pending{since}. Once a quorum runs, all \
+         members may lose the writes that this server does not have. To withdraw it and copy \
+         their data instead, run `oxkeeper resolve --discard {config}`"
     )
 }
 
-/// A wall-clock time in RFC 3339. Date libraries read the clock and the time zone, so pure crates use none.
+/// A wall-clock time in RFC 3339. Date libraries read the clock and the time zone, so pure crates
+/// use none.
 pub fn utc(time: Millis) -> String {
     const DAYS_PER_400_YEARS: i64 = 146_097;
     const SECONDS_PER_DAY: i64 = 86_400;

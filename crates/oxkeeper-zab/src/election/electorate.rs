@@ -1,5 +1,5 @@
-//! The active and the last seen membership as elections use them, and the handling of memberships in notifications (EL051
-//! to EL053).
+//! The active and the last seen membership as elections use them, and the handling of memberships
+//! in notifications (EL051 to EL053).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +27,8 @@ pub(super) struct Electorate {
     /// The text of `active`, which goes out with every notification (EL030).
     text: String,
     quorums: Arc<Quorums>,
-    /// Voters of the active and of the last seen configuration, whatever its version: only they vote and are voted for.
+    /// Voters of the active and of the last seen configuration, whatever its version: only they
+    /// vote and are voted for.
     voters: BTreeSet<ServerId>,
 }
 
@@ -51,11 +52,13 @@ impl Electorate {
             options.outdated_before,
         )
     }
+
     pub(super) fn reconfigure(&mut self, active: Ensemble, last_seen: Option<Ensemble>) {
         let previous = self.quorums.clone();
         *self = Electorate::of(self.me, active, last_seen, self.outdated_before);
         self.quorums_mut().inherit_oracle(&previous);
     }
+
     fn of(
         me: ServerId,
         active: Ensemble,
@@ -83,18 +86,23 @@ impl Electorate {
     pub(super) fn me(&self) -> ServerId {
         self.me
     }
+
     pub(super) fn active(&self) -> &Ensemble {
         &self.active
     }
+
     pub(super) fn last_seen(&self) -> Option<&Ensemble> {
         self.last_seen.as_ref()
     }
+
     pub(super) fn text(&self) -> &str {
         &self.text
     }
+
     pub(super) fn quorums(&self) -> &Arc<Quorums> {
         &self.quorums
     }
+
     pub(super) fn quorums_mut(&mut self) -> &mut Quorums {
         Arc::make_mut(&mut self.quorums)
     }
@@ -109,7 +117,8 @@ impl Electorate {
         self.active.voters().any(|member| member.id == self.me)
     }
 
-    /// Whether this server is an observer. One outside the membership follows without a vote instead.
+    /// Whether this server is an observer. One outside the membership follows without a vote
+    /// instead.
     pub(super) fn i_observe(&self) -> bool {
         self.active
             .member(self.me)
@@ -124,7 +133,8 @@ impl Electorate {
             .filter(|voter| *voter != self.me)
     }
 
-    /// Whether `vote` should replace `current` (EL037). A candidate without weight never wins, and loses to any other.
+    /// Whether `vote` should replace `current` (EL037). A candidate without weight never wins, and
+    /// loses to any other.
     pub(super) fn prefers(&self, vote: &Vote, current: &Vote) -> bool {
         if self.quorums.weight(vote.leader) == Weight(0) {
             return false;
@@ -134,8 +144,9 @@ impl Electorate {
         current_cannot_win || vote.is_above(current)
     }
 
-    /// Whether a response is useful to the sender of `n`: it carries a vote or a newer membership. A LOOKING server
-    /// responds to a non-voter without adopting its round, so responding again would loop.
+    /// Whether a response is useful to the sender of `n`: it carries a vote or a newer membership.
+    /// A LOOKING server responds to a non-voter without adopting its round, so responding again
+    /// would loop.
     pub(super) fn is_heard(&self, n: &Notification) -> bool {
         let theirs = || {
             n.config
@@ -146,7 +157,8 @@ impl Electorate {
             || self.active.version() > theirs().map_or(Zxid::ZERO, |list| list.version())
     }
 
-    /// Adopts a newer membership, as ZooKeeper's `WorkerReceiver` and `QuorumPeer.processReconfig` do.
+    /// Adopts a newer membership, as ZooKeeper's `WorkerReceiver` and `QuorumPeer.processReconfig`
+    /// do.
     pub(super) fn learn(&mut self, text: &str) -> News {
         if text == self.text {
             return News::Nothing;

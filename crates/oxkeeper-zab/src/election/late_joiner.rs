@@ -1,5 +1,6 @@
-//! Finds an existing leader from the notifications of FOLLOWING and LEADING servers, in our round (EL048) or another
-//! (EL049). The leader itself must confirm its role (EL050). This is ZooKeeper's `receivedFollowingNotification`.
+//! Finds an existing leader from the notifications of FOLLOWING and LEADING servers, in our round
+//! (EL048) or another (EL049). The leader itself must confirm its role (EL050). This is ZooKeeper's
+//! `receivedFollowingNotification`.
 
 use oxkeeper_proto::election::Notification;
 use oxkeeper_types::ServerId;
@@ -17,7 +18,8 @@ pub(super) struct Found {
     pub supporters: AckSet,
 }
 
-/// Handles a notification from a settled server. `round` and `in_round` are this server's round and its ballots.
+/// Handles a notification from a settled server. `round` and `in_round` are this server's round and
+/// its ballots.
 pub(super) fn on_settled(
     electorate: &Electorate,
     round: i64,
@@ -33,7 +35,8 @@ pub(super) fn on_settled(
         supporters,
     };
     if n.round == round {
-        // ZooKeeper drops the version here, so the epochs of one round's settled ballots are not compared.
+        // ZooKeeper drops the version here, so the epochs of one round's settled ballots are not
+        // compared.
         in_round.cast(
             from,
             Ballot {
@@ -49,8 +52,9 @@ pub(super) fn on_settled(
     established(electorate, round, settled, &ballot).map(found)
 }
 
-/// The supporting quorum, if the leader has confirmed its role or is this server in the same round. For another leader, a
-/// quorum of either membership suffices: the proposed one may never have committed, and its members may be absent.
+/// The supporting quorum, if the leader has confirmed its role or is this server in the same round.
+/// For another leader, a quorum of either membership suffices: the proposed one may never have
+/// committed, and its members may be absent.
 fn established(
     electorate: &Electorate,
     round: i64,

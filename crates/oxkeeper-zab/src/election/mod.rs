@@ -1,19 +1,22 @@
-//! Fast leader election (ZooKeeper's `FastLeaderElection`). It only nominates a leader; discovery provides safety. The I/O
-//! layer queues, resends and drops the notifications.
+//! Fast leader election (ZooKeeper's `FastLeaderElection`). It only nominates a leader; discovery
+//! provides safety. The I/O layer queues, resends and drops the notifications.
 //!
-//! Owns the round, the vote, and the answers that others need while this server is not looking. Must not know connections
-//! (the I/O layer keeps, repeats and drops messages), epochs beyond the one in the vote, or what a leader does once elected.
-//! Before it: recovery, or a role that failed. After it: discovery.
+//! Owns the round, the vote, and the answers that others need while this server is not looking.
+//! Must not know connections (the I/O layer keeps, repeats and drops messages), epochs beyond the
+//! one in the vote, or what a leader does once elected. Before it: recovery, or a role that failed.
+//! After it: discovery.
 //!
 //! A LOOKING server takes these steps, each of which may repeat:
 //!
 //! 1. [`Election::look`]: the next round; propose ourselves, notify every voter.
-//! 2. A better vote of the same round is adopted and broadcast. A later round is joined; an earlier one gets a response.
+//! 2. A better vote of the same round is adopted and broadcast. A later round is joined; an earlier
+//!    one gets a response.
 //! 3. A quorum votes as we do: wait for something better, see [`patience`].
 //! 4. Alternatively, a quorum follows a server that reports LEADING, see [`late_joiner`].
 //!
-//! A server counts its own vote directly instead of sending it to itself. During step 3, ZooKeeper discards everything but
-//! a better vote; this implementation also counts votes of the same round and accepts an established leader.
+//! A server counts its own vote directly instead of sending it to itself. During step 3, ZooKeeper
+//! discards everything but a better vote; this implementation also counts votes of the same round
+//! and accepts an established leader.
 
 mod electorate;
 mod late_joiner;
@@ -47,6 +50,7 @@ use vote::Ballot;
 
 /// The notification format that includes the membership.
 const FORMAT: i32 = 2;
+
 /// Rounds count up from 1, so a higher one is bogus. Rejecting it prevents overflow.
 const ROUND_MAX: i64 = 1 << 62;
 
@@ -63,14 +67,16 @@ pub struct Election {
     outages: Outages,
     /// Votes for these candidates are ignored.
     excluded: BTreeSet<ServerId>,
-    /// The logical clock: the current round, or the one that elected the leader. 0 before the first.
+    /// The logical clock: the current round, or the one that elected the leader. 0 before the
+    /// first.
     round: i64,
     phase: Phase,
 }
 
 #[derive(Clone, Debug)]
 enum Phase {
-    /// From the start or [`Election::leave`] until [`Election::look`]. Notifications get no response.
+    /// From the start or [`Election::leave`] until [`Election::look`]. Notifications get no
+    /// response.
     Idle,
     Looking(Looking),
     Settled(Settled),
@@ -129,8 +135,9 @@ impl Election {
         }
     }
 
-    /// Starts a round (EL034) and notifies every voter. A voter proposes itself, and others [`Vote::NOBODY`] (EL035). A
-    /// sole voter's decision is due at once; see [`Election::next_deadline`].
+    /// Starts a round (EL034) and notifies every voter. A voter proposes itself, and others
+    /// [`Vote::NOBODY`] (EL035). A sole voter's decision is due at once; see
+    /// [`Election::next_deadline`].
     pub fn look(
         &mut self,
         now: Millis,
@@ -146,7 +153,8 @@ impl Election {
         self.start_round(now, own, out);
     }
 
-    /// As [`Election::look`], for a server that must not be counted. It only searches for an existing leader.
+    /// As [`Election::look`], for a server that must not be counted. It only searches for an
+    /// existing leader.
     pub fn look_without_vote(&mut self, now: Millis, out: &mut Vec<Output>) {
         self.start_round(now, Vote::ABSTAIN, out);
     }
@@ -176,7 +184,8 @@ impl Election {
         self.outages.is_lost(voter)
     }
 
-    /// A role begins. Voters that were unreachable may have returned unnoticed, so each gets another redial.
+    /// A role begins. Voters that were unreachable may have returned unnoticed, so each gets
+    /// another redial.
     pub(crate) fn reset_outages(&mut self, now: Millis) {
         self.outages = Outages::default();
 
@@ -200,13 +209,14 @@ impl Election {
         self.ask(|voter| due.contains(&voter), out);
     }
 
-    /// The role has ended, but the next round must wait for a history replacement or an observer's pause. Until then this
-    /// server reports neither the old leader nor a candidate.
+    /// The role has ended, but the next round must wait for a history replacement or an observer's
+    /// pause. Until then this server reports neither the old leader nor a candidate.
     pub fn leave(&mut self) {
         self.phase = Phase::Idle;
     }
 
-    /// Handles a notification. A settled server only responds, to LOOKING voters (EL046) and non-voters (EL047).
+    /// Handles a notification. A settled server only responds, to LOOKING voters (EL046) and
+    /// non-voters (EL047).
     pub fn on_notification(
         &mut self,
         now: Millis,
@@ -215,7 +225,8 @@ impl Election {
         out: &mut Vec<Output>,
     ) -> Option<Elected> {
         if from == self.electorate.me() || n.round > ROUND_MAX || n.peer_epoch > EPOCH_MAX {
-            // An impostor or an impossible value. A bogus round would spread to every LOOKING server.
+            // An impostor or an impossible value. A bogus round would spread to every LOOKING
+            // server.
             return None;
         }
         self.outages.on_notification(from);
@@ -232,8 +243,8 @@ impl Election {
         match &mut self.phase {
             Phase::Idle => None,
             Phase::Settled(settled) => {
-                // A LOOKING vote supports this outcome only in the same round. Settled servers keep the round in which they
-                // found their leader.
+                // A LOOKING vote supports this outcome only in the same round. Settled servers keep
+                // the round in which they found their leader.
                 let is_of_round = n.round == self.round || n.state != PeerState::Looking;
                 if n.leader == settled.vote.leader && is_of_round {
                     settled.supporters.insert(from);
@@ -281,8 +292,8 @@ impl Election {
         }
     }
 
-    /// The connection to `peer` came up or went down. This can only end a wait early; the I/O layer resends our last
-    /// notification on a new connection.
+    /// The connection to `peer` came up or went down. This can only end a wait early; the I/O layer
+    /// resends our last notification on a new connection.
     pub fn on_link(
         &mut self,
         now: Millis,
@@ -325,8 +336,8 @@ impl Election {
         }
     }
 
-    /// Probes the selected voters. Settled ones respond with their leader, and LOOKING ones do not count the probe as a
-    /// vote.
+    /// Probes the selected voters. Settled ones respond with their leader, and LOOKING ones do not
+    /// count the probe as a vote.
     pub fn ask(&self, whom: impl Fn(ServerId) -> bool, out: &mut Vec<Output>) {
         for to in self.electorate.others().filter(|voter| whom(*voter)) {
             out.push(Output::Ask {
@@ -345,8 +356,8 @@ impl Election {
         settled.state = state;
     }
 
-    /// Puts the established epoch into the vote, so that late joiners get matching responses (EL055, ZooKeeper's
-    /// `updateElectionVote`, ZOOKEEPER-1732).
+    /// Puts the established epoch into the vote, so that late joiners get matching responses
+    /// (EL055, ZooKeeper's `updateElectionVote`, ZOOKEEPER-1732).
     pub fn set_peer_epoch(&mut self, epoch: Epoch) {
         let Phase::Settled(settled) = &mut self.phase else {
             panic!("no leader is elected for epoch {epoch:?}")
@@ -354,8 +365,8 @@ impl Election {
         settled.vote.peer_epoch = epoch;
     }
 
-    /// Settles on a designated leader without a round (ZooKeeper's `QuorumPeer.updateVote`). All voters count as supporters
-    /// until they notify otherwise.
+    /// Settles on a designated leader without a round (ZooKeeper's `QuorumPeer.updateVote`). All
+    /// voters count as supporters until they notify otherwise.
     pub fn appoint(
         &mut self,
         leader: ServerId,
@@ -462,7 +473,8 @@ impl Election {
         } else {
             Vote::NOBODY
         };
-        // No server joins the round of a supporter's empty vote, but all respond to one from an earlier round.
+        // No server joins the round of a supporter's empty vote, but all respond to one from an
+        // earlier round.
         let next = self
             .round
             .checked_add(1)
@@ -489,7 +501,8 @@ impl Election {
         };
         looking.proposal = vote;
         looking.patience.stop();
-        // A server with an untrusted database (EL036) and an observer (EL035) do not count their own vote.
+        // A server with an untrusted database (EL036) and an observer (EL035) do not count their
+        // own vote.
         if vote.zxid != Zxid::NONE
             && vote != Vote::NOBODY
             && self.electorate.is_voter(self.electorate.me())
@@ -512,7 +525,8 @@ impl Election {
         let Phase::Looking(looking) = &mut self.phase else {
             unreachable!("only called while looking")
         };
-        // It has left the leader that it reported before, and must not complete that leader's quorum.
+        // It has left the leader that it reported before, and must not complete that leader's
+        // quorum.
         looking.settled.withdraw(from);
         if looking.initial.zxid == Zxid::NONE {
             return None;
@@ -522,8 +536,9 @@ impl Election {
         if n.round < self.round
             || (n.round > self.round && looking.patience.until().is_some() && !better)
         {
-            // Ignore an older round, and during the finalize wait also a newer one without a better vote. Its sender will
-            // find the leader as a late joiner; joining its round would abandon the quorum that is about to decide.
+            // Ignore an older round, and during the finalize wait also a newer one without a better
+            // vote. Its sender will find the leader as a late joiner; joining its round would
+            // abandon the quorum that is about to decide.
             return None;
         }
         if n.round > self.round {
@@ -540,9 +555,9 @@ impl Election {
         } else if better {
             self.propose(vote, out);
         } else if self.electorate.prefers(&looking.proposal, &vote) {
-            // The sender may have missed our vote while it was still following. Respond at once instead of with ZooKeeper's
-            // next resend, 200 ms later. Only a strictly worse vote gets a response, so the exchange ends, even between two
-            // candidates without weight.
+            // The sender may have missed our vote while it was still following. Respond at once
+            // instead of with ZooKeeper's next resend, 200 ms later. Only a strictly worse vote
+            // gets a response, so the exchange ends, even between two candidates without weight.
             let proposal = looking.proposal;
             self.send(from, PeerState::Looking, proposal, out);
         }
@@ -690,7 +705,8 @@ impl Election {
     }
 
     fn notification(&self, state: PeerState, mut vote: Vote) -> Notification {
-        // With `group.N`, ZooKeeper's finalize wait throws on a voter's notification for an unknown server.
+        // With `group.N`, ZooKeeper's finalize wait throws on a voter's notification for an unknown
+        // server.
         if vote == Vote::ABSTAIN && self.electorate.i_vote() {
             vote.leader = self.electorate.me();
         }

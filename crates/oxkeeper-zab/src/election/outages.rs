@@ -1,8 +1,9 @@
 //! Tells a voter that has died from one that is replacing its election connection.
 //!
-//! A closed connection proves nothing: ZooKeeper closes a working one whenever a server with a smaller ID dials it. For the
-//! same reason, an immediate redial could destroy the replacement. So a voter first gets time to reconnect, is then
-//! redialled, and counts as lost only if that fails. A slow dial is left to its own timeout.
+//! A closed connection proves nothing: ZooKeeper closes a working one whenever a server with a
+//! smaller ID dials it. For the same reason, an immediate redial could destroy the replacement. So
+//! a voter first gets time to reconnect, is then redialled, and counts as lost only if that fails.
+//! A slow dial is left to its own timeout.
 
 use std::collections::BTreeMap;
 

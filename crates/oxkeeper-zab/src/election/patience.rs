@@ -1,5 +1,5 @@
-//! The finalize wait (ZooKeeper's `finalizeWait`, EL041): a quorum of equal votes waits for a better one, unless every
-//! other voter has voted in this round or is unreachable.
+//! The finalize wait (ZooKeeper's `finalizeWait`, EL041): a quorum of equal votes waits for a
+//! better one, unless every other voter has voted in this round or is unreachable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,9 +23,11 @@ impl Links {
     pub(super) fn set(&mut self, peer: ServerId, up: bool) {
         self.up.insert(peer, up);
     }
+
     pub(super) fn is_up(&self, peer: ServerId) -> bool {
         self.up.get(&peer) == Some(&true)
     }
+
     pub(super) fn is_down(&self, peer: ServerId) -> bool {
         self.up.get(&peer) == Some(&false)
     }
@@ -55,8 +57,8 @@ impl FinalizeWait {
         self.until = None;
     }
 
-    /// Whether no better vote can arrive, because each of `others` has voted or is unreachable. An unreachable candidate
-    /// gets the full wait to return.
+    /// Whether no better vote can arrive, because each of `others` has voted or is unreachable. An
+    /// unreachable candidate gets the full wait to return.
     pub(super) fn can_end_early(
         &self,
         candidate: ServerId,

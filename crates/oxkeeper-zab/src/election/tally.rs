@@ -1,4 +1,5 @@
-//! The last ballot of each voter: `recvset` or `outofelection` in ZooKeeper's `FastLeaderElection.lookForLeader`.
+//! The last ballot of each voter: `recvset` or `outofelection` in ZooKeeper's
+//! `FastLeaderElection.lookForLeader`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,8 +39,8 @@ impl Tally {
         supporters
     }
 
-    /// Whether `leader` itself has reported LEADING. Otherwise its followers' memory could keep electing a crashed leader
-    /// (ZooKeeper's `checkLeader`, EL050).
+    /// Whether `leader` itself has reported LEADING. Otherwise its followers' memory could keep
+    /// electing a crashed leader (ZooKeeper's `checkLeader`, EL050).
     pub(super) fn reports_leading(&self, leader: ServerId) -> bool {
         self.ballots
             .get(&leader)

@@ -1,4 +1,5 @@
-//! Votes, their order and their equality (ZooKeeper's `FastLeaderElection.totalOrderPredicate` and `Vote.equals`).
+//! Votes, their order and their equality (ZooKeeper's `FastLeaderElection.totalOrderPredicate` and
+//! `Vote.equals`).
 
 use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_types::{Epoch, ServerId, Zxid};
@@ -14,15 +15,16 @@ pub struct Vote {
 }
 
 impl Vote {
-    /// The vote of a server that cannot be elected (EL035). It is below every other and names no member.
+    /// The vote of a server that cannot be elected (EL035). It is below every other and names no
+    /// member.
     pub const NOBODY: Vote = Vote {
         leader: ServerId(i64::MIN),
         zxid: Zxid(i64::MIN),
         peer_epoch: Epoch(i64::MIN),
     };
 
-    /// [`Vote::NOBODY`] with the zxid of a server that abstains (EL036). ZooKeeper does not count it, and responds if it
-    /// has a leader.
+    /// [`Vote::NOBODY`] with the zxid of a server that abstains (EL036). ZooKeeper does not count
+    /// it, and responds if it has a leader.
     pub(super) const ABSTAIN: Vote = Vote {
         zxid: Zxid::NONE,
         ..Vote::NOBODY
@@ -74,9 +76,9 @@ impl Ballot {
 
     /// Whether both are counted together (ZooKeeper's `Vote.equals`).
     ///
-    /// Between settled servers, zxid and round are ignored, because they differ even in a stable ensemble (ZOOKEEPER-1805,
-    /// EL054). Format version 0 does not update the vote's epoch (ZOOKEEPER-1732), so that is ignored between it and a
-    /// later version.
+    /// Between settled servers, zxid and round are ignored, because they differ even in a stable
+    /// ensemble (ZOOKEEPER-1805, EL054). Format version 0 does not update the vote's epoch
+    /// (ZOOKEEPER-1732), so that is ignored between it and a later version.
     pub(super) fn agrees_with(&self, other: &Ballot) -> bool {
         if self.state == PeerState::Looking || other.state == PeerState::Looking {
             return self.vote == other.vote && self.round == other.round;

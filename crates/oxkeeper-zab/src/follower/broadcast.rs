@@ -1,4 +1,5 @@
-//! Phase 3 on a follower: logs each PROPOSAL, sends ACK once it is durable, and delivers it on COMMIT.
+//! Phase 3 on a follower: logs each PROPOSAL, sends ACK once it is durable, and delivers it on
+//! COMMIT.
 
 use std::collections::VecDeque;
 
@@ -18,7 +19,8 @@ pub(super) struct Broadcast {
     epoch: Epoch,
     /// The ACK of NEWLEADER covers transactions up to this zxid.
     acked_by_newleader: Zxid,
-    /// Uncommitted proposals, oldest first. Invariant: they are above `core.committed` and end at the last logged zxid.
+    /// Uncommitted proposals, oldest first. Invariant: they are above `core.committed` and end at
+    /// the last logged zxid.
     pending: VecDeque<Zxid>,
 }
 
@@ -52,6 +54,7 @@ impl Broadcast {
     pub fn link(&self) -> LinkId {
         self.link
     }
+
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }

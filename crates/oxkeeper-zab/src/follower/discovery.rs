@@ -1,12 +1,14 @@
 //! Phase 1 on a learner: FOLLOWERINFO (CEPOCH), LEADERINFO (NEWEPOCH) and ACKEPOCH (ACK-E).
 //!
-//! Invariant: a learner never follows an epoch below its accepted one, and promises each epoch at most once.
+//! Invariant: a learner never follows an epoch below its accepted one, and promises each epoch at
+//! most once.
 //!
-//! If a leader fails while a learner installs its snapshot, the next one may request a truncation to a point inside
-//! that snapshot. Falling back to an older snapshot would drop acknowledged writes, so the learner changes nothing and
-//! reports zxid -1 in its next ACKEPOCH, which makes any leader send SNAP. The quorum may need this learner, so it
-//! appends its real last zxid (`kept`), by which an Oxkeeper leader compares and counts it. A -1 without `kept` is
-//! never counted, because the sender may have lost data. ZooKeeper ignores the field and waits for another voter.
+//! If a leader fails while a learner installs its snapshot, the next one may request a truncation
+//! to a point inside that snapshot. Falling back to an older snapshot would drop acknowledged
+//! writes, so the learner changes nothing and reports zxid -1 in its next ACKEPOCH, which makes any
+//! leader send SNAP. The quorum may need this learner, so it appends its real last zxid (`kept`),
+//! by which an Oxkeeper leader compares and counts it. A -1 without `kept` is never counted,
+//! because the sender may have lost data. ZooKeeper ignores the field and waits for another voter.
 
 use oxkeeper_proto::quorum::{AckEpoch, LEARNER_PROTOCOL, LearnerInfo, Packet};
 use oxkeeper_types::Epoch;
@@ -59,12 +61,13 @@ impl Discovery {
     pub fn link(&self) -> LinkId {
         self.link
     }
+
     pub fn epoch(&self) -> Option<Epoch> {
         self.response.as_ref().map(|response| response.epoch)
     }
 
-    /// Handles LEADERINFO (QP035). A repeated promise carries epoch -1, so that two leaders cannot both count it. So does
-    /// that of a degraded server.
+    /// Handles LEADERINFO (QP035). A repeated promise carries epoch -1, so that two leaders cannot
+    /// both count it. So does that of a degraded server.
     pub fn on_packet(
         &mut self,
         core: &mut Core,

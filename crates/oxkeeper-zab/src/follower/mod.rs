@@ -1,7 +1,8 @@
 //! The learner role, from dialling the leader until the link is lost.
 //!
-//! Each phase is a struct with the state that is valid in it. Observers share discovery and synchronisation, and then use
-//! [`crate::observer`] instead of [`broadcast`]. Any error ends the role and starts an election (QP045).
+//! Each phase is a struct with the state that is valid in it. Observers share discovery and
+//! synchronisation, and then use [`crate::observer`] instead of [`broadcast`]. Any error ends the
+//! role and starts an election (QP045).
 
 mod broadcast;
 mod discovery;
@@ -48,8 +49,9 @@ pub(crate) struct Follower {
 
 /// Lets the client that requested a reconfiguration get its response before the role ends.
 const RESPONSE_TIME: Millis = Millis(1);
-/// Lets the next leader learn of its role before its learners connect. Otherwise it closes their connections, and they hold
-/// an election.
+
+/// Lets the next leader learn of its role before its learners connect. Otherwise it closes their
+/// connections, and they hold an election.
 const SUCCESSION_TIME: Millis = Millis(20);
 
 /// A pending change of role after a reconfiguration.
@@ -105,14 +107,17 @@ impl Follower {
     pub fn leader(&self) -> ServerId {
         self.leader
     }
+
     pub fn source(&self) -> ServerId {
         self.source
     }
-    /// ⟨epoch, 0⟩ after a SNAP, to be reported until the first proposal. After a DIFF, a learner reports its last
-    /// transaction instead (OB016, ZooKeeper's `Learner.syncWithLeader`).
+
+    /// ⟨epoch, 0⟩ after a SNAP, to be reported until the first proposal. After a DIFF, a learner
+    /// reports its last transaction instead (OB016, ZooKeeper's `Learner.syncWithLeader`).
     pub fn epoch_began(&self) -> Option<Zxid> {
         self.epoch_began
     }
+
     pub fn link(&self) -> Option<LinkId> {
         match &self.phase {
             Phase::Dialling => None,
@@ -122,6 +127,7 @@ impl Follower {
             Phase::Inform(inform) => Some(inform.link()),
         }
     }
+
     pub fn epoch(&self) -> Option<Epoch> {
         match &self.phase {
             Phase::Dialling => None,
@@ -131,15 +137,19 @@ impl Follower {
             Phase::Inform(inform) => Some(inform.epoch()),
         }
     }
+
     pub fn serves(&self) -> bool {
         matches!(self.phase, Phase::Broadcast(_) | Phase::Inform(_))
     }
+
     pub fn serves_as_observer(&self) -> bool {
         matches!(self.phase, Phase::Inform(_))
     }
+
     pub fn is_switching(&self) -> bool {
         self.switch.is_some()
     }
+
     pub fn standing(&self) -> report::Standing {
         let phase = match self.phase {
             Phase::Dialling | Phase::Discovery(_) => report::Phase::Discovery,
@@ -345,8 +355,8 @@ impl Follower {
         }
     }
 
-    /// When the leader times out (QP006, QP098). `None` while a snapshot is received, which the I/O layer monitors, or
-    /// installed.
+    /// When the leader times out (QP006, QP098). `None` while a snapshot is received, which the I/O
+    /// layer monitors, or installed.
     pub fn silent_at(&self, core: &Core) -> Option<Millis> {
         match &self.phase {
             Phase::Dialling | Phase::Discovery(_) => Some(self.heard + core.init_time()),
@@ -435,14 +445,15 @@ impl Follower {
 
 pub(crate) use sync::Synced as SyncedHistory;
 
-/// Whether a proposal is a failed write that reuses a zxid. ZooKeeper 3.9.0 to 3.9.6 propose a malformed request under the
-/// previous zxid, or ⟨e, 0⟩. It changes nothing and is skipped. It must not be acknowledged, because the leader would count
-/// the ACK for the earlier transaction.
+/// Whether a proposal is a failed write that reuses a zxid. ZooKeeper 3.9.0 to 3.9.6 propose a
+/// malformed request under the previous zxid, or ⟨e, 0⟩. It changes nothing and is skipped. It must
+/// not be acknowledged, because the leader would count the ACK for the earlier transaction.
 pub(crate) fn repeats_zxid(zxid: Zxid, txn: &[u8], last: Zxid) -> bool {
     is_refusal(txn) && (zxid == last || (zxid.counter() == 0 && zxid > last))
 }
 
-/// A proposal must directly follow the last one, and must not be from a later epoch than the leader's.
+/// A proposal must directly follow the last one, and must not be from a later epoch than the
+/// leader's.
 pub(crate) fn check_follows(zxid: Zxid, last: Zxid, epoch: Epoch) -> Result<(), Misbehaved> {
     if !zxid.follows(last) || zxid.counter() == 0 {
         return Err(Misbehaved::Gap { last, got: zxid });

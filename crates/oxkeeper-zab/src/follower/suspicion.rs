@@ -1,12 +1,14 @@
 //! Leader suspicion: learners probe the voters about a silent leader well before `syncLimit`.
 //!
-//! A leader that has lost a quorum can commit nothing, so its learners leave it at once. While a quorum still follows it,
-//! they wait for `syncLimit`.
+//! A leader that has lost a quorum can commit nothing, so its learners leave it at once. While a
+//! quorum still follows it, they wait for `syncLimit`.
 //!
-//! A probe is a LOOKING notification without a vote. ZooKeeper servers respond to probes but send none.
+//! A probe is a LOOKING notification without a vote. ZooKeeper servers respond to probes but send
+//! none.
 //!
-//! No voter leaves early while a ZooKeeper server is in an election. That server could win it, and would expire the sessions
-//! of the old leader's clients sooner than after an election at `syncLimit`.
+//! No voter leaves early while a ZooKeeper server is in an election. That server could win it, and
+//! would expire the sessions of the old leader's clients sooner than after an election at
+//! `syncLimit`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,8 +16,8 @@ use oxkeeper_types::{Millis, ServerId};
 
 use crate::core::Core;
 
-/// A voter that probes still responds that it follows the leader. Its probe outranks such a response for this long, because
-/// followers probe at almost the same time.
+/// A voter that probes still responds that it follows the leader. Its probe outranks such a
+/// response for this long, because followers probe at almost the same time.
 const PROBE_OUTRANKS: Millis = Millis(250);
 
 #[derive(Clone, Debug, Default)]
@@ -50,8 +52,8 @@ impl Suspicion {
         self.probed.is_some()
     }
 
-    /// Returns whether a quorum has lost the leader. Never true before the first probe: a process that was paused may still
-    /// have unread packets from the leader.
+    /// Returns whether a quorum has lost the leader. Never true before the first probe: a process
+    /// that was paused may still have unread packets from the leader.
     pub(super) fn on_peer_state(
         &mut self,
         core: &Core,

@@ -1,8 +1,10 @@
-//! Phase 2 on a learner: DIFF, TRUNC or SNAP, the committed transactions after it, NEWLEADER and its ACK (ACK-LD).
+//! Phase 2 on a learner: DIFF, TRUNC or SNAP, the committed transactions after it, NEWLEADER and
+//! its ACK (ACK-LD).
 //!
-//! Invariant: the committed history is durable before currentEpoch, and currentEpoch before the ACK of NEWLEADER (QP040,
-//! ZOOKEEPER-4643, ZOOKEEPER-4646, ZOOKEEPER-4785). Uncommitted proposals are held until UPTODATE and then acknowledged
-//! individually (ZOOKEEPER-3911, ZOOKEEPER-4394, ZOOKEEPER-4685).
+//! Invariant: the committed history is durable before currentEpoch, and currentEpoch before the ACK
+//! of NEWLEADER (QP040, ZOOKEEPER-4643, ZOOKEEPER-4646, ZOOKEEPER-4785). Uncommitted proposals are
+//! held until UPTODATE and then acknowledged individually (ZOOKEEPER-3911, ZOOKEEPER-4394,
+//! ZOOKEEPER-4685).
 
 use std::collections::VecDeque;
 
@@ -103,12 +105,13 @@ impl Sync {
     pub fn link(&self) -> LinkId {
         self.link
     }
+
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// How long the leader may be silent; `None` while the I/O layer watches the stream of a snapshot, and while the leader waits for
-    /// this server to store it.
+    /// How long the leader may be silent; `None` while the I/O layer watches the stream of a
+    /// snapshot, and while the leader waits for this server to store it.
     pub fn patience(&self, core: &Core) -> Option<Millis> {
         match &self.step {
             Step::Replacing(Replacing {
@@ -197,7 +200,8 @@ impl Sync {
                         got: zxid,
                     });
                 }
-                // Compared with `committed`: after a snapshot named ⟨e, 0⟩ there is no log to truncate.
+                // Compared with `committed`: after a snapshot named ⟨e, 0⟩ there is no log to
+                // truncate.
                 check_keeps(core.committed, zxid)?;
                 core.truncate(zxid, out);
                 Step::Replacing(Replacing {
@@ -255,7 +259,8 @@ impl Sync {
         held
     }
 
-    /// Acknowledges NEWLEADER if the epoch, and therefore the history, is durable. Returns whether it did.
+    /// Acknowledges NEWLEADER if the epoch, and therefore the history, is durable. Returns whether
+    /// it did.
     pub fn on_epoch_durable(&mut self, core: &Core, out: &mut Vec<Output>) -> bool {
         let Step::Receiving(receiving) = &mut self.step else {
             return false;
@@ -289,8 +294,8 @@ fn check_keeps(committed: Zxid, zxid: Zxid) -> Result<(), Misbehaved> {
 }
 
 impl Replacing {
-    /// Holds a packet until the replacement is complete. A second SNAP or TRUNC is refused, because its completion would be
-    /// mistaken for the first one's.
+    /// Holds a packet until the replacement is complete. A second SNAP or TRUNC is refused, because
+    /// its completion would be mistaken for the first one's.
     fn hold(&mut self, packet: Packet) -> Result<(), Misbehaved> {
         match packet {
             Packet::Proposal { .. }

@@ -134,8 +134,9 @@ fn a_leader_that_cannot_be_reached_ends_the_role() {
 
 #[test]
 fn committed_history_then_the_epoch_then_the_ack_of_newleader() {
-    // ZOOKEEPER-4643, 4646, 4785 (BG005 to BG007) and 3911 (BG004): the epoch or the ACK before the history is on disk;
-    // ZOOKEEPER-4394, 4685 (BG008, BG009): a COMMIT or an ACK around the ACK of NEWLEADER.
+    // ZOOKEEPER-4643, 4646, 4785 (BG005 to BG007) and 3911 (BG004): the epoch or the ACK before the
+    // history is on disk; ZOOKEEPER-4394, 4685 (BG008, BG009): a COMMIT or an ACK around the ACK of
+    // NEWLEADER.
     let mut f = Bench::discovered(1, 3);
     for packet in [
         Packet::Diff { zxid: z(1, 5) },
@@ -187,7 +188,8 @@ fn committed_history_then_the_epoch_then_the_ack_of_newleader() {
 fn snapshot_holds_later_packets_until_installed() {
     let mut f = Bench::discovered(1, 3);
     assert!(f.packet(9, Packet::Snap { zxid: z(1, 8) }).is_empty());
-    // A ZooKeeper leader begins to forward before it takes the snapshot's zxid: 1.7 and 1.8 are in it.
+    // A ZooKeeper leader begins to forward before it takes the snapshot's zxid: 1.7 and 1.8 are in
+    // it.
     for packet in [
         proposal(1, 7),
         commit(1, 7),
@@ -414,7 +416,8 @@ fn committed_history_is_never_removed() {
 
 #[test]
 fn snapshot_may_precede_committed_epoch_start() {
-    // Seed 36553: a ZooKeeper leader names its snapshot for the beginning of its epoch, and fails before it has proposed anything.
+    // Seed 36553: a ZooKeeper leader names its snapshot for the beginning of its epoch, and fails
+    // before it has proposed anything.
     for (next, keeps) in [(z(2, 5), true), (z(1, 2), false)] {
         let mut f = Bench::following(1, 3);
         f.closed(9);
@@ -467,7 +470,8 @@ fn a_duplicate_proposal_ends_the_role() {
 
 #[test]
 fn commit_mismatch_ends_role() {
-    // BG032, ZooKeeper warns of it in synchronisation (QP081) and ends its process in broadcast (QP086).
+    // BG032, ZooKeeper warns of it in synchronisation (QP081) and ends its process in broadcast
+    // (QP086).
     let mut f = Bench::discovered(1, 3);
     f.packet(9, Packet::Diff { zxid: z(1, 5) });
     f.packet(9, proposal(1, 4));
@@ -531,7 +535,8 @@ fn the_configuration_of_newleader_counts_from_then_on() {
 
 #[test]
 fn leader_membership_is_ignored_without_reconfig() {
-    // ZOOKEEPER-3814, 3829: this server's file lists three voters, the leader's list has another, and a version.
+    // ZOOKEEPER-3814, 3829: this server's file lists three voters, the leader's list has another,
+    // and a version.
     let larger = format!("{}\nserver.7=h7:1:2:participant", ensemble())
         .replace("version=0", "version=100000000");
     let mut f = with_newleader_config(false, &larger);
@@ -932,8 +937,8 @@ fn failed_write_with_reused_zxid_is_skipped() {
 
 #[test]
 fn observers_pause_randomly_before_election() {
-    // EL058: a random part of `observer.election.DelayMs`, 200 by default. Voters and servers that have just started do not
-    // pause.
+    // EL058: a random part of `observer.election.DelayMs`, 200 by default. Voters and servers that
+    // have just started do not pause.
     let round = |bench: &Bench| bench.zab.report().election_round;
     assert_eq!(round(&Bench::new(4, durable(3))), 1);
     let mut pauses = std::collections::BTreeSet::new();

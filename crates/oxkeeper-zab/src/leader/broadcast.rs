@@ -1,10 +1,10 @@
 //! Phase 3 on a leader: PROPOSAL, ACK, COMMIT and INFORM.
 //!
-//! Invariant: the committed transactions are a prefix of the log, and each is durable on a quorum of every membership in
-//! force.
+//! Invariant: the committed transactions are a prefix of the log, and each is durable on a quorum
+//! of every membership in force.
 //!
-//! ACKs are cumulative, and the quorum need not include the leader. A follower's ACKs count from UPTODATE on; earlier
-//! ones, which ZooKeeper 3.8 sends, are remembered until then.
+//! ACKs are cumulative, and the quorum need not include the leader. A follower's ACKs count from
+//! UPTODATE on; earlier ones, which ZooKeeper 3.8 sends, are remembered until then.
 
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::ensemble::{Ensemble, Role};
@@ -26,8 +26,8 @@ pub(super) struct Broadcast {
     /// Our own log is durable up to this zxid. Zero until the epoch's first proposal is.
     own_acked: Zxid,
     confirm: Confirm,
-    /// The leader that a committed reconfiguration designated, if it is another server. It commits all later proposals.
-    /// This server steps down by the second liveness check.
+    /// The leader that a committed reconfiguration designated, if it is another server. It commits
+    /// all later proposals. This server steps down by the second liveness check.
     successor: Option<Successor>,
     /// A scratch buffer for each voter's highest ACK.
     scratch: Vec<(Zxid, ServerId)>,
@@ -239,7 +239,8 @@ impl Leader {
             .find(|acked| has_quorum(*acked))
     }
 
-    /// Sends COMMIT and INFORM in zxid order on each link (QP083, QP085). Only `through` itself may be a reconfiguration.
+    /// Sends COMMIT and INFORM in zxid order on each link (QP083, QP085). Only `through` itself may
+    /// be a reconfiguration.
     fn commit(&mut self, core: &mut Core, through: Zxid, out: &mut Vec<Output>) -> Verdict {
         let next_leader = self.next_leader(core, through);
         let Phase::Broadcast(broadcast) = &mut self.phase else {
@@ -292,8 +293,8 @@ impl Leader {
             self.begin_confirmation(core, out);
         }
         self.check_confirmation(core, out);
-        // The counter is exhausted and everything is committed, so start a new epoch. ZooKeeper drops the outstanding
-        // proposals instead (`XidRolloverException`).
+        // The counter is exhausted and everything is committed, so start a new epoch. ZooKeeper
+        // drops the outstanding proposals instead (`XidRolloverException`).
         if next_zxid(core, epoch).is_none() && core.history.outstanding() == 0 {
             return Verdict::Over(LinkEnd::RoleOver);
         }
@@ -338,8 +339,9 @@ impl Leader {
         }
     }
 
-    /// The next leader, if `settled` commits the proposed membership: this server if it still votes at the same address,
-    /// otherwise the voter that has acknowledged most (ZooKeeper's `Leader.getDesignatedLeader`).
+    /// The next leader, if `settled` commits the proposed membership: this server if it still votes
+    /// at the same address, otherwise the voter that has acknowledged most (ZooKeeper's
+    /// `Leader.getDesignatedLeader`).
     fn next_leader(&self, core: &Core, settled: Zxid) -> Option<ServerId> {
         let (me, list) = (
             core.me(),

@@ -1,21 +1,25 @@
-//! Leadership confirmation for a linearizable `sync` (ZOOKEEPER-1675; ReadIndex in section 6.4 of Ongaro's thesis).
+//! Leadership confirmation for a linearizable `sync` (ZOOKEEPER-1675; ReadIndex in section 6.4 of
+//! Ongaro's thesis).
 //!
-//! A round succeeds when a quorum, including this server, has responded to a PING or acknowledged a proposal that was sent
-//! after the request. Those servers were still in our epoch then, so no later leader was established before the request.
+//! A round succeeds when a quorum, including this server, has responded to a PING or acknowledged a
+//! proposal that was sent after the request. Those servers were still in our epoch then, so no
+//! later leader was established before the request.
 
 use oxkeeper_types::Zxid;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Round {
     pub number: u64,
-    /// The last proposal before the round's last request. An ACK of a later one counts as a response.
+    /// The last proposal before the round's last request. An ACK of a later one counts as a
+    /// response.
     pub proposed: Zxid,
 }
 
 #[derive(Clone, Default, Debug)]
 pub(super) struct Confirm {
     open: Option<Round>,
-    /// The next round, shared by all requests that arrive while one is open. Invariant: `Some` only if `open` is.
+    /// The next round, shared by all requests that arrive while one is open. Invariant: `Some` only
+    /// if `open` is.
     waiting: Option<Round>,
 }
 

@@ -1,7 +1,8 @@
 //! Phase 1 on a leader: a quorum promises a new epoch (CEPOCH, NEWEPOCH and ACK-E in the paper).
 //!
-//! Invariant: the new epoch exceeds the accepted epoch of every server in a quorum. The election has already chosen the
-//! newest history, so this phase only verifies it (section 4.2 of the paper, QP037).
+//! Invariant: the new epoch exceeds the accepted epoch of every server in a quorum. The election
+//! has already chosen the newest history, so this phase only verifies it (section 4.2 of the paper,
+//! QP037).
 
 use oxkeeper_types::{Epoch, Millis, Zxid};
 
@@ -29,7 +30,8 @@ impl Discovery {
     pub fn begin(core: &Core, now: Millis) -> Discovery {
         let mut heard = core.quorums().count();
         heard.add(core.me());
-        // The membership may be newer than the data if that was erased. Versions are zxids and must keep growing.
+        // The membership may be newer than the data if that was erased. Versions are zxids and must
+        // keep growing.
         let of_list = core
             .election
             .proposed()

@@ -18,11 +18,12 @@ pub(super) struct Learner {
     pub has_leases: bool,
     /// When LEADERINFO was sent.
     pub offered_at: Millis,
-    /// The learner still followed this leader at this time. It counts from a packet of ours, because the learner's can be
-    /// delayed for any time.
+    /// The learner still followed this leader at this time. It counts from a packet of ours,
+    /// because the learner's can be delayed for any time.
     pub followed_at: Option<Millis>,
-    /// The highest ACK, which covers all earlier proposals. ZooKeeper 3.8 acknowledges outstanding proposals before
-    /// NEWLEADER and does not repeat that. Such ACKs count from UPTODATE on ([`Learner::acked_as_voter`]).
+    /// The highest ACK, which covers all earlier proposals. ZooKeeper 3.8 acknowledges outstanding
+    /// proposals before NEWLEADER and does not repeat that. Such ACKs count from UPTODATE on
+    /// ([`Learner::acked_as_voter`]).
     pub acked: Zxid,
     pub state: State,
 }
@@ -33,7 +34,8 @@ pub(super) enum State {
     Introduced,
     /// LEADERINFO is sent. Until ACKEPOCH.
     EpochSent,
-    /// ACKEPOCH has arrived. Until a quorum has sent it and, for an observer, a sync slot is free (QP080).
+    /// ACKEPOCH has arrived. Until a quorum has sent it and, for an observer, a sync slot is free
+    /// (QP080).
     EpochAcked { last: Zxid },
     /// The log on disk is read.
     Reading { last: Zxid },
@@ -68,8 +70,8 @@ pub(super) struct Progress {
     timed_pings: VecDeque<(u64, Millis)>,
     /// The last proposal that was queued for it.
     proposed: Zxid,
-    /// Since when it has owed an ACK without sending a new one. A proposal's own age would include its time in the send
-    /// queue, which ZooKeeper's `SyncLimitCheck` does not count either.
+    /// Since when it has owed an ACK without sending a new one. A proposal's own age would include
+    /// its time in the send queue, which ZooKeeper's `SyncLimitCheck` does not count either.
     awaited_since: Option<Millis>,
 }
 
@@ -95,26 +97,31 @@ impl Learner {
             State::Syncing(_) | State::Synced | State::Broadcast(_)
         )
     }
+
     pub fn is_synced(&self) -> bool {
         matches!(self.state, State::Broadcast(_))
     }
+
     /// A follower that owes no ACK has acknowledged its history with NEWLEADER.
     pub fn has_acknowledged(&self, zxid: Zxid) -> bool {
         matches!(&self.state, State::Broadcast(progress) if self.acked >= zxid || progress.awaited_since.is_none())
     }
+
     pub fn awaits_snapshot(&self) -> bool {
         matches!(
             self.state,
             State::Syncing(Sending::Snapshot | Sending::SnapshotSent)
         )
     }
+
     /// Its highest ACK, if that counts towards commits.
     pub fn acked_as_voter(&self) -> Option<Zxid> {
         (!self.observer && self.is_synced()).then_some(self.acked)
     }
 
-    /// The latest time at which it is known to have followed. A voter without leases counts as in ZooKeeper: from any
-    /// packet, because its PINGs wait behind proposals, and throughout its synchronisation, in which it sends nothing.
+    /// The latest time at which it is known to have followed. A voter without leases counts as in
+    /// ZooKeeper: from any packet, because its PINGs wait behind proposals, and throughout its
+    /// synchronisation, in which it sends nothing.
     pub fn evidence(&self, now: Millis) -> Option<Millis> {
         let at = self.followed_at.filter(|_| !self.observer)?;
         let heard = if self.is_synced() { self.heard } else { now };
@@ -126,8 +133,8 @@ impl Learner {
         self.state = state;
     }
 
-    /// Whether the learner has timed out: `init` in the handshake, `sync` in broadcast. It cannot while it waits for the
-    /// leader.
+    /// Whether the learner has timed out: `init` in the handshake, `sync` in broadcast. It cannot
+    /// while it waits for the leader.
     pub fn is_late(&self, now: Millis, init: Millis, sync: Millis) -> bool {
         match &self.state {
             State::Introduced
@@ -186,12 +193,14 @@ impl Progress {
             .flatten()
             .map(|(_, sent)| sent))
     }
+
     /// Marks the last PING as the one for a new confirmation round.
     pub fn round_begins(&mut self) {
         self.round_ping = self.pings_sent;
     }
-    /// Each PING gets one response, in order, so counting identifies them. For a learner that joined after the round began,
-    /// any response counts.
+
+    /// Each PING gets one response, in order, so counting identifies them. For a learner that
+    /// joined after the round began, any response counts.
     pub fn answered_round(&self) -> bool {
         self.pings_answered >= self.round_ping.max(1)
     }

@@ -1,10 +1,11 @@
-//! Failure detection on a leader: sends PINGs twice per tick, closes the links of late learners, and steps down without a
-//! quorum.
+//! Failure detection on a leader: sends PINGs twice per tick, closes the links of late learners,
+//! and steps down without a quorum.
 //!
-//! Voters can switch to a better candidate just after this server has decided that it won. Until its epoch is
-//! established, it therefore probes the voters that have not connected, and steps down when its supporters are no
-//! quorum. This cannot repeat on a stable network: a server decides only after a quorum has held for the finalize wait
-//! or all reachable voters have voted, and votes only improve within a round.
+//! Voters can switch to a better candidate just after this server has decided that it won. Until
+//! its epoch is established, it therefore probes the voters that have not connected, and steps down
+//! when its supporters are no quorum. This cannot repeat on a stable network: a server decides only
+//! after a quorum has held for the finalize wait or all reachable voters have voted, and votes only
+//! improve within a round.
 
 use oxkeeper_types::{Millis, ServerId};
 
@@ -142,7 +143,8 @@ impl Leader {
             .map_or(self.next_check, |end| end.min(self.next_check))
     }
 
-    /// `initLimit` bounds each wait for a quorum: of FOLLOWERINFO (QP033), ACKEPOCH (QP037) and NEWLEADER ACKs (QP041).
+    /// `initLimit` bounds each wait for a quorum: of FOLLOWERINFO (QP033), ACKEPOCH (QP037) and
+    /// NEWLEADER ACKs (QP041).
     fn phase_ends(&self, core: &Core) -> Option<Millis> {
         match &self.phase {
             Phase::Discovery(discovery) => Some(discovery.since + core.init_time()),
@@ -163,11 +165,11 @@ impl Leader {
         }
     }
 
-    /// Whether a quorum is connected, synchronised or not (ZooKeeper's `Leader.lead`). Silent links are closed, so these
-    /// voters are also alive (QP097).
+    /// Whether a quorum is connected, synchronised or not (ZooKeeper's `Leader.lead`). Silent links
+    /// are closed, so these voters are also alive (QP097).
     ///
-    /// Until the epoch is established, the voters that elected us count unless they have died or notified us otherwise.
-    /// Waiting for `initLimit` would then only block the next election.
+    /// Until the epoch is established, the voters that elected us count unless they have died or
+    /// notified us otherwise. Waiting for `initLimit` would then only block the next election.
     pub fn has_quorum(&self, core: &Core) -> bool {
         if self.awaits_oracle(core) {
             return true;
@@ -176,7 +178,8 @@ impl Leader {
             core.quorums()
                 .contains_where(|server| self.has_joined(core, server))
         } else {
-            // A dead host leaves its link open. A synchronisation is too costly to give up for the election port alone.
+            // A dead host leaves its link open. A synchronisation is too costly to give up for the
+            // election port alone.
             let is_dead =
                 |server| matches!(self.phase, Phase::Discovery(_)) && core.election.is_lost(server);
             core.election
@@ -245,8 +248,8 @@ impl Leader {
         }
     }
 
-    /// `zookeeper.leader.maxTimeToWaitForEpoch` (EL059): a voter is in an election again while we wait for a quorum of
-    /// FOLLOWERINFO.
+    /// `zookeeper.leader.maxTimeToWaitForEpoch` (EL059): a voter is in an election again while we
+    /// wait for a quorum of FOLLOWERINFO.
     fn on_voter_looking(&self, core: &Core, now: Millis, voter: ServerId) -> Verdict {
         let Phase::Discovery(discovery) = &self.phase else {
             return Verdict::Stay;

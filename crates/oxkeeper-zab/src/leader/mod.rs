@@ -1,6 +1,7 @@
 //! The leader role, from discovery until it steps down.
 //!
-//! Learners join at any time, so each has its own state ([`learner`]). The leader's phase limits how far they can advance.
+//! Learners join at any time, so each has its own state ([`learner`]). The leader's phase limits
+//! how far they can advance.
 
 mod broadcast;
 mod confirm;
@@ -30,14 +31,15 @@ use discovery::Discovery;
 use learner::{Learner, State};
 use sync::Establishing;
 
-/// A bit of the handshake's protocol version: the peer knows leases. As a follower, it reports that it still follows while it
-/// synchronises ([`crate::Event::StillFollows`]).
+/// A bit of the handshake's protocol version: the peer knows leases. As a follower, it reports that
+/// it still follows while it synchronises ([`crate::Event::StillFollows`]).
 pub const LEASES: i32 = capability::LEASES.bits();
 
 #[derive(Clone, Debug)]
 pub(crate) struct Leader {
     phase: Phase,
-    /// Our current epoch and last zxid at the election. A voter that is ahead of them ends the role.
+    /// Our current epoch and last zxid at the election. A voter that is ahead of them ends the
+    /// role.
     summary: (Epoch, Zxid),
     /// Connections that have not sent their first packet, with their start times.
     unidentified: BTreeMap<LinkId, Millis>,
@@ -62,7 +64,8 @@ enum Phase {
 }
 
 impl Leader {
-    /// A new leader's whole log is the initial history, which commits when the epoch is established.
+    /// A new leader's whole log is the initial history, which commits when the epoch is
+    /// established.
     pub fn begin(core: &mut Core, now: Millis, out: &mut Vec<Output>) -> Leader {
         let summary = (core.epochs.current(), core.history.last_logged());
         core.history.offer(summary.1);
@@ -89,6 +92,7 @@ impl Leader {
             Phase::Broadcast(broadcast) => Some(broadcast.epoch),
         }
     }
+
     pub fn standing(&self) -> report::Standing {
         report::Standing::Leading(match self.phase {
             Phase::Discovery(_) => report::Phase::Discovery,
@@ -96,17 +100,20 @@ impl Leader {
             Phase::Broadcast(_) => report::Phase::Broadcast,
         })
     }
+
     pub fn next_zxid(&self, core: &Core) -> Option<Zxid> {
         match &self.phase {
             Phase::Broadcast(broadcast) => broadcast::next_zxid(core, broadcast.epoch),
             Phase::Discovery(_) | Phase::Sync(_) => None,
         }
     }
+
     pub fn is_established(&self) -> bool {
         matches!(self.phase, Phase::Broadcast(_))
     }
-    /// Whether a quorum of `members` is synchronised, including this server (ZooKeeper's `Leader.isQuorumSynced`).
-    /// Observers do not count, even if `members` promotes them.
+
+    /// Whether a quorum of `members` is synchronised, including this server (ZooKeeper's
+    /// `Leader.isQuorumSynced`). Observers do not count, even if `members` promotes them.
     pub fn has_synced(&self, core: &Core, members: &Ensemble) -> bool {
         let is_synced = |learner: &Learner| learner.is_synced() && !learner.observer;
         let learners: Vec<ServerId> = self
@@ -117,20 +124,24 @@ impl Leader {
             .collect();
         Quorums::of(members).contains_where(|voter| voter == core.me() || learners.contains(&voter))
     }
+
     pub fn has_successor(&self) -> bool {
         matches!(&self.phase, Phase::Broadcast(broadcast) if broadcast.successor().is_some())
     }
+
     pub fn has_acknowledged(&self, link: LinkId, zxid: Zxid) -> bool {
         self.learners
             .get(&link)
             .is_some_and(|learner| learner.has_acknowledged(zxid))
     }
+
     pub fn learner_of(&self, link: LinkId) -> Option<ServerId> {
         self.learners
             .get(&link)
             .filter(|learner| learner.is_synced())
             .map(|learner| learner.id)
     }
+
     pub fn learners(&self) -> Vec<LearnerReport> {
         let report = |(link, learner): (&LinkId, &Learner)| LearnerReport {
             server: learner.id,
@@ -141,6 +152,7 @@ impl Leader {
         };
         self.learners.iter().map(report).collect()
     }
+
     /// Every link that is open.
     pub fn links(&self) -> impl Iterator<Item = LinkId> {
         self.unidentified
@@ -148,6 +160,7 @@ impl Leader {
             .chain(self.learners.keys())
             .copied()
     }
+
     pub fn has_link(&self, link: LinkId) -> bool {
         self.unidentified.contains_key(&link) || self.learners.contains_key(&link)
     }
@@ -255,8 +268,8 @@ impl Leader {
             });
         }
         if self.epoch().is_some_and(|epoch| accepted > epoch) && epoch_counts {
-            // It accepted the higher epoch of a failed candidate and can never follow this one. Step down rather than lock
-            // a member out, as ZooKeeper does.
+            // It accepted the higher epoch of a failed candidate and can never follow this one.
+            // Step down rather than lock a member out, as ZooKeeper does.
             return Ok(Verdict::Over(LinkEnd::RoleOver));
         }
         let counts = counts(core, id, observer);
@@ -395,8 +408,9 @@ impl Leader {
         }
     }
 
-    /// Counts an ACKEPOCH (QP037), and steps down if the voter is ahead. A repeated promise (epoch -1) does not count, nor
-    /// does a server that reports no history, which may have lost data. A server that only needs a snapshot does count.
+    /// Counts an ACKEPOCH (QP037), and steps down if the voter is ahead. A repeated promise (epoch
+    /// -1) does not count, nor does a server that reports no history, which may have lost data. A
+    /// server that only needs a snapshot does count.
     fn on_ack_epoch(
         &mut self,
         core: &mut Core,
@@ -564,14 +578,15 @@ impl Leader {
     }
 }
 
-/// Whether a learner counts in discovery and synchronisation. An observer does if the proposed membership promotes it: it
-/// may not know that yet, and the epoch could not be established without it.
+/// Whether a learner counts in discovery and synchronisation. An observer does if the proposed
+/// membership promotes it: it may not know that yet, and the epoch could not be established without
+/// it.
 fn counts(core: &Core, learner: ServerId, observer: bool) -> bool {
     !observer || core.election.is_to_vote(learner)
 }
 
-/// A server that promises an epoch for the first time cannot have a history from it or a later one. Rejecting that claim
-/// keeps it from ending the role.
+/// A server that promises an epoch for the first time cannot have a history from it or a later one.
+/// Rejecting that claim keeps it from ending the role.
 fn check_history(promised: Epoch, ack: AckEpoch) -> Result<(), Misbehaved> {
     let Some(current) = ack.current_epoch else {
         return Ok(());
@@ -589,8 +604,8 @@ fn check_history(promised: Epoch, ack: AckEpoch) -> Result<(), Misbehaved> {
     }
 }
 
-/// The first membership gets the zxid of the first NEWLEADER as its version, so that it takes precedence over any that were
-/// never established (QP044, ZOOKEEPER-1783).
+/// The first membership gets the zxid of the first NEWLEADER as its version, so that it takes
+/// precedence over any that were never established (QP044, ZOOKEEPER-1783).
 fn name_first_configuration(core: &mut Core, epoch: Epoch) {
     let active = core.election.ensemble();
     let is_first = active.version() == Zxid::ZERO

@@ -1,10 +1,10 @@
-//! Phase 2 on a leader: each learner gets our history and then NEWLEADER, and a quorum of ACKs establishes the epoch
-//! (NEWLEADER, ACK-LD and COMMIT-LD in the paper).
+//! Phase 2 on a leader: each learner gets our history and then NEWLEADER, and a quorum of ACKs
+//! establishes the epoch (NEWLEADER, ACK-LD and COMMIT-LD in the paper).
 //!
 //! This module executes a [`SyncPlan`] and limits concurrent observer syncs (QP080).
 //!
-//! The missing commits, the outstanding proposals and NEWLEADER are queued in one step, so nothing falls between them
-//! and live traffic.
+//! The missing commits, the outstanding proposals and NEWLEADER are queued in one step, so nothing
+//! falls between them and live traffic.
 
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::persist::TxnBytes;
@@ -27,8 +27,8 @@ pub(super) struct Establishing {
 }
 
 impl Establishing {
-    /// Whether the epoch is established. The quorum must include this server, which counts once its currentEpoch is durable
-    /// (QP049).
+    /// Whether the epoch is established. The quorum must include this server, which counts once its
+    /// currentEpoch is durable (QP049).
     pub fn is_done(&self, core: &Core) -> bool {
         self.acked.contains(core.me()) && self.acked.has_quorum()
     }
@@ -189,7 +189,8 @@ impl Leader {
                     },
                     out,
                 );
-                // Take from disk only what precedes the window, which is certainly committed (ZOOKEEPER-2846, BG019).
+                // Take from disk only what precedes the window, which is certainly committed
+                // (ZOOKEEPER-2846, BG019).
                 for (zxid, txn) in older
                     .iter()
                     .filter(|(z, _)| *z > after && *z <= core.history.after())
@@ -201,8 +202,8 @@ impl Leader {
         }
     }
 
-    /// Queues the rest of the history and NEWLEADER in one step, so that nothing falls between them and live traffic
-    /// (QP074).
+    /// Queues the rest of the history and NEWLEADER in one step, so that nothing falls between them
+    /// and live traffic (QP074).
     fn forward_from(
         &mut self,
         core: &Core,
@@ -241,8 +242,8 @@ impl Leader {
         learner.enter(State::Syncing(sending), now);
     }
 
-    /// Whether a sync slot is free (ZooKeeper's `LearnerSyncThrottler`). Voters occupy slots but never wait. An observer
-    /// waits, where ZooKeeper disconnects it.
+    /// Whether a sync slot is free (ZooKeeper's `LearnerSyncThrottler`). Voters occupy slots but
+    /// never wait. An observer waits, where ZooKeeper disconnects it.
     fn has_slot(&self, core: &Core, link: LinkId, plan: SyncPlan) -> bool {
         if !self.learners[&link].observer {
             return true;

@@ -104,7 +104,8 @@ fn snapshot_request_counts_if_leader_is_ahead() {
         };
         assert_eq!(lines, expected, "{current} {kept:?}");
         if outcome == "agreed" {
-            // The promise is no acknowledgement of a history: that takes the snapshot and NEWLEADER.
+            // The promise is no acknowledgement of a history: that takes the snapshot and
+            // NEWLEADER.
             assert!(l.disk().is_empty());
             l.step(Input::ImageFrozen {
                 link: LinkId(2),
@@ -307,8 +308,8 @@ fn votes_do_not_move_an_established_leader() {
 
 #[test]
 fn a_voter_that_follows_us_in_another_round_is_sent_to_look_again() {
-    // Server 2 elected us in round 1, and we have since stepped down or restarted. It dials before or after its
-    // notification.
+    // Server 2 elected us in round 1, and we have since stepped down or restarted. It dials before
+    // or after its notification.
     for round in [1, 3] {
         for says_first in [false, true] {
             let mut l = Bench::new(1, durable(3));

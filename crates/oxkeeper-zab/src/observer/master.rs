@@ -1,7 +1,9 @@
-//! The observer master: a follower that synchronises observers and relays commits to them in place of the leader.
+//! The observer master: a follower that synchronises observers and relays commits to them in place
+//! of the leader.
 //!
-//! It exists only while the follower is in the broadcast phase, so the epoch is established and no step waits for a quorum.
-//! Observers get only what this server knows to be committed. The replica relays their requests.
+//! It exists only while the follower is in the broadcast phase, so the epoch is established and no
+//! step waits for a quorum. Observers get only what this server knows to be committed. The replica
+//! relays their requests.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +44,8 @@ struct Observer {
 enum State {
     Connected,
     EpochSent,
-    /// The observer's previous master was ahead of this one. It waits until `seen` is committed here.
+    /// The observer's previous master was ahead of this one. It waits until `seen` is committed
+    /// here.
     Ahead {
         last: Zxid,
         seen: Zxid,
@@ -210,7 +213,8 @@ impl Master {
         }
     }
 
-    /// Relays new commits first, so that the history of a new observer ends where its INFORM packets begin.
+    /// Relays new commits first, so that the history of a new observer ends where its INFORM
+    /// packets begin.
     pub fn advance(&mut self, core: &Core, now: Millis, out: &mut Vec<Output>) {
         if self.relayed < core.committed {
             self.relay_commits(core, out);
@@ -266,8 +270,8 @@ impl Master {
         self.relayed = core.committed;
     }
 
-    /// Pings follow the leader's, so observers notice a lost leader as early as this server does. They are rate-limited
-    /// because the leader also pings for each `sync`.
+    /// Pings follow the leader's, so observers notice a lost leader as early as this server does.
+    /// They are rate-limited because the leader also pings for each `sync`.
     fn ping(&mut self, core: &Core, now: Millis, out: &mut Vec<Output>) {
         if now < self.next_ping {
             return;
@@ -317,7 +321,8 @@ impl Master {
                 return Err(unexpected("OBSERVERINFO on observerMasterPort", packet));
             }
             (State::EpochSent, Packet::AckEpoch(ack)) => match ack.end_of_history() {
-                // Transactions of this epoch come from the current leader, so they must not be truncated.
+                // Transactions of this epoch come from the current leader, so they must not be
+                // truncated.
                 Some(seen) if seen > Zxid::new(self.epoch, 0) => State::Ahead {
                     last: ack.last_zxid,
                     seen,
@@ -388,7 +393,8 @@ impl Master {
         Ok(())
     }
 
-    /// Starts `plan` and returns the observer's next state. `older` is what was read from the log on disk.
+    /// Starts `plan` and returns the observer's next state. `older` is what was read from the log
+    /// on disk.
     fn synchronise(
         &self,
         core: &Core,

@@ -1,7 +1,7 @@
 //! Phase 3 on an observer: INFORM, which combines PROPOSAL and COMMIT.
 //!
-//! Discovery and synchronisation are the follower's ([`crate::follower`]), with OBSERVERINFO in place of FOLLOWERINFO. An
-//! observer acknowledges only NEWLEADER and UPTODATE.
+//! Discovery and synchronisation are the follower's ([`crate::follower`]), with OBSERVERINFO in
+//! place of FOLLOWERINFO. An observer acknowledges only NEWLEADER and UPTODATE.
 
 mod master;
 pub(crate) mod pacing;
@@ -51,6 +51,7 @@ impl Inform {
     pub fn link(&self) -> LinkId {
         self.link
     }
+
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }

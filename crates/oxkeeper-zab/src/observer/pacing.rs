@@ -1,5 +1,6 @@
-//! Spreads PINGs through a burst of commits. An observer acknowledges nothing, so on a slow link its leader or master would
-//! otherwise hear nothing from it until the whole burst has arrived, and disconnect it after `syncLimit`.
+//! Spreads PINGs through a burst of commits. An observer acknowledges nothing, so on a slow link
+//! its leader or master would otherwise hear nothing from it until the whole burst has arrived, and
+//! disconnect it after `syncLimit`.
 
 const BYTES_PER_PING: usize = 128 << 10;
 

@@ -1,16 +1,19 @@
 //! Chooses the server that an observer connects to when observer masters are enabled.
 //!
-//! Each observer tries the followers in its own random order, which also spreads the observers of a failed master. The leader is
-//! the last resort: it may need this observer to establish its epoch, and only the leader can start a higher one.
+//! Each observer tries the followers in its own random order, which also spreads the observers of a
+//! failed master. The leader is the last resort: it may need this observer to establish its epoch,
+//! and only the leader can start a higher one.
 //!
-//! After a change of leader, the followers that were heard in the election come first. The others may have vanished like the
-//! former leader, although their election connections still look open, and the observer's clients are waiting.
+//! After a change of leader, the followers that were heard in the election come first. The others
+//! may have vanished like the former leader, although their election connections still look open,
+//! and the observer's clients are waiting.
 
 use oxkeeper_types::{Millis, ServerId};
 
 use crate::core::{Core, mixed};
 
-/// How many attempts per follower go to the new leader's supporters. They refuse observers until they are synchronised.
+/// How many attempts per follower go to the new leader's supporters. They refuse observers until
+/// they are synchronised.
 const SUPPORTER_ATTEMPTS: usize = 2;
 
 #[derive(Clone, Debug, Default)]

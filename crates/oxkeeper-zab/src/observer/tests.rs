@@ -170,7 +170,8 @@ fn dials(seed: u64, count: usize) -> Vec<i64> {
     (0..count).map(|_| refused_dial(&mut o, 3, 2)).collect()
 }
 
-/// The server that the observer dials once it has heard `leader` and `follower`. The dial is refused.
+/// The server that the observer dials once it has heard `leader` and `follower`. The dial is
+/// refused.
 fn refused_dial(o: &mut Bench, leader: i64, follower: i64) -> i64 {
     let mut lines = o.pass(200);
     for (from, state) in [

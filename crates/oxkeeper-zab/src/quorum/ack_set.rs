@@ -1,4 +1,5 @@
-//! A set of acknowledgements, counted under the active and the proposed membership (ZooKeeper's `SyncedLearnerTracker`).
+//! A set of acknowledgements, counted under the active and the proposed membership (ZooKeeper's
+//! `SyncedLearnerTracker`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,6 +41,7 @@ impl AckSet {
         self.quorums
             .elects_where(|voter| self.servers.contains(&voter))
     }
+
     /// Whether this is a quorum of at least one membership.
     pub fn has_quorum_in_any(&self) -> bool {
         self.quorums.contains_in_any(&self.servers)

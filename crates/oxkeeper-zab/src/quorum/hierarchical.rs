@@ -9,8 +9,8 @@ use oxkeeper_types::ensemble::{GroupId, Hierarchy, Weight};
 pub(super) struct Hierarchical {
     voters: BTreeSet<ServerId>,
     hierarchy: Hierarchy,
-    /// The whole weight of each group, members that do not vote included, as in ZooKeeper. Groups without weight are
-    /// left out: they can never agree, so they do not count as groups.
+    /// The whole weight of each group, members that do not vote included, as in ZooKeeper. Groups
+    /// without weight are left out: they can never agree, so they do not count as groups.
     weight_of_group: BTreeMap<GroupId, u128>,
 }
 

@@ -1,5 +1,6 @@
-//! Quorum rules: majority or weighted groups, under one membership or two (ZooKeeper's `QuorumVerifier` and
-//! `SyncedLearnerTracker`). The same rules count votes, epoch promises and ACKs.
+//! Quorum rules: majority or weighted groups, under one membership or two (ZooKeeper's
+//! `QuorumVerifier` and `SyncedLearnerTracker`). The same rules count votes, epoch promises and
+//! ACKs.
 
 mod ack_set;
 mod hierarchical;
@@ -27,7 +28,8 @@ enum Rule {
     Hierarchical(Hierarchical),
 }
 
-/// The quorum rule in force. While a membership is proposed, a quorum must satisfy both it and the active one.
+/// The quorum rule in force. While a membership is proposed, a quorum must satisfy both it and the
+/// active one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Quorums {
     active: Rule,
@@ -37,8 +39,8 @@ pub struct Quorums {
 }
 
 impl Quorums {
-    /// `last_seen` counts only where its version is larger (ZooKeeper's `FastLeaderElection.getVoteTracker`,
-    /// `Leader.lead`).
+    /// `last_seen` counts only where its version is larger (ZooKeeper's
+    /// `FastLeaderElection.getVoteTracker`, `Leader.lead`).
     pub fn new(active: &Ensemble, last_seen: Option<&Ensemble>) -> Quorums {
         let proposed = last_seen
             .filter(|seen| seen.version() > active.version())
@@ -66,8 +68,9 @@ impl Quorums {
         self.rules().any(|rule| rule.contains(servers))
     }
 
-    /// Whether the servers that satisfy `agrees` can elect a leader. Only the active membership counts, because a proposed
-    /// voter may not know of its promotion; discovery counts both. ZooKeeper requires both here.
+    /// Whether the servers that satisfy `agrees` can elect a leader. Only the active membership
+    /// counts, because a proposed voter may not know of its promotion; discovery counts both.
+    /// ZooKeeper requires both here.
     pub fn elects_where(&self, agrees: impl Fn(ServerId) -> bool) -> bool {
         self.active.contains_where(&agrees) || self.is_waived(&self.active, &agrees)
     }

@@ -51,7 +51,8 @@ impl Plan {
         ensemble(&text)
     }
 
-    /// The definition: a majority of voters; or of the groups with weight, more than half of whose weight agrees.
+    /// The definition: a majority of voters; or of the groups with weight, more than half of whose
+    /// weight agrees.
     fn is_quorum(&self, servers: &BTreeSet<ServerId>) -> bool {
         let agrees = |id: &usize| servers.contains(&ServerId(*id as i64));
         let Some(groups) = &self.groups else {

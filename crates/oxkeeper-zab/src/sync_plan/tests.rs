@@ -30,6 +30,7 @@ const ALL: Means = Means {
     log: true,
     across_epochs: false,
 };
+
 const ACROSS: Means = Means {
     across_epochs: true,
     ..ALL

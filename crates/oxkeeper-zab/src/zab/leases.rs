@@ -1,4 +1,5 @@
-//! Consensus's part of leases: evidence that a quorum follows the leader, and that the leader is alive.
+//! Consensus's part of leases: evidence that a quorum follows the leader, and that the leader is
+//! alive.
 
 use oxkeeper_types::{Millis, ServerId};
 
@@ -6,7 +7,8 @@ use super::{Role, Zab};
 use crate::input::LinkId;
 
 impl Zab {
-    /// On an established leader: no later epoch was established before this time, because a quorum still followed it.
+    /// On an established leader: no later epoch was established before this time, because a quorum
+    /// still followed it.
     pub fn led_at(&self) -> Option<Millis> {
         let Role::Leading(leader) = &self.role else {
             return None;
@@ -14,7 +16,8 @@ impl Zab {
         leader.led_at()
     }
 
-    /// Like [`Zab::led_at`], if this server and the followers that are `presumed` count as of `now`.
+    /// Like [`Zab::led_at`], if this server and the followers that are `presumed` count as of
+    /// `now`.
     #[doc(hidden)]
     pub fn led_at_presuming(
         &self,
@@ -29,7 +32,8 @@ impl Zab {
             .then(|| leader.find_led_at(&self.core, now, presumed))
     }
 
-    /// A learner suspects a silent leader after this time at the latest, even if it does not otherwise leave early.
+    /// A learner suspects a silent leader after this time at the latest, even if it does not
+    /// otherwise leave early.
     #[doc(hidden)]
     pub fn limit_suspicion_time(&mut self, limit: Option<Millis>) {
         self.core.suspicion_limit = limit;

@@ -8,7 +8,8 @@ use crate::core::Verdict;
 use crate::output::{LinkEnd, Output};
 
 impl Zab {
-    /// Whether this server's election cannot replace `leader`, because too many voters still follow it or refuse connections.
+    /// Whether this server's election cannot replace `leader`, because too many voters still follow
+    /// it or refuse connections.
     pub fn cannot_replace(&self, leader: ServerId) -> bool {
         let Role::Looking(looking) = &self.role else {
             return false;
@@ -23,8 +24,8 @@ impl Zab {
         !may_lead_alone && !self.core.quorums().elects_where(may_vote)
     }
 
-    /// Whether a follower helps to depose a silent leader before `syncLimit`, which is the default. Observers always leave a
-    /// leader that the voters have left.
+    /// Whether a follower helps to depose a silent leader before `syncLimit`, which is the default.
+    /// Observers always leave a leader that the voters have left.
     pub fn set_leaves_early(&mut self, leaves_early: bool) {
         self.core.leaves_early = leaves_early;
     }
@@ -39,7 +40,8 @@ impl Zab {
         if !is_up {
             self.core.probers.remove(&peer);
         } else if matches!(&self.role, Role::Following(follower) if follower.is_probing(peer)) {
-            // A probe is dropped without a connection, and the voters that did get theirs are leaving already.
+            // A probe is dropped without a connection, and the voters that did get theirs are
+            // leaving already.
             self.core.election.ask(|voter| voter == peer, out);
         }
         let elected = self.core.election.on_link(now, peer, is_up, out);
@@ -112,8 +114,8 @@ impl Zab {
                     true => looking.leaders.insert(from, leader),
                     false => looking.leaders.remove(&from),
                 };
-                // A follower suspects its leader. It leaves early only if it knows that this server is not ZooKeeper.
-                // Its probe and its state arrive in either order.
+                // A follower suspects its leader. It leaves early only if it knows that this server
+                // is not ZooKeeper. Its probe and its state arrive in either order.
                 let is_new_follower =
                     is_voter && !is_looking && previous.is_none() && leader != from;
                 if is_probe && previous.is_some_and(|theirs| theirs != from)
@@ -136,7 +138,8 @@ impl Zab {
             Role::Following(follower) if self.core.quorums().is_voter(from) => {
                 let verdict = follower.on_peer_state(&self.core, now, from, is_looking, leader);
                 if matches!(verdict, Verdict::Over(_)) && !self.core.election.observes() {
-                    // Its earlier probes may have been lost, and the others follow it only if they have seen one.
+                    // Its earlier probes may have been lost, and the others follow it only if they
+                    // have seen one.
                     self.core
                         .election
                         .ask(|voter| self.core.probers.contains(&voter), out);

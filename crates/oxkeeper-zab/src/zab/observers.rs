@@ -1,4 +1,5 @@
-//! Connects observer masters to the roles: a serving follower runs a [`Master`], and an observer picks one.
+//! Connects observer masters to the roles: a serving follower runs a [`Master`], and an observer
+//! picks one.
 
 use oxkeeper_types::{Millis, ServerId};
 
@@ -46,7 +47,8 @@ impl Zab {
         }
     }
 
-    /// Starts the master once the follower reaches the broadcast phase, and from then on relays its commits.
+    /// Starts the master once the follower reaches the broadcast phase, and from then on relays its
+    /// commits.
     pub(super) fn advance_master(&mut self, now: Millis, out: &mut Vec<Output>) {
         let (Some(retained_bytes), Role::Following(follower)) =
             (self.observer_master_bytes, &self.role)
@@ -65,7 +67,8 @@ impl Zab {
         }
     }
 
-    /// Changes the sizes that [`crate::Features`] gave at the start. It does not turn observer masters on or off.
+    /// Changes the sizes that [`crate::Features`] gave at the start. It does not turn observer
+    /// masters on or off.
     pub fn limit_history(&mut self, bytes: usize, observer_master_bytes: Option<usize>) {
         self.core.history.limit(bytes);
 

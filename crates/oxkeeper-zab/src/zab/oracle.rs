@@ -1,10 +1,12 @@
-//! `oraclePath`: an external failure detector may authorise one of two voters to form a quorum alone.
+//! `oraclePath`: an external failure detector may authorise one of two voters to form a quorum
+//! alone.
 //!
-//! The oracle is consulted only while the other voter is missing. Its grant becomes a [`Waiver`] in the quorum rule, so elections,
-//! discovery, commits and `sync` all follow it. Safety then rests on the oracle never authorising both voters, or a stale one.
+//! The oracle is consulted only while the other voter is missing. Its grant becomes a [`Waiver`] in
+//! the quorum rule, so elections, discovery, commits and `sync` all follow it. Safety then rests on
+//! the oracle never authorising both voters, or a stale one.
 //!
-//! The I/O layer reads the file after a batch of inputs has arrived, and passes the result ahead of them, so no commit
-//! or `sync` rests on an older grant.
+//! The I/O layer reads the file after a batch of inputs has arrived, and passes the result ahead of
+//! them, so no commit or `sync` rests on an older grant.
 
 use oxkeeper_types::Millis;
 
@@ -15,11 +17,13 @@ use crate::quorum::Waiver;
 
 /// How often an idle server consults the oracle while it needs it.
 const POLL_INTERVAL: Millis = Millis(100);
+
 /// How long an election waits for the other voter, which may have newer data.
 const ELECTION_GRACE: Millis = Millis(1000);
 
 impl Zab {
-    /// Whether this server is without the other voter, so that the oracle decides whether it has a quorum.
+    /// Whether this server is without the other voter, so that the oracle decides whether it has a
+    /// quorum.
     pub(crate) fn depends_on_oracle(&self) -> bool {
         let Some(partner) = self.core.oracle_partner() else {
             return false;

@@ -58,7 +58,8 @@ fn disconnect(bench: &mut Bench, peer: i64) {
     refuse_redial(bench, peer);
 }
 
-/// Lets the grace pass. As in the I/O layer, there is no tick before the deadline, and no refusal without a dial.
+/// Lets the grace pass. As in the I/O layer, there is no tick before the deadline, and no refusal
+/// without a dial.
 fn refuse_redial(bench: &mut Bench, peer: i64) {
     bench.now += GRACE;
     if bench.zab.next_deadline() > Millis(bench.now) {

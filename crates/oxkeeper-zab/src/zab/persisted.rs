@@ -77,7 +77,8 @@ impl Zab {
         let result = if asked == last {
             follower.on_state_replaced(&mut self.core, now, last, out)
         } else {
-            // The log ends earlier than the leader assumes, so it must plan the synchronisation again.
+            // The log ends earlier than the leader assumes, so it must plan the synchronisation
+            // again.
             Err(Misbehaved::TruncAway {
                 wanted: asked,
                 got: last,
@@ -87,8 +88,9 @@ impl Zab {
         self.settle(now, result.into(), out);
     }
 
-    /// The truncation point lies inside our snapshot, which came from an interrupted synchronisation. Falling back to an
-    /// older snapshot would drop acknowledged writes, so the history stays until a leader's snapshot replaces it.
+    /// The truncation point lies inside our snapshot, which came from an interrupted
+    /// synchronisation. Falling back to an older snapshot would drop acknowledged writes, so the
+    /// history stays until a leader's snapshot replaces it.
     pub(super) fn on_cannot_truncate(&mut self, now: Millis, last: Zxid, out: &mut Vec<Output>) {
         let requested_by = self.core.disk.not_replaced();
         self.core.history.reset(last);

@@ -1,4 +1,5 @@
-//! Servers that must not be locked out: one with a slow disk, and a removed one with a higher accepted epoch.
+//! Servers that must not be locked out: one with a slow disk, and a removed one with a higher
+//! accepted epoch.
 
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{ServerId, Zxid};
@@ -6,7 +7,8 @@ use oxkeeper_types::{ServerId, Zxid};
 use crate::testing::{Bench, durable, ensemble, new_leader, z};
 use crate::{Input, LinkId, ZabOptions};
 
-/// Sends a snapshot to a learner that needs three times `initLimit` to store it. Returns whether the learner gets to serve.
+/// Sends a snapshot to a learner that needs three times `initLimit` to store it. Returns whether
+/// the learner gets to serve.
 fn slow_snapshot(b: &mut Bench, server: i64, heartbeat: impl Fn(&mut Bench)) -> bool {
     let link = LinkId(30);
     b.join(link.0, server, 0);

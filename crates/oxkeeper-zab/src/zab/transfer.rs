@@ -1,6 +1,8 @@
-//! Consensus's part of a leader transfer: a server leaves its role for a designated leader, without an election.
+//! Consensus's part of a leader transfer: a server leaves its role for a designated leader, without
+//! an election.
 //!
-//! An election only nominates a leader, so any server may do this at any time. Discovery still decides who can lead.
+//! An election only nominates a leader, so any server may do this at any time. Discovery still
+//! decides who can lead.
 
 use oxkeeper_types::{Millis, ServerId, Zxid};
 
@@ -22,7 +24,8 @@ impl Zab {
             || matches!(&self.role, Role::Leading(leader) if leader.has_successor())
     }
 
-    /// Whether a committed reconfiguration has changed this server's role or leader, and the old role has yet to end.
+    /// Whether a committed reconfiguration has changed this server's role or leader, and the old
+    /// role has yet to end.
     pub fn is_role_ending(&self) -> bool {
         match &self.role {
             Role::Looking(_) => false,

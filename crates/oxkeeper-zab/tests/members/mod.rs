@@ -1,5 +1,5 @@
-//! Members change by files: servers restart one after the other, each with another list. No list but the one of a server's
-//! files may count (ZOOKEEPER-3829, ZOOKEEPER-3842). Ids are 1 to 5.
+//! Members change by files: servers restart one after the other, each with another list. No list
+//! but the one of a server's files may count (ZOOKEEPER-3829, ZOOKEEPER-3842). Ids are 1 to 5.
 
 use crate::world::{Options, World};
 
@@ -38,7 +38,8 @@ impl Changing {
         changing
     }
 
-    /// One of `up` leads, and all of them get everything; but for those whose files do not list the leader yet: they wait.
+    /// One of `up` leads, and all of them get everything; but for those whose files do not list the
+    /// leader yet: they wait.
     fn serves(&mut self, up: &[i64]) {
         let world = &mut self.world;
         let end = world.now + 5000;
@@ -65,8 +66,8 @@ impl Changing {
         panic!("{}: {up:?} should serve; they say {states:?}", self.name);
     }
 
-    /// Rolls out the next membership. New members start first and removed ones stop first. A sole voter gets it before the
-    /// others start, or they would elect a leader without its data.
+    /// Rolls out the next membership. New members start first and removed ones stop first. A sole
+    /// voter gets it before the others start, or they would elect a leader without its data.
     fn change_to(&mut self, next: &[i64]) {
         for gone in self.voters.clone().iter().filter(|id| !next.contains(id)) {
             self.world.crash(at(*gone));
@@ -161,8 +162,8 @@ fn members_come_go_and_are_exchanged_with_a_minority_dead_in_between() {
     }
 }
 
-/// One voter more or less at a time, so that a quorum of either list has a server in common with each of the other: then nothing
-/// is lost, whatever fails meanwhile.
+/// One voter more or less at a time, so that a quorum of either list has a server in common with
+/// each of the other: then nothing is lost, whatever fails meanwhile.
 #[test]
 fn nothing_is_lost_where_members_change_amid_faults() {
     for seed in 1000..1100 {

@@ -1,5 +1,6 @@
-//! Members change by transactions, amid faults: servers get a vote, lose it, leave and come back, the leader among them, and the files of
-//! a server that crashes may be a list behind. `ZAB_SEED` and `ZAB_SEEDS` as for the others.
+//! Members change by transactions, amid faults: servers get a vote, lose it, leave and come back,
+//! the leader among them, and the files of a server that crashes may be a list behind. `ZAB_SEED`
+//! and `ZAB_SEEDS` as for the others.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Invariants across servers: agreement on the committed sequence, and one leader per epoch (sections 3 and 4 of the
-//! paper).
+//! Invariants across servers: agreement on the committed sequence, and one leader per epoch
+//! (sections 3 and 4 of the paper).
 
 use std::collections::BTreeMap;
 
@@ -62,6 +62,7 @@ impl Check {
     pub fn highest_established(&self) -> Epoch {
         self.leaders.keys().next_back().copied().unwrap_or_default()
     }
+
     pub fn epochs_established(&self) -> usize {
         self.leaders.len()
     }

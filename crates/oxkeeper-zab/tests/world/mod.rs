@@ -1,5 +1,6 @@
-//! A seeded simulation of several `Zab` instances: ordered links that break, delayed disks, crashes, and a replica that
-//! only keeps a list of transactions. It checks the invariants that span servers.
+//! A seeded simulation of several `Zab` instances: ordered links that break, delayed disks,
+//! crashes, and a replica that only keeps a list of transactions. It checks the invariants that
+//! span servers.
 
 mod check;
 mod node;
@@ -27,9 +28,11 @@ impl Rng {
     pub fn next(&mut self) -> u64 {
         oxkeeper_types::history::split_mix(&mut self.0)
     }
+
     pub fn below(&mut self, n: u64) -> u64 {
         self.next() % n
     }
+
     pub fn one_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }
@@ -175,6 +178,7 @@ impl World {
         self.lists
             .insert(at, Ensemble::of_majority(members, Zxid::ZERO));
     }
+
     /// Whether by its list this server may follow that one.
     pub fn may_follow(&self, at: usize, leader: usize) -> bool {
         self.lists[&at].member(self.nodes[leader].id).is_some()
@@ -209,13 +213,16 @@ impl World {
         self.pending.insert(key, event);
         self.sequence += 1;
     }
+
     fn later(&mut self, max: u64, event: Event) {
         let time = self.now + 1 + self.rng.below(max) as i64;
         self.at(time, event);
     }
+
     fn index(&self, id: ServerId) -> Option<usize> {
         self.nodes.iter().position(|node| node.id == id)
     }
+
     fn is_cut(&self, a: usize, b: usize) -> bool {
         self.cut.contains(&(a.min(b), a.max(b)))
     }
@@ -331,7 +338,8 @@ impl World {
         }
     }
 
-    /// Nothing goes through any more; with `notice`, links break at once, otherwise by the servers' clocks.
+    /// Nothing goes through any more; with `notice`, links break at once, otherwise by the servers'
+    /// clocks.
     pub fn cut(&mut self, a: usize, b: usize, notice: bool) {
         if a == b || !self.cut.insert((a.min(b), a.max(b))) {
             return;
@@ -400,8 +408,8 @@ impl World {
         );
     }
 
-    /// Proposes a membership in which each server in `changes` is a voter, an observer or removed. Returns false if that is
-    /// impossible now.
+    /// Proposes a membership in which each server in `changes` is a voter, an observer or removed.
+    /// Returns false if that is impossible now.
     pub fn reconfigure(&mut self, at: usize, changes: &[(i64, Option<Role>)]) -> bool {
         let Some(zab) = self.nodes[at]
             .zab
@@ -776,7 +784,8 @@ impl World {
 
     /// Our end is gone at once; what was sent before arrives, then the other end hears of it.
     fn close(&mut self, at: usize, id: LinkId, why: LinkEnd) {
-        // A correct leader is refused only by a learner that promised a higher epoch to a failed candidate.
+        // A correct leader is refused only by a learner that promised a higher epoch to a failed
+        // candidate.
         let is_promise =
             matches!(&why, LinkEnd::Misbehaved(text) if text.contains("in LEADERINFO"));
         // A learner may have heard that a list is committed before its next leader has.

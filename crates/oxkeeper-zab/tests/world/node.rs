@@ -11,7 +11,8 @@ use oxkeeper_zab::{Durable, Input, LinkId, Members, Zab, ZabOptions};
 
 use super::Txn;
 
-/// Marks the payload of a new membership: a byte of voters and one of observers, by the bits of their ids.
+/// Marks the payload of a new membership: a byte of voters and one of observers, by the bits of
+/// their ids.
 const LIST: u64 = 1 << 63;
 
 pub fn payload_of(roles: &BTreeMap<i64, Role>) -> u64 {
@@ -24,6 +25,7 @@ pub fn payload_of(roles: &BTreeMap<i64, Role>) -> u64 {
     };
     LIST | bits(Role::Participant) << 8 | bits(Role::Observer)
 }
+
 pub fn members_of(payload: u64, version: Zxid) -> Ensemble {
     let member = |id: i64| {
         let role = if payload >> 8 >> id & 1 == 1 {
@@ -68,6 +70,7 @@ pub fn encode(zxid: Zxid, payload: u64) -> TxnBytes {
     .write(&mut bytes);
     bytes.into()
 }
+
 pub fn decode(txn: &TxnBytes) -> u64 {
     if let Ok(payload) = txn[..].try_into() {
         return u64::from_be_bytes(payload);
@@ -122,7 +125,8 @@ pub struct Node {
     /// Number, our epoch, the highest established epoch when it was asked for.
     pub confirmations: Vec<(u64, Epoch, Epoch)>,
     pub confirmed_count: u64,
-    /// By its files, once a leader has told of one; and the one before, which a crash may bring back.
+    /// By its files, once a leader has told of one; and the one before, which a crash may bring
+    /// back.
     pub list: Option<Ensemble>,
     list_before: Option<Ensemble>,
 }
@@ -220,6 +224,7 @@ impl Node {
         self.disk.accepted = self.disk.accepted.min(accepted);
         self.disk.current = Epoch(0);
     }
+
     pub fn is_degraded(&self) -> bool {
         self.disk.is_wounded
     }
@@ -324,7 +329,9 @@ impl Node {
             self.list_before = self.list.replace(members.active.clone());
         }
     }
-    /// The newest list in the history, if it is newer than that of the files: as the replica finds it.
+
+    /// The newest list in the history, if it is newer than that of the files: as the replica finds
+    /// it.
     pub fn last_seen(&self) -> Option<Ensemble> {
         let newest = self
             .disk
@@ -382,7 +389,8 @@ impl Node {
             if *asked <= number {
                 assert!(
                     epoch >= highest,
-                    "leadership of {epoch:?} was confirmed though {highest:?} was established before"
+                    "leadership of {epoch:?} was confirmed though {highest:?} was established \
+                     before"
                 );
                 self.confirmed_count += 1;
             }

@@ -1,4 +1,5 @@
-//! Checks that the data directory opens, by running the server's recovery on an overlay that keeps all writes in memory.
+//! Checks that the data directory opens, by running the server's recovery on an overlay that keeps
+//! all writes in memory.
 
 use super::report::Section;
 use oxkeeper_server::shared::options::FileOptions;
@@ -11,7 +12,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A record or snapshot that a running server is writing or purging looks like damage. Real damage persists.
+/// A record or snapshot that a running server is writing or purging looks like damage. Real damage
+/// persists.
 const RETRIES: usize = 2;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
@@ -57,13 +59,14 @@ pub fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Option<u6
     let dir = files.dirs.snapshots.display();
     if needs_peers {
         out.fail(format!(
-            "{dir} is damaged: the server could not vote until the others repair it. Start it while they serve; \
-             `oxkeeper verify` reports on each file"
+            "{dir} is damaged: the server could not vote until the others repair it. Start it \
+             while they serve; `oxkeeper verify` reports on each file"
         ));
     } else if let Some(zxid) = digest_mismatch {
         out.fail(format!(
-            "{dir} does not match its digests from zxid {zxid} on, so writes may be missing. Compare the servers with \
-             `oxkeeper hash`, and see \"Digest mismatches\" in the restore guide"
+            "{dir} does not match its digests from zxid {zxid} on, so writes may be missing. \
+             Compare the servers with `oxkeeper hash`, and see \"Digest mismatches\" in the \
+             restore guide"
         ));
     } else if last.0 <= 0 {
         out.warn(format!(

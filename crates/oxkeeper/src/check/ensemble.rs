@@ -1,4 +1,5 @@
-//! Checks whether the ensemble keeps its quorum while this server restarts. Uses `srvr`, which every server allows.
+//! Checks whether the ensemble keeps its quorum while this server restarts. Uses `srvr`, which
+//! every server allows.
 
 use super::peer_ports;
 use super::report::{Section, Status};
@@ -95,12 +96,14 @@ fn verdict(quorums: &Quorums, me: ServerId, modes: &Modes) -> (Status, &'static 
     if has_quorum && leaders != 1 {
         (
             Status::Fail,
-            "the servers do not report exactly one leader; check their client addresses and try again",
+            "the servers do not report exactly one leader; check their client addresses and try \
+             again",
         )
     } else if has_quorum && mode(me) == "leader" {
         (
             Status::Warn,
-            "the other servers form a quorum, but stopping the leader forces an election; restart it last",
+            "the other servers form a quorum, but stopping the leader forces an election; restart \
+             it last",
         )
     } else if has_quorum {
         (
@@ -110,7 +113,8 @@ fn verdict(quorums: &Quorums, me: ServerId, modes: &Modes) -> (Status, &'static 
     } else if is_stopped || !quorums.is_voter(me) {
         (
             Status::Warn,
-            "the other servers show no quorum, but this one is not voting, so restarting it costs no vote",
+            "the other servers show no quorum, but this one is not voting, so restarting it costs \
+             no vote",
         )
     } else {
         (

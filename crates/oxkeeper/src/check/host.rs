@@ -1,4 +1,5 @@
-//! Checks what the server needs from its host: permissions, file descriptors, memory and disk space.
+//! Checks what the server needs from its host: permissions, file descriptors, memory and disk
+//! space.
 
 use super::report::{Section, Status};
 use oxkeeper_config::{Config, ServerConfig};
@@ -12,8 +13,10 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 const MIB: u64 = 1 << 20;
+
 /// The number of clients to leave room for when `maxCnxns` is not set.
 const CLIENTS_EXPECTED: u64 = 1000;
+
 /// Below this, too few descriptors remain for storage once clients have taken their share.
 const FILE_LIMIT_MIN: u64 = 128;
 
@@ -59,7 +62,8 @@ pub fn check_permissions(
             out.add(status, message);
         } else {
             out.warn(format!(
-                "{message}; zkServer.sh (ZOO_LOG_DIR) or a service unit may put it elsewhere, so set an absolute log.dir to check it"
+                "{message}; zkServer.sh (ZOO_LOG_DIR) or a service unit may put it elsewhere, so \
+                 set an absolute log.dir to check it"
             ));
         }
     }
@@ -132,7 +136,8 @@ pub fn check_memory(config: &ServerConfig, needed: u64, out: &mut Section) {
         ));
     }
 
-    // Connections and watches count against the budget too, so a full server's tree is a little below it.
+    // Connections and watches count against the budget too, so a full server's tree is a little
+    // below it.
     let tree_max = limit.budget() / 32 * 31;
     let (status, advice) = match needed {
         _ if needed >= tree_max => (
@@ -151,7 +156,8 @@ pub fn check_memory(config: &ServerConfig, needed: u64, out: &mut Section) {
     out.add(
         status,
         format!(
-            "the limit is {bytes} MiB, set by {source}; the tree needs {needed} MiB of a budget of {budget} MiB{advice}"
+            "the limit is {bytes} MiB, set by {source}; the tree needs {needed} MiB of a budget \
+             of {budget} MiB{advice}"
         ),
     );
 }
@@ -177,7 +183,8 @@ pub fn check_free_space(files: &FileOptions, margin: Option<u64>, out: &mut Sect
         let (status, advice) = match rate_space(free, largest_snapshot(dir), log) {
             (Status::Ok | Status::Warn, _) if margin.is_some_and(|margin| margin >= free) => (
                 Status::Warn,
-                ", less than diskMarginInMb, so creates and updates will be refused; lower it or free space",
+                ", less than diskMarginInMb, so creates and updates will be refused; lower it or \
+                 free space",
             ),
             rated => rated,
         };
@@ -202,7 +209,8 @@ fn largest_snapshot(dir: &Path) -> u64 {
         .unwrap_or(0)
 }
 
-/// A server may have to write a snapshot as soon as it starts, but can do without preallocating its log.
+/// A server may have to write a snapshot as soon as it starts, but can do without preallocating its
+/// log.
 fn rate_space(free: u64, snapshot: u64, log: u64) -> (Status, &'static str) {
     if free < snapshot.saturating_add(MIB) {
         (

@@ -1,4 +1,5 @@
-//! Reports JVM options that Oxkeeper ignores, and properties that a migration could lose. Values are left out: they may be passwords.
+//! Reports JVM options that Oxkeeper ignores, and properties that a migration could lose. Values
+//! are left out: they may be passwords.
 
 use super::report::Section;
 use oxkeeper_config::jvm::{self, JvmOption};
@@ -40,7 +41,8 @@ pub fn check(config: &Config, properties: &[String], out: &mut Section) {
         .flat_map(|file| ["zookeeper-env.sh", "java.env"].map(|name| file.with_file_name(name)));
     for script in scripts.filter(|script| script.exists()) {
         out.warn(format!(
-            "{} is read by zkServer.sh, but not by this check or `oxkeeper server`; export its variables for both",
+            "{} is read by zkServer.sh, but not by this check or `oxkeeper server`; export its \
+             variables for both",
             script.display()
         ));
     }
@@ -66,7 +68,8 @@ fn name(option: &str) -> &str {
     option.split_once('=').map_or(option, |(name, _)| name)
 }
 
-/// Compares the given properties with the command line of a server that `zkServer.sh start` launched. Needs Linux's `/proc`.
+/// Compares the given properties with the command line of a server that `zkServer.sh start`
+/// launched. Needs Linux's `/proc`.
 fn check_running_server(config: &Config, given: &[JvmOption], out: &mut Section) {
     let pid = std::fs::read_to_string(config.storage.data_dir.join("zookeeper_server.pid"));
     let Some(pid) = pid.ok().and_then(|text| text.trim().parse::<u32>().ok()) else {
@@ -85,7 +88,8 @@ fn check_running_server(config: &Config, given: &[JvmOption], out: &mut Section)
         .collect();
     if !lost.is_empty() {
         out.warn(format!(
-            "the running server (pid {pid}) has properties that this environment lacks: {}; set them in zoo.cfg or SERVER_JVMFLAGS",
+            "the running server (pid {pid}) has properties that this environment lacks: {}; set \
+             them in zoo.cfg or SERVER_JVMFLAGS",
             Vec::from_iter(lost).join(", ")
         ));
     }

@@ -1,7 +1,7 @@
 //! `oxkeeper check`: a read-only preflight for starting Oxkeeper with a given configuration.
 //!
-//! It runs the server's own configuration, TLS and recovery code, but writes no file, takes no lock and binds no port, so it is safe
-//! while ZooKeeper or Oxkeeper runs on the same files.
+//! It runs the server's own configuration, TLS and recovery code, but writes no file, takes no lock
+//! and binds no port, so it is safe while ZooKeeper or Oxkeeper runs on the same files.
 
 mod data;
 mod ensemble;

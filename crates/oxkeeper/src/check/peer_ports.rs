@@ -1,4 +1,5 @@
-//! Checks the quorum and election ports of the `server.N` lines against the servers that are running.
+//! Checks the quorum and election ports of the `server.N` lines against the servers that are
+//! running.
 
 use super::report::Section;
 use crate::members::{ClientAddress, probe};
@@ -6,7 +7,8 @@ use oxkeeper_types::ensemble::{Ensemble, Member, MemberAddress, MemberRules};
 use std::collections::BTreeSet;
 
 pub fn check(configured: &Ensemble, serving: &[(&Member, ClientAddress)], out: &mut Section) {
-    // Quorum ports are not probed: only a ZooKeeper leader listens there, and it would log an error.
+    // Quorum ports are not probed: only a ZooKeeper leader listens there, and it would log an
+    // error.
     for (member, _) in serving {
         let errors: Option<Vec<_>> = member
             .addresses
@@ -20,7 +22,8 @@ pub fn check(configured: &Ensemble, serving: &[(&Member, ClientAddress)], out: &
                 ..
             } = member.address();
             out.fail(format!(
-                "server.{} is running, but not at the election address {host}:{election_port}: {error}; check its line and the firewall",
+                "server.{} is running, but not at the election address {host}:{election_port}: \
+                 {error}; check its line and the firewall",
                 member.id.0
             ));
         }
@@ -31,7 +34,8 @@ pub fn check(configured: &Ensemble, serving: &[(&Member, ClientAddress)], out: &
         .collect();
     if running.is_empty() && !serving.is_empty() {
         out.warn(
-            "cannot read /zookeeper/config anonymously, so compare the server lines with the other servers' yourself",
+            "cannot read /zookeeper/config anonymously, so compare the server lines with the \
+             other servers' yourself",
         );
     }
     let ids = |list: &Ensemble| Vec::from_iter(list.members().keys().map(|id| id.0));
@@ -60,7 +64,8 @@ pub fn check(configured: &Ensemble, serving: &[(&Member, ClientAddress)], out: &
             .collect();
         if let Some(theirs) = listed.first().filter(|_| !listed.contains(&ports(member))) {
             out.fail(format!(
-                "server.{} has the ports {} here, but {theirs} on the running servers; correct its line",
+                "server.{} has the ports {} here, but {theirs} on the running servers; correct \
+                 its line",
                 member.id.0,
                 ports(member)
             ));

@@ -1,4 +1,5 @@
-//! Checks what a start does not: whether SASL is enforced, whether its secrets are private, and whether the logins work.
+//! Checks what a start does not: whether SASL is enforced, whether its secrets are private, and
+//! whether the logins work.
 
 use super::report::{Section, Status};
 use oxkeeper_config::{Config, QuorumSasl};
@@ -33,7 +34,8 @@ fn requires_sasl(config: &Config) -> bool {
 fn check_file(config: &Config, path: &Path, out: &mut Section) -> Result<(), Error> {
     let jaas = Jaas::load(path, &config.properties)?;
     let quorum = config.ensemble.as_ref().map(|ensemble| &ensemble.sasl);
-    // The server starts without this section, which is only intended if the file serves peers or the shell.
+    // The server starts without this section, which is only intended if the file serves peers or
+    // the shell.
     let has_other_use =
         quorum.is_some_and(|quorum| quorum.enabled) || jaas.section("Client").is_some();
     match jaas.require(&config.security.sasl_server_section) {
@@ -50,9 +52,10 @@ fn check_file(config: &Config, path: &Path, out: &mut Section) -> Result<(), Err
     check_clients(config, &jaas, out)?;
     match quorum {
         Some(quorum) if quorum.enabled => check_quorum(quorum, &jaas, out)?,
-        Some(_) => {
-            out.warn("servers do not log in to each other; set quorum.auth.enableSasl unless TLS protects their ports")
-        }
+        Some(_) => out.warn(
+            "servers do not log in to each other; set quorum.auth.enableSasl unless TLS protects \
+             their ports",
+        ),
         None => {}
     }
     let names = quorum
@@ -87,9 +90,13 @@ fn check_clients(config: &Config, jaas: &Jaas, out: &mut Section) -> Result<(), 
     let acceptor = Acceptor::from_section(section, Service::Client)?;
     out.ok(format!("clients can log in with {}", acceptor.mechanism()));
     if !security.session_requires_sasl && security.enforced_schemes.is_none() {
-        out.warn("anonymous clients are admitted too; set sessionRequireClientSASLAuth=true to refuse them");
+        out.warn(
+            "anonymous clients are admitted too; set sessionRequireClientSASLAuth=true to refuse \
+             them",
+        );
     }
-    // An outdated keytab loads, but then rejects every client. Accepting needs no KDC, so this is only a warning.
+    // An outdated keytab loads, but then rejects every client. Accepting needs no KDC, so this is
+    // only a warning.
     if let (Some(principal), Some(keytab)) = (
         section.option("principal").filter(|name| *name != "*"),
         section.keytab(),
@@ -117,7 +124,8 @@ fn check_quorum(quorum: &QuorumSasl, jaas: &Jaas, out: &mut Section) -> Result<(
         );
     } else if !acceptor.verify_password(option("username"), option("password")) {
         out.warn(format!(
-            "a peer with this JAAS file would reject this server: add the user and password of {} to {}",
+            "a peer with this JAAS file would reject this server: add the user and password of {} \
+             to {}",
             quorum.learner_section, quorum.server_section
         ));
     }

@@ -143,7 +143,8 @@ fn check_certificate(context: &Context, untrusted: Status, out: &mut Section) {
     }
 }
 
-/// By default, ZooKeeper before 3.9.6 verifies no names, so a working ensemble may have unsuitable certificates.
+/// By default, ZooKeeper before 3.9.6 verifies no names, so a working ensemble may have unsuitable
+/// certificates.
 fn check_member_names(config: &Config, context: &Context, out: &mut Section) {
     let own = config
         .ensemble
@@ -164,7 +165,8 @@ fn check_member_names(config: &Config, context: &Context, out: &mut Section) {
                 .is_ok_and(|mut resolved| resolved.any(may_match))
         {
             out.fail(format!(
-                "ssl.quorum.keyStore: {why}; reissue it, or set ssl.quorum.hostnameVerification=false on all servers"
+                "ssl.quorum.keyStore: {why}; reissue it, or set \
+                 ssl.quorum.hostnameVerification=false on all servers"
             ));
         }
     }

@@ -1,4 +1,5 @@
-//! Formats log lines as JSON, or with the pattern of ZooKeeper's `conf/logback.xml`, so that existing log parsers work.
+//! Formats log lines as JSON, or with the pattern of ZooKeeper's `conf/logback.xml`, so that
+//! existing log parsers work.
 
 use jiff::{Timestamp, tz::TimeZone};
 use oxkeeper_server::util::log_text::{write_time, write_within_line};

@@ -1,8 +1,8 @@
 //! Sets up the server's log.
 //!
-//! `-Dzookeeper.log.level=warn` sets the level. Without it OXKEEPER_LOG does, which also takes per-module levels:
-//! `info,oxkeeper_server::peer=debug`. The log goes to the console, and also to `zookeeper.log.file` if that is set. A separate
-//! thread writes both ([`sink`]).
+//! `-Dzookeeper.log.level=warn` sets the level. Without it OXKEEPER_LOG does, which also takes
+//! per-module levels: `info,oxkeeper_server::peer=debug`. The log goes to the console, and also to
+//! `zookeeper.log.file` if that is set. A separate thread writes both ([`sink`]).
 
 mod line;
 mod sink;
@@ -47,13 +47,15 @@ pub fn start(log: &ServerLog, my_id: Option<i64>) -> Log {
         .init();
     if let (Some(text), Some(Err(error))) = (requested, parsed) {
         tracing::warn!(
-            "{VARIABLE}={text}: {error}; expected a level, or per-module levels such as info,oxkeeper_server::peer=debug"
+            "{VARIABLE}={text}: {error}; expected a level, or per-module levels such as \
+             info,oxkeeper_server::peer=debug"
         );
     }
     Log(sink)
 }
 
-/// `Targets` takes an unknown level such as `warning` for a module name, which would silence the whole log.
+/// `Targets` takes an unknown level such as `warning` for a module name, which would silence the
+/// whole log.
 fn parse_filter(text: &str) -> Result<Targets, String> {
     let text: String = text.to_lowercase().split_whitespace().collect();
     let is_valid = |part: &str| {

@@ -1,7 +1,7 @@
 //! The log writer thread, which keeps a slow disk or a blocked console from stalling the server.
 //!
-//! The queue is bounded; further lines are dropped and counted. Logging an error blocks until it is written, for at most
-//! [`FLUSH_TIMEOUT`], because the process may exit next.
+//! The queue is bounded; further lines are dropped and counted. Logging an error blocks until it is
+//! written, for at most [`FLUSH_TIMEOUT`], because the process may exit next.
 
 use super::filter_of;
 use oxkeeper_config::ServerLog;
@@ -100,6 +100,7 @@ impl<'a> MakeWriter<'a> for Sink {
             level: Level::INFO,
         }
     }
+
     fn make_writer_for(&'a self, metadata: &Metadata<'_>) -> Line<'a> {
         Line {
             sink: self,
@@ -132,6 +133,7 @@ impl Write for Line<'_> {
         }
         Ok(bytes.len())
     }
+
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
@@ -179,8 +181,8 @@ impl Writer {
         };
         let (failed, path) = (file.append(bytes), file.path().to_owned());
         if let (Err(error), false) = (&failed, self.failing) {
-            let advice = "logging to the console only; make room on the disk, or set zookeeper.log.dir to a directory \
-                          that this user may write to";
+            let advice = "logging to the console only; make room on the disk, or set \
+                          zookeeper.log.dir to a directory that this user may write to";
             let text = format!(
                 "the log file {} cannot be written ({error}): {advice}\n",
                 path.display()

@@ -1,4 +1,5 @@
-//! The files of a quickstart ensemble: one directory per server, with its zoo.cfg, myid, data and log.
+//! The files of a quickstart ensemble: one directory per server, with its zoo.cfg, myid, data and
+//! log.
 //!
 //! Existing files are kept, so that users can edit a configuration and start again.
 
@@ -12,6 +13,7 @@ use std::path::{Path, PathBuf};
 const QUORUM_PORT_OFFSET: u16 = 700;
 const ELECTION_PORT_OFFSET: u16 = 1700;
 const ADMIN_PORT_OFFSET: u16 = 2700;
+
 /// Log lines to show for a server that failed to start.
 const LOG_TAIL_LINES: usize = 12;
 
@@ -79,8 +81,9 @@ impl Layout {
                     let id = member.id;
                     return Err(match error.kind() {
                         ErrorKind::AddrInUse => format!(
-                            "port {port} is in use (the {what} port of server {id}). Stop the process that uses it (perhaps \
-                             another quickstart), or choose other ports with --base-port"
+                            "port {port} is in use (the {what} port of server {id}). Stop the \
+                             process that uses it (perhaps another quickstart), or choose other \
+                             ports with --base-port"
                         ),
                         _ => format!(
                             "port {port}, the {what} port of server {id}, cannot be used: {error}"
@@ -92,8 +95,8 @@ impl Layout {
         Ok(())
     }
 
-    /// Writes missing zoo.cfg and myid files. It refuses the directory of an ensemble of another size, because a server whose
-    /// membership changes abruptly can lose data.
+    /// Writes missing zoo.cfg and myid files. It refuses the directory of an ensemble of another
+    /// size, because a server whose membership changes abruptly can lose data.
     pub fn write_missing(&self) -> Result<(), String> {
         for member in &self.members {
             let dir = member.config.parent().expect("a server has a directory");
@@ -108,8 +111,8 @@ impl Layout {
                         || client_port_of(&old) != client_port_of(&text) =>
                 {
                     return Err(format!(
-                        "{} was created with another number of servers or other ports. Use the original options or another --dir, \
-                         or remove {} if its data is not needed",
+                        "{} was created with another number of servers or other ports. Use the \
+                         original options or another --dir, or remove {} if its data is not needed",
                         dir.display(),
                         self.dir.display()
                     ));
@@ -127,7 +130,12 @@ impl Layout {
     fn config(&self, member: &Member) -> String {
         let mut text = format!(
             "# Created by oxkeeper quickstart. Your edits are kept.\n\
-             tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort={}\nclientPortAddress=127.0.0.1\n\
+             tickTime=2000\n\
+             initLimit=10\n\
+             syncLimit=5\n\
+             dataDir={}\n\
+             clientPort={}\n\
+             clientPortAddress=127.0.0.1\n\
              4lw.commands.whitelist=*\n",
             member.data.display().to_string().replace('\\', "\\\\"),
             member.client_port
@@ -152,7 +160,8 @@ impl Layout {
 }
 
 impl Member {
-    /// Properties and not lines of zoo.cfg, so that existing directories get them too. The file overrides them.
+    /// Properties and not lines of zoo.cfg, so that existing directories get them too. The file
+    /// overrides them.
     pub fn properties(&self) -> [String; 3] {
         [
             "zookeeper.admin.serverAddress=127.0.0.1".into(),
@@ -215,6 +224,7 @@ fn members_of(config: &str) -> Vec<&str> {
         .filter_map(|line| line.split(';').next())
         .collect()
 }
+
 fn client_port_of(config: &str) -> Option<&str> {
     config
         .lines()

@@ -36,9 +36,11 @@ impl Health {
     pub fn is_serving(&self) -> bool {
         matches!(self, Health::Serving(_))
     }
+
     pub fn is_leading(&self) -> bool {
         matches!(self, Health::Serving(metrics) if metrics.mode == "leader")
     }
+
     /// The part whose changes are printed when the output is not a terminal.
     pub fn summary(&self) -> String {
         match self {
@@ -52,6 +54,7 @@ impl Health {
             Health::Ended(how) => how.clone(),
         }
     }
+
     /// The full status line.
     pub fn line(&self) -> String {
         let Health::Serving(metrics) = self else {
@@ -65,13 +68,15 @@ impl Health {
             ..
         } = metrics;
         format!(
-            "{:<27} {connections} clients, {nodes} znodes, {average_latency} ms, {outstanding} waiting",
+            "{:<27} {connections} clients, {nodes} znodes, {average_latency} ms, {outstanding} \
+             waiting",
             self.summary()
         )
     }
 }
 
-/// Queries the server. `before` distinguishes one that has not responded yet from one that has stopped responding.
+/// Queries the server. `before` distinguishes one that has not responded yet from one that has
+/// stopped responding.
 pub fn ask(port: u16, before: &Health) -> Health {
     match four_letter::ask("127.0.0.1", port, &None, "mntr", ASK_TIMEOUT) {
         Ok(text) => match metrics(&text) {
@@ -111,8 +116,12 @@ mod tests {
 
     #[test]
     fn health_is_parsed_from_mntr() {
-        let text = "zk_server_state\tleader\nzk_num_alive_connections\t3\nzk_znode_count\t7\nzk_avg_latency\t0.5\n\
-                    zk_outstanding_requests\t0\nzk_synced_followers\t2\n";
+        let text = "zk_server_state\tleader\n\
+                    zk_num_alive_connections\t3\n\
+                    zk_znode_count\t7\n\
+                    zk_avg_latency\t0.5\n\
+                    zk_outstanding_requests\t0\n\
+                    zk_synced_followers\t2\n";
         let health = Health::Serving(metrics(text).unwrap());
         assert!(health.is_leading() && health.is_serving());
         assert_eq!(health.summary(), "leader, 2 followers in sync");

@@ -1,7 +1,8 @@
-//! `oxkeeper quickstart`: runs an ensemble of server processes on this machine, and shows their status.
+//! `oxkeeper quickstart`: runs an ensemble of server processes on this machine, and shows their
+//! status.
 //!
-//! This module starts and stops the processes; see also [`files`], [`health`] and [`screen`]. A server that exits is reported,
-//! not restarted.
+//! This module starts and stops the processes; see also [`files`], [`health`] and [`screen`]. A
+//! server that exits is reported, not restarted.
 
 mod files;
 mod health;
@@ -21,10 +22,13 @@ use std::time::{Duration, Instant};
 
 /// The interval of health queries.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
 /// The interval during start-up.
 const START_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 /// The time limit for all servers to start serving.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The time from SIGTERM to SIGKILL.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -258,7 +262,8 @@ impl Server {
     }
 }
 
-/// Starts a server in its own process group, so that Ctrl-C reaches only this process, which stops the servers in order.
+/// Starts a server in its own process group, so that Ctrl-C reaches only this process, which stops
+/// the servers in order.
 fn spawn(member: &Member) -> Result<Child, String> {
     use std::os::unix::process::CommandExt;
     let program =

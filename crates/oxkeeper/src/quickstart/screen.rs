@@ -1,5 +1,5 @@
-//! The output of `oxkeeper quickstart`: next steps, then one line per server. A terminal is updated in place; any other output
-//! gets one line per change.
+//! The output of `oxkeeper quickstart`: next steps, then one line per server. A terminal is updated
+//! in place; any other output gets one line per change.
 
 use super::files::{Layout, Member};
 use super::health::Health;
@@ -12,6 +12,7 @@ macro_rules! print_line {
         let _ = writeln!(std::io::stdout(), $($words)*);
     }};
 }
+
 pub(super) use print_line;
 
 /// Used if the terminal does not report its width.
@@ -28,6 +29,7 @@ pub struct State {
 fn up(lines: usize) -> String {
     format!("\x1b[{lines}A")
 }
+
 const CLEAR_LINE: &str = "\x1b[2K";
 
 pub struct Screen {

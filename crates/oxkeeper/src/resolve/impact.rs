@@ -5,7 +5,8 @@ use oxkeeper_server::storage::recovery::resolve::Decision;
 use oxkeeper_types::Zxid;
 
 const SAFER_STEP: &str = "Start this server, and their leader repairs it. If it stays out, run \
-    `oxkeeper resolve --discard ZOO_CFG`. To roll the ensemble back instead, stop the other servers first";
+                          `oxkeeper resolve --discard ZOO_CFG`. To roll the ensemble back \
+                          instead, stop the other servers first";
 
 pub enum Impact {
     Harmless,
@@ -21,9 +22,17 @@ pub enum Impact {
 pub fn assess(decision: Decision, survey: &Survey) -> Impact {
     match decision {
         Decision::Keep(last) => of_keeping(last, survey),
-        _ if survey.voters.values().any(|voter| voter.state == State::Serving) => Impact::Harmless,
+        _ if survey
+            .voters
+            .values()
+            .any(|voter| voter.state == State::Serving) =>
+        {
+            Impact::Harmless
+        }
         _ => Impact::PossibleLoss(
-            "no quorum is known to be serving. Clients will no longer see any write that only this server has".into(),
+            "no quorum is known to be serving. Clients will no longer see any write that only \
+             this server has"
+                .into(),
         ),
     }
 }
@@ -70,8 +79,8 @@ fn of_keeping(
         .max()
     {
         Some((theirs, id)) if theirs > last => Impact::Loss(format!(
-            "server {id} has transactions up to zxid {theirs}, and would lose {loss}. If its data is right, keep that \
-             server instead"
+            "server {id} has transactions up to zxid {theirs}, and would lose {loss}. If its data \
+             is right, keep that server instead"
         )),
         _ => Impact::PossibleLoss(format!("the other servers would lose {loss}")),
     }

@@ -1,4 +1,5 @@
-//! `oxkeeper resolve`: applies an operator's decision to a stopped server, or hands it to a running one.
+//! `oxkeeper resolve`: applies an operator's decision to a stopped server, or hands it to a running
+//! one.
 
 mod impact;
 mod survey;
@@ -20,6 +21,7 @@ use std::time::{Duration, Instant};
 
 /// For the server to notice the request and restart.
 const TIMEOUT: Duration = Duration::from_secs(15);
+
 /// For the outcome, which may need several recoveries of a large tree.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -27,8 +29,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Args)]
 #[command(
     group = ArgGroup::new("decision").required(true),
-    after_help = "It first queries the other voters and shows what would be lost. --keep is refused while they serve.\n\
-                  A running server restarts itself to apply the decision. Files are moved aside, never deleted.\n\n\
+    after_help = "It first queries the other voters and shows what would be lost. --keep is \
+                  refused while they serve.\n\
+                  A running server restarts itself to apply the decision. Files are moved aside, \
+                  never deleted.\n\n\
                   Example:\n  oxkeeper resolve --dry-run --keep 0x100000003 /etc/oxkeeper/zoo.cfg"
 )]
 pub struct ResolveArguments {
@@ -155,8 +159,9 @@ fn request(decision: Decision, place: &Place) -> Outcome {
     }
     if Request::take(&RealDisk, dirs).map_err(|error| error.to_string())? {
         return Err(format!(
-            "the server did not take the request within {} s: it may be an older release, or still starting. Nothing was \
-             changed. Stop the server, run this command again, and start it",
+            "the server did not take the request within {} s: it may be an older release, or \
+             still starting. Nothing was changed. Stop the server, run this command again, and \
+             start it",
             TIMEOUT.as_secs()
         ));
     }

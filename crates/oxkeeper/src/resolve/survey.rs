@@ -1,7 +1,7 @@
 //! Queries the voters for their state and their data.
 //!
-//! Every server responds to `srvr`, but reports its data there only while it serves. The `status` query adds the rest
-//! if the ACL of `/` allows it.
+//! Every server responds to `srvr`, but reports its data there only while it serves. The `status`
+//! query adds the rest if the ACL of `/` allows it.
 
 use crate::members::{ClientAddress, client_address, client_tls, is_voting, probe};
 use oxkeeper_config::{EnsembleConfig, ServerConfig};

@@ -37,7 +37,9 @@ fn quorum_tls_requires_a_members_certificate() {
     let stores = concat!(env!("CARGO_MANIFEST_DIR"), "/../oxkeeper-tls/tests/stores");
     let trio = ensemble(|_| {
         format!(
-            "sslQuorum=true\nssl.quorum.keyStore.location={stores}/member.pem\nssl.quorum.trustStore.location={stores}/ca.pem\n"
+            "sslQuorum=true\n\
+             ssl.quorum.keyStore.location={stores}/member.pem\n\
+             ssl.quorum.trustStore.location={stores}/ca.pem\n"
         )
     });
     back_up(&trio, "").ok();
@@ -77,7 +79,8 @@ fn an_ensemble_with_a_super_user_requires_that_user() {
     back_up_as(&trio, "super:test").ok();
 }
 
-/// Writes a JAAS file in which every section has the user `root`, and returns the line that selects it.
+/// Writes a JAAS file in which every section has the user `root`, and returns the line that selects
+/// it.
 fn jaas(dir: &Path, password: &str) -> String {
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
     let options = format!("user_root=\"secret\" username=\"root\" password=\"{password}\"");
@@ -108,7 +111,8 @@ fn quorum_sasl_requires_a_members_password() {
 
 #[test]
 fn an_administrator_can_log_in_with_sasl() {
-    let lines = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\nsuperUser=root\n";
+    let lines = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n\
+                 superUser=root\n";
     let trio = ensemble(|dir| jaas(dir, "secret") + lines);
     assert_refused(back_up(&trio, ""), "has a super user");
     back_up(
@@ -124,7 +128,8 @@ fn mandatory_client_authentication_requires_an_accepted_identity() {
     assert_refused(back_up(&trio, ""), "the ensemble requires authentication");
     back_up_as(&trio, "joe:test").ok();
 
-    let lines = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\nsessionRequireClientSASLAuth=true\n";
+    let lines = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n\
+                 sessionRequireClientSASLAuth=true\n";
     let trio = ensemble(|dir| jaas(dir, "secret") + lines);
     let login = format!("--login {}", trio.dir().join("jaas.conf").display());
     assert_refused(

@@ -82,7 +82,8 @@ fn a_backup_follows_a_new_leader_and_restores_a_new_ensemble_to_a_time() {
     );
 }
 
-/// Kills backups at random moments while a client counts, and restores whatever each one last reported.
+/// Kills backups at random moments while a client counts, and restores whatever each one last
+/// reported.
 fn kill_at_random(config: &Path, client: Client) {
     let rounds = if std::env::var("TEST_FULL").as_deref() == Ok("yes") {
         150

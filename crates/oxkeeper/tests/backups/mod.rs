@@ -1,4 +1,5 @@
-//! `oxkeeper backup` and `oxkeeper restore`. tests/ensemble/test_backup.py runs them against ZooKeeper.
+//! `oxkeeper backup` and `oxkeeper restore`. tests/ensemble/test_backup.py runs them against
+//! ZooKeeper.
 
 mod archives;
 mod credentials;

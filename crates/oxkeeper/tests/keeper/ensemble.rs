@@ -55,11 +55,15 @@ fn learners_offer_writes_only_while_their_leader_accepts_them() {
             );
         }
         let text = text.replace(&trio.member(3), &format!("{}:observer", trio.member(3)));
-        // The leader needs no key. The long tick keeps connections open through an election on a slow machine.
+        // The leader needs no key. The long tick keeps connections open through an election on a
+        // slow machine.
         let key = if id == 2 { "" } else { ON };
         let text = text.replace("tickTime=2000", "tickTime=30000");
         format!(
-            "{text}observerMasterPort={master_port}\nlocalSessionsEnabled=true\nlocalSessionsUpgradingEnabled=true\n{key}\n"
+            "{text}observerMasterPort={master_port}\n\
+             localSessionsEnabled=true\n\
+             localSessionsUpgradingEnabled=true\n\
+             {key}\n"
         )
     });
     let (state, leader_port) = (
@@ -97,7 +101,8 @@ fn learners_offer_writes_only_while_their_leader_accepts_them() {
     let mut ordinary = Wire::plain(trio.port(1));
     ordinary.ok(create("/ordinary", b"", 1));
 
-    // An observer that its master refuses closes every connection, so it waits until the master is back.
+    // An observer that its master refuses closes every connection, so it waits until the master is
+    // back.
     trio.signal(3, libc::SIGSTOP);
     let master_starts = || trio.log(1).matches("serving observers at").count();
     let starts_before = master_starts();

@@ -1,4 +1,5 @@
-//! Keeper's requests for the raw client. They are encoded here, so that they share no mistake with the server.
+//! Keeper's requests for the raw client. They are encoded here, so that they share no mistake with
+//! the server.
 
 use oxkeeper_launcher::wire::{self, Client};
 use oxkeeper_proto::jute::{Reader, Writer, read_stat};
@@ -12,6 +13,7 @@ pub const PERSISTENT: u8 = 1;
 pub const EPHEMERAL: u8 = 2;
 pub const MULTI: i32 = 14;
 pub const MULTI_READ: i32 = 22;
+
 /// Matches every stat.
 pub const ANY: Stat = Stat {
     czxid: Zxid(-1),

@@ -21,12 +21,14 @@ pub struct Scratch(pub PathBuf, tempfile::TempDir);
 
 impl Scratch {
     pub fn new(name: &str) -> Scratch {
-        // Every test begins here, and together they open more sockets than the usual soft limit of 1024 files allows.
+        // Every test begins here, and together they open more sockets than the usual soft limit of
+        // 1024 files allows.
         oxkeeper_machine::descriptors::raise_limit().unwrap();
 
         let dir = tempfile::TempDir::with_prefix(format!("oxkeeper-{name}-")).unwrap();
         Scratch(dir.path().to_owned(), dir)
     }
+
     /// The configuration of a standalone server, on a port that the system picks.
     pub fn config(&self, lines: &str) -> PathBuf {
         let (path, data) = (self.0.join("zoo.cfg"), self.0.join("data"));
@@ -117,6 +119,7 @@ impl Single {
     pub fn start(config: &Path) -> Single {
         Single::of(server(&[config.to_str().unwrap()]))
     }
+
     /// Waits for its port.
     pub fn of(mut command: Command) -> Single {
         let log_dir = Scratch::new("log");
@@ -133,6 +136,7 @@ impl Single {
             _log_dir: log_dir,
         }
     }
+
     /// The log so far, without the first line that names a port.
     pub fn said(&self) -> Vec<String> {
         let mut lines: Vec<String> = self.child.log().lines().map(str::to_owned).collect();
@@ -144,27 +148,33 @@ impl Single {
         );
         lines
     }
+
     /// See [`Trio::wait_for_log`].
     pub fn wait_for_log(&self, text: &str) {
         eventually(&format!("the server logs {text:?}"), || {
             self.child.log().contains(text)
         });
     }
+
     pub fn client(&self) -> Client {
         Client::connect(&format!("127.0.0.1:{}", self.port), Options::default()).unwrap()
     }
+
     /// A numeric field of `/proc/PID/status`.
     pub fn status(&self, name: &str) -> u64 {
         status(&self.child, name)
     }
+
     pub fn is_running(&mut self) -> bool {
         self.child.try_wait().unwrap().is_none()
     }
+
     /// Waits for the exit, and returns the status and the log.
     pub fn end(mut self) -> (ExitStatus, Vec<String>) {
         let status = wait(&mut self.child);
         (status, self.said())
     }
+
     /// Requests a clean shutdown.
     pub fn stop(self) -> Vec<String> {
         signal(&self.child, 15);
@@ -194,7 +204,9 @@ impl Trio {
         (1..=3).for_each(|id| trio.start_again(id));
         trio
     }
-    /// Starts nothing yet. `edit` gets a server's ID and configuration, and returns the configuration to write.
+
+    /// Starts nothing yet. `edit` gets a server's ID and configuration, and returns the
+    /// configuration to write.
     pub fn new(name: &str, edit: impl Fn(usize, String, &Trio) -> String) -> Trio {
         let (scratch, ports) = (Scratch::new(name), free_ports(9));
         let trio = Trio {
@@ -215,39 +227,49 @@ impl Trio {
         }
         trio
     }
+
     /// `host:port:port`, as in the server's configuration line.
     pub fn member(&self, id: usize) -> String {
         format!("127.0.0.1:{}:{}", self.ports[2 + id], self.ports[5 + id])
     }
+
     pub fn peer_port(&self, id: usize, election: bool) -> u16 {
         self.ports[if election { 5 } else { 2 } + id]
     }
+
     /// A numeric field of the server's `/proc/PID/status`.
     pub fn status(&self, id: usize, name: &str) -> u64 {
         status(&self.children[&id], name)
     }
+
     /// The server's log so far, without an incomplete last line.
     pub fn log(&self, id: usize) -> String {
         launcher::read_log(&self.scratch.0.join(format!("log{id}")))
     }
+
     /// A thread writes the log, so a line can appear after the effect that it reports.
     pub fn wait_for_log(&self, id: usize, text: &str) {
         eventually(&format!("server {id} logs {text:?}"), || {
             self.log(id).contains(text)
         });
     }
+
     pub fn dir(&self) -> &Path {
         &self.scratch.0
     }
+
     pub fn port(&self, id: usize) -> u16 {
         self.ports[id - 1]
     }
+
     pub fn data(&self, id: usize) -> PathBuf {
         self.scratch.0.join(format!("data{id}"))
     }
+
     pub fn config(&self, id: usize) -> PathBuf {
         self.scratch.0.join(format!("zoo{id}.cfg"))
     }
+
     pub fn start_again(&mut self, id: usize) {
         let mut command = server(&[self.config(id).to_str().unwrap()]);
         self.children.insert(
@@ -255,17 +277,21 @@ impl Trio {
             Process::spawn(&mut command, &self.scratch.0.join(format!("log{id}"))).unwrap(),
         );
     }
+
     pub fn kill(&mut self, id: usize) {
         self.children.remove(&id).unwrap().crash();
     }
+
     /// For example 19 (SIGSTOP) or 18 (SIGCONT).
     pub fn signal(&self, id: usize, number: i32) {
         signal(&self.children[&id], number);
     }
+
     /// Waits until it exits by itself.
     pub fn wait(&mut self, id: usize) -> std::process::ExitStatus {
         wait(&mut self.children.remove(&id).unwrap())
     }
+
     /// Shuts all servers down cleanly.
     pub fn stop(&mut self) {
         for (id, mut child) in std::mem::take(&mut self.children) {
@@ -273,15 +299,18 @@ impl Trio {
             assert_eq!(wait(&mut child).code(), Some(0), "server {id}");
         }
     }
+
     pub fn ask(&self, id: usize, word: &str) -> String {
         ask(self.port(id), word)
     }
+
     pub fn mode(&self, id: usize) -> Option<String> {
         self.ask(id, "srvr")
             .lines()
             .find_map(|line| line.strip_prefix("Mode: "))
             .map(str::to_owned)
     }
+
     /// Waits until `serving` servers serve, one of them as the leader.
     pub fn wait_for_leader(&self, serving: usize) -> (usize, Vec<usize>) {
         let mut found = None;
@@ -303,6 +332,7 @@ impl Trio {
         });
         found.unwrap()
     }
+
     pub fn client(&self, id: usize) -> Client {
         Client::connect(&format!("127.0.0.1:{}", self.port(id)), Options::default()).unwrap()
     }

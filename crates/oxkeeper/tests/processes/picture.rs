@@ -1,4 +1,5 @@
-//! Renders a terminal window as SVG, with its own background so that it is readable on light and dark pages.
+//! Renders a terminal window as SVG, with its own background so that it is readable on light and
+//! dark pages.
 
 use std::fmt::Write;
 use vt100::{Cell, Color, Screen};
@@ -39,9 +40,12 @@ pub fn svg(screen: &Screen, title: &str) -> String {
         .map_or(0, |last| last as u16 + 1);
     let (width, height) = (columns * WIDTH + 2 * MARGIN, rows * HEIGHT + 2 * MARGIN);
     let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" width=\"{width}\" height=\"{height}\">\n\
-         <title>{}</title>\n<rect width=\"100%\" height=\"100%\" rx=\"8\" fill=\"{GROUND}\"/>\n\
-         <g font-family=\"ui-monospace, SFMono-Regular, Menlo, Consolas, 'DejaVu Sans Mono', monospace\" font-size=\"13.3\">\n",
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" \
+         width=\"{width}\" height=\"{height}\">\n\
+         <title>{}</title>\n\
+         <rect width=\"100%\" height=\"100%\" rx=\"8\" fill=\"{GROUND}\"/>\n\
+         <g font-family=\"ui-monospace, SFMono-Regular, Menlo, Consolas, 'DejaVu Sans Mono', \
+         monospace\" font-size=\"13.3\">\n",
         escaped(title)
     );
     if !screen.hide_cursor() {
@@ -61,8 +65,12 @@ pub fn svg(screen: &Screen, title: &str) -> String {
             if count > 0 {
                 let (x, y) = (MARGIN + column * WIDTH, MARGIN + row * HEIGHT + 13);
                 let (length, colour, text) = (count * WIDTH, colour(first), escaped(&text));
-                writeln!(svg, "<text x=\"{x}\" y=\"{y}\" textLength=\"{length}\" fill=\"{colour}\">{text}</text>")
-                    .unwrap();
+                writeln!(
+                    svg,
+                    "<text x=\"{x}\" y=\"{y}\" textLength=\"{length}\" \
+                     fill=\"{colour}\">{text}</text>"
+                )
+                .unwrap();
             }
             column += count.max(1);
         }
@@ -70,8 +78,8 @@ pub fn svg(screen: &Screen, title: &str) -> String {
     svg + "</g>\n</svg>\n"
 }
 
-/// The run of one colour that begins here; empty at a space. Two spaces end it, so that later text keeps its column in
-/// any font.
+/// The run of one colour that begins here; empty at a space. Two spaces end it, so that later text
+/// keeps its column in any font.
 fn piece(screen: &Screen, row: u16, from: u16) -> String {
     let mut text = String::new();
     let letter = |column: u16| {

@@ -14,11 +14,13 @@ impl Ran {
     pub fn text(&self) -> &str {
         std::str::from_utf8(&self.out).expect("it is text")
     }
+
     /// Asserts success, and returns the output.
     pub fn ok(self) -> String {
         assert_eq!(self.code, 0, "{}{}", self.text(), self.err);
         self.text().to_owned()
     }
+
     /// Asserts failure, and returns the one-line message.
     pub fn refused(self) -> String {
         assert!(

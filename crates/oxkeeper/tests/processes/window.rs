@@ -28,7 +28,8 @@ fn size(columns: u16, rows: u16) -> Winsize {
 
 impl Window {
     pub fn open(mut command: Command, columns: u16, rows: u16) -> Window {
-        // SAFETY: between fork and exec there is one system call, which allocates nothing and takes no lock.
+        // SAFETY: between fork and exec there is one system call, which allocates nothing and takes
+        // no lock.
         unsafe {
             command.pre_exec(move || Ok(tcsetwinsize(std::io::stdin(), size(columns, rows))?))
         };
@@ -54,10 +55,12 @@ impl Window {
             shown,
         }
     }
+
     /// The current screen.
     pub fn screen(&self) -> vt100::Screen {
         self.shown.lock().unwrap().screen().clone()
     }
+
     /// The rows as text, without trailing spaces.
     pub fn rows(&self) -> Vec<String> {
         let screen = self.screen();
@@ -66,6 +69,7 @@ impl Window {
             .map(|row| row.trim_end().to_owned())
             .collect()
     }
+
     /// Waits until the screen satisfies `is_so`.
     pub fn becomes(&self, what: &str, is_so: impl Fn(&vt100::Screen) -> bool) {
         let end = Instant::now() + TIMEOUT;
@@ -78,13 +82,16 @@ impl Window {
             std::thread::sleep(Duration::from_millis(10));
         }
     }
+
     /// Waits for a text, which may wrap.
     pub fn shows(&self, text: &str) {
         self.becomes(text, |screen| screen.contents().contains(text));
     }
+
     pub fn types(&mut self, keys: &str) {
         self.terminal.write_all(keys.as_bytes()).unwrap();
     }
+
     pub fn resize(&mut self, columns: u16, rows: u16) {
         let number = |count| NonZeroU16::new(count).unwrap();
         self.shown
@@ -93,15 +100,18 @@ impl Window {
             .set_size(number(rows), number(columns));
         tcsetwinsize(&self.terminal, size(columns, rows)).unwrap();
     }
+
     /// Whether the terminal is in canonical mode with signals, as a program must leave it.
     pub fn is_plain(&self) -> bool {
         let modes = tcgetattr(&self.terminal).unwrap().local_modes;
         modes.contains(LocalModes::ICANON | LocalModes::ISIG)
     }
+
     /// Waits for a successful exit.
     pub fn ends(&self) {
         self.ends_with(0);
     }
+
     pub fn ends_with(&self, code: i32) {
         let status = format!("{:?}", self.process.wait().unwrap());
         assert!(
@@ -109,6 +119,7 @@ impl Window {
             "{status}"
         );
     }
+
     /// Sends the program a termination signal.
     pub fn terminate(&mut self) {
         self.process

@@ -1,4 +1,5 @@
-//! What operators do to data directories: restore, wipe, copy as another user, or take over from ZooKeeper.
+//! What operators do to data directories: restore, wipe, copy as another user, or take over from
+//! ZooKeeper.
 
 use crate::processes::*;
 use oxkeeper_client::CreateMode;
@@ -33,7 +34,8 @@ pub fn nodes(client: &Client) -> Vec<String> {
         .collect()
 }
 
-/// Starts the servers `ids` to complete the ensemble, creates `path`, checks the nodes of all three and stops them.
+/// Starts the servers `ids` to complete the ensemble, creates `path`, checks the nodes of all three
+/// and stops them.
 fn serve(trio: &mut Trio, ids: &[usize], path: &str, expected: &[&str]) {
     ids.iter().for_each(|id| trio.start_again(*id));
     let (leader, _) = trio.wait_for_leader(3);
@@ -118,7 +120,8 @@ fn trust_empty_works_after_a_start_without_it() {
     );
     sh(
         trio.dir(),
-        "for n in 2 3; do rm data$n/version-2/log.*; cp data1/version-2/log.* data$n/version-2; done",
+        "for n in 2 3; do rm data$n/version-2/log.*; cp data1/version-2/log.* data$n/version-2; \
+         done",
     );
     (1..=3).for_each(|id| trio.start_again(id));
     eventually("the log names the setting", || {

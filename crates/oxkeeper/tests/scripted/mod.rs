@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 /// The ID of the scripted member.
 pub const SCRIPTED: usize = 3;
+
 /// Larger than any packet in a test.
 const PACKET_BYTES_MAX: usize = 16 << 20;
 
@@ -36,9 +37,11 @@ impl Link {
             buffer: BytesMut::new(),
         }
     }
+
     pub fn dial(port: u16) -> Link {
         Link::of(TcpStream::connect(("127.0.0.1", port)).unwrap())
     }
+
     /// Accepts the next connection.
     pub fn accept(listener: &TcpListener) -> Link {
         listener.set_nonblocking(true).unwrap();
@@ -49,33 +52,41 @@ impl Link {
         });
         Link::of(socket.unwrap().0)
     }
+
     /// `None` if the port is closed.
     pub fn try_dial(port: u16) -> Option<Link> {
         TcpStream::connect(("127.0.0.1", port)).ok().map(Link::of)
     }
+
     /// The local address, which the peer's log names.
     pub fn address(&self) -> SocketAddr {
         self.socket.local_addr().unwrap()
     }
+
     pub fn send(&mut self, packet: &Packet) {
         assert!(self.try_send(packet), "closed before {packet:?}");
     }
+
     /// Returns false if the peer has closed the connection.
     pub fn try_send(&mut self, packet: &Packet) -> bool {
         let mut bytes = Vec::new();
         packet.write(&mut bytes);
         self.try_send_bytes(&bytes)
     }
+
     pub fn try_send_bytes(&mut self, bytes: &[u8]) -> bool {
         self.socket.write_all(bytes).is_ok()
     }
+
     pub fn send_bytes(&mut self, bytes: &[u8]) {
         self.socket.write_all(bytes).unwrap();
     }
+
     /// Shuts down the write side.
     pub fn end_sending(&self) {
         self.socket.shutdown(Shutdown::Write).unwrap();
     }
+
     /// The next packet; `None` after a close or a reset.
     pub fn next(&mut self) -> Option<Packet> {
         loop {
@@ -90,6 +101,7 @@ impl Link {
             }
         }
     }
+
     fn fill(&mut self) -> bool {
         let mut chunk = [0; 64 << 10];
         match self.socket.read(&mut chunk) {
@@ -101,17 +113,21 @@ impl Link {
             Err(error) => panic!("nothing came, and it was not closed: {error}"),
         }
     }
+
     pub fn expect(&mut self, what: &str) -> Packet {
         let packet = self.next();
         let packet = packet.unwrap_or_else(|| panic!("expected {what}, and it was closed"));
         assert_eq!(packet.name(), what, "{packet:?}");
         packet
     }
+
     /// Returns all packets until the peer closes the connection, without responding.
     pub fn closed(&mut self) -> Vec<Packet> {
         std::iter::from_fn(|| self.next()).collect()
     }
-    /// Skips raw bytes through `mark`, calling `pace` before each read. Returns their number, or `None` if the link closes first.
+
+    /// Skips raw bytes through `mark`, calling `pace` before each read. Returns their number, or
+    /// `None` if the link closes first.
     pub fn skip_through(&mut self, mark: &[u8], pace: impl Fn()) -> Option<usize> {
         let mut skipped = 0;
         loop {
@@ -170,6 +186,7 @@ impl Link {
         }));
         (link, epoch)
     }
+
     /// The leader's packets up to NEWLEADER, without a snapshot's raw bytes.
     pub fn history(&mut self) -> Vec<Packet> {
         let mut history = Vec::new();
@@ -187,6 +204,7 @@ impl Link {
             }
         }
     }
+
     /// Joins as a learner that is caught up, and reads up to UPTODATE.
     pub fn in_sync(port: u16, server: i64) -> (Link, Epoch) {
         let (mut link, epoch) = Link::discover(port, server, Zxid::NONE);
@@ -200,6 +218,7 @@ impl Link {
         });
         (link, epoch)
     }
+
     fn expect_any(&mut self) -> Packet {
         self.next().expect("it is closed")
     }
@@ -222,6 +241,7 @@ impl Candidate {
             TcpListener::bind(("127.0.0.1", trio.peer_port(SCRIPTED, false))).unwrap();
         Candidate::with(quorum_port, trio.peer_port(1, true))
     }
+
     pub fn with(quorum_port: TcpListener, election_port: u16) -> Candidate {
         let (votes, stop) = (
             Arc::new(Mutex::new(Vec::new())),
@@ -247,6 +267,7 @@ impl Candidate {
             quorum_port,
         }
     }
+
     pub fn accept(&self) -> Link {
         Link::accept(&self.quorum_port)
     }
@@ -315,6 +336,7 @@ impl Link {
         };
         ack
     }
+
     /// Treats the follower as caught up, so that it serves.
     pub fn establish(&mut self, epoch: i64) {
         let ack = self.lead(epoch);
@@ -365,6 +387,7 @@ impl FullPort {
             fillers,
         }
     }
+
     /// Empties the backlog, and returns the listener.
     pub fn free(self) -> TcpListener {
         drop(self.fillers);

@@ -1,4 +1,5 @@
-//! What the shell reads and prints: encodings, control characters, write errors and the `zkCli.sh` name.
+//! What the shell reads and prints: encodings, control characters, write errors and the `zkCli.sh`
+//! name.
 
 use crate::processes::window::Window;
 use crate::shell_subtrees::Stage;

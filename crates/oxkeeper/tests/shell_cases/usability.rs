@@ -1,4 +1,5 @@
-//! Protected nodes, missing parents, mistyped command lines, and what `status` reports about an ensemble.
+//! Protected nodes, missing parents, mistyped command lines, and what `status` reports about an
+//! ensemble.
 
 use crate::processes::Trio;
 use crate::processes::shell::run;
@@ -11,7 +12,8 @@ fn searches_skip_protected_nodes_and_fail_at_the_end() {
     let stage = Stage::new("shell-protected");
     stage.ok(&["create", "/app/z", "timeout=1"]);
     stage.ok(&["setAcl", "/app/config", "world:anyone:c"]);
-    let report = "Insufficient permission : /app/config\nskipped 1 subtree(s) without READ permission; see 'help addauth'\n";
+    let report = "Insufficient permission : /app/config\n\
+                  skipped 1 subtree(s) without READ permission; see 'help addauth'\n";
     for (command, output) in [
         (
             "tree /app",

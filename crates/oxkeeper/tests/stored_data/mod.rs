@@ -1,4 +1,5 @@
-//! Data directories, a JSON export and an archive written by earlier releases still open, with nothing missing.
+//! Data directories, a JSON export and an archive written by earlier releases still open, with
+//! nothing missing.
 
 use crate::processes::*;
 use oxkeeper_server::storage::{Dirs, OverlayDisk, RealDisk, RecoverOptions, recover_member};

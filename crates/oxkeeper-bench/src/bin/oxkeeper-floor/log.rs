@@ -1,4 +1,5 @@
-//! The cheapest durable log: one direct, synchronous write per batch into a ring of blocks that already exist.
+//! The cheapest durable log: one direct, synchronous write per batch into a ring of blocks that
+//! already exist.
 
 use std::fs::{File, OpenOptions};
 use std::io;

@@ -1,4 +1,5 @@
-//! `oxkeeper-floor`: returns canned responses and keeps no state, so it measures what sockets and syncs cost.
+//! `oxkeeper-floor`: returns canned responses and keeps no state, so it measures what sockets and
+//! syncs cost.
 
 #![forbid(unsafe_code)]
 
@@ -15,6 +16,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::PathBuf;
 
 const LISTENER: Token = Token(usize::MAX);
+
 /// The log or a follower has advanced.
 const PROGRESS: Token = Token(usize::MAX - 1);
 const DATA_BYTES: usize = 1024;
@@ -31,7 +33,8 @@ struct Args {
     /// Sync on the event loop: fewer wake-ups, but no overlap with socket work
     #[arg(long, requires = "log")]
     inline: bool,
-    /// Replicate to the follower on this local port, and respond once a majority has synced; may be repeated
+    /// Replicate to the follower on this local port, and respond once a majority has synced; may be
+    /// repeated
     #[arg(long, requires = "log")]
     peer: Vec<u16>,
     /// Serve a leader instead of clients
@@ -121,7 +124,8 @@ impl Connection {
         })
     }
 
-    /// Drains the socket, then calls `parse` with the input and the output for as long as it consumes bytes.
+    /// Drains the socket, then calls `parse` with the input and the output for as long as it
+    /// consumes bytes.
     fn receive(
         &mut self,
         mut parse: impl FnMut(&[u8], &mut Vec<u8>) -> Option<usize>,

@@ -1,4 +1,5 @@
-//! Group commit of a byte stream to the local log and to followers. Positions count bytes from the start of the stream.
+//! Group commit of a byte stream to the local log and to followers. Positions count bytes from the
+//! start of the stream.
 
 use crate::log::Log;
 use crate::{Connection, PROGRESS};

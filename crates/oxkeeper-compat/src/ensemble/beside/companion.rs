@@ -1,4 +1,5 @@
-//! A client process that runs recipes on command, with one request per input line and one response per output line.
+//! A client process that runs recipes on command, with one request per input line and one response
+//! per output line.
 
 use super::super::cleanup;
 use super::{Failure, soon};
@@ -51,7 +52,8 @@ fn command(name: &str) -> std::io::Result<Command> {
 }
 
 impl Companion {
-    /// Returns once it has a session. The error starts with `skip` if the client is unavailable on this machine.
+    /// Returns once it has a session. The error starts with `skip` if the client is unavailable on
+    /// this machine.
     pub async fn start(name: &str, hosts: &str) -> Result<Companion, Failure> {
         let started = command(name).and_then(|mut command| {
             command
@@ -118,6 +120,7 @@ impl Companion {
     pub fn pause(&self) {
         cleanup::signal(self.child.id(), Signal::STOP);
     }
+
     pub fn resume(&self) {
         cleanup::signal(self.child.id(), Signal::CONT);
     }

@@ -1,9 +1,10 @@
-//! Two Oxkeeper clients and two others contend for the same locks and leaderships and increment one counter. Meanwhile
-//! servers are killed and paused, connections are cut, and contenders are paused beyond their session timeout.
+//! Two Oxkeeper clients and two others contend for the same locks and leaderships and increment one
+//! counter. Meanwhile servers are killed and paused, connections are cut, and contenders are paused
+//! beyond their session timeout.
 //!
-//! An owner logs an entry on acquiring and on releasing, each conditional on its node still existing. So no entry may
-//! follow one with a larger fence, which would mean two owners. After each fault every contender must get a turn in
-//! every recipe.
+//! An owner logs an entry on acquiring and on releasing, each conditional on its node still
+//! existing. So no entry may follow one with a larger fence, which would mean two owners. After
+//! each fault every contender must get a turn in every recipe.
 
 use super::companion::Companion;
 use super::ours::SESSION;
@@ -22,6 +23,7 @@ use tokio::time::sleep;
 
 /// Log entries read or removed per request.
 const ENTRIES_AT_ONCE: usize = 200;
+
 /// The exclusive recipes that each client shares with ours.
 const CURATORS: [&str; 3] = ["lock", "write", "latch"];
 const KAZOOS: [&str; 3] = ["lock", "write", "selector"];
@@ -60,7 +62,8 @@ impl Log {
         expect(
             fence > *last || (fence == *last && name == owner),
             format_args!(
-                "{kind}: {name} wrote with fence {fence} behind {owner} with {last}: two owners at once"
+                "{kind}: {name} wrote with fence {fence} behind {owner} with {last}: two owners \
+                 at once"
             ),
         )?;
         self.owners += usize::from(fence > *last);
@@ -221,7 +224,8 @@ impl Contest {
         }
     }
 
-    /// Injects and ends fault `number`. Faults rotate among server failures, short cuts and session expiries.
+    /// Injects and ends fault `number`. Faults rotate among server failures, short cuts and session
+    /// expiries.
     async fn strike(
         &self,
         ensemble: &mut Ensemble,
@@ -316,8 +320,8 @@ pub async fn run(ensemble: &mut Ensemble, name: &str, time: Duration, seed: u64)
         .sum();
     let added = soon("end of the contest", contest.finish()).await??;
     Ok(format!(
-        "{faults:?}; owners one behind the other, each with a larger fence: {}, {cut_short} of them lost it before their second write; {added} \
-         additions, none lost",
+        "{faults:?}; owners one behind the other, each with a larger fence: {}, {cut_short} of \
+         them lost it before their second write; {added} additions, none lost",
         owners.join(", ")
     ))
 }

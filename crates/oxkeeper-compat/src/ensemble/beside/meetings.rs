@@ -1,5 +1,5 @@
-//! Uses each recipe from Oxkeeper's client and another client on the same path, without faults. An owner must exclude
-//! the other client, and each must read what the other writes.
+//! Uses each recipe from Oxkeeper's client and another client on the same path, without faults. An
+//! owner must exclude the other client, and each must read what the other writes.
 
 use super::companion::Companion;
 use super::ours::{LEASES, add, sit};
@@ -12,10 +12,13 @@ use tokio::time::timeout;
 
 /// How long to wait for something that must not happen.
 const SHORT: Duration = Duration::from_millis(200);
+
 /// The other client's timeout, in milliseconds.
 const LONG: u64 = 60_000;
+
 /// The TTL of nodes, which are touched twice within it.
 const TTL: Duration = Duration::from_millis(400);
+
 /// Increments of one counter by each side.
 const ADDITIONS: usize = 50;
 

@@ -1,7 +1,9 @@
-//! Tests Oxkeeper's recipes against Curator's and kazoo's on the same paths, using the programs in `tests/clients`.
+//! Tests Oxkeeper's recipes against Curator's and kazoo's on the same paths, using the programs in
+//! `tests/clients`.
 //!
-//! [`meetings`] checks each recipe step by step, and [`contest`] makes all clients contend under faults. [`companion`]
-//! drives a client process, and [`ours`] is Oxkeeper's client as such a process.
+//! [`meetings`] checks each recipe step by step, and [`contest`] makes all clients contend under
+//! faults. [`companion`] drives a client process, and [`ours`] is Oxkeeper's client as such a
+//! process.
 
 mod companion;
 mod contest;

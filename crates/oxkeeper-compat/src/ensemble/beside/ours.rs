@@ -1,5 +1,5 @@
-//! Oxkeeper's client as a contender in its own process, so that it can be paused. It implements the commands of the
-//! programs in `tests/clients` that [`super::contest`] uses.
+//! Oxkeeper's client as a contender in its own process, so that it can be paused. It implements the
+//! commands of the programs in `tests/clients` that [`super::contest`] uses.
 
 use super::PATIENCE;
 use oxkeeper_client::{Client, ClientError, CreateMode};
@@ -16,9 +16,11 @@ use tokio::time::{sleep, timeout};
 
 /// The subcommand that runs this.
 pub const COMMAND: &str = "contend";
+
 /// The same as in the other clients' programs.
 pub(super) const SESSION: Duration = Duration::from_secs(4);
 pub(super) const LEASES: usize = 2;
+
 /// The pause between two increments, so that other contenders make progress.
 const ADDITION_PAUSE: Duration = Duration::from_millis(5);
 
@@ -35,7 +37,8 @@ pub(super) async fn sit(client: &Client, kind: &str, path: &str) -> Result<Seat,
     }
 }
 
-/// Writes two log entries, each conditional on still being the owner. The reader checks their fences.
+/// Writes two log entries, each conditional on still being the owner. The reader checks their
+/// fences.
 async fn turn(client: &Client, kind: &str, path: &str, name: &str) -> Result<(), ClientError> {
     let seat = sit(client, kind, path).await?;
     for step in ["in", "out"] {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 const CONTENDERS: usize = 4;
 const TURNS: usize = 25;
+
 /// Turns between two faults.
 const TURNS_BETWEEN: usize = 12;
 
@@ -113,6 +114,7 @@ pub async fn lock(world: &mut World) -> Verdict {
         client.close().await?;
     }
     Ok(format!(
-        "{turns} turns of {CONTENDERS} over {faults} faults, one owner at a time, each with a larger fence"
+        "{turns} turns of {CONTENDERS} over {faults} faults, one owner at a time, each with a \
+         larger fence"
     ))
 }

@@ -21,10 +21,12 @@ impl Line {
             is_cut: watch::Sender::new(false),
         }
     }
+
     /// Closes every connection and refuses new ones.
     pub fn cut(&self) {
         self.is_cut.send_replace(true);
     }
+
     pub fn mend(&self) {
         self.is_cut.send_replace(false);
     }

@@ -1,8 +1,9 @@
-//! Tests the async client and its lock recipe against three Oxkeeper or ZooKeeper servers, with kills, pauses, cut
-//! connections and session expiry. Acknowledged writes must exist, and refused ones must not.
+//! Tests the async client and its lock recipe against three Oxkeeper or ZooKeeper servers, with
+//! kills, pauses, cut connections and session expiry. Acknowledged writes must exist, and refused
+//! ones must not.
 //!
-//! [`operations`] covers the requests, [`watches`] the notifications, [`outages`] a client's view of faults, and
-//! [`contenders`] a lock under faults.
+//! [`operations`] covers the requests, [`watches`] the notifications, [`outages`] a client's view
+//! of faults, and [`contenders`] a lock under faults.
 
 mod contenders;
 pub(super) mod line;
@@ -21,8 +22,10 @@ use tokio::time::{sleep, timeout};
 
 /// The polling interval.
 pub(super) const PAUSE: Duration = Duration::from_millis(10);
+
 /// The timeout of sessions that must survive faults.
 const SESSION: Duration = Duration::from_secs(10);
+
 /// The timeout of sessions that must expire.
 const SHORT_SESSION: Duration = Duration::from_secs(2);
 

@@ -21,7 +21,8 @@ pub async fn all_of_them(world: &mut World) -> Verdict {
     nodes(&client).await?;
     transactions(&client).await?;
     of_the_ensemble(&client).await?;
-    // Once the close is acknowledged, the ephemeral nodes are gone on every server that has applied it.
+    // Once the close is acknowledged, the ephemeral nodes are gone on every server that has applied
+    // it.
     root.close().await?;
     other.sync("/operations").await?;
     let left = other.children("/operations").await?.0;
@@ -31,7 +32,11 @@ pub async fn all_of_them(world: &mut World) -> Verdict {
     )?;
     other.delete_all("/operations").await?;
     other.close().await?;
-    Ok("creation in every mode, reads, writes, permissions, transactions, what the ensemble says of itself".into())
+    Ok(
+        "creation in every mode, reads, writes, permissions, transactions, what the ensemble says \
+         of itself"
+            .into(),
+    )
 }
 
 async fn modes(client: &Client) -> Result<(), Failure> {

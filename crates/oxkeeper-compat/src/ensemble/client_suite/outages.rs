@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 /// Acknowledged writes between two faults.
 const WRITES_BETWEEN: usize = 50;
+
 /// Repetitions of each fault.
 const ROUNDS: usize = 2;
 
@@ -134,7 +135,8 @@ pub async fn moves(world: &mut World) -> Verdict {
     reader.close().await?;
     let (done, open) = (written.done.len(), written.open.len());
     Ok(format!(
-        "{faults} kills, pauses and cuts: {done} writes answered and there, {open} open, {reads} reads, none backwards"
+        "{faults} kills, pauses and cuts: {done} writes answered and there, {open} open, {reads} \
+         reads, none backwards"
     ))
 }
 
@@ -318,5 +320,6 @@ pub async fn read_only(world: &mut World) -> Verdict {
     )?;
     of_the_quorum.close().await?;
     client.close().await?;
-    Ok("reads without a quorum, writes once there was one again, and a session of the quorum that has lived on".into())
+    Ok("reads without a quorum, writes once there was one again, and a session of the quorum that \
+        has lived on".into())
 }

@@ -7,11 +7,14 @@ use std::collections::BTreeMap;
 
 /// Nodes that are watched at once.
 const MANY: usize = 20_000;
+
 /// One in this many of them is changed.
 const SAMPLE: usize = 100;
+
 /// Requests in flight at once.
 const DEPTH: usize = 500;
 const CUTS: usize = 4;
+
 /// Nodes under the stream whose connection is cut.
 const NODES: usize = 20;
 

@@ -9,20 +9,24 @@ const ME: SessionId = SessionId(7);
 fn turn() -> Turn {
     Turn::new("/lock", "_c_me-", "lock-", b"here", Rule::First(1))
 }
+
 fn answer(result: Result<Answer, ClientError>) -> Input {
     Input::Answer {
         session: ME,
         result,
     }
 }
+
 fn done() -> Input {
     answer(Ok(Answer::Done))
 }
+
 fn names(names: &[&str]) -> Input {
     answer(Ok(Answer::Names(
         names.iter().map(|name| name.to_string()).collect(),
     )))
 }
+
 fn stat(owner: SessionId, czxid: i64) -> Input {
     answer(Ok(Answer::Stat(Some(Stat {
         ephemeral_owner: owner.0,
@@ -30,6 +34,7 @@ fn stat(owner: SessionId, czxid: i64) -> Input {
         ..Stat::default()
     }))))
 }
+
 fn lost() -> Input {
     answer(Err(ClientError::ConnectionLost {
         op: OpCode::Create2,
@@ -37,6 +42,7 @@ fn lost() -> Input {
         host: String::new(),
     }))
 }
+
 fn refused(code: ErrorCode) -> Input {
     let (op, path) = (OpCode::Create2, String::new());
     answer(Err(ClientError::Server {
@@ -46,6 +52,7 @@ fn refused(code: ErrorCode) -> Input {
         zxid: Zxid::ZERO,
     }))
 }
+
 /// The request that follows, as text.
 fn next<M: Machine<Output: std::fmt::Debug>>(machine: &mut M, input: Input) -> String {
     match machine.step(input).unwrap() {
@@ -160,7 +167,8 @@ fn withdrawing_during_a_create_orders_the_listing_after_it() {
     );
 }
 
-/// A node that an earlier session created with the same id is not our lock; it is deleted with that session.
+/// A node that an earlier session created with the same id is not our lock; it is deleted with that
+/// session.
 #[test]
 fn a_node_of_another_session_is_waited_for() {
     let mut turn = turn();

@@ -32,6 +32,7 @@ fn instance<T>(payload: Option<T>) -> ServiceInstance<T> {
 
 const HEAD: &str =
     r#"{"name":"web","id":"id-1","address":"10.0.0.7","port":8080,"sslPort":null,"payload":"#;
+
 const TAIL: &str =
     r#","registrationTimeUTC":1700000000123,"serviceType":"DYNAMIC_SEQUENTIAL","uriSpec":"#;
 
@@ -171,7 +172,8 @@ fn reads_instances_of_other_clients() {
 
 #[test]
 fn builds_an_address_from_its_parts() {
-    let text = "{scheme}://{address}:{port}:{ssl-port}/{ name }/{id}/{registration-time-utc}/{service-type}/{[}x{]}{what}";
+    let text = "{scheme}://{address}:{port}:{ssl-port}/{ name \
+                }/{id}/{registration-time-utc}/{service-type}/{[}x{]}{what}";
     let mut of = ServiceInstance {
         uri_spec: Some(text.parse().unwrap()),
         ..instance::<()>(None)

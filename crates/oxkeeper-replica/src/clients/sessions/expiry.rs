@@ -1,10 +1,12 @@
-//! Expires global sessions as far as the learners' leases allow, and takes the reports on which that depends.
+//! Expires global sessions as far as the learners' leases allow, and takes the reports on which
+//! that depends.
 
 use super::Sessions;
 use oxkeeper_proto::extension::lease::HolderId;
 use oxkeeper_types::{Millis, SessionId};
 
-/// How long activity of an unknown session is kept. A report can overtake the upgrade of a local session.
+/// How long activity of an unknown session is kept. A report can overtake the upgrade of a local
+/// session.
 const UNKNOWN_TIMEOUT: Millis = Millis(60_000);
 
 impl Sessions {
@@ -16,7 +18,8 @@ impl Sessions {
         }
     }
 
-    /// On the leader: renews each session as of its activity, so that a repeated report adds nothing.
+    /// On the leader: renews each session as of its activity, so that a repeated report adds
+    /// nothing.
     pub fn on_activity(&mut self, holder: HolderId, sessions: &[(SessionId, Millis)], now: Millis) {
         let Some(holders) = &mut self.holders else {
             return;

@@ -23,7 +23,8 @@ struct Creation<'a> {
     ttl_ms: Option<i64>,
 }
 
-/// Checks the flag, whether TTL nodes are enabled, and the TTL range, in that order. These precede all other checks.
+/// Checks the flag, whether TTL nodes are enabled, and the TTL range, in that order. These precede
+/// all other checks.
 pub(super) fn create_mode(
     cx: &Context<'_>,
     flags: i32,
@@ -159,14 +160,16 @@ impl Prep {
         self.overlay
             .update(cx.tree, &path[..slash], &parent, cx.zxid, |state| {
                 state.children += 1;
-                // Mirrors the tree: the counter never decreases, so it sticks at its maximum instead of wrapping.
+                // Mirrors the tree: the counter never decreases, so it sticks at its maximum
+                // instead of wrapping.
                 if cversion > state.stat.cversion {
                     state.stat.cversion = cversion;
                     state.stat.pzxid = cx.zxid;
                 }
             });
         let owner = new.owner(cx, mode);
-        // Decode the owner as the tree will: with 3.5.3 TTL emulation, a session ID with the top bit set means a TTL.
+        // Decode the owner as the tree will: with 3.5.3 TTL emulation, a session ID with the top
+        // bit set means a TTL.
         let owner = Owner::from_raw(owner.raw(), cx.options.owner_rules).unwrap_or(owner);
         let content_crc = self.note_content(cx, &path, new.data.as_deref());
         let state = NodeState {

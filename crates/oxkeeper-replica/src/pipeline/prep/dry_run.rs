@@ -27,7 +27,8 @@ impl From<ErrorCode> for Failure {
 }
 
 impl Prep {
-    /// Leaves the pending changes as they are. The request is no closeSession, which cannot be rolled back.
+    /// Leaves the pending changes as they are. The request is no closeSession, which cannot be
+    /// rolled back.
     pub(crate) fn dry_run(
         &mut self,
         tree: &Tree,

@@ -1,22 +1,24 @@
-//! Turns a request into a transaction. The leader or standalone server makes every decision about a write here, in
-//! request order, so applying a transaction needs no further checks.
+//! Turns a request into a transaction. The leader or standalone server makes every decision about a
+//! write here, in request order, so applying a transaction needs no further checks.
 //!
-//! Requests are validated against the tree plus the [`overlay`] of pending transactions. Clients see which check fails
-//! first, so each operation keeps ZooKeeper's order (`PrepRequestProcessor.pRequest2Txn`; CW121-CW132, CW183-CW210).
+//! Requests are validated against the tree plus the [`overlay`] of pending transactions. Clients
+//! see which check fails first, so each operation keeps ZooKeeper's order
+//! (`PrepRequestProcessor.pRequest2Txn`; CW121-CW132, CW183-CW210).
 //!
 //! Deliberate differences from ZooKeeper:
 //!
 //! - A body that cannot be decoded consumes a zxid, even for a multi (CW275).
-//! - `/` has one record. ZooKeeper has separate ones for "" and "/", so a setData on the root while a child's create is
-//!   pending yields a digest that no server matches.
-//! - The overlay matches what will be applied: create with the container flag makes a plain node (CW122), and
-//!   closeSession decrements the parents' child counts. ZooKeeper's change records differ from its tree here.
-//! - createTTL without a TTL flag is rejected for any TTL. With a negative TTL, ZooKeeper produces a transaction that
-//!   no server can apply.
-//! - A write is rejected if its transaction would exceed `jute.maxbuffer` plus the extra size. ZooKeeper logs it and
-//!   then cannot read its log.
-//! - deleteContainer deletes only containers and TTL nodes, so a late reaper never deletes a persistent node of the
-//!   same name.
+//! - `/` has one record. ZooKeeper has separate ones for "" and "/", so a setData on the root while
+//!   a child's create is pending yields a digest that no server matches.
+//! - The overlay matches what will be applied: create with the container flag makes a plain node
+//!   (CW122), and closeSession decrements the parents' child counts. ZooKeeper's change records
+//!   differ from its tree here.
+//! - createTTL without a TTL flag is rejected for any TTL. With a negative TTL, ZooKeeper produces
+//!   a transaction that no server can apply.
+//! - A write is rejected if its transaction would exceed `jute.maxbuffer` plus the extra size.
+//!   ZooKeeper logs it and then cannot read its log.
+//! - deleteContainer deletes only containers and TTL nodes, so a late reaper never deletes a
+//!   persistent node of the same name.
 
 mod create;
 mod dry_run;
@@ -56,11 +58,12 @@ pub struct PrepRequest<'a> {
     pub xid: Xid,
     /// A write op.
     pub op: OpCode,
-    /// The bytes after the request header: the timeout in milliseconds (int) for createSession, the path (string) for
-    /// deleteContainer, and nothing for closeSession.
+    /// The bytes after the request header: the timeout in milliseconds (int) for createSession, the
+    /// path (string) for deleteContainer, and nothing for closeSession.
     pub body: &'a Bytes,
     pub auth: &'a [Id],
-    /// The result of the session tracker's check. Prep reports it at the same point in the check order as ZooKeeper.
+    /// The result of the session tracker's check. Prep reports it at the same point in the check
+    /// order as ZooKeeper.
     pub session_check: Result<(), ErrorCode>,
     /// For a reconfig: the resulting membership as text, or the validation error.
     pub members: Result<&'a str, ErrorCode>,
@@ -86,14 +89,14 @@ impl<'a> PrepRequest<'a> {
 #[derive(Clone, Debug)]
 pub struct Prepared {
     pub entry: TxnEntry,
-    /// Why the request was rejected. The error goes in the response header, or in the results of a multi.
-    /// `SessionMoved` closes the connection instead.
+    /// Why the request was rejected. The error goes in the response header, or in the results of a
+    /// multi. `SessionMoved` closes the connection instead.
     pub refused: Option<ErrorCode>,
-    /// The CRC of path and data for each create and setData in the transaction, in order. Empty if digests are
-    /// disabled.
+    /// The CRC of path and data for each create and setData in the transaction, in order. Empty if
+    /// digests are disabled.
     pub content_crcs: Vec<ContentCrc>,
-    /// The quota limits that the write exceeds, ending with the hard limit that rejects it, if any. Requires
-    /// `enforceQuota`.
+    /// The quota limits that the write exceeds, ending with the hard limit that rejects it, if any.
+    /// Requires `enforceQuota`.
     pub quotas_exceeded: Vec<QuotaExceeded>,
 }
 
@@ -114,6 +117,7 @@ impl Prepared {
             quotas_exceeded: Vec::new(),
         }
     }
+
     /// Wraps a transaction received from the leader.
     pub fn of_leader(entry: TxnEntry) -> Prepared {
         Prepared {
@@ -142,6 +146,7 @@ impl<'a> Context<'a> {
     fn share(&self, data: Option<&[u8]>) -> Option<Bytes> {
         data.map(|d| self.request.body.slice_ref(d))
     }
+
     fn header(&self) -> TxnHeader {
         let PrepRequest { session, xid, .. } = *self.request;
         TxnHeader {
@@ -151,6 +156,7 @@ impl<'a> Context<'a> {
             time: self.wall.0,
         }
     }
+
     fn check_allowed(&self, acl: Option<&AclList>, perms: Perms) -> Result<(), ErrorCode> {
         let allowed = self
             .acl_memo
@@ -197,8 +203,9 @@ impl Prep {
         }
     }
 
-    /// Prepares a request as transaction `zxid`, which must increase with each call. A rejected request still consumes
-    /// the zxid: it becomes an error transaction, or a multi that contains errors.
+    /// Prepares a request as transaction `zxid`, which must increase with each call. A rejected
+    /// request still consumes the zxid: it becomes an error transaction, or a multi that contains
+    /// errors.
     pub fn prepare(
         &mut self,
         tree: &Tree,
@@ -232,7 +239,8 @@ impl Prep {
                 Some(code),
             ),
         };
-        // ZooKeeper's error transactions have no digest, because the failure occurs before it is set.
+        // ZooKeeper's error transactions have no digest, because the failure occurs before it is
+        // set.
         let digested = txn.op() != OpCode::Error && !session::is_bare_close(options, &txn);
         let digest = (tree.options().digest_enabled && digested).then(|| TxnDigest {
             version: DIGEST_VERSION,
@@ -310,7 +318,8 @@ impl Prep {
         self.overlay.clear();
     }
 
-    /// The number of paths with pending changes, apart from nodes whose only change is the close of their session.
+    /// The number of paths with pending changes, apart from nodes whose only change is the close of
+    /// their session.
     pub fn pending(&self) -> usize {
         self.overlay.len()
     }
@@ -336,9 +345,9 @@ impl Prep {
     }
 }
 
-/// Checks the expected version and returns the next one (ZooKeeper's `checkAndIncVersion`). Versions wrap around but
-/// skip the wildcard -1, because a client that passed it back would overwrite unseen changes (ZOOKEEPER-4743, fixed in
-/// 3.10).
+/// Checks the expected version and returns the next one (ZooKeeper's `checkAndIncVersion`).
+/// Versions wrap around but skip the wildcard -1, because a client that passed it back would
+/// overwrite unseen changes (ZOOKEEPER-4743, fixed in 3.10).
 fn next_version(current: i32, expected: i32) -> Result<i32, ErrorCode> {
     if expected != -1 && expected != current {
         return Err(ErrorCode::BadVersion);
@@ -353,8 +362,8 @@ fn check_path(path: &str) -> Result<(), ErrorCode> {
     oxkeeper_types::path::validate(path, false).map_err(|_| ErrorCode::BadArguments)
 }
 
-/// The text before the last slash, which is "" for a child of the root. Rejects a path with a NUL or without a slash
-/// before any lookup; the remaining path checks come later (CW206).
+/// The text before the last slash, which is "" for a child of the root. Rejects a path with a NUL
+/// or without a slash before any lookup; the remaining path checks come later (CW206).
 fn parent_of(path: &str) -> Result<&str, ErrorCode> {
     match path.rfind('/') {
         Some(slash) if !path.as_bytes().contains(&0) => Ok(&path[..slash]),

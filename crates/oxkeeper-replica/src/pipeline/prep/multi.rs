@@ -8,9 +8,9 @@ use oxkeeper_proto::txn::Txn;
 use oxkeeper_types::{CreateMode, ErrorCode, OpCode};
 
 impl Prep {
-    /// Each operation sees the effects of earlier ones. The first failure rolls them back; it is recorded with its own
-    /// code, and later operations with `RuntimeInconsistency`. As in ZooKeeper, the earlier operations stay in the
-    /// record, and apply reports 0 for them (CW188).
+    /// Each operation sees the effects of earlier ones. The first failure rolls them back; it is
+    /// recorded with its own code, and later operations with `RuntimeInconsistency`. As in
+    /// ZooKeeper, the earlier operations stay in the record, and apply reports 0 for them (CW188).
     pub(super) fn multi(
         &mut self,
         cx: &Context<'_>,
@@ -23,7 +23,8 @@ impl Prep {
         for op in ops {
             match keeper::prepare(self, cx, op) {
                 Ok(txn) => txns.push(txn),
-                // In ZooKeeper this is an exception that fails the whole request, not just this operation.
+                // In ZooKeeper this is an exception that fails the whole request, not just this
+                // operation.
                 Err(ErrorCode::MarshallingError) => {
                     self.overlay.roll_back();
                     self.content_crcs.clear();
@@ -76,8 +77,8 @@ impl Prep {
 }
 
 impl Prep {
-    /// In a multi, the flag determines the kind of create. A createTTL without a TTL flag becomes a create or
-    /// createContainer, and its TTL is ignored (ZooKeeper's `Op.create`).
+    /// In a multi, the flag determines the kind of create. A createTTL without a TTL flag becomes a
+    /// create or createContainer, and its TTL is ignored (ZooKeeper's `Op.create`).
     fn create_ttl_or_other(
         &mut self,
         cx: &Context<'_>,

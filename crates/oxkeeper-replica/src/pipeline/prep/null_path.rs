@@ -1,12 +1,14 @@
-//! Requests with a null path. ZooKeeper decodes them and fails when it first uses the path, so the error code and the
-//! preceding checks depend on the operation. In a multi, a null path fails the whole request as undecodable.
+//! Requests with a null path. ZooKeeper decodes them and fails when it first uses the path, so the
+//! error code and the preceding checks depend on the operation. In a multi, a null path fails the
+//! whole request as undecodable.
 
 use super::create::create_mode;
 use super::{Context, malformed};
 use oxkeeper_proto::jute::{DecodeError, Reader, read_acl_list};
 use oxkeeper_types::{ErrorCode, OpCode};
 
-/// The error for a request with a null path. `None` if the path is not null or the operation has no path.
+/// The error for a request with a null path. `None` if the path is not null or the operation has no
+/// path.
 #[inline(always)]
 pub(super) fn refusal(cx: &Context<'_>) -> Option<ErrorCode> {
     let mut r = Reader::unbounded(cx.request.body);

@@ -1,9 +1,12 @@
-//! The effects of transactions that are prepared but not yet applied: one record per changed path, and the resulting
-//! tree digest (ZooKeeper's `outstandingChanges` and `outstandingChangesForPath`).
+//! The effects of transactions that are prepared but not yet applied: one record per changed path,
+//! and the resulting tree digest (ZooKeeper's `outstandingChanges` and
+//! `outstandingChangesForPath`).
 //!
-//! A closeSession adds no record for a node that only the tree holds; lookups hide such nodes by their owner.
+//! A closeSession adds no record for a node that only the tree holds; lookups hide such nodes by
+//! their owner.
 //!
-//! A lookup takes one hash probe. Records are removed in transaction order, so nothing depends on hash table order.
+//! A lookup takes one hash probe. Records are removed in transaction order, so nothing depends on
+//! hash table order.
 
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet, HashTable};
@@ -116,7 +119,8 @@ impl Overlay {
         *self = Overlay::new(self.seed);
     }
 
-    /// The digest of the tree once all pending transactions are applied (ZooKeeper's `getCurrentTreeDigest`).
+    /// The digest of the tree once all pending transactions are applied (ZooKeeper's
+    /// `getCurrentTreeDigest`).
     pub fn digest(&self, tree: &Tree) -> u64 {
         if self.log.is_empty() {
             tree.digest()
@@ -167,30 +171,35 @@ impl Overlay {
             None => lookup.node.is_some(),
         }
     }
+
     pub fn stat(&self, lookup: &Lookup) -> Option<StatPersisted> {
         match lookup.slot {
             Some(slot) => self.state(slot).map(|s| s.stat),
             None => lookup.node.map(|n| n.stat_persisted()),
         }
     }
+
     pub fn owner(&self, lookup: &Lookup) -> Option<Owner> {
         match lookup.slot {
             Some(slot) => self.state(slot).map(|s| s.owner),
             None => lookup.node.map(|n| n.owner()),
         }
     }
+
     pub fn children(&self, lookup: &Lookup) -> usize {
         match lookup.slot {
             Some(slot) => self.state(slot).map_or(0, |s| s.children),
             None => lookup.node.map_or(0, |n| n.num_children()),
         }
     }
+
     pub fn data_length(&self, lookup: &Lookup) -> usize {
         match lookup.slot {
             Some(slot) => self.state(slot).map_or(0, |s| s.data_length),
             None => lookup.node.and_then(|n| n.data()).map_or(0, <[u8]>::len),
         }
     }
+
     pub fn acl<'s>(&'s self, lookup: &Lookup<'s>) -> Option<&'s AclList> {
         match lookup.slot {
             Some(slot) => self.state(slot).and_then(|s| s.acl.as_ref()),
@@ -399,7 +408,8 @@ impl Overlay {
         }
     }
 
-    /// Deletes a session's ephemeral nodes. Returns the unchanged ones in tree order, then the pending ones sorted by path.
+    /// Deletes a session's ephemeral nodes. Returns the unchanged ones in tree order, then the
+    /// pending ones sorted by path.
     pub fn close_session(&mut self, tree: &Tree, session: SessionId, zxid: Zxid) -> Vec<String> {
         let (mut paths, mut removed) = (Vec::new(), 0u64);
         // An earlier pending close has already deleted the nodes in the tree.
@@ -455,11 +465,14 @@ impl Overlay {
         );
         self.savepoint = Some((self.log.len(), self.digest(tree)));
     }
+
     pub fn keep(&mut self) {
         self.undo.clear();
         self.savepoint = None;
     }
-    /// Reverts all changes since [`Overlay::begin`] (ZooKeeper's `rollbackPendingChanges`, ZOOKEEPER-1624).
+
+    /// Reverts all changes since [`Overlay::begin`] (ZooKeeper's `rollbackPendingChanges`,
+    /// ZOOKEEPER-1624).
     pub fn roll_back(&mut self) {
         let (log, digest) = self.savepoint.take().expect("rollback needs a savepoint");
         while let Some(Undo { slot, before }) = self.undo.pop() {
@@ -475,7 +488,8 @@ impl Overlay {
         self.digest = digest;
     }
 
-    /// Drops the records of transactions up to `through`, unless a later transaction changed the same path.
+    /// Drops the records of transactions up to `through`, unless a later transaction changed the
+    /// same path.
     pub fn applied(&mut self, through: Zxid) {
         assert!(
             self.savepoint.is_none(),

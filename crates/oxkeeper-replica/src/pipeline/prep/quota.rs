@@ -11,8 +11,8 @@ pub(super) struct Growth {
     pub bytes: i64,
 }
 
-/// Checks against committed usage only, as ZooKeeper does. Exceeding a hard limit rejects the write. Every exceeded
-/// limit is added to `exceeded` for logging. Called only with `enforceQuota`.
+/// Checks against committed usage only, as ZooKeeper does. Exceeding a hard limit rejects the
+/// write. Every exceeded limit is added to `exceeded` for logging. Called only with `enforceQuota`.
 pub(super) fn check(
     tree: &Tree,
     path: &str,
@@ -22,7 +22,8 @@ pub(super) fn check(
     let Some(quota) = tree.quota_for(path) else {
         return Ok(());
     };
-    // ZooKeeper also fails the request if the limits cannot be parsed. A typo must not silently disable a quota.
+    // ZooKeeper also fails the request if the limits cannot be parsed. A typo must not silently
+    // disable a quota.
     let limits = quota.limits.as_ref().ok_or(ErrorCode::MarshallingError)?;
     let Some(usage) = &quota.usage else {
         return Ok(());

@@ -1,22 +1,27 @@
-//! Keeps transactions small enough to be read back from a log: `jute.maxbuffer` plus the extra size.
+//! Keeps transactions small enough to be read back from a log: `jute.maxbuffer` plus the extra
+//! size.
 //!
-//! A request is bounded, but its transaction may be longer: an ACL of scheme `auth` becomes all identities of the
-//! connection, sequential names get ten digits, and a session may own any number of ephemerals.
+//! A request is bounded, but its transaction may be longer: an ACL of scheme `auth` becomes all
+//! identities of the connection, sequential names get ten digits, and a session may own any number
+//! of ephemerals.
 
 use super::Context;
 use crate::auth::{IDENTITY_BYTES_MAX, ValidAcl, entry_bytes};
 use oxkeeper_proto::txn::{Txn, write_txn};
 use oxkeeper_types::{Acl, ErrorCode};
 
-/// An upper bound on the size of a transaction apart from paths, data and ACLs: header, numbers and digest.
+/// An upper bound on the size of a transaction apart from paths, data and ACLs: header, numbers and
+/// digest.
 const OVERHEAD_BYTES: usize = 128;
+
 /// The same for a part of a multi.
 const PART_OVERHEAD_BYTES: usize = 32;
+
 /// The size of the digest version and value that follow a transaction.
 const DIGEST_BYTES: usize = 12;
 
-/// How many bytes the `auth` ACL entries of a request may expand to. Proportional to the request, so that a pipeline of
-/// small requests cannot turn into a pipeline of maximum-size transactions.
+/// How many bytes the `auth` ACL entries of a request may expand to. Proportional to the request,
+/// so that a pipeline of small requests cannot turn into a pipeline of maximum-size transactions.
 pub(super) fn expansion_budget(request_bytes: usize) -> usize {
     request_bytes
         .saturating_mul(32)
@@ -24,7 +29,8 @@ pub(super) fn expansion_budget(request_bytes: usize) -> usize {
 }
 
 impl Context<'_> {
-    /// Expands an ACL within the request's budget. Call this only after the operation is authorised.
+    /// Expands an ACL within the request's budget. Call this only after the operation is
+    /// authorised.
     pub(super) fn expand(&self, acl: ValidAcl<'_>) -> Result<Vec<Acl>, ErrorCode> {
         let mut budget = self.expansion_budget.get();
         let expanded = acl.expand(&mut budget)?;

@@ -40,6 +40,7 @@ impl Server {
             ..Options::default()
         })
     }
+
     pub fn with(options: Options) -> Server {
         let tree_options = TreeOptions {
             digest_enabled: options.digest_enabled,
@@ -64,6 +65,7 @@ impl Server {
         write(&mut Writer::new(&mut body));
         self.prepare_body(op, Bytes::from(body))
     }
+
     pub fn prepare_body(&mut self, op: OpCode, body: Bytes) -> Prepared {
         self.zxid = self.zxid.next().unwrap();
         let request = PrepRequest {
@@ -102,6 +104,7 @@ impl Server {
             self.prep.applied(entry.header.zxid);
         }
     }
+
     pub fn apply_all(&mut self) {
         self.apply(self.waiting.len());
         assert_eq!(
@@ -110,6 +113,7 @@ impl Server {
             "records are left with nothing pending"
         );
     }
+
     /// Prepares and applies.
     pub fn run(&mut self, op: OpCode, write: impl FnOnce(&mut Writer)) -> Prepared {
         let prepared = self.prepare(op, write);
@@ -123,6 +127,7 @@ impl Server {
             .unwrap_or_else(|| panic!("{path} is not there"))
             .stat()
     }
+
     /// Creates a node and asserts success.
     pub fn given(&mut self, path: &str) {
         assert_eq!(
@@ -131,6 +136,7 @@ impl Server {
             "{path}"
         );
     }
+
     pub fn given_ephemeral(&mut self, path: &str) {
         assert_eq!(
             self.run(OpCode::Create, create_flag(path, 1)).refused,
@@ -138,6 +144,7 @@ impl Server {
             "{path}"
         );
     }
+
     pub fn given_acl(&mut self, path: &str, perms: Perms) {
         let acl = Some(vec![Acl::new(perms, Id::anyone())]);
         let done = self.run(OpCode::SetAcl, move |w| {
@@ -160,12 +167,15 @@ pub(super) fn create_request(path: &str, flags: i32) -> CreateRequest<'_> {
         flags,
     }
 }
+
 pub(super) fn create(path: &str) -> impl FnOnce(&mut Writer) {
     create_flag(path, 0)
 }
+
 pub(super) fn create_flag(path: &str, flags: i32) -> impl FnOnce(&mut Writer) {
     move |w| create_request(path, flags).write(w)
 }
+
 pub(super) fn create_ttl(path: &str, flags: i32, ttl_ms: i64) -> impl FnOnce(&mut Writer) {
     move |w| {
         CreateTtlRequest {
@@ -178,6 +188,7 @@ pub(super) fn create_ttl(path: &str, flags: i32, ttl_ms: i64) -> impl FnOnce(&mu
         .write(w)
     }
 }
+
 pub(super) fn delete(path: &str, version: i32) -> impl FnOnce(&mut Writer) {
     move |w| {
         DeleteRequest {
@@ -187,6 +198,7 @@ pub(super) fn delete(path: &str, version: i32) -> impl FnOnce(&mut Writer) {
         .write(w)
     }
 }
+
 pub(super) fn set_data<'a>(
     path: &'a str,
     data: &'a [u8],
@@ -201,6 +213,7 @@ pub(super) fn set_data<'a>(
         .write(w)
     }
 }
+
 pub(super) fn set_acl(path: &str, acl: Option<Vec<Acl>>, version: i32) -> impl FnOnce(&mut Writer) {
     move |w| {
         SetAclRequest {
@@ -211,6 +224,7 @@ pub(super) fn set_acl(path: &str, acl: Option<Vec<Acl>>, version: i32) -> impl F
         .write(w)
     }
 }
+
 pub(super) fn nothing(_: &mut Writer) {}
 
 pub(super) fn path_of(prepared: &Prepared) -> &str {

@@ -47,8 +47,8 @@ impl Prep {
         })
     }
 
-    /// Used by the reaper, so it checks neither session nor ACL. Fails with `BadVersion` unless the node is a container
-    /// or TTL node.
+    /// Used by the reaper, so it checks neither session nor ACL. Fails with `BadVersion` unless the
+    /// node is a container or TTL node.
     pub(super) fn delete_container(
         &mut self,
         cx: &Context<'_>,
@@ -102,8 +102,8 @@ impl Prep {
         })
     }
 
-    /// Writes the new membership, already validated by the replica, to the config node. Checks follow the order in
-    /// CW258. The data version stays -1.
+    /// Writes the new membership, already validated by the replica, to the config node. Checks
+    /// follow the order in CW258. The data version stays -1.
     pub(super) fn reconfigure(&mut self, cx: &Context<'_>) -> Result<Txn, ErrorCode> {
         if !cx.options.reconfig_enabled {
             return Err(ErrorCode::ReconfigDisabled);
@@ -171,8 +171,8 @@ impl Prep {
         })
     }
 
-    /// The stat that clients will see once the pending changes are applied. It first checks the session, the path, and
-    /// `perms` on the node if that exists.
+    /// The stat that clients will see once the pending changes are applied. It first checks the
+    /// session, the path, and `perms` on the node if that exists.
     pub(crate) fn pending_stat(
         &self,
         cx: &Context<'_>,

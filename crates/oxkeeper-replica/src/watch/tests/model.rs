@@ -1,4 +1,5 @@
-//! Compares the table with a simple model: a set of (connection, path, kind) that is searched linearly.
+//! Compares the table with a simple model: a set of (connection, path, kind) that is searched
+//! linearly.
 
 use super::*;
 use crate::watch::kinds::{Effect, Modes};
@@ -9,12 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const PATHS: [&str; 8] = ["/", "/a", "/a/b", "/a/b/c", "/a/b/d", "/ab", "/ab/b", "/z"];
 const KINDS: [WatchKind; 4] = [Data, Child, Persistent, PersistentRecursive];
+
 const CHANGES: [ChangeKind; 4] = [
     ChangeKind::Created,
     ChangeKind::Deleted,
     ChangeKind::DataChanged,
     ChangeKind::ChildrenChanged,
 ];
+
 const CONNS: u64 = 90;
 
 #[derive(Clone, Debug)]
@@ -83,6 +86,7 @@ impl Model {
         }
         self.watches.len() < all
     }
+
     fn data(&self) -> BTreeSet<(ConnId, &'static str)> {
         self.watches
             .iter()
@@ -90,6 +94,7 @@ impl Model {
             .map(|w| (w.0, w.1))
             .collect()
     }
+
     fn child(&self) -> BTreeSet<(ConnId, &'static str)> {
         self.watches
             .iter()
@@ -97,6 +102,7 @@ impl Model {
             .map(|w| (w.0, w.1))
             .collect()
     }
+
     fn fire(&mut self, kind: ChangeKind, at: &str) -> BTreeSet<ConnId> {
         let is_child_event = kind == ChangeKind::ChildrenChanged;
         let woken = self.watches.iter().filter(|(_, path, watch)| match watch {

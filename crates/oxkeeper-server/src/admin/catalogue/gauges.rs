@@ -1,4 +1,5 @@
-//! Metrics that describe the server's current state. Some only grow, but ZooKeeper exports them as gauges.
+//! Metrics that describe the server's current state. Some only grow, but ZooKeeper exports them as
+//! gauges.
 
 use super::Source::{FloatGauge, Gauge, GaugeSet, Text};
 use super::{Format, Metric, Scope, Scrape, metric};

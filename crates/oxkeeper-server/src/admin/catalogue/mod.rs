@@ -132,7 +132,8 @@ pub enum Source {
     SummarySet(Keyed<SummaryView>),
     QuantilesSet(Keyed<SummaryView>),
     HistogramSet(Keyed<HistogramView>),
-    /// Describes a part of ZooKeeper that Oxkeeper does not have. It reads as zero, because dashboards expect the name.
+    /// Describes a part of ZooKeeper that Oxkeeper does not have. It reads as zero, because
+    /// dashboards expect the name.
     NotApplicable(Kind),
 }
 

@@ -1,4 +1,5 @@
-//! Metrics that follow Prometheus's conventions and are reported only there: Oxkeeper's own and the standard `process_*`.
+//! Metrics that follow Prometheus's conventions and are reported only there: Oxkeeper's own and the
+//! standard `process_*`.
 
 use super::Source::{
     Counter, FloatCounter, FloatGauge, FloatGaugeSet, Gauge, GaugeSet, Histogram, HistogramSet,
@@ -20,9 +21,23 @@ const fn metric(name: &'static str, help: &'static str, source: Source) -> Metri
 }
 
 pub(super) const METRICS: &[Metric] = &[
-    metric("oxkeeper_build_info", "Always 1.", GaugeSet(|_, emit| emit(env!("CARGO_PKG_VERSION"), 1))).by("version"),
-    metric("oxkeeper_role", "1 for the current role, 0 for the others.", GaugeSet(roles)).by("role"),
-    metric("oxkeeper_serving", "1 while clients are admitted.", Gauge(|s| s.reporter.is_serving().into())),
+    metric(
+        "oxkeeper_build_info",
+        "Always 1.",
+        GaugeSet(|_, emit| emit(env!("CARGO_PKG_VERSION"), 1)),
+    )
+    .by("version"),
+    metric(
+        "oxkeeper_role",
+        "1 for the current role, 0 for the others.",
+        GaugeSet(roles),
+    )
+    .by("role"),
+    metric(
+        "oxkeeper_serving",
+        "1 while clients are admitted.",
+        Gauge(|s| s.reporter.is_serving().into()),
+    ),
     metric(
         "oxkeeper_has_leader",
         "1 while standalone, leading or in sync with a leader.",
@@ -58,27 +73,35 @@ pub(super) const METRICS: &[Metric] = &[
     metric(
         "oxkeeper_follower_lag_transactions",
         "Proposals that a synced follower has not acknowledged.",
-        GaugeSet(|s, emit| s.followers().for_each(|(id, follower)| emit(id, follower.lag_transactions as i64))),
+        GaugeSet(|s, emit| {
+            s.followers()
+                .for_each(|(id, follower)| emit(id, follower.lag_transactions as i64))
+        }),
     )
     .by("server")
     .only(Scope::Leader),
     metric(
         "oxkeeper_follower_lag_seconds",
         "Age of a synced follower's oldest unacknowledged proposal, or 0.",
-        FloatGaugeSet(|s, emit| s.followers().for_each(|(id, follower)| emit(id, follower.lag_micros as f64 / 1e6))),
+        FloatGaugeSet(|s, emit| {
+            s.followers()
+                .for_each(|(id, follower)| emit(id, follower.lag_micros as f64 / 1e6))
+        }),
     )
     .by("server")
     .only(Scope::Leader),
     metric(
         "oxkeeper_leader_changes_total",
-        "Times that this server lost its leader or leadership: kept if its clients stayed connected, otherwise why not.",
+        "Times that this server lost its leader or leadership: kept if its clients stayed \
+         connected, otherwise why not.",
         Source::CounterSet(|s, emit| s.metrics.quorum.failovers.by_result(emit)),
     )
     .by("result")
     .only(Scope::Ensemble),
     metric(
         "oxkeeper_leader_transfers_total",
-        "Leader transfers by their result on this server: completed, cancelled, disconnected or refused.",
+        "Leader transfers by their result on this server: completed, cancelled, disconnected or \
+         refused.",
         Source::CounterSet(|s, emit| s.metrics.quorum.transfers.by_result(emit)),
     )
     .by("result")
@@ -97,19 +120,34 @@ pub(super) const METRICS: &[Metric] = &[
         "oxkeeper_disk_free_bytes",
         "Free space on the volume of dataDir or dataLogDir, without the server's reserve.",
         GaugeSet(|s, emit| {
-            lock(&s.reporter.core.space.free).iter().for_each(|(dir, free)| emit(dir, *free as i64))
+            lock(&s.reporter.core.space.free)
+                .iter()
+                .for_each(|(dir, free)| emit(dir, *free as i64))
         }),
     )
     .by("dir"),
     metric(
         "oxkeeper_memory_budget_bytes",
         "The share of the memory limit beyond which the tree does not grow, or 0 without a limit.",
-        Gauge(|s| s.reporter.core.memory.limit().map_or(0, |limit| limit.budget() as i64)),
+        Gauge(|s| {
+            s.reporter
+                .core
+                .memory
+                .limit()
+                .map_or(0, |limit| limit.budget() as i64)
+        }),
     ),
     metric(
         "oxkeeper_memory_used_bytes",
         "What counts against that budget: the tree, watches and connections.",
-        GaugeSet(|s, emit| s.reporter.core.memory.uses().into_iter().for_each(|(part, bytes)| emit(part, bytes as i64))),
+        GaugeSet(|s, emit| {
+            s.reporter
+                .core
+                .memory
+                .uses()
+                .into_iter()
+                .for_each(|(part, bytes)| emit(part, bytes as i64))
+        }),
     )
     .by("part"),
     metric(
@@ -121,14 +159,24 @@ pub(super) const METRICS: &[Metric] = &[
         "oxkeeper_degraded",
         "1 while this server has lost data and does not vote.",
         Gauge(|s| {
-            let is_degraded = s.snapshot.core.zab.as_ref().is_some_and(|zab| zab.is_wounded);
+            let is_degraded = s
+                .snapshot
+                .core
+                .zab
+                .as_ref()
+                .is_some_and(|zab| zab.is_wounded);
             (is_degraded || history(s).is_doubtful.load(Relaxed)).into()
         }),
     ),
     metric(
         "oxkeeper_history_info",
         "1 for the ID of this server's history, once it has one.",
-        GaugeSet(|s, emit| history(s).id().iter().for_each(|id| emit(&id.to_string(), 1))),
+        GaugeSet(|s, emit| {
+            history(s)
+                .id()
+                .iter()
+                .for_each(|id| emit(&id.to_string(), 1))
+        }),
     )
     .by("id"),
     metric(
@@ -176,23 +224,46 @@ pub(super) const METRICS: &[Metric] = &[
         GaugeSet(certificates),
     )
     .by("port"),
-    metric("process_open_fds", "Open file descriptors.", Gauge(|s| s.open_files)),
+    metric(
+        "process_open_fds",
+        "Open file descriptors.",
+        Gauge(|s| s.open_files),
+    ),
     metric(
         "process_max_fds",
         "Open file limit.",
         FloatGauge(|_| descriptors::limit().map_or(f64::INFINITY, |limit| limit as f64)),
     ),
-    metric("process_cpu_seconds_total", "User and system CPU time.", FloatCounter(|s| usage(s).cpu_seconds))
-        .only(Scope::Linux),
-    metric("process_resident_memory_bytes", "Resident memory.", Gauge(|s| usage(s).resident_bytes)).only(Scope::Linux),
-    metric("process_virtual_memory_bytes", "Virtual memory.", Gauge(|s| usage(s).virtual_bytes)).only(Scope::Linux),
+    metric(
+        "process_cpu_seconds_total",
+        "User and system CPU time.",
+        FloatCounter(|s| usage(s).cpu_seconds),
+    )
+    .only(Scope::Linux),
+    metric(
+        "process_resident_memory_bytes",
+        "Resident memory.",
+        Gauge(|s| usage(s).resident_bytes),
+    )
+    .only(Scope::Linux),
+    metric(
+        "process_virtual_memory_bytes",
+        "Virtual memory.",
+        Gauge(|s| usage(s).virtual_bytes),
+    )
+    .only(Scope::Linux),
     metric(
         "process_start_time_seconds",
         "Start time since the Unix epoch.",
         FloatGauge(|s| usage(s).start_time_seconds),
     )
     .only(Scope::Linux),
-    metric("process_threads", "Operating system threads.", Gauge(|s| usage(s).threads)).only(Scope::Linux),
+    metric(
+        "process_threads",
+        "Operating system threads.",
+        Gauge(|s| usage(s).threads),
+    )
+    .only(Scope::Linux),
 ];
 
 fn history<'a>(scrape: &'a Scrape) -> &'a MemberHistory {

@@ -7,6 +7,7 @@ const WATCHES: &str = "Always 0: watches are removed when their connection close
 const CACHE: &str = "Always 0: there is no response cache.";
 const NETTY: &str = "Always 0: there is no Netty.";
 const FATAL: &str = "Always 0: a fatal error ends the process.";
+
 const COMMIT_PROCESSOR: &str =
     "Always 0: there is no commit processor with its own queues and workers.";
 

@@ -1,9 +1,11 @@
-//! Generates the tables of docs/reference/metrics.md from the catalogue, and checks that the page is current.
+//! Generates the tables of docs/reference/metrics.md from the catalogue, and checks that the page
+//! is current.
 
 use super::*;
 use std::path::Path;
 
-const MARKER: &str = "<!-- Generated from here on: UPDATE_DOCS=1 cargo test -p oxkeeper-server --lib metrics_page -->\n";
+const MARKER: &str = "<!-- Generated from here on: UPDATE_DOCS=1 cargo test -p oxkeeper-server \
+                      --lib metrics_page -->\n";
 
 fn row(metric: &Metric) -> String {
     use Source::*;

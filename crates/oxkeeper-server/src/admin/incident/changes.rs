@@ -1,7 +1,8 @@
-//! `changes`, and the export behind `recover`: scans of this server's files, each on a thread of its own at the lowest priority.
+//! `changes`, and the export behind `recover`: scans of this server's files, each on a thread of
+//! its own at the lowest priority.
 //!
-//! A request waits briefly for the scan. If that is not enough, its response names the scan, which the caller then polls.
-//! A scan that is not polled is cancelled.
+//! A request waits briefly for the scan. If that is not enough, its response names the scan, which
+//! the caller then polls. A scan that is not polled is cancelled.
 
 use super::members::Query;
 use super::parameters::Parameters;
@@ -27,9 +28,11 @@ use std::collections::BTreeMap;
 const SCANS_MAX: usize = 4;
 const POLL_WAIT: Duration = Duration::from_millis(400);
 const ABANDONED_MICROS: u64 = 5_000_000;
+
 /// How long a scan waits for this server's log to catch up with its tree.
 const LOG_WAIT: Duration = Duration::from_secs(1);
 const EXPORT_BYTES_MAX: usize = 32 << 20;
+
 /// An export is held as nodes, as a document, and twice as a response.
 const EXPORT_COPIES: u64 = 5;
 
@@ -61,7 +64,8 @@ impl Access for Reader<'_> {
         }
     }
 
-    /// Without hashes even for an administrator of the node: an entry may have existed only for a moment.
+    /// Without hashes even for an administrator of the node: an entry may have existed only for a
+    /// moment.
     fn listed_acl(&self, acl: &[Acl]) -> Vec<Acl> {
         let masked = |id: &Id| {
             Id::new(
@@ -183,7 +187,8 @@ impl Service {
                 (true, _) => "",
                 (false, true) => ", and it does not exist now; check the path",
                 (false, false) => {
-                    ", and it does not exist now; check the path, or try another member or a backup archive"
+                    ", and it does not exist now; check the path, or try another member or a \
+                     backup archive"
                 }
             };
             let period = match request.since {
@@ -207,7 +212,8 @@ impl Service {
         (found.into_json(&clients), notes)
     }
 
-    /// Only `read` runs at the lowest priority. `respond` may query other members, and would miss their deadline there.
+    /// Only `read` runs at the lowest priority. `respond` may query other members, and would miss
+    /// their deadline there.
     fn start_scan<T: Send + 'static>(
         &self,
         caller: &Caller,
@@ -219,7 +225,8 @@ impl Service {
         parameters.finish()?;
         if !self.storage.files.keeps_log {
             return Err(unavailable(
-                "this observer keeps no transaction log (syncEnabled=false); connect to another member",
+                "this observer keeps no transaction log (syncEnabled=false); connect to another \
+                 member",
             ));
         }
         let (now, id) = (
@@ -238,7 +245,8 @@ impl Service {
         let mut scans = lock(&self.scans.0);
         if scans.len() >= SCANS_MAX {
             return Err(unavailable(format!(
-                "{SCANS_MAX} scans are already running on this server; try again, or use another member"
+                "{SCANS_MAX} scans are already running on this server; try again, or use another \
+                 member"
             )));
         }
         scans.insert(id.clone(), scan.clone());
@@ -260,7 +268,8 @@ impl Service {
         self.poll_scan(caller, &id, parameters, notes)
     }
 
-    /// Runs `read` on another thread and waits for it, because a thread cannot raise its priority again.
+    /// Runs `read` on another thread and waits for it, because a thread cannot raise its priority
+    /// again.
     fn read_at_low_priority<T: Send + 'static>(
         &self,
         scan: Arc<Scan>,
@@ -319,7 +328,8 @@ impl Service {
             .get(id)
             .filter(|scan| scan.ids == caller.ids && scan.deadline.load(Relaxed) > now)
             .cloned();
-        let unknown = "this server does not know the scan: it was cancelled, or the connection has moved; run the command again";
+        let unknown = "this server does not know the scan: it was cancelled, or the connection \
+                       has moved; run the command again";
         let scan = scan.ok_or_else(|| Error(ErrorKind::NotFound, unknown.into()))?;
         scan.deadline.store(
             if is_cancelled {

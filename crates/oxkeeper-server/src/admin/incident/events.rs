@@ -39,7 +39,8 @@ pub fn stored_events(
         .map_err(|error| format!("cannot read {path}: {error}"))?;
     if events.is_empty() {
         return Err(format!(
-            "{path} has no events: Oxkeeper has not run on this directory, or has incidentCommands=false"
+            "{path} has no events: Oxkeeper has not run on this directory, or has \
+             incidentCommands=false"
         ));
     }
     let mut notes = Notes::default();

@@ -1,4 +1,5 @@
-//! Sends four-letter words to the client ports of members that have no incident queries: ZooKeeper and older releases.
+//! Sends four-letter words to the client ports of members that have no incident queries: ZooKeeper
+//! and older releases.
 
 use super::Service;
 use crate::peer::address::Place;

@@ -1,4 +1,5 @@
-//! The growth of subtrees, from periodic records of the sizes of the largest ones. The tree knows each size in constant time.
+//! The growth of subtrees, from periodic records of the sizes of the largest ones. The tree knows
+//! each size in constant time.
 
 use super::Service;
 use crate::util::lock::lock;
@@ -11,13 +12,16 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
 const INTERVAL: Duration = Duration::from_secs(300);
+
 /// The oldest is 55 to 60 minutes old.
 const BASELINES_MAX: usize = 12;
 const SUBTREES_MAX: usize = 2048;
+
 /// A node with more children counts as a whole.
 const CHILDREN_MAX: usize = 5000;
 const VISITS_MAX: usize = 30_000;
 const PATH_BYTES_MAX: usize = 256;
+
 /// What a node counts for, in addition to its data, when subtrees are ranked.
 const NODE_BYTES: i64 = 100;
 
@@ -43,7 +47,8 @@ impl Size {
 /// The largest subtrees at one time.
 struct Sizes {
     taken: Instant,
-    /// Each with whether its children were examined. A child of such a node that is not listed was small or absent.
+    /// Each with whether its children were examined. A child of such a node that is not listed was
+    /// small or absent.
     subtrees: BTreeMap<String, (Size, bool)>,
     /// The rank of the largest examined child that is not listed.
     unlisted_max: Option<i64>,
@@ -72,7 +77,8 @@ pub(super) fn depth_below(top: &str, path: &str) -> usize {
 }
 
 impl Sizes {
-    /// The size of a subtree that is `current` now, and whether that is an estimate. `None` if it is unknown.
+    /// The size of a subtree that is `current` now, and whether that is an estimate. `None` if it
+    /// is unknown.
     fn get(&self, path: &str, current: Size) -> Option<(Size, bool)> {
         if let Some((size, _)) = self.subtrees.get(path) {
             return Some((*size, false));

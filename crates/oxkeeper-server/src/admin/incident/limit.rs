@@ -1,4 +1,5 @@
-//! `limit` and `limits`: set, remove and list the limits on clients, and keep the members' tables equal.
+//! `limit` and `limits`: set, remove and list the limits on clients, and keep the members' tables
+//! equal.
 
 use super::members::Query;
 use super::parameters::Parameters;
@@ -60,8 +61,9 @@ fn parse_target(text: &str) -> Result<Target> {
             Ok(Target::Identity(text.to_owned()))
         }
         _ => Err(invalid(format!(
-            "target {text:?}: expected an IP address, a range such as 10.0.3.0/24, a session ID such as \
-             0x100000a1b2c0000, or an identity such as digest:ann, as `top clients` shows them"
+            "target {text:?}: expected an IP address, a range such as 10.0.3.0/24, a session ID \
+             such as 0x100000a1b2c0000, or an identity such as digest:ann, as `top clients` shows \
+             them"
         ))),
     }
 }
@@ -158,7 +160,8 @@ impl Service {
         )
     }
 
-    /// Sends all entries and `new` to every member, and adopts theirs. Returns the matching connections of all members.
+    /// Sends all entries and `new` to every member, and adopts theirs. Returns the matching
+    /// connections of all members.
     fn exchange_limits(&self, new: Option<Entry>, notes: &mut Notes) -> BTreeMap<Target, usize> {
         let query = Query::Limits {
             entries: self.limit_entries().into_iter().chain(new).collect(),
@@ -279,7 +282,8 @@ impl Service {
         } else if remaining_ms > 0 && !is_forced && own.iter().any(target.matcher()) {
             let kind = target.kind();
             return Err(invalid(format!(
-                "{target} is your own {kind}, so you would limit yourself; choose a narrower target, or add force"
+                "{target} is your own {kind}, so you would limit yourself; choose a narrower \
+                 target, or add force"
             )));
         } else if known.is_none() && entries.len() >= LIMITS_MAX {
             return Err(invalid(format!(
@@ -308,7 +312,8 @@ impl Service {
         let connections = self.exchange_limits(Some(entry), &mut notes);
         if notes.is_partial {
             notes.add(
-                "an unreachable member gets the change when it returns; ZooKeeper and older members enforce no limits",
+                "an unreachable member gets the change when it returns; ZooKeeper and older \
+                 members enforce no limits",
             );
         }
         if remaining_ms > 0 && connections.get(&target).is_none_or(|count| *count == 0) {

@@ -49,7 +49,8 @@ pub(crate) enum Query {
 
 pub(crate) enum Response {
     Json(Value),
-    /// From ZooKeeper or an older release, with its output for the query's four-letter word if there is one.
+    /// From ZooKeeper or an older release, with its output for the query's four-letter word if
+    /// there is one.
     Unsupported(Option<io::Result<String>>),
     Unreachable(io::Error),
 }
@@ -147,8 +148,8 @@ impl Service {
         responses
     }
 
-    /// The responses of all members, including this one, by ID. `missing` names what a silent member leaves out.
-    /// `fallback` reads the output of the query's four-letter word.
+    /// The responses of all members, including this one, by ID. `missing` names what a silent
+    /// member leaves out. `fallback` reads the output of the query's four-letter word.
     pub(super) fn query_all<T: DeserializeOwned>(
         &self,
         query: &Query,
@@ -171,14 +172,17 @@ impl Service {
                 )),
                 Response::Unsupported(Some(Ok(text))) => {
                     let value = fallback(&text);
-                    value.inspect(|_| notes.lack(format!("{older}; it reports no identities or watches"))).ok_or_else(
-                        || {
+                    value
+                        .inspect(|_| {
+                            notes.lack(format!("{older}; it reports no identities or watches"))
+                        })
+                        .ok_or_else(|| {
                             format!(
-                                "{older}, and is not serving or does not allow {} (4lw.commands.whitelist)",
+                                "{older}, and is not serving or does not allow {} \
+                                 (4lw.commands.whitelist)",
                                 query.four_letter_word().unwrap_or_default()
                             )
-                        },
-                    )
+                        })
                 }
                 Response::Unreachable(error) => Err(format!(
                     "server {id} is unreachable on its election port ({error})"

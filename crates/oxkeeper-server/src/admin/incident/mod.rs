@@ -1,8 +1,9 @@
-//! The incident commands: `top clients`, `top paths`, `sessions`, `session`, `owner`, `kill-session`, `limit`, `changes`, `events` and `status`.
+//! The incident commands: `top clients`, `top paths`, `sessions`, `session`, `owner`,
+//! `kill-session`, `limit`, `changes`, `events` and `status`.
 //!
-//! The client port, the AdminServer and the console all pass a name and URL-encoded parameters to [`Service::run`]. It checks
-//! the caller's rights, queries every member, and combines the responses. The result is a JSON object with `rows`, `notes` and
-//! `partial`.
+//! The client port, the AdminServer and the console all pass a name and URL-encoded parameters to
+//! [`Service::run`]. It checks the caller's rights, queries every member, and combines the
+//! responses. The result is a JSON object with `rows`, `notes` and `partial`.
 
 mod changes;
 mod events;
@@ -205,7 +206,8 @@ impl Service {
 
     fn authorise(&self, caller: &Caller, name: &str) -> Result<()> {
         let server = self.server();
-        // Read the flag first: it is set after the tree is synchronised. Before that the ACL may be empty or outdated.
+        // Read the flag first: it is set after the tree is synchronised. Before that the ACL may be
+        // empty or outdated.
         let is_current = server.mode.has_synchronised();
         if !works_without_quorum(name) {
             if caller.session == Some(SessionId::NONE) {
@@ -214,7 +216,8 @@ impl Service {
                     "only `events` and `status` work without a session".into(),
                 ));
             } else if !is_current {
-                let why = "this server cannot check the ACL of / until it has synchronised with a leader; query another member";
+                let why = "this server cannot check the ACL of / until it has synchronised with a \
+                           leader; query another member";
                 return Err(Error(ErrorKind::Unavailable, why.into()));
             }
         }
@@ -226,8 +229,9 @@ impl Service {
             .node("/")
             .filter(|_| state.tree.last_processed() >= oldest)
         else {
-            let why = "this server has no data to check the ACL of / against, so it admits only the super user; query \
-                       another member, or run `oxkeeper events ZOO_CFG` on its host";
+            let why = "this server has no data to check the ACL of / against, so it admits only \
+                       the super user; query another member, or run `oxkeeper events ZOO_CFG` on \
+                       its host";
             let is_super = reads_everything(&server.options, &caller.ids);
             return if is_super && works_without_quorum(name) {
                 Ok(())
@@ -286,10 +290,12 @@ impl Service {
         auth::allowed(&self.server().options, Some(node.acl()), perms, &caller.ids)
     }
 
-    /// The length of the longest prefix of `path` that the caller may see. The path was in use at `since_ms` or later.
+    /// The length of the longest prefix of `path` that the caller may see. The path was in use at
+    /// `since_ms` or later.
     ///
-    /// The ACL of a missing node is unknown, so the names below it stay hidden. Its own name is shown only if its parent has
-    /// existed all that time: the caller may have recreated a protected parent.
+    /// The ACL of a missing node is unknown, so the names below it stay hidden. Its own name is
+    /// shown only if its parent has existed all that time: the caller may have recreated a
+    /// protected parent.
     fn visible_length(&self, caller: &Caller, tree: &Tree, path: &str, since_ms: i64) -> usize {
         if reads_everything(&self.server().options, &caller.ids) {
             return path.len();

@@ -1,6 +1,8 @@
-//! `owner`: who holds a lock and who waits, by the rules of the recipes of Curator, kazoo, Go's `zk` and ZooKeeper itself.
+//! `owner`: who holds a lock and who waits, by the rules of the recipes of Curator, kazoo, Go's
+//! `zk` and ZooKeeper itself.
 //!
-//! The server sees only nodes, so it recognises a recipe by their names. It calls no session a waiter on other evidence.
+//! The server sees only nodes, so it recognises a recipe by their names. It calls no session a
+//! waiter on other evidence.
 
 use super::parameters::Parameters;
 use super::{Error, ErrorKind, Notes, Result, Service};
@@ -14,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const DATA_BYTES_MAX: usize = 200;
 const SEQUENCE_DIGITS: usize = 10;
+
 /// How a name ends before its sequence number.
 const MARKS: [(&str, Recipe); 11] = [
     ("lock-", Recipe::Exclusive),
@@ -28,6 +31,7 @@ const MARKS: [(&str, Recipe); 11] = [
     ("read-", Recipe::Shared),
     ("lease-", Recipe::Lease),
 ];
+
 /// kazoo's semaphore queues its waiters in a sibling with this suffix.
 const KAZOO_QUEUE: &str = "-__lock__";
 
@@ -96,7 +100,8 @@ impl Contender {
 
 type Rows = Vec<(&'static str, Contender)>;
 
-/// Whether kazoo's locks share a parent with another library's. By default, kazoo does not wait for those.
+/// Whether kazoo's locks share a parent with another library's. By default, kazoo does not wait for
+/// those.
 fn is_mixed<'a>(contenders: impl Iterator<Item = &'a Contender>) -> bool {
     let is_kazoo = |node: &Contender| {
         node.path
@@ -132,8 +137,8 @@ fn judge_lock(contenders: Vec<Contender>) -> Rows {
     contenders.into_iter().map(judge).collect()
 }
 
-/// A client takes the semaphore's internal mutex, and releases it once it has a lease. With Curator it creates its lease node
-/// first and then waits, so the newest lease may not be held yet.
+/// A client takes the semaphore's internal mutex, and releases it once it has a lease. With Curator
+/// it creates its lease node first and then waits, so the newest lease may not be held yet.
 fn judge_semaphore(leases: Vec<Contender>, mut queue: Vec<Contender>) -> Rows {
     let is_pending = |lease: &Contender| {
         queue.first().is_some_and(|mutex| {
@@ -306,16 +311,22 @@ impl Service {
             .any(|(_, node)| node.recipe == Recipe::Unknown && node.path != top)
         {
             notes.add(
-                "some names belong to no known recipe, so the server cannot tell holders from waiters. In a lock or \
-                 election, the lowest sequence number usually wins",
+                "some names belong to no known recipe, so the server cannot tell holders from \
+                 waiters. In a lock or election, the lowest sequence number usually wins",
             );
         }
         if is_mixed(rows.iter().map(|(_, node)| node)) {
-            notes.add("kazoo shares this lock with another library. They may ignore each other, and both hold it");
+            notes.add(
+                "kazoo shares this lock with another library. They may ignore each other, and \
+                 both hold it",
+            );
         }
         let owners = || rows.iter().map(|(_, node)| node.stat.ephemeral_owner);
         if owners().any(|owner| owner == 0) {
-            notes.add("a node without a session is persistent: it blocks those after it until it is deleted");
+            notes.add(
+                "a node without a session is persistent: it blocks those after it until it is \
+                 deleted",
+            );
         }
         let sessions = self.gather(Some(owners().filter(|owner| *owner != 0).collect()), notes);
         let rows = rows.iter().map(

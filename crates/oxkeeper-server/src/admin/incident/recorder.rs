@@ -1,4 +1,5 @@
-//! The `journal` thread: stores the journal, notices pauses of the process and mass expiries, samples subtree sizes, and ends limits.
+//! The `journal` thread: stores the journal, notices pauses of the process and mass expiries,
+//! samples subtree sizes, and ends limits.
 
 use super::Service;
 use crate::observability::journal::{Event, Kind};
@@ -14,9 +15,11 @@ use std::io;
 
 const INTERVAL: Duration = Duration::from_millis(200);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
+
 /// An expiry is an event if this many sessions expire within the period.
 const EXPIRIES_MIN: usize = 10;
 const EXPIRY_PERIOD: Duration = Duration::from_secs(5);
+
 /// While there are limits, the members compare them this often.
 const LIMITS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -70,7 +73,8 @@ impl Service {
             }
             let pause = before.elapsed().saturating_sub(INTERVAL);
             if pause >= PAUSE_MIN {
-                let text = "the process was paused, as by swapping, a hypervisor, CPU throttling or SIGSTOP";
+                let text = "the process was paused, as by swapping, a hypervisor, CPU throttling \
+                            or SIGSTOP";
                 tracing::warn!(
                     "{text}, for about {} ms; its peers may have timed out meanwhile",
                     pause.as_millis()

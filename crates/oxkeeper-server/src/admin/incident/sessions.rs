@@ -1,4 +1,5 @@
-//! `sessions`, `session` and `kill-session`: the replicated sessions, joined with every member's connections.
+//! `sessions`, `session` and `kill-session`: the replicated sessions, joined with every member's
+//! connections.
 
 use super::members::{Query, Response};
 use super::parameters::Parameters;
@@ -413,7 +414,8 @@ impl Service {
                 );
                 if let Response::Unsupported(_) = response {
                     let why = format!(
-                        "session {id} is local to server {server}, which cannot end it; stop its client instead"
+                        "session {id} is local to server {server}, which cannot end it; stop its \
+                         client instead"
                     );
                     return Err(Error(ErrorKind::Invalid, why));
                 }
@@ -435,7 +437,8 @@ impl Service {
         tracing::warn!("kill-session: {}", text.escape_debug());
         self.journal().note(Kind::KillSession, text);
         if !is_gone {
-            let why = "the leader or the session's server did not confirm it in time; check with `session`, and try again";
+            let why = "the leader or the session's server did not confirm it in time; check with \
+                       `session`, and try again";
             return Err(Error(
                 ErrorKind::Unavailable,
                 format!("session {id} may still be open: {why}"),
@@ -468,7 +471,8 @@ impl Service {
         });
         let refusal = |path| {
             format!(
-                "session {id} has an ephemeral node below {path} that you lack DELETE permission for"
+                "session {id} has an ephemeral node below {path} that you lack DELETE permission \
+                 for"
             )
         };
         denied.map_or(Ok(()), |path| {
@@ -476,7 +480,8 @@ impl Service {
         })
     }
 
-    /// Global sessions are refused: they end through consensus, on the member that checked the caller.
+    /// Global sessions are refused: they end through consensus, on the member that checked the
+    /// caller.
     pub(super) fn kill_local_session(&self, session: i64) -> bool {
         let is_connected = || {
             lock(&self.reporter.port.links)
@@ -534,8 +539,8 @@ mod tests {
 
     #[test]
     fn zookeepers_cons_is_read() {
-        let text = " /10.0.0.7:50412[0](queued=0,recved=1,sent=0)\n /[0:0:0:0:0:0:0:1]:4711[1](queued=0,recved=7,sent=8,\
-                    sid=0xff00000a1b2c0001,lop=PING,est=1700000000000,to=30000,lcxid=0x2,lzxid=0x5,lresp=9,llat=0)\n\n";
+        let text = " /10.0.0.7:50412[0](queued=0,recved=1,sent=0)\n \
+                    /[0:0:0:0:0:0:0:1]:4711[1](queued=0,recved=7,sent=8,sid=0xff00000a1b2c0001,lop=PING,est=1700000000000,to=30000,lcxid=0x2,lzxid=0x5,lresp=9,llat=0)\n\n";
         let expected = Connection {
             session: 0xff00_000a_1b2c_0001_u64.cast_signed(),
             address: "[0:0:0:0:0:0:0:1]:4711".into(),

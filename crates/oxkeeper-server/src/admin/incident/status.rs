@@ -1,4 +1,5 @@
-//! `status`: whether each member serves, and why not. The shell adds it to what the servers of its connect string report.
+//! `status`: whether each member serves, and why not. The shell adds it to what the servers of its
+//! connect string report.
 
 use super::members::{Query, Response};
 use super::parameters::Parameters;

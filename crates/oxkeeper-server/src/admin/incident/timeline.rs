@@ -3,7 +3,8 @@
 use crate::observability::journal::{Event, Kind};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Allows for the difference between the members' clocks, and for the time that a stall takes to be noticed.
+/// Allows for the difference between the members' clocks, and for the time that a stall takes to be
+/// noticed.
 const SLACK_MS: i64 = 1000;
 const STARTED: &str = "the servers started";
 
@@ -23,7 +24,8 @@ fn overlap(a: &Event, b: &Event) -> bool {
         && b.time_ms <= a.end_ms().saturating_add(SLACK_MS)
 }
 
-/// All events with their servers, oldest first. The members' views of one election, transfer or membership change become one row.
+/// All events with their servers, oldest first. The members' views of one election, transfer or
+/// membership change become one row.
 pub(super) fn merge(journals: &Journals) -> Vec<(i64, Event)> {
     let (mut rows, mut memberships) = (Vec::new(), BTreeSet::new());
     let (mut epochs, mut transfers) = (
@@ -118,8 +120,8 @@ pub(super) fn merge(journals: &Journals) -> Vec<(i64, Event)> {
     rows
 }
 
-/// A lone member that starts and finds a leader shows none: a leader without a journal, such as ZooKeeper, may have
-/// served all along.
+/// A lone member that starts and finds a leader shows none: a leader without a journal, such as
+/// ZooKeeper, may have served all along.
 fn shows_election(voters: &[&Outage], all: &[Outage]) -> bool {
     let has_leaders_record = all
         .iter()
@@ -127,7 +129,8 @@ fn shows_election(voters: &[&Outage], all: &[Outage]) -> bool {
     has_leaders_record || voters.len() > 1 || voters.iter().any(|outage| outage.lost.is_some())
 }
 
-/// Removes the transfer that caused this election, if one did. `outages` begins with the first to end.
+/// Removes the transfer that caused this election, if one did. `outages` begins with the first to
+/// end.
 fn election(
     outages: &[&Outage],
     journals: &Journals,
@@ -182,7 +185,8 @@ fn election(
     (leader, row)
 }
 
-/// Extends an election back to when the `previous` leader stopped serving, whatever restarts came in between.
+/// Extends an election back to when the `previous` leader stopped serving, whatever restarts came
+/// in between.
 fn cover_outage(row: &mut Event, (previous, elected): (&Event, &Event), journals: &Journals) {
     let (leader, end) = (previous.leader.unwrap_or_default(), row.end_ms());
     // How each member's last time in that epoch ended.
@@ -198,7 +202,8 @@ fn cover_outage(row: &mut Event, (previous, elected): (&Event, &Event), journals
             .find(is_end)
             .filter(|event| event.kind != Kind::Crash && event.time_ms < end)
     };
-    // A follower's loss shows the end of the epoch unless the follower was paused, or the leader outlived it.
+    // A follower's loss shows the end of the epoch unless the follower was paused, or the leader
+    // outlived it.
     let ends_epoch = |(server, lost): &(i64, &Event)| {
         let during = |server, is_wanted: &dyn Fn(&Event) -> bool| {
             journals.get(&server).is_some_and(|events| {
@@ -439,7 +444,8 @@ mod tests {
             (3, follower),
         ]))
         .remove(1);
-        let text = "Election. Cause: leader 1 lost its quorum; server 2 crashed or was killed, server 3 crashed or was killed";
+        let text = "Election. Cause: leader 1 lost its quorum; server 2 crashed or was killed, \
+                    server 3 crashed or was killed";
         assert_eq!(
             (row.time_ms, row.duration_ms, row.text.as_str()),
             (100_000, Some(9000), text)

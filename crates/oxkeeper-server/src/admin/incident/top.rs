@@ -78,7 +78,8 @@ impl Rates {
     }
 }
 
-/// The ancestors of `path` below `top`, then the path itself, to a depth. `top` counts only for its own requests.
+/// The ancestors of `path` below `top`, then the path itself, to a depth. `top` counts only for its
+/// own requests.
 fn subtrees<'a>(path: &'a str, top: &str, depth: usize) -> impl Iterator<Item = &'a str> {
     let start = top.len();
     let ends = path
@@ -358,7 +359,8 @@ impl Subtree<'_> {
     }
 }
 
-/// Leaves out a node if one of its children accounts for all of it, or if it is a negligible part of its parent.
+/// Leaves out a node if one of its children accounts for all of it, or if it is a negligible part
+/// of its parent.
 fn rank_subtrees<'a>(
     groups: BTreeMap<&'a str, Subtree<'a>>,
     top: &str,

@@ -1,4 +1,5 @@
-//! A connection whose connect response precedes [`Notice::Established`]. The test takes the place of the core.
+//! A connection whose connect response precedes [`Notice::Established`]. The test takes the place
+//! of the core.
 
 use super::*;
 use crate::client::io_thread::READ_BYTES;

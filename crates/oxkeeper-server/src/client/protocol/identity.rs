@@ -1,5 +1,5 @@
-//! The authentication state of a connection. Every way in which a client can prove an identity is handled here,
-//! on the client port and over HTTP.
+//! The authentication state of a connection. Every way in which a client can prove an identity is
+//! handled here, on the client port and over HTTP.
 
 use super::{Action, ProtocolError, Request, write_status};
 use oxkeeper_proto::client::{AuthRequest, ReplyHeader, SaslRequest};
@@ -12,8 +12,10 @@ use oxkeeper_types::{ErrorCode, Id, Xid, Zxid};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Auth packets and SASL tokens before enforced authentication succeeds. Clients resend all their credentials on connecting.
+/// Auth packets and SASL tokens before enforced authentication succeeds. Clients resend all their
+/// credentials on connecting.
 pub(super) const ATTEMPTS_MAX: u16 = 1024;
+
 /// Rejected tokens that `allowSaslFailedClients` tolerates on one connection.
 pub(super) const SASL_FAILURES_MAX: u8 = 8;
 
@@ -111,7 +113,8 @@ impl Identity {
         }
     }
 
-    /// Without a mechanism, any token gets an empty success response and proves nothing, as in ZooKeeper.
+    /// Without a mechanism, any token gets an empty success response and proves nothing, as in
+    /// ZooKeeper.
     pub(super) fn on_sasl_token(
         &mut self,
         request: &Request,

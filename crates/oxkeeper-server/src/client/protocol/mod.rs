@@ -1,7 +1,9 @@
-//! The client protocol of one connection as a sans-I/O state machine: handshake, authentication and response order.
+//! The client protocol of one connection as a sans-I/O state machine: handshake, authentication and
+//! response order.
 //!
-//! It holds no socket, clock or lock. The connection passes its input to [`Protocol::decode`] and each request to
-//! [`Protocol::dispatch`], and carries out the result. Requests borrow from the input, so nothing is copied.
+//! It holds no socket, clock or lock. The connection passes its input to [`Protocol::decode`] and
+//! each request to [`Protocol::dispatch`], and carries out the result. Requests borrow from the
+//! input, so nothing is copied.
 //!
 //! ```text
 //! Fresh --connect request--> Handshaking --establish()--> Established --close()--> Closing
@@ -78,7 +80,8 @@ pub(super) enum Action {
     Responded,
     /// The response is in the output, and [`Protocol::ids`] may have changed.
     Authenticated,
-    /// Evaluate its [`sasl_token`], then call [`Protocol::on_sasl_step`] or [`Protocol::on_sasl_failure`].
+    /// Evaluate its [`sasl_token`], then call [`Protocol::on_sasl_step`] or
+    /// [`Protocol::on_sasl_failure`].
     Sasl,
 }
 
@@ -155,15 +158,17 @@ impl Protocol {
         matches!(self.phase, Phase::Fresh | Phase::Established)
     }
 
-    /// Since when the server has been waiting for the client to send its handshake or to read the final output. A connection
-    /// that was established without a session gets no more time than that.
+    /// Since when the server has been waiting for the client to send its handshake or to read the
+    /// final output. A connection that was established without a session gets no more time than
+    /// that.
     pub fn waiting_since(&self) -> Option<Millis> {
         let is_sessionless = self.phase == Phase::Established && self.session == SessionId::NONE;
         (is_sessionless || matches!(self.phase, Phase::Fresh | Phase::Closing))
             .then_some(self.since)
     }
 
-    /// When the connection was opened, if it has a session but not the authentication that the server enforces.
+    /// When the connection was opened, if it has a session but not the authentication that the
+    /// server enforces.
     pub fn unauthenticated_since(&self, options: &AuthOptions) -> Option<Millis> {
         (self.phase == Phase::Established && !self.identity.meets_enforcement(options))
             .then_some(self.since)
@@ -212,11 +217,12 @@ impl Protocol {
         self.since = now;
     }
 
-    /// Decodes the first message of `input` and returns it with its length, or `None` if it is incomplete or must
-    /// wait for an earlier response. `order` and `saturated` are those of [`Order::may_take`].
+    /// Decodes the first message of `input` and returns it with its length, or `None` if it is
+    /// incomplete or must wait for an earlier response. `order` and `saturated` are those of
+    /// [`Order::may_take`].
     ///
-    /// Decoding a request changes no state, nor does dispatching one to the tree or the core, so a caller that
-    /// cannot serve it yet leaves it in the input.
+    /// Decoding a request changes no state, nor does dispatching one to the tree or the core, so a
+    /// caller that cannot serve it yet leaves it in the input.
     #[inline]
     pub fn decode<'a>(
         &mut self,
@@ -305,7 +311,8 @@ impl Protocol {
         }
     }
 
-    /// Enforces authentication and routes the request. Responses that need no tree are appended to `out`.
+    /// Enforces authentication and routes the request. Responses that need no tree are appended to
+    /// `out`.
     #[inline]
     pub fn dispatch(
         &mut self,

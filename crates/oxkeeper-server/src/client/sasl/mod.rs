@@ -1,7 +1,9 @@
-//! Evaluates the SASL tokens of clients. `protocol::identity` turns the results into responses and identities.
+//! Evaluates the SASL tokens of clients. `protocol::identity` turns the results into responses and
+//! identities.
 //!
-//! Verifying a Kerberos ticket reads files, so a worker does it. The request stays in the connection's input meanwhile,
-//! which holds back later requests, and is dispatched again when the worker wakes the connection.
+//! Verifying a Kerberos ticket reads files, so a worker does it. The request stays in the
+//! connection's input meanwhile, which holds back later requests, and is dispatched again when the
+//! worker wakes the connection.
 
 mod workers;
 
@@ -108,7 +110,8 @@ impl Connection {
                 };
                 let peer = socket_text(self.link.peer);
                 tracing::warn!(
-                    "SASL authentication failed for /{peer}, session {session}: {error}; connection {outcome}"
+                    "SASL authentication failed for /{peer}, session {session}: {error}; \
+                     connection {outcome}"
                 );
                 if stays { Ok(true) } else { Err(End::Quiet) }
             }
@@ -132,7 +135,8 @@ impl Connection {
             Exchange::NotStarted
                 if sasl.mechanism().may_block() && token.len() <= TOKEN_BYTES_MAX =>
             {
-                // Without a response the client tries another server, whereas an error code would end its session.
+                // Without a response the client tries another server, whereas an error code would
+                // end its session.
                 let busy = || {
                     End::Because(
                         "too many Kerberos logins are waiting; check access to the keytab".into(),

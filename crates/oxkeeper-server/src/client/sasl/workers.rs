@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use std::io;
 
 const THREADS_MAX: usize = 4;
+
 /// About a second of work.
 const QUEUE_MAX: usize = 8192;
 

@@ -1,5 +1,6 @@
-//! Derives metrics from the replica's inputs and outputs. It gets only shared references to them and returns nothing, so
-//! it cannot affect a decision. The clock is read per round, never per request.
+//! Derives metrics from the replica's inputs and outputs. It gets only shared references to them
+//! and returns nothing, so it cannot affect a decision. The clock is read per round, never per
+//! request.
 
 mod quorum;
 mod requests;
@@ -149,7 +150,8 @@ impl Probe {
         if self.prepares() {
             bump(&pipeline.changes_removed, count);
         }
-        // The rest belongs to ZooKeeper's commit processor, which a standalone server does not have.
+        // The rest belongs to ZooKeeper's commit processor, which a standalone server does not
+        // have.
         if count == 0 || self.role == Mode::Standalone {
             return;
         }

@@ -1,4 +1,5 @@
-//! Measures role changes, synchronisation and follower lag from the packets that the core exchanges.
+//! Measures role changes, synchronisation and follower lag from the packets that the core
+//! exchanges.
 
 use super::timeline::{Batch, Timeline};
 use crate::observability::journal::{Event, Kind};
@@ -79,7 +80,8 @@ impl Quorum {
         }
     }
 
-    /// Transactions sent during synchronisation are left out, because they are not acknowledged one by one.
+    /// Transactions sent during synchronisation are left out, because they are not acknowledged one
+    /// by one.
     pub fn proposed(&mut self, batch: Batch) {
         let followers = self
             .learners

@@ -28,14 +28,16 @@ struct Pending {
     bytes: usize,
 }
 
-/// When the core learned that requests can be answered, and when their responses were in the outboxes.
+/// When the core learned that requests can be answered, and when their responses were in the
+/// outboxes.
 #[derive(Clone, Copy)]
 pub(super) struct Completion {
     pub committed: u64,
     pub answered: u64,
 }
 
-/// Unanswered requests in the order of submission, which is nearly always the order of the responses too.
+/// Unanswered requests in the order of submission, which is nearly always the order of the
+/// responses too.
 #[derive(Default)]
 pub(super) struct Requests {
     pending: VecDeque<Pending>,
@@ -153,7 +155,8 @@ impl Requests {
         if self.pending.front()?.conn == conn {
             return self.pending.pop_front();
         }
-        // A closed connection's requests may be gone already, and searching for each would take quadratic time.
+        // A closed connection's requests may be gone already, and searching for each would take
+        // quadratic time.
         connections.get(&conn)?;
         self.pending.remove(
             self.pending

@@ -43,7 +43,8 @@ impl Limits {
         };
         let interval = Duration::from_millis(config.rate_limit_interval_ms);
         Limits {
-            // ZooKeeper 3.9.6 reads the setting as microseconds here, and backup schedules may rely on that.
+            // ZooKeeper 3.9.6 reads the setting as microseconds here, and backup schedules may rely
+            // on that.
             snapshot: limit("snapshot", config.snapshot_enabled, interval / 1000, None),
             restore: limit(
                 "restore",
@@ -56,7 +57,8 @@ impl Limits {
     }
 }
 
-/// Held until the transfer ends. It also keeps the listener from closing the connection to make room.
+/// Held until the transfer ends. It also keeps the listener from closing the connection to make
+/// room.
 struct Transfer {
     caller: Caller,
     _permit: OwnedSemaphorePermit,

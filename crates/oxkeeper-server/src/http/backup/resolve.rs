@@ -1,4 +1,5 @@
-//! `POST resolve?keep=ZXID` and `resolve?discard=true`: stores the decision and restarts, which applies it.
+//! `POST resolve?keep=ZXID` and `resolve?discard=true`: stores the decision and restarts, which
+//! applies it.
 
 use super::restore::RESPONSE_TIMEOUT;
 use crate::http::connection::Caller;
@@ -28,7 +29,8 @@ pub(in crate::http) async fn resolve(
         Caller::of(&request).clone(),
         decision(&request.uri),
     );
-    // In a task of its own: once the request is stored, the restart must follow even if the client has gone.
+    // In a task of its own: once the request is stored, the restart must follow even if the client
+    // has gone.
     let task = tokio::spawn(async move {
         let result = async {
             access.result.clone()?;
@@ -103,8 +105,9 @@ async fn run(app: &Arc<App>, decision: Decision, caller: Caller) -> Result<(), F
             && let Some(peer) = incidents.serving_peer()
         {
             return Err(format!(
-                "server {} is serving with a quorum, which would lose the writes that this server does not have. Nothing \
-                 was changed. If this server does not join it, use discard=true",
+                "server {} is serving with a quorum, which would lose the writes that this server \
+                 does not have. Nothing was changed. If this server does not join it, use \
+                 discard=true",
                 peer.0
             ));
         }

@@ -1,4 +1,5 @@
-//! Receives and validates a snapshot, then requests a restart, which installs it (`startup/restore.rs`).
+//! Receives and validates a snapshot, then requests a restart, which installs it
+//! (`startup/restore.rs`).
 
 use super::{Transfer, admit};
 use crate::http::response::{Failure, success};
@@ -35,7 +36,8 @@ pub(in crate::http) async fn restore(
         &metrics.restore_rate_limited,
     )
     .await?;
-    // In a task of its own: once the upload is kept, the restart must follow even if the client has gone.
+    // In a task of its own: once the upload is kept, the restart must follow even if the client has
+    // gone.
     let result = tokio::spawn(run(app.clone(), body, transfer))
         .await
         .map_err(Failure::internal)?;
@@ -81,7 +83,8 @@ async fn run(app: Arc<App>, body: Body, transfer: Transfer) -> Result<Zxid, Fail
         .is_some_and(|ensemble| ensemble.directory.get().is_observer)
     {
         tracing::info!(
-            "discarded the uploaded snapshot: an observer receives the restored data from the leader"
+            "discarded the uploaded snapshot: an observer receives the restored data from the \
+             leader"
         );
         return Ok(zxid);
     }
@@ -139,7 +142,8 @@ async fn receive(app: &App, mut body: Body) -> Result<Upload, Failure> {
             Err(rustix::io::Errno::NOENT) => return Ok((upload, u64::MAX)),
             volume => volume.map_err(unmeasured)?,
         };
-        // The snapshot is stored twice for a moment, and a full disk would stop the transaction log.
+        // The snapshot is stored twice for a moment, and a full disk would stop the transaction
+        // log.
         Ok::<_, Failure>((upload, volume.f_bavail.saturating_mul(volume.f_frsize) / 3))
     };
     let (mut upload, max) = blocking(create).await?;
@@ -177,7 +181,8 @@ fn invalid(error: StorageError) -> Failure {
     };
     let (offset, expected, got) = (damage.offset, &damage.expected, &damage.got);
     let reason = format!(
-        "not a valid snapshot, nothing was changed: at byte {offset}, expected {expected}, got {got}"
+        "not a valid snapshot, nothing was changed: at byte {offset}, expected {expected}, got \
+         {got}"
     );
     Failure::new(StatusCode::BAD_REQUEST, reason)
 }

@@ -111,7 +111,8 @@ fn next_snapshot(
         reporter, storage, ..
     }: &Backend,
 ) -> Result<Zxid, Failure> {
-    // Without a leader, the tree may hold uncommitted transactions, and the replica writes no snapshot.
+    // Without a leader, the tree may hold uncommitted transactions, and the replica writes no
+    // snapshot.
     let has_leader = || {
         !matches!(reporter.mode(), Mode::Looking | Mode::ReadOnly)
             && !reporter.serving.is_stopping()

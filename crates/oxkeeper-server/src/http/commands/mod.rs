@@ -1,4 +1,5 @@
-//! The table of AdminServer commands, with the names and aliases of ZooKeeper 3.9.6, and their dispatch.
+//! The table of AdminServer commands, with the names and aliases of ZooKeeper 3.9.6, and their
+//! dispatch.
 
 mod clients;
 mod ensemble;

@@ -1,4 +1,5 @@
-//! `shed_connections`: closes a share of the client connections, so that their sessions move to other servers.
+//! `shed_connections`: closes a share of the client connections, so that their sessions move to
+//! other servers.
 
 use crate::http::auth::Guarded;
 use crate::http::connection::Caller;

@@ -1,4 +1,5 @@
-//! Replaces a node's ACL, or with `review=true` only reports what the new one would mean for the user.
+//! Replaces a node's ACL, or with `review=true` only reports what the new one would mean for the
+//! user.
 
 use super::viewer::{Viewer, existing};
 use super::{Console, Query, Result, bad_request, forbidden, write};
@@ -99,16 +100,19 @@ fn parse(viewer: &Viewer, entry: &Value, old: &[Acl]) -> std::result::Result<Acl
         let hash = id.split_once(':').map_or("", |(_, hash)| hash);
         if hash == "x" {
             return Err(
-                "the digest is masked and would match no password; enter the real hash or remove the entry",
+                "the digest is masked and would match no password; enter the real hash or remove \
+                 the entry",
             );
         }
-        // The server accepts any text as a hash, so a typed password would be stored in the clear and match nothing.
+        // The server accepts any text as a hash, so a typed password would be stored in the clear
+        // and match nothing.
         let is_hash = BASE64_STANDARD
             .decode(hash)
             .is_ok_and(|bytes| matches!(bytes.len(), 20 | 28 | 32 | 48 | 64));
         if !is_hash && !old.iter().any(|known| known.id == entry.id) {
             return Err(
-                "expected digest:USER:HASH, where HASH is the Base64 digest of USER:PASSWORD, not the password",
+                "expected digest:USER:HASH, where HASH is the Base64 digest of USER:PASSWORD, not \
+                 the password",
             );
         }
     }

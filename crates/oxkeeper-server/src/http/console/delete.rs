@@ -1,5 +1,5 @@
-//! Deletes a subtree, leaves first. A request deletes for a moment and reports what remains, so the server keeps no state
-//! and the deletion stops when the browser does.
+//! Deletes a subtree, leaves first. A request deletes for a moment and reports what remains, so the
+//! server keeps no state and the deletion stops when the browser does.
 
 use super::viewer::Viewer;
 use super::write::{self, Session};
@@ -17,8 +17,10 @@ use tokio::time::Instant;
 
 const REQUEST_TIME: Duration = Duration::from_millis(300);
 const BATCH_NODES: usize = 500;
+
 /// Also bounds the time spent building paths under the read lock.
 const BATCH_BYTES: usize = 128 << 10;
+
 /// What a delete adds to a multi besides its path: header, length and version.
 const OP_BYTES: usize = 17;
 
@@ -72,7 +74,8 @@ struct Target {
 }
 
 impl Target {
-    /// Up to `nodes_max` paths in an order in which they can be deleted. Empty once the subtree is gone.
+    /// Up to `nodes_max` paths in an order in which they can be deleted. Empty once the subtree is
+    /// gone.
     fn next_batch(&self, nodes_max: usize) -> Result<Vec<String>> {
         let state = self.viewer.state()?;
         if !state.tree.contains(&self.path) {
@@ -132,7 +135,8 @@ impl Target {
     }
 }
 
-/// A failure after the first write is part of a successful response, which also says how far the deletion got.
+/// A failure after the first write is part of a successful response, which also says how far the
+/// deletion got.
 pub(super) async fn run(console: &Console, viewer: Viewer, query: Query) -> Result {
     let _slot = write::admit(console).await?;
     // Half of the limit leaves room for the headers of the request and of its transaction.

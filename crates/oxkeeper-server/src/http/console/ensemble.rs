@@ -1,4 +1,5 @@
-//! The status of every member, and this server's disks, certificates and counters. The browser derives rates from them.
+//! The status of every member, and this server's disks, certificates and counters. The browser
+//! derives rates from them.
 
 use super::members::Responses;
 use super::{Console, Result, unavailable};
@@ -202,7 +203,8 @@ fn disk_bytes(dirs: &str) -> Option<u64> {
     })
 }
 
-/// The leader knows its followers' lag exactly. Elsewhere it is estimated from zxids sampled a moment apart.
+/// The leader knows its followers' lag exactly. Elsewhere it is estimated from zxids sampled a
+/// moment apart.
 fn add_lag(app: &App, zab: &ZabReport, members: &mut [Value]) {
     let zxid = |member: &Value| member["zxid"].as_str().and_then(parse_hex).map(Zxid);
     let newest = members
@@ -276,8 +278,12 @@ mod tests {
 
     #[test]
     fn parses_zookeepers_srvr_output() {
-        let text = "Zookeeper version: 3.8.4-9316c2a, built on 2024-02-12 22:16 UTC\nReceived: 9\nConnections: 3\n\
-                    Zxid: 0x200000001\nMode: leader\nNode count: 5\n";
+        let text = "Zookeeper version: 3.8.4-9316c2a, built on 2024-02-12 22:16 UTC\n\
+                    Received: 9\n\
+                    Connections: 3\n\
+                    Zxid: 0x200000001\n\
+                    Mode: leader\n\
+                    Node count: 5\n";
         let expected = json!({
             "role": "leader", "version": "ZooKeeper 3.8.4", "zxid": "0x200000001", "connections": 2, "received": 9, "nodes": 5,
         });

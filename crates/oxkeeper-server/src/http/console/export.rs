@@ -18,7 +18,8 @@ pub(super) fn export(viewer: &Viewer, query: &Query) -> Result {
     let top = query.path()?;
     let too_large = || {
         let reason = format!(
-            "the console exports at most {NODES_MAX} nodes and {} MiB; for more, run: oxkeeper cli export -R PATH FILE",
+            "the console exports at most {NODES_MAX} nodes and {} MiB; for more, run: oxkeeper \
+             cli export -R PATH FILE",
             BYTES_MAX >> 20
         );
         Failure::new(StatusCode::PAYLOAD_TOO_LARGE, reason)

@@ -1,13 +1,16 @@
-//! Keeps other websites out: checks `Host` against DNS rebinding and `Origin` against forged requests, and sets the CSP.
+//! Keeps other websites out: checks `Host` against DNS rebinding and `Origin` against forged
+//! requests, and sets the CSP.
 
 use super::{Console, Result, forbidden};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, header};
 use std::net::IpAddr;
 
-/// Trusted Types without a policy make the browser refuse every API that parses a string as markup or code.
-const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
-    base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
+/// Trusted Types without a policy make the browser refuse every API that parses a string as markup
+/// or code.
+const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+                   connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors \
+                   'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 
 pub(super) fn add_headers(headers: &mut HeaderMap) {
     for (name, value) in [

@@ -1,5 +1,5 @@
-//! A page of a node's children, by name or newest first. The tree keeps neither order, so a page is selected in one pass
-//! over all children.
+//! A page of a node's children, by name or newest first. The tree keeps neither order, so a page is
+//! selected in one pass over all children.
 
 use super::nodes::summary;
 use super::viewer::Viewer;
@@ -12,7 +12,8 @@ use std::cmp::Ordering;
 
 const PAGE: usize = 100;
 
-/// The page that starts at `from`: a child's name, or the previous page's `next`, which outlives its child.
+/// The page that starts at `from`: a child's name, or the previous page's `next`, which outlives
+/// its child.
 pub(super) fn children(viewer: &Viewer, query: &Query) -> Result {
     let (path, from) = (query.path()?, query.text("from"));
     let is_newest_first = match query.text("order").as_str() {
@@ -80,7 +81,8 @@ pub(super) fn children(viewer: &Viewer, query: &Query) -> Result {
     Ok(json!({ "rows": rows, "total": total, "next": next }))
 }
 
-/// Compares runs of digits as numbers of any length. Names that differ only in leading zeros are still unequal.
+/// Compares runs of digits as numbers of any length. Names that differ only in leading zeros are
+/// still unequal.
 fn natural_order(a: &str, b: &str) -> Ordering {
     let (mut left, mut right) = (a.as_bytes(), b.as_bytes());
     while let (Some(x), Some(y)) = (left.first(), right.first()) {

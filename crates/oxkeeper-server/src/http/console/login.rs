@@ -1,4 +1,5 @@
-//! Turns a password or a client certificate into ZooKeeper identities, and remembers logins by bearer token.
+//! Turns a password or a client certificate into ZooKeeper identities, and remembers logins by
+//! bearer token.
 //!
 //! Cookies are not used: browsers send them to every port of a host.
 
@@ -37,7 +38,8 @@ pub(super) struct Logins {
 struct Login {
     user: String,
     ids: Vec<Id>,
-    /// Otherwise the login adds an identity, as `addauth` does, but does not grant access to the console.
+    /// Otherwise the login adds an identity, as `addauth` does, but does not grant access to the
+    /// console.
     is_verified: bool,
     expires: Instant,
 }
@@ -169,7 +171,8 @@ pub(super) async fn log_in(console: &Console, head: &Parts, body: Body) -> Resul
     Ok(json!({ "token": console.logins.add(login)? }))
 }
 
-/// The digest scheme accepts any password, so its identity counts as verified only if the operator has named it.
+/// The digest scheme accepts any password, so its identity counts as verified only if the operator
+/// has named it.
 fn verify(
     console: &Console,
     root_acl: Option<Vec<Acl>>,

@@ -1,5 +1,5 @@
-//! Caches the other members' status for the ensemble page. Responses are shared between browsers, and nothing is sent while no
-//! console is open.
+//! Caches the other members' status for the ensemble page. Responses are shared between browsers,
+//! and nothing is sent while no console is open.
 
 use super::Console;
 use crate::admin::incident::members::{Query, Response as MemberResponse};

@@ -1,6 +1,8 @@
-//! The web console under `/ui`: static files, and the JSON API that they poll. The API is private to the console.
+//! The web console under `/ui`: static files, and the JSON API that they poll. The API is private
+//! to the console.
 //!
-//! A request passes `guard` (Host and Origin), then `login` (authentication), then the znodes' ACLs.
+//! A request passes `guard` (Host and Origin), then `login` (authentication), then the znodes'
+//! ACLs.
 
 mod acl;
 mod assets;

@@ -1,4 +1,5 @@
-//! Splits a long read into many short acquisitions of the read lock, so that writes keep being applied.
+//! Splits a long read into many short acquisitions of the read lock, so that writes keep being
+//! applied.
 
 use super::Result;
 use super::viewer::Viewer;
@@ -7,11 +8,12 @@ use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_tree::Tree;
 
 const HOLD: Duration = Duration::from_micros(250);
+
 /// Without a pause, this thread could retake the lock before the woken writer runs.
 const PAUSE: Duration = Duration::from_micros(50);
 
-/// Calls `step` until it returns false or `limit` has passed. The tree may change between any two calls.
-/// Returns the longest hold of the lock.
+/// Calls `step` until it returns false or `limit` has passed. The tree may change between any two
+/// calls. Returns the longest hold of the lock.
 pub(super) fn scan(
     viewer: &Viewer,
     limit: Duration,

@@ -1,5 +1,5 @@
-//! Searches and ranks znodes. A request covers part of the tree and returns a cursor, so the server keeps no state and an
-//! abandoned search stops by itself.
+//! Searches and ranks znodes. A request covers part of the tree and returns a cursor, so the server
+//! keeps no state and an abandoned search stops by itself.
 
 use super::nodes::summary;
 use super::scan::scan;
@@ -16,13 +16,17 @@ const REQUEST_TIME: Duration = Duration::from_millis(100);
 const HITS_MAX: usize = 100;
 const RANKS: usize = 25;
 const TEXT_BYTES_MAX: usize = 1024;
+
 /// Per node. Bounds how long the lock is held if `jute.maxbuffer` is raised.
 const SEARCHED_BYTES_MAX: usize = 1 << 20;
-/// Small enough that the lower-case copy stays in the CPU cache and causes no page faults under the lock.
+
+/// Small enough that the lower-case copy stays in the CPU cache and causes no page faults under the
+/// lock.
 const CHUNK_BYTES: usize = 16 << 10;
 const EXCERPT_MARGIN: usize = 48;
 
-/// Visits slots from the request's cursor on, until `visit` returns false. Returns the progress fields of the response.
+/// Visits slots from the request's cursor on, until `visit` returns false. Returns the progress
+/// fields of the response.
 fn visit_slots(
     viewer: &Viewer,
     query: &Query,
@@ -120,7 +124,8 @@ impl<'a> Pattern<'a> {
             })
     }
 
-    /// Whether the path has a match that ends in its last name. Otherwise every descendant of a hit would match too.
+    /// Whether the path has a match that ends in its last name. Otherwise every descendant of a hit
+    /// would match too.
     fn ends_in<'n>(&mut self, name: &str, ancestors: impl Iterator<Item = &'n str>) -> bool {
         let [first, middle @ .., last] = &self.segments[..] else {
             return self.find(name.as_bytes()).is_some();
@@ -163,7 +168,8 @@ fn excerpt(data: &[u8], start: usize, end: usize) -> String {
 struct Ranking(Vec<(i64, String)>);
 
 impl Ranking {
-    /// `path` is called only if the score qualifies, and returns `None` for a node that the user must not see.
+    /// `path` is called only if the score qualifies, and returns `None` for a node that the user
+    /// must not see.
     fn offer(&mut self, score: i64, path: impl FnOnce() -> Option<String>) {
         if score > self.0.get(RANKS - 1).map_or(0, |(lowest, _)| *lowest)
             && let Some(path) = path()

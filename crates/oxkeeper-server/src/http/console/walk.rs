@@ -1,6 +1,7 @@
 //! Visits the children or the descendants of a node under short acquisitions of the read lock.
 //!
-//! A node that exists throughout is visited at least once, and more often only if its siblings are being deleted.
+//! A node that exists throughout is visited at least once, and more often only if its siblings are
+//! being deleted.
 
 use super::Result;
 use super::scan::scan;
@@ -10,13 +11,15 @@ use oxkeeper_types::Zxid;
 use std::time::Duration;
 
 const STEP_NODES: usize = 128;
+
 /// A visitor may copy the data.
 const STEP_BYTES: usize = 256 << 10;
 
 /// A position among the children of one node.
 #[derive(Default)]
 struct Cursor {
-    /// The name and czxid at which each step began. If the latest has been deleted, the one before it takes over.
+    /// The name and czxid at which each step began. If the latest has been deleted, the one before
+    /// it takes over.
     marks: Vec<(String, Zxid)>,
 }
 
@@ -66,7 +69,8 @@ pub(super) fn children(
     })
 }
 
-/// Visits `top` and its descendants, parents first. `visit` returns whether to descend, which needs READ permission.
+/// Visits `top` and its descendants, parents first. `visit` returns whether to descend, which needs
+/// READ permission.
 pub(super) fn subtree(
     viewer: &Viewer,
     top: &str,

@@ -1,5 +1,5 @@
-//! Sets, creates and deletes znodes. Each write opens a session and enters the core as a client's request does, so ACL
-//! checks, quotas, forwarding and the audit log apply unchanged.
+//! Sets, creates and deletes znodes. Each write opens a session and enters the core as a client's
+//! request does, so ACL checks, quotas, forwarding and the audit log apply unchanged.
 
 use super::viewer::{Viewer, existing};
 use super::{Console, Query, Result, bad_request, forbidden, unavailable};
@@ -23,8 +23,10 @@ use tokio::time::{Instant, sleep};
 
 const CONCURRENT_MAX: usize = 8;
 const TIMEOUT: Duration = Duration::from_secs(20);
+
 /// The core only wakes I/O threads. Polling spares the request path a branch for these rare writes.
 const POLL: Duration = Duration::from_millis(2);
+
 /// The I/O threads count connection IDs up from zero and never reach this.
 const FIRST_CONNECTION: u64 = 1 << 63;
 const REQUEST_HEADER_BYTES: usize = 8;

@@ -30,8 +30,8 @@ impl FailoverMetrics {
             }
             FailoverEvent::Kept { held, timed_out } => {
                 tracing::warn!(
-                    "leader change: resumed after {} ms; closed {timed_out} client connections that had waited for a \
-                     quarter of their session timeout",
+                    "leader change: resumed after {} ms; closed {timed_out} client connections \
+                     that had waited for a quarter of their session timeout",
                     held.0
                 );
                 "timeout"
@@ -46,14 +46,16 @@ impl FailoverMetrics {
             }
             FailoverEvent::LeaseEnded => {
                 return tracing::warn!(
-                    "closed the client connections: no quorum has confirmed the leader within syncLimit plus one tick. Check \
-                     the network between the servers, and whether this one lags"
+                    "closed the client connections: no quorum has confirmed the leader within \
+                     syncLimit plus one tick. Check the network between the servers, and whether \
+                     this one lags"
                 );
             }
             FailoverEvent::Evicted { connections } => {
                 return tracing::warn!(
-                    "closed {connections} client connections: no quorum has confirmed this server for half of their session \
-                     timeout. Check the network between the servers, on the quorum port and the election port"
+                    "closed {connections} client connections: no quorum has confirmed this server \
+                     for half of their session timeout. Check the network between the servers, on \
+                     the quorum port and the election port"
                 );
             }
             FailoverEvent::LeaseRenewed => {
@@ -86,7 +88,8 @@ fn describe(reason: DisconnectReason) -> (&'static str, &'static str) {
         DisconnectReason::Disabled => ("disabled", "keepConnectionsOnLeaderLoss is false"),
         DisconnectReason::Unsupported => (
             "unsupported",
-            "a leader or observer master runs ZooKeeper or an older release, or has keepConnectionsOnLeaderLoss=false",
+            "a leader or observer master runs ZooKeeper or an older release, or has \
+             keepConnectionsOnLeaderLoss=false",
         ),
         DisconnectReason::Timeout => (
             "timeout",

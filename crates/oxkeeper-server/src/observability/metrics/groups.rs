@@ -1,4 +1,5 @@
-//! Measurements grouped by the component that writes them. The catalogue's help texts say what each one means.
+//! Measurements grouped by the component that writes them. The catalogue's help texts say what each
+//! one means.
 
 use super::histogram::{Histogram, OpHistograms};
 use super::{Summary, SummaryView};
@@ -132,7 +133,8 @@ pub struct DiskMetrics {
 }
 
 impl DiskMetrics {
-    /// Runs `write` and returns its start and end. Meanwhile [`DiskMetrics::busy_micros`] grows, which exposes a hung disk.
+    /// Runs `write` and returns its start and end. Meanwhile [`DiskMetrics::busy_micros`] grows,
+    /// which exposes a hung disk.
     pub(crate) fn timed<T>(&self, write: impl FnOnce() -> T) -> (T, u64, u64) {
         let start = self.clock.micros();
         self.busy_since.store(start.max(1), Relaxed);

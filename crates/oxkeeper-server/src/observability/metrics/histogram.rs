@@ -1,4 +1,5 @@
-//! Latency histograms with fixed buckets, which Prometheus can aggregate across servers. Each has one writer at a time.
+//! Latency histograms with fixed buckets, which Prometheus can aggregate across servers. Each has
+//! one writer at a time.
 
 use super::bump;
 use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};

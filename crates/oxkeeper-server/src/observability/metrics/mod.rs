@@ -22,7 +22,8 @@ use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_types::limits::NAMESPACES_MAX;
 use std::collections::BTreeMap;
 
-/// All metrics of a server. Programs may construct this struct and the next three, so new metrics go in `groups`.
+/// All metrics of a server. Programs may construct this struct and the next three, so new metrics
+/// go in `groups`.
 #[derive(Debug, Default)]
 pub struct Metrics {
     /// By I/O thread; the last counts the responses that the core sends directly.
@@ -50,6 +51,7 @@ impl Metrics {
             ..Metrics::default()
         }
     }
+
     /// Records the start-up's recovery, of which `replay` went into `transactions` from the log.
     pub(crate) fn recovered(&self, total: Duration, replay: Duration, transactions: u64) {
         self.core.startup_ms.add(total.as_millis() as u64);
@@ -59,13 +61,16 @@ impl Metrics {
         self.disk.replay_ms.add(replay.as_millis() as u64);
         self.disk.replayed.add(transactions);
     }
+
     pub(crate) fn use_null_provider(&self) {
         self.admin.has_null_provider.store(true, Relaxed);
     }
+
     /// The counters of the thread that runs the core.
     pub fn of_core(&self) -> &IoMetrics {
         self.io.last().expect("the core has an entry")
     }
+
     /// Latency of all requests in milliseconds.
     pub fn latency(&self) -> SummaryView {
         self.io.iter().fold(SummaryView::empty(), |sum, io| {
@@ -73,12 +78,14 @@ impl Metrics {
                 .merge(&io.update_latency.view())
         })
     }
+
     /// TLS handshakes in progress.
     pub fn tls_handshakes(&self) -> u64 {
         // Read in this order, so that every settled handshake is also counted as accepted.
         let settled = self.total(|m| &m.tls_settled);
         self.total(|m| &m.tls_accepted).saturating_sub(settled)
     }
+
     /// Sums over the I/O threads.
     pub fn total(&self, field: impl Fn(&IoMetrics) -> &AtomicU64) -> u64 {
         self.io
@@ -100,7 +107,8 @@ pub struct IoMetrics {
     pub connections_dropped: AtomicU64,
     pub connect_requests: AtomicU64,
     pub handshakes_expired: AtomicU64,
-    /// Connections that may use TLS: those accepted, those whose handshake has ended, and those where it failed.
+    /// Connections that may use TLS: those accepted, those whose handshake has ended, and those
+    /// where it failed.
     pub tls_accepted: AtomicU64,
     pub tls_settled: AtomicU64,
     pub tls_failed: AtomicU64,
@@ -124,7 +132,8 @@ pub struct IoMetrics {
     /// Milliseconds from a request's arrival to its response.
     pub read_latency: Summary,
     pub update_latency: Summary,
-    /// Bytes read by first-level node. Locked once for all requests of a buffer; only `mntr` ever waits for it.
+    /// Bytes read by first-level node. Locked once for all requests of a buffer; only `mntr` ever
+    /// waits for it.
     pub reads: Mutex<Namespaces>,
     pub requests: groups::RequestMetrics,
 }
@@ -206,17 +215,21 @@ impl Sizes {
             self.max.store(size, Relaxed);
         }
     }
+
     pub fn reset(&self) {
         [&self.last, &self.min, &self.max]
             .into_iter()
             .for_each(|size| size.store(-1, Relaxed));
     }
+
     pub fn last(&self) -> i64 {
         self.last.load(Relaxed)
     }
+
     pub fn min(&self) -> i64 {
         self.min.load(Relaxed)
     }
+
     pub fn max(&self) -> i64 {
         self.max.load(Relaxed)
     }
@@ -232,6 +245,7 @@ impl IoMetrics {
         bump(&self.packets_received, 1);
         bump(&self.bytes_received, bytes as u64);
     }
+
     /// Counts a response to a read.
     pub fn responded(&self, bytes: usize) {
         let bytes = bytes as u64;
@@ -245,6 +259,7 @@ impl IoMetrics {
             self.response_max.store(bytes, Relaxed);
         }
     }
+
     /// `srst`: resets the latencies and packet counts (ZooKeeper's `ServerStats.reset`).
     pub fn reset(&self) {
         self.packets_received.store(0, Relaxed);

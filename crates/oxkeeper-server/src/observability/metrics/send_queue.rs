@@ -1,4 +1,5 @@
-//! Measures how many packets wait for a peer's socket, and for how long. Reads the clock only when there is a backlog.
+//! Measures how many packets wait for a peer's socket, and for how long. Reads the clock only when
+//! there is a backlog.
 
 use super::{Summary, SummaryView};
 use oxkeeper_machine::time::Instant;
@@ -12,7 +13,8 @@ pub(crate) struct SendQueueMetrics {
     packets_sent: u64,
     bytes_deferred: u64,
     bytes_written: u64,
-    /// For each deferred batch: `bytes_deferred` and `packets_added` at its end, and when it was deferred.
+    /// For each deferred batch: `bytes_deferred` and `packets_added` at its end, and when it was
+    /// deferred.
     batches: VecDeque<(u64, u64, Instant)>,
 }
 

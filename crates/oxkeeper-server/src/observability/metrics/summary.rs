@@ -1,5 +1,6 @@
-//! Minimum, average, maximum, count and sum of a metric, and an estimate of its quantiles from buckets that grow by an
-//! eighth. One thread writes, any may read; a reader may see the sum updated before the count.
+//! Minimum, average, maximum, count and sum of a metric, and an estimate of its quantiles from
+//! buckets that grow by an eighth. One thread writes, any may read; a reader may see the sum
+//! updated before the count.
 
 use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use oxkeeper_replica::distribution::{BUCKETS, Distribution, bucket, bucket_floor};
@@ -131,7 +132,8 @@ impl SummaryView {
         }
     }
 
-    /// The values added after `earlier` was taken. The minimum and maximum remain those of all values.
+    /// The values added after `earlier` was taken. The minimum and maximum remain those of all
+    /// values.
     pub(crate) fn since(&self, earlier: &SummaryView) -> SummaryView {
         let mut buckets = self.buckets.clone();
         buckets

@@ -1,6 +1,7 @@
 //! Limits quantiles to about the last ten minutes, as ZooKeeper's Prometheus provider does.
 //!
-//! Writers only ever add. Scrapes save checkpoints and subtract an old one, so the window costs requests nothing.
+//! Writers only ever add. Scrapes save checkpoints and subtract an old one, so the window costs
+//! requests nothing.
 
 use super::SummaryView;
 use crate::util::lock::lock;
@@ -30,7 +31,8 @@ impl QuantileWindows {
         self.1.get().copied().unwrap_or(WINDOW)
     }
 
-    /// The recent part of `total`. If scrapes are further apart than the window, it reaches back to the previous one.
+    /// The recent part of `total`. If scrapes are further apart than the window, it reaches back to
+    /// the previous one.
     pub(crate) fn recent(
         &self,
         name: &'static str,

@@ -1,7 +1,9 @@
-//! Replaces election connections that have died silently, as after a partition or a change of address.
+//! Replaces election connections that have died silently, as after a partition or a change of
+//! address.
 //!
-//! A LOOKING notification starts a deadline, which any input ends. A live peer need not respond to every vote, so halfway
-//! through it gets a probe that it always responds to. The kernel watches idle connections with keep-alives.
+//! A LOOKING notification starts a deadline, which any input ends. A live peer need not respond to
+//! every vote, so halfway through it gets a probe that it always responds to. The kernel watches
+//! idle connections with keep-alives.
 
 use super::Mesh;
 use super::statuses::with_status;
@@ -77,11 +79,13 @@ impl Mesh {
             .status_for(server)
             .filter(|_| link.reports_status)
         {
-            // Unlike a LOOKING notification, this does not suggest that this server has lost its leader.
+            // Unlike a LOOKING notification, this does not suggest that this server has lost its
+            // leader.
             status::write_frame(&status, true, &mut probe);
             link.put(&probe);
         } else {
-            // ZooKeeper responds to a LOOKING server from an earlier round in every state (`WorkerReceiver.run`).
+            // ZooKeeper responds to a LOOKING server from an earlier round in every state
+            // (`WorkerReceiver.run`).
             let (leader, zxid, peer_epoch) = (self.shared.options.me, Zxid::NONE, Epoch(i64::MIN));
             Notification {
                 round: 0,

@@ -12,7 +12,8 @@ use oxkeeper_replica::admission_io::AdmissionEvent;
 use oxkeeper_types::ServerId;
 use oxkeeper_zab::Input;
 
-/// The status is added at the last moment, because a notification may wait for a connection or be sent again.
+/// The status is added at the last moment, because a notification may wait for a connection or be
+/// sent again.
 pub(super) fn with_status(shared: &PeerShared, to: ServerId, frame: &[u8]) -> Vec<u8> {
     let Some(status) = shared.server.history.member.status_for(to) else {
         return frame.to_vec();

@@ -1,4 +1,5 @@
-//! A client connection as other threads see it: its outbox, its sender while lent out, and statistics for `cons`.
+//! A client connection as other threads see it: its outbox, its sender while lent out, and
+//! statistics for `cons`.
 
 use super::restriction::AtomicRestriction;
 use super::sender::Sender;
@@ -66,8 +67,8 @@ impl ConnectionHandle {
     }
 }
 
-/// Written by the thread that holds the sender (zxid and error by the core) and read by admin commands. The
-/// values are independent, so relaxed ordering suffices.
+/// Written by the thread that holds the sender (zxid and error by the core) and read by admin
+/// commands. The values are independent, so relaxed ordering suffices.
 #[derive(Debug)]
 pub struct ConnectionStats {
     pub established: AtomicI64,
@@ -92,8 +93,8 @@ pub struct ConnectionStats {
     pub arrival: Arrival,
 }
 
-/// Tells the core when a connection's submitted requests arrived, in microseconds. Pipelined batches that wait in the core's
-/// queue together get the time of the oldest or the newest of them.
+/// Tells the core when a connection's submitted requests arrived, in microseconds. Pipelined
+/// batches that wait in the core's queue together get the time of the oldest or the newest of them.
 #[derive(Debug, Default)]
 pub struct Arrival {
     /// Zero once the core has taken it.
@@ -145,6 +146,7 @@ impl ConnectionStats {
         self.answers(op, xid);
         self.answered_many(1, latency, wall);
     }
+
     /// Records the last operation. Negative xids are reserved, and ZooKeeper does not report them.
     pub fn answers(&self, op: i32, xid: i32) {
         self.last_op.store(op, Relaxed);
@@ -152,6 +154,7 @@ impl ConnectionStats {
             self.last_xid.store(i64::from(xid), Relaxed);
         }
     }
+
     /// Records `count` responses, each with `latency` milliseconds.
     pub fn answered_many(&self, count: u64, latency: i64, wall: Millis) {
         self.last_response.store(wall.0, Relaxed);

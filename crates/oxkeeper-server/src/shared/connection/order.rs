@@ -1,9 +1,10 @@
 //! Orders the requests of one connection. Pure: no sockets, clocks or threads.
 //!
-//! Requests for the core (writes, sync, the handshake) are submitted at once, in order, and so are most reads that follow
-//! them. All others are served by the I/O thread and must not overtake them: such a request, and every later one, waits until
-//! the core has responded. A client therefore reads its own writes and gets responses in request order (CW014, CW015; the
-//! per-session queue of ZooKeeper's `CommitProcessor`).
+//! Requests for the core (writes, sync, the handshake) are submitted at once, in order, and so are
+//! most reads that follow them. All others are served by the I/O thread and must not overtake them:
+//! such a request, and every later one, waits until the core has responded. A client therefore
+//! reads its own writes and gets responses in request order (CW014, CW015; the per-session queue of
+//! ZooKeeper's `CommitProcessor`).
 
 use oxkeeper_types::limits::CONNECTION_REQUESTS_MAX;
 use oxkeeper_types::{Millis, OpCode, Xid};
@@ -55,8 +56,8 @@ pub(crate) const CONNECTION_BYTES_MAX: usize = 8 << 20;
 const KEPT_REQUESTS_MAX: usize = 16;
 
 impl Order {
-    /// Whether the next request may start. `saturated` means that the server is above `globalOutstandingLimit`, which
-    /// restricts each connection to one request in flight (CW016).
+    /// Whether the next request may start. `saturated` means that the server is above
+    /// `globalOutstandingLimit`, which restricts each connection to one request in flight (CW016).
     pub fn may_take(&self, class: Class, saturated: bool) -> bool {
         match class {
             Class::Here => self.in_core.is_empty(),
@@ -68,10 +69,12 @@ impl Order {
             }
         }
     }
+
     /// Records a request that was submitted to the core.
     pub fn submitted(&mut self, request: InCore) {
         self.submitted_with_size(request, 0);
     }
+
     pub(crate) fn submitted_with_size(&mut self, request: InCore, bytes: usize) {
         assert!(
             self.in_core.len() < CONNECTION_REQUESTS_MAX,
@@ -91,6 +94,7 @@ impl Order {
             self.write_bytes_max = self.write_bytes_max.max(bytes);
         }
     }
+
     /// Removes the oldest request, to which the core has responded.
     pub fn answered(&mut self) -> InCore {
         let (request, bytes) = self
@@ -104,24 +108,30 @@ impl Order {
         }
         request
     }
+
     /// The number of requests in flight.
     pub fn outstanding(&self) -> usize {
         self.in_core.len()
     }
+
     /// How many of them are writes, syncs or the handshake.
     pub(crate) fn writes(&self) -> usize {
         self.in_core.len() - self.reads
     }
+
     pub(crate) fn write_bytes_max(&self) -> usize {
         self.write_bytes_max.min(self.bytes)
     }
+
     pub(crate) fn has_reads(&self) -> bool {
         self.reads > 0
     }
+
     /// The total size of the requests in flight. That of a read includes its expected response.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
+
     /// Removes all requests, when the connection closes.
     pub fn abandon(&mut self) -> impl Iterator<Item = InCore> {
         std::mem::take(self)

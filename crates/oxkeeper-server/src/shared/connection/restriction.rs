@@ -1,4 +1,5 @@
-//! What a shortage of memory or disk space imposes on one connection. Any thread sets it, and `client::restriction` enforces it.
+//! What a shortage of memory or disk space imposes on one connection. Any thread sets it, and
+//! `client::restriction` enforces it.
 
 use oxkeeper_machine::sync::atomic::{AtomicU8, Ordering::Relaxed};
 

@@ -1,6 +1,8 @@
-//! The write half of a connection: its requests in flight, and the bytes the socket has not accepted yet.
+//! The write half of a connection: its requests in flight, and the bytes the socket has not
+//! accepted yet.
 //!
-//! The I/O thread owns it, and lends it out ([`crate::shared::state::Lent`]) while the connection only waits for the core.
+//! The I/O thread owns it, and lends it out ([`crate::shared::state::Lent`]) while the connection
+//! only waits for the core.
 
 use super::order::Order;
 use super::unsent::{COPIED_BYTES_MAX, Unsent, UnsentMemory};
@@ -27,7 +29,8 @@ pub struct Sender {
     is_blocked: bool,
     /// A write error that occurred while the sender was lent out.
     failed: Option<io::Error>,
-    /// A response came long after its request renewed the session, so the owning thread must renew it again.
+    /// A response came long after its request renewed the session, so the owning thread must renew
+    /// it again.
     pub(crate) has_late_response: bool,
 }
 
@@ -62,6 +65,7 @@ impl Sender {
     pub fn waiting(&self) -> usize {
         self.unsent.len()
     }
+
     /// Enters the unsent shared buffers in `held`, and measures all unsent output.
     #[inline]
     pub(crate) fn count_memory(&mut self, held: &Arc<HeldBuffers>, conn: ConnId) -> UnsentMemory {
@@ -71,10 +75,12 @@ impl Sender {
             self.unsent.count(held, conn)
         }
     }
+
     /// Whether there is unsent output for which no event will come.
     pub(crate) fn can_send_more(&self) -> bool {
         !self.unsent.is_empty() && !self.is_blocked
     }
+
     /// Discards the unsent bytes.
     pub fn forget_unsent(&mut self) {
         self.unsent = Unsent::default();

@@ -27,7 +27,8 @@ impl Part {
     }
 }
 
-/// The memory that unsent output keeps allocated, in bytes. A buffer is kept whole until its last byte is sent.
+/// The memory that unsent output keeps allocated, in bytes. A buffer is kept whole until its last
+/// byte is sent.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct UnsentMemory {
     pub private: usize,

@@ -1,4 +1,5 @@
-//! What a learner is sent before NEWLEADER (`LearnerHandler.syncFollower`): DIFF, TRUNC or a fuzzy snapshot.
+//! What a learner is sent before NEWLEADER (`LearnerHandler.syncFollower`): DIFF, TRUNC or a fuzzy
+//! snapshot.
 
 use super::{Leader, Stage};
 use crate::foreign::stream::Stream;
@@ -102,7 +103,8 @@ impl Leader {
         }
     }
 
-    /// A SNAP's zxid is taken when it starts, so transactions committed since the queue began are in both.
+    /// A SNAP's zxid is taken when it starts, so transactions committed since the queue began are
+    /// in both.
     pub(super) fn write_streams(&mut self, core: &mut Core) {
         let now = core.now.monotonic;
         let mut written = VecDeque::new();
@@ -138,8 +140,8 @@ impl Leader {
     }
 }
 
-/// `queueCommittedProposals`: DIFF if the learner's last transaction is known, otherwise TRUNC to the previous one within the same epoch.
-/// Returns false if a snapshot is needed.
+/// `queueCommittedProposals`: DIFF if the learner's last transaction is known, otherwise TRUNC to
+/// the previous one within the same epoch. Returns false if a snapshot is needed.
 fn queue_committed(
     known: &[(Zxid, Bytes)],
     last: Zxid,

@@ -1,4 +1,5 @@
-//! Connects faulty peers to Oxkeeper servers. Both ends of such a link are on the server's own node.
+//! Connects faulty peers to Oxkeeper servers. Both ends of such a link are on the server's own
+//! node.
 
 use super::{ForeignPeers, PortEvent};
 use crate::foreign::Release;

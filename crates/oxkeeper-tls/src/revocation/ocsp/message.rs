@@ -1,4 +1,5 @@
-//! The ASN.1 structures of RFC 6960. Signed parts stay undecoded until they are needed, so that their bytes are preserved.
+//! The ASN.1 structures of RFC 6960. Signed parts stay undecoded until they are needed, so that
+//! their bytes are preserved.
 //!
 //! `x509-ocsp` declares the same, but would add older copies of `der` and `x509-cert` to the build.
 

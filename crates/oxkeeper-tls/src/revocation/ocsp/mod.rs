@@ -1,7 +1,8 @@
 //! An OCSP responder and its cached responses.
 //!
-//! Handshakes run on event loops, so they only read the cache. Each responder has its own threads, which query new
-//! certificates first and keep known ones current, so that a peer that reconnects after days is not turned away.
+//! Handshakes run on event loops, so they only read the cache. Each responder has its own threads,
+//! which query new certificates first and keep known ones current, so that a peer that reconnects
+//! after days is not turned away.
 
 mod message;
 mod query;
@@ -23,9 +24,12 @@ use x509_parser::prelude::{GeneralName, ParsedExtension, X509Certificate};
 const ENTRIES_MAX: usize = 16_384;
 const THREADS_MAX: usize = 8;
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
+
 /// A third of the life of a response that has no end date.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
-/// Java queries during every handshake. Here a handshake triggers a refresh, at most this often per certificate.
+
+/// Java queries during every handshake. Here a handshake triggers a refresh, at most this often per
+/// certificate.
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 #[derive(PartialEq, Eq, Debug)]
@@ -137,7 +141,8 @@ impl Responder {
                 .map_or(Verdict::Pending, |entry| entry.verdict(now)),
             &cache.outage,
         ) {
-            // Otherwise each new certificate would queue for its own timeout before a CRL could clear it.
+            // Otherwise each new certificate would queue for its own timeout before a CRL could
+            // clear it.
             (Verdict::Pending, Some(outage)) => Verdict::Failed(outage.clone()),
             (verdict, _) => verdict,
         }
@@ -152,7 +157,8 @@ impl Responder {
 impl Drop for Responder {
     fn drop(&mut self) {
         self.0.cancellation.cancel();
-        // Taking the lock also ensures that each thread has either seen the cancellation or is waiting for `due`.
+        // Taking the lock also ensures that each thread has either seen the cancellation or is
+        // waiting for `due`.
         let threads = std::mem::take(&mut self.0.lock().threads);
         self.0.due.notify_all();
         threads.into_iter().for_each(|thread| drop(thread.join()));
@@ -230,7 +236,8 @@ impl Shared {
             let pause = match idle.min_by_key(|(due, entry)| (entry.queried.is_some(), *due)) {
                 Some((due, entry)) if due <= Instant::now() => {
                     entry.due = None;
-                    // This thread may have been the only one that was waiting for the next deadline.
+                    // This thread may have been the only one that was waiting for the next
+                    // deadline.
                     self.due.notify_one();
                     return Some(entry.query.clone());
                 }
@@ -248,8 +255,9 @@ impl Shared {
 }
 
 impl Cache {
-    /// Keeps failures fresh, because each one lets a CRL clear a certificate that the responder may have revoked since.
-    /// They are retried in turn, which spares a struggling responder, and all at once when it has recovered.
+    /// Keeps failures fresh, because each one lets a CRL clear a certificate that the responder may
+    /// have revoked since. They are retried in turn, which spares a struggling responder, and all
+    /// at once when it has recovered.
     fn retry_failures(&mut self, has_recovered: bool) {
         let now = Instant::now();
         let mut failed = self
@@ -306,7 +314,8 @@ impl Entry {
     fn record(&mut self, result: Result<Statement, String>) -> Option<String> {
         let now = Instant::now();
         (self.queried, self.due) = (Some(now), Some(now + REFRESH_INTERVAL));
-        // A replayed response cannot undo a revocation. A revocation counts even from a replica with an earlier date.
+        // A replayed response cannot undo a revocation. A revocation counts even from a replica
+        // with an earlier date.
         if let Ok(mut new) = result
             && self
                 .statement

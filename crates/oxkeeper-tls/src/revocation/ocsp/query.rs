@@ -1,4 +1,5 @@
-//! Builds the OCSP request for one certificate and validates the response, by the rules of Java's `OCSPResponse.verify`.
+//! Builds the OCSP request for one certificate and validates the response, by the rules of Java's
+//! `OCSPResponse.verify`.
 
 use super::message::{BasicResponse, CertId, Response, ResponseData};
 use crate::asn1::{Algorithm, oid};
@@ -17,6 +18,7 @@ use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate};
 /// Only identifies the CA, and is the one hash that every responder supports (RFC 5019).
 const SHA1: ObjectIdentifier = oid("1.3.14.3.2.26");
 const BASIC_RESPONSE: ObjectIdentifier = oid("1.3.6.1.5.5.7.48.1.1");
+
 /// Bounds the signature checks for one response.
 const SIGNERS_MAX: usize = 10;
 
@@ -92,7 +94,8 @@ impl Query {
         };
         Ok(Query {
             id: id.to_der()?,
-            // OCSPRequest, TBSRequest, requestList and Request, without their optional fields. Java sends no nonce either.
+            // OCSPRequest, TBSRequest, requestList and Request, without their optional fields. Java
+            // sends no nonce either.
             request: [[[[id]]]].to_der()?,
             not_after: rules::unix_time(certificate.validity().not_after),
             issuer: issuer.as_raw().to_vec(),
@@ -169,7 +172,11 @@ impl Query {
         let issuer = rules::parse(&self.issuer).expect("it was parsed before");
         let is_signer = |signer: &X509Certificate<'_>| {
             signature::is_signed_by(der, signer, &self.algorithms).ok_or_else(|| {
-                Error::Invalid("is signed with SHA-1 or an unsupported algorithm; set the responder to SHA-256".into())
+                Error::Invalid(
+                    "is signed with SHA-1 or an unsupported algorithm; set the responder to \
+                     SHA-256"
+                        .into(),
+                )
             })
         };
         if is_signer(&issuer)? {
@@ -190,7 +197,8 @@ impl Query {
         Err(Error::Invalid(problem))
     }
 
-    /// RFC 6960, section 4.2.2.2. As in Java, the responder's own certificate is not checked for revocation.
+    /// RFC 6960, section 4.2.2.2. As in Java, the responder's own certificate is not checked for
+    /// revocation.
     fn check_delegation(
         &self,
         signer: &X509Certificate<'_>,

@@ -72,7 +72,8 @@ fn a_leader_that_has_not_raised_its_epoch_yet_is_found_when_it_has() {
             None
         );
     }
-    // With the epoch of its vote it is alone, but it has said that it leads: the next follower to speak completes a quorum.
+    // With the epoch of its vote it is alone, but it has said that it leads: the next follower to
+    // speak completes a quorum.
     assert_eq!(one.hear(3, note(Leading, 3, zxid(1, 5), 9, 1)), None);
     assert_eq!(
         one.hear(4, note(Following, 3, zxid(1, 5), 9, 2))

@@ -1,6 +1,8 @@
-//! Elections with reordered, lost and duplicated notifications, among Oxkeeper servers, ZooKeeper models and both.
+//! Elections with reordered, lost and duplicated notifications, among Oxkeeper servers, ZooKeeper
+//! models and both.
 //!
-//! Roles are minimal: a follower looks again if its leader does not lead, and a leader if no quorum follows.
+//! Roles are minimal: a follower looks again if its leader does not lead, and a leader if no quorum
+//! follows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +13,7 @@ use crate::quorum::Quorums;
 
 const SEEDS: u64 = 1500;
 const STEPS_MAX: u32 = 20_000;
+
 /// How long a role is tried: a leader waits for followers, a follower dials.
 const ROLE_TRIED: Millis = Millis(1000);
 
@@ -24,6 +27,7 @@ impl Random {
         self.0 ^= self.0 >> 27;
         (self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 33) % limit
     }
+
     fn chance(&mut self, one_in: u64) -> bool {
         self.below(one_in) == 0
     }
@@ -169,7 +173,8 @@ impl Run {
         leaders[0].is_some() && leaders.iter().all(|leader| *leader == leaders[0])
     }
 
-    /// One round has at most one leader that a quorum has settled on, and it is not behind a quorum.
+    /// One round has at most one leader that a quorum has settled on, and it is not behind a
+    /// quorum.
     fn check(&mut self) {
         for leader in self.world.up() {
             if self.world.leader_of(leader) != Some(leader) {
@@ -181,7 +186,8 @@ impl Run {
             if !self.quorums.contains(&behind) {
                 continue;
             }
-            // Servers keep their histories in this test, so this holds however often they start anew.
+            // Servers keep their histories in this test, so this holds however often they start
+            // anew.
             let known = *self.leader_of_round.entry(round).or_insert(leader);
             assert!(
                 known == leader || self.kills,

@@ -327,7 +327,8 @@ fn non_voter_gets_response_but_is_not_counted() {
     );
 }
 
-/// In ZooKeeper they tell each other as fast as the network lets them, for as long as the one looks.
+/// In ZooKeeper they tell each other as fast as the network lets them, for as long as the one
+/// looks.
 #[test]
 fn settled_observer_and_looking_voter_do_not_loop() {
     let mut voter = One::of(1, members(3, 4, ""));

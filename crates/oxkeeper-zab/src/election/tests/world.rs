@@ -1,5 +1,5 @@
-//! Servers and their connections. Each connection is ordered; the newest notification for a server that is down is kept and
-//! resent when it returns (EL031).
+//! Servers and their connections. Each connection is ordered; the newest notification for a server
+//! that is down is kept and resent when it returns (EL031).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,6 +9,7 @@ use super::*;
 /// What a server of the world can do: [`Election`], or ZooKeeper's way of it.
 pub(super) trait Elector {
     fn look(&mut self, now: Millis, last: Zxid, epoch: Epoch, out: &mut Vec<Output>);
+
     fn on_notification(
         &mut self,
         now: Millis,
@@ -16,6 +17,7 @@ pub(super) trait Elector {
         n: Notification,
         out: &mut Vec<Output>,
     );
+
     fn on_link(&mut self, now: Millis, peer: ServerId, up: bool, out: &mut Vec<Output>);
     fn on_tick(&mut self, now: Millis, out: &mut Vec<Output>);
     fn next_deadline(&self) -> Option<Millis>;
@@ -28,6 +30,7 @@ impl Elector for Election {
     fn look(&mut self, now: Millis, last: Zxid, epoch: Epoch, out: &mut Vec<Output>) {
         Election::look(self, now, last, epoch, out);
     }
+
     fn on_notification(
         &mut self,
         now: Millis,
@@ -38,23 +41,29 @@ impl Elector for Election {
         let elected = Election::on_notification(self, now, from, n, out);
         self.check(elected);
     }
+
     fn on_link(&mut self, now: Millis, peer: ServerId, up: bool, out: &mut Vec<Output>) {
         let elected = Election::on_link(self, now, peer, up, out);
         self.check(elected);
     }
+
     fn on_tick(&mut self, now: Millis, out: &mut Vec<Output>) {
         let elected = Election::on_tick(self, now, out);
         self.check(elected);
     }
+
     fn next_deadline(&self) -> Option<Millis> {
         Election::next_deadline(self)
     }
+
     fn round(&self) -> i64 {
         Election::round(self)
     }
+
     fn vote(&self) -> Vote {
         Election::vote(self)
     }
+
     fn is_looking(&self) -> bool {
         Election::is_looking(self)
     }

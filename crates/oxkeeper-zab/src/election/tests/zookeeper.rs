@@ -1,6 +1,7 @@
 //! A plain model of ZooKeeper's election, for mixed ensembles.
 //!
-//! It always waits 200 ms, meanwhile discards everything but a better vote, and sends its own vote to itself.
+//! It always waits 200 ms, meanwhile discards everything but a better vote, and sends its own vote
+//! to itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -235,9 +236,11 @@ impl Elector for ZooKeeperModel {
     fn next_deadline(&self) -> Option<Millis> {
         (self.state == Looking).then_some(self.due)
     }
+
     fn round(&self) -> i64 {
         self.clock
     }
+
     fn vote(&self) -> Vote {
         if self.state == Looking {
             self.proposal
@@ -245,6 +248,7 @@ impl Elector for ZooKeeperModel {
             self.elected
         }
     }
+
     fn is_looking(&self) -> bool {
         self.state == Looking
     }

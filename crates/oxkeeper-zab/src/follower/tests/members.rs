@@ -121,7 +121,8 @@ fn newleader_discards_unknown_membership() {
     f.disk();
     f.closed(9);
     assert_eq!(f.zab.report().voters.len(), 5);
-    // 6 and 7 never started, so no quorum satisfies both memberships. Server 3 leads with only the old one.
+    // 6 and 7 never started, so no quorum satisfies both memberships. Server 3 leads with only the
+    // old one.
     f.find_leader(3);
     f.step(crate::Input::LeaderConnected { link: LinkId(9) });
     f.packet(9, super::leader_info(3));

@@ -7,7 +7,8 @@ use oxkeeper_proto::quorum::{LearnerInfo, Packet};
 use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::{Epoch, ServerId};
 
-/// Server 1 leads epoch 2; 2 and 3 vote, 4 observes, 5 is in no list and follows. Server N has link N.
+/// Server 1 leads epoch 2; 2 and 3 vote, 4 observes, 5 is in no list and follows. Server N has link
+/// N.
 fn leader() -> Bench {
     let mut options = ZabOptions::new(ServerId(1), ensemble());
     options.reconfig_enabled = true;

@@ -149,7 +149,8 @@ fn uncommitted_tail_is_truncated() {
 
 #[test]
 fn learner_in_log_gap_gets_trunc_and_diff() {
-    // QP070, the learner's last zxid is absent and of the epoch of what comes next: epoch 2 began behind 2.2 with us.
+    // QP070, the learner's last zxid is absent and of the epoch of what comes next: epoch 2 began
+    // behind 2.2 with us.
     let recent = [z(1, 3), z(2, 3), z(2, 4)]
         .map(|zxid| (zxid, txn()))
         .to_vec();
@@ -232,7 +233,8 @@ fn init_limit_starts_after_snapshot_is_sent() {
 
 #[test]
 fn diff_from_disk_has_only_commits() {
-    // QP064, older than what is in memory; ZOOKEEPER-2846 (BG019), the log holds what was never committed.
+    // QP064, older than what is in memory; ZOOKEEPER-2846 (BG019), the log holds what was never
+    // committed.
     let log = |from: i64, to: i64| (from..=to).map(|i| (z(1, i), txn())).collect::<Vec<_>>();
     let mut found = durable(6);
     found.recent.drain(..4);
@@ -396,7 +398,8 @@ fn the_first_configuration_is_named_after_the_first_epoch() {
 
 #[test]
 fn newleader_has_configured_membership_without_reconfig() {
-    // ZOOKEEPER-3829, 3842: no version is made up, and a list that was proposed before the last stop does not count.
+    // ZOOKEEPER-3829, 3842: no version is made up, and a list that was proposed before the last
+    // stop does not count.
     let mut options = ZabOptions::new(ServerId(1), ensemble());
     assert_eq!(newleader_config(options.clone()), ensemble().to_string());
     let mut proposed = ensemble();

@@ -5,24 +5,28 @@ use super::*;
 fn multi(ops: Vec<MultiOp<'_>>) -> impl FnOnce(&mut Writer) {
     move |w| write_multi(&ops, w)
 }
+
 fn make(path: &str, flags: i32) -> MultiOp<'_> {
     MultiOp::Create {
         op: OpCode::Create,
         request: create_request(path, flags),
     }
 }
+
 fn drop_(path: &str) -> MultiOp<'_> {
     MultiOp::Delete(DeleteRequest {
         path: path.into(),
         version: -1,
     })
 }
+
 fn check(path: &str, version: i32) -> MultiOp<'_> {
     MultiOp::Check(CheckVersionRequest {
         path: path.into(),
         version,
     })
 }
+
 fn put(path: &str, version: i32) -> MultiOp<'_> {
     MultiOp::SetData(SetDataRequest {
         path: path.into(),
@@ -30,6 +34,7 @@ fn put(path: &str, version: i32) -> MultiOp<'_> {
         version,
     })
 }
+
 /// The result code of each operation of a failed multi. Asserts that the tree does not change.
 fn codes(s: &Server, prepared: &Prepared) -> Vec<i32> {
     let mut tree = Tree::new(s.tree.options());

@@ -296,7 +296,8 @@ fn without_digests_nothing_is_hashed() {
 fn versions_wrap_and_skip_minus_one() {
     let mut s = Server::new();
     s.given("/a");
-    // A client would need billions of writes to get here, so inject the version as if from another server's log.
+    // A client would need billions of writes to get here, so inject the version as if from another
+    // server's log.
     for (version, third) in [(i32::MAX - 1, i32::MIN + 1), (-3, 1)] {
         let mut entry = s.prepare(OpCode::SetData, set_data("/a", b"x", -1)).entry;
         let Txn::SetData {
