@@ -177,7 +177,8 @@ impl Client {
     fn act(&mut self, act: Act, piece: usize) {
         match act {
             Act::Ask(which) => {
-                let ((request, read), ticket) = (ask(which), Ticket(self.asked));
+                let (request, read) = ask(which);
+                let ticket = Ticket(self.asked);
                 self.asked += 1;
                 if self.session.submit(ticket, request, self.now).is_ok() {
                     self.unanswered.insert(ticket, read);
@@ -188,7 +189,8 @@ impl Client {
                 timeout_ms,
                 read_only,
             } => {
-                let (session, password) = (SessionId(7), [1; 16]);
+                let session = SessionId(7);
+                let password = [1; 16];
                 let response = ConnectResponse {
                     protocol_version: 0,
                     timeout_ms,

@@ -18,20 +18,20 @@ use oxkeeper_types::{ConnId, OpCode, Xid};
 
 /// `work_max` decides whether the read is sliced.
 fn read(server: &Server, conn: ConnId, read: KeeperRead, body: &[u8], work_max: usize) -> Vec<u8> {
-    let (state, options, watches) = (&server.state, &server.options, &server.watches);
+    let state = &server.state;
+    let options = &server.options;
+    let watches = &server.watches;
     let caller = &Caller {
         conn,
         session: server.session(conn),
         auth: &[],
     };
-    let (request, mut out) = (
-        ReadRequest {
-            xid: Xid(5),
-            op: OpCode::GetChildren2,
-            body,
-        },
-        Vec::new(),
-    );
+    let request = ReadRequest {
+        xid: Xid(5),
+        op: OpCode::GetChildren2,
+        body,
+    };
+    let mut out = Vec::new();
     let reads = &mut Default::default();
     if read
         .serve(

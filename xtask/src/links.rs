@@ -90,7 +90,8 @@ fn repository_path(code: &str) -> Option<&str> {
 
 /// The anchors that GitHub gives the headings.
 fn anchors(text: &str) -> Vec<String> {
-    let (mut anchors, mut heading) = (Vec::new(), String::new());
+    let mut anchors = Vec::new();
+    let mut heading = String::new();
     for event in Parser::new(text) {
         match event {
             Event::Start(Tag::Heading { .. }) => heading.clear(),

@@ -72,12 +72,14 @@ fn main() {
         "CPU"
     );
     for workload in &options.workloads {
-        let (mut ours, mut others) = (Vec::new(), Vec::new());
+        let mut ours = Vec::new();
+        let mut others = Vec::new();
         for _ in 0..options.rounds {
             ours.push(turn::<Ours>(&options, *workload, &servers));
             others.push(turn::<Other>(&options, *workload, &servers));
         }
-        let (ours, other) = (Figure::median(ours), Figure::median(others));
+        let ours = Figure::median(ours);
+        let other = Figure::median(others);
         println!(
             "{:<14}{:>19.0}/s{:>9.2}{:>21.0}/s{:>9.2}{:>7.2}x{:>7.2}x",
             workload.to_string(),

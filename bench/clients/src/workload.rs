@@ -74,7 +74,8 @@ async fn under_way<F: Future<Output = ()>>(
 ) -> Figure {
     let mut waiting: VecDeque<_> = (0..depth).map(|_| Box::pin(request())).collect();
     let mut clock = Clock::start();
-    let (mut done, mut is_warm) = (0, false);
+    let mut done = 0;
+    let mut is_warm = false;
     while clock.since.elapsed() < time {
         for _ in 0..depth {
             waiting
@@ -85,7 +86,9 @@ async fn under_way<F: Future<Output = ()>>(
             done += 1;
         }
         if !is_warm && clock.since.elapsed() > time / WARM_UP {
-            (clock, done, is_warm) = (Clock::start(), 0, true);
+            clock = Clock::start();
+            done = 0;
+            is_warm = true;
         }
     }
     let figure = clock.stop(done);
@@ -173,7 +176,8 @@ impl Clock {
     }
 
     fn stop(self, done: u64) -> Figure {
-        let (time, cpu) = (self.since.elapsed(), cpu() - self.cpu);
+        let time = self.since.elapsed();
+        let cpu = cpu() - self.cpu;
         Figure {
             rate: done as f64 / time.as_secs_f64(),
             cpu_us: cpu.as_secs_f64() * 1e6 / done as f64,

@@ -81,7 +81,8 @@ impl Command {
             .message
             .rsplit_once("Exception: ")
             .map_or(failure.message.as_str(), |(_, why)| why);
-        let (name, usage) = (self.name, self.usage);
+        let name = self.name;
+        let usage = self.usage;
         Failure {
             message: format!("{name}: {why}; expected '{name} {usage}', see 'help {name}'"),
             ..failure

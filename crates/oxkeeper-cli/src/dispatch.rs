@@ -50,10 +50,8 @@ pub async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Outcome {
     // ZooKeeper has no `help`, and prints its usage as for any unknown command.
     let wants_usage = shell.options.is_zkcli && words == ["help"];
     let Some(command) = table.find(name).filter(|_| !wants_usage) else {
-        let (advice, zkcli) = (
-            table.advice(name),
-            format!("Command not found: Command not found {name}"),
-        );
+        let advice = table.advice(name);
+        let zkcli = format!("Command not found: Command not found {name}");
         let is_typo = !shell.options.is_zkcli && table.nearest(name).is_some();
         let message = match (shell.is_interactive && !wants_usage, is_typo) {
             (true, _) => format!("unknown command '{name}'; {advice}"),

@@ -119,7 +119,8 @@ impl Job {
 
     /// Stops the program and what it has started, and waits for them.
     pub async fn stop(&mut self) -> io::Result<()> {
-        let (pid, grace) = (self.pid, self.grace);
+        let pid = self.pid;
+        let grace = self.grace;
         let stopping = tokio::task::spawn_blocking(move || terminate(pid, grace));
         self.child.wait().await?;
         Ok(stopping.await?)

@@ -197,7 +197,8 @@ fn milliseconds(text: &str) -> Result<Duration, String> {
 
 /// What `--help` prints.
 pub fn help<'a>(commands: impl Iterator<Item = &'a str>) -> String {
-    let (mut text, mut line) = (HELP.to_owned(), " ".to_owned());
+    let mut text = HELP.to_owned();
+    let mut line = " ".to_owned();
     for name in commands {
         if line.len() + name.len() >= 80 {
             text += &format!("{line}\n");

@@ -79,7 +79,9 @@ pub fn hex_dump(data: &[u8], columns: Option<usize>) -> String {
         .into_iter()
         .find(|count| columns.is_none_or(|columns| width(*count) <= columns))
         .unwrap_or(4);
-    let (blank, line, text_line) = (" ".repeat(9), "-".repeat(3 * count + 1), "-".repeat(count));
+    let blank = " ".repeat(9);
+    let line = "-".repeat(3 * count + 1);
+    let text_line = "-".repeat(count);
     let places: String = (0..count).map(|at| format!("  {at:x}")).collect();
     let head = format!("{blank}+{line}+\n{blank}|{places} |\n+--------+{line}+{text_line}+");
     let rows = data.chunks(count).enumerate().map(|(at, row)| {

@@ -44,7 +44,8 @@ pub struct Answer {
 impl Report {
     /// Between this report and a later one.
     pub fn requests_per_second(&self, later: &Report) -> Option<f64> {
-        let (before, after) = (self.answer.as_ref().ok()?, later.answer.as_ref().ok()?);
+        let before = self.answer.as_ref().ok()?;
+        let after = later.answer.as_ref().ok()?;
         let seconds = later.at.duration_since(self.at).as_secs_f64();
         // A lower count means that it has restarted.
         (after.received >= before.received && seconds > 0.0)

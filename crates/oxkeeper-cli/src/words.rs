@@ -55,7 +55,8 @@ pub fn first(text: &str) -> Option<(String, &str)> {
 /// The text of `$'...'`. `\x27` is a single quote, and any other backslash protects the next
 /// character.
 pub fn unescape(text: &str) -> String {
-    let (mut plain, mut rest) = (String::new(), text);
+    let mut plain = String::new();
+    let mut rest = text;
     while let Some((before, after)) = rest.split_once('\\') {
         let mut chars = after.chars();
         let (c, after) = after.strip_prefix("x27").map_or_else(

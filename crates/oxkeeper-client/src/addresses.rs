@@ -78,10 +78,8 @@ impl Addresses {
     /// Returns the first target for a resolved name and defers the others.
     pub fn begin(&mut self, server: &(String, u16), mut addresses: Vec<SocketAddr>) -> Target {
         // The resolver's preferred family stays first, because `ip` ACLs depend on it.
-        let (ipv4_first, random) = (
-            addresses.first().is_some_and(SocketAddr::is_ipv4),
-            RandomState::new(),
-        );
+        let ipv4_first = addresses.first().is_some_and(SocketAddr::is_ipv4);
+        let random = RandomState::new();
         addresses.sort_by_key(|&address| {
             (
                 address.is_ipv4() != ipv4_first && !self.mix_families,
@@ -149,7 +147,8 @@ mod tests {
     #[test]
     fn a_refusal_moves_on_to_the_next_address_and_a_timeout_to_the_next_name() {
         let all = [1, 2, 3].map(|n| SocketAddr::from(([127, 0, 0, n], 2181)));
-        let (mut addresses, server) = (Addresses::new(false), ("zk".to_string(), 2181));
+        let mut addresses = Addresses::new(false);
+        let server = ("zk".to_string(), 2181);
         let first = addresses.begin(&server, all.into());
         assert!(addresses.failed(&first, &ErrorKind::ConnectionRefused.into()));
         let second = addresses.pending(false).unwrap();

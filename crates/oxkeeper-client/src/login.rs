@@ -207,7 +207,8 @@ impl Authenticator for Login {
         if !self.initiator.mechanism().may_block() {
             return done(self.begin(target));
         }
-        let (login, target) = (self.clone(), target.clone());
+        let login = self.clone();
+        let target = target.clone();
         // Detached, so that a silent KDC cannot delay shutdown. A failed spawn drops `done`, which
         // the caller reports.
         let _ = std::thread::Builder::new()

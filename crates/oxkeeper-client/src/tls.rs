@@ -183,7 +183,8 @@ impl Tls {
     fn secure_blocking(&self, host: &str, plain: TcpStream, timeout: Duration) -> io::Result<Wire> {
         let stream = Arc::new(Stream::connect(plain, &self.0, host, None)?);
         stream.finish_handshake(timeout)?;
-        let (reader, writer) = (Half(stream.clone()), Half(stream.clone()));
+        let reader = Half(stream.clone());
+        let writer = Half(stream.clone());
         let shutdown = Box::new(move || drop(stream.shutdown(Shutdown::Both)));
         Ok(Wire {
             reader: Box::new(reader),

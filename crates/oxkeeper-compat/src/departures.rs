@@ -392,7 +392,8 @@ fn ttl_without_mode() -> Vec<Step> {
 }
 
 fn container_by_another_flag() -> Vec<Step> {
-    let (path, data) = ("/b".to_string(), Data::text("x"));
+    let path = "/b".to_string();
+    let data = Data::text("x");
     let container = Request::Create {
         op: OpCode::CreateContainer,
         path,

@@ -92,10 +92,8 @@ impl Round {
         let mut lines = Vec::new();
         match opened {
             Ok((left, right)) => {
-                let (left_name, right_name) = (
-                    format!("[{}]", other.name()),
-                    format!("[{} again]", writer.name()),
-                );
+                let left_name = format!("[{}]", other.name());
+                let right_name = format!("[{} again]", writer.name());
                 let prefixed = |name: &str, tree: &Tree| {
                     ledger
                         .check(tree)
@@ -150,7 +148,8 @@ impl Round {
                 multi_creates: true,
             })
             .collect();
-        let (mut ledger, mut survivors) = (Ledger::default(), Vec::new());
+        let mut ledger = Ledger::default();
+        let mut survivors = Vec::new();
         let mut dir = PathBuf::new();
         let results = std::thread::scope(|scope| {
             let threads: Vec<_> = plans
@@ -189,7 +188,8 @@ impl Round {
 }
 
 fn summary(ledger: &Ledger, tree: &Tree, sessions: usize, files: &str) -> String {
-    let (mut ephemeral, mut null) = (0, 0);
+    let mut ephemeral = 0;
+    let mut null = 0;
     for node in tree.values() {
         ephemeral += (node.stat.ephemeral_owner != 0) as usize;
         null += node.data.is_none() as usize;
@@ -313,7 +313,8 @@ fn copy_dir(from: &Path, to: &Path) -> std::io::Result<()> {
 }
 
 fn count_files(dir: &Path) -> String {
-    let (mut snapshots, mut logs) = (0, 0);
+    let mut snapshots = 0;
+    let mut logs = 0;
     if let Ok(entries) = fs::read_dir(dir.join("data").join("version-2")) {
         for entry in entries.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();

@@ -36,7 +36,8 @@ pub fn compare(left: SocketAddr, right: SocketAddr) -> std::io::Result<Vec<Diffe
             let response = crate::servers::four_letter(address, word)?;
             Ok::<_, std::io::Error>(shape(word, &response))
         };
-        let (l, r) = (shapes_of(left)?, shapes_of(right)?);
+        let l = shapes_of(left)?;
+        let r = shapes_of(right)?;
         if l != r {
             differences.push(Difference {
                 word,

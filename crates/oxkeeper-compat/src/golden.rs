@@ -45,7 +45,8 @@ impl Proxy {
                 let (Ok(client2), Ok(server2)) = (client.try_clone(), server.try_clone()) else {
                     continue;
                 };
-                let (up, down) = (sink.clone(), sink.clone());
+                let up = sink.clone();
+                let down = sink.clone();
                 std::thread::spawn(move || pass(client, server, connection, true, &up));
                 std::thread::spawn(move || pass(server2, client2, connection, false, &down));
             }

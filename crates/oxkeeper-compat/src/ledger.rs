@@ -82,7 +82,8 @@ impl Ledger {
                     let newer = node.stat.mzxid > stat.mzxid || node.stat.aversion > stat.aversion;
                     let explained = same || newer && self.may_have_changed(path);
                     if !explained {
-                        let (has, should) = (changes_of(&node.stat), changes_of(stat));
+                        let has = changes_of(&node.stat);
+                        let should = changes_of(stat);
                         let data = if same_data {
                             "the same data"
                         } else {

@@ -74,7 +74,8 @@ impl Pair {
             if let Step::Restart { swap } = step {
                 self.restart(&program.config, *swap)?;
             }
-            let (l, r) = (self.left.play(step), self.right.play(step));
+            let l = self.left.play(step);
+            let r = self.right.play(step);
             // A program that crashes both servers proves nothing. It has hit a ZooKeeper defect
             // that programs must avoid.
             if l != r || l.iter().any(|line| line.contains(NO_SERVER)) {

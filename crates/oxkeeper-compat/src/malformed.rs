@@ -189,7 +189,9 @@ mod tests {
     use oxkeeper_types::acl::open_acl;
 
     fn create() -> Request {
-        let (path, data, acl) = ("/a".to_string(), Data::text("x"), AclArg(Some(open_acl())));
+        let path = "/a".to_string();
+        let data = Data::text("x");
+        let acl = AclArg(Some(open_acl()));
         Request::Create {
             op: OpCode::Create,
             path,

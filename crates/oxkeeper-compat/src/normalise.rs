@@ -40,7 +40,9 @@ impl Names {
     /// The body of a connect response.
     pub fn connect_response(&mut self, body: &[u8]) -> String {
         self.record(body, |names, r, out| {
-            let (version, timeout, id) = (r.int()?, r.int()?, SessionId(r.long()?));
+            let version = r.int()?;
+            let timeout = r.int()?;
+            let id = SessionId(r.long()?);
             let session = if id.0 == 0 {
                 "0".to_string()
             } else {
@@ -67,7 +69,9 @@ impl Names {
     /// A whole reply frame to `request`: header and body.
     pub fn reply(&self, request: &Request, frame: &[u8]) -> String {
         self.clone().record(frame, |names, r, out| {
-            let (xid, zxid, error) = (r.int()?, r.long()?, r.int()?);
+            let xid = r.int()?;
+            let zxid = r.long()?;
+            let error = r.int()?;
             write_to(out, format_args!("xid={xid} zxid={zxid:#x} err={error}"));
             if !r.is_empty() {
                 out.push(' ');
@@ -81,7 +85,8 @@ impl Names {
     pub fn event(&self, frame: &[u8]) -> String {
         self.clone().record(frame, |_, r, out| {
             let (_, zxid, error) = (r.int()?, r.long()?, r.int()?);
-            let (kind, state) = (r.int()?, r.int()?);
+            let kind = r.int()?;
+            let state = r.int()?;
             let kind = EventType::from_number(kind)
                 .map_or(format!("type {kind}"), |kind| format!("{kind:?}"));
             let path = show_bytes(r.buffer()?);
@@ -149,7 +154,9 @@ impl Names {
 
     fn multi(&self, r: &mut Reader, out: &mut String) -> Result<(), DecodeError> {
         loop {
-            let (number, done, error) = (r.int()?, r.take(1)?[0], r.int()?);
+            let number = r.int()?;
+            let done = r.take(1)?[0];
+            let error = r.int()?;
             write_to(out, format_args!("{{{number} {done} {error}"));
             if done != 0 {
                 out.push('}');
@@ -173,11 +180,17 @@ impl Names {
     }
 
     fn stat(&self, r: &mut Reader, out: &mut String) -> Result<(), DecodeError> {
-        let (czxid, mzxid) = (r.long()?, r.long()?);
-        let (ctime, mtime) = (time(r.long()?), time(r.long()?));
-        let (version, cversion, aversion) = (r.int()?, r.int()?, r.int()?);
+        let czxid = r.long()?;
+        let mzxid = r.long()?;
+        let ctime = time(r.long()?);
+        let mtime = time(r.long()?);
+        let version = r.int()?;
+        let cversion = r.int()?;
+        let aversion = r.int()?;
         let owner = self.owner(r.long()?);
-        let (length, children, pzxid) = (r.int()?, r.int()?, r.long()?);
+        let length = r.int()?;
+        let children = r.int()?;
+        let pzxid = r.long()?;
         write_to(
             out,
             format_args!(

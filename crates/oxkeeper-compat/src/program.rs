@@ -341,7 +341,8 @@ impl Generator {
     }
 
     fn any(&mut self, kind: Kind) -> Request {
-        let (theme, rng) = (&self.theme, &mut self.rng);
+        let theme = &self.theme;
+        let rng = &mut self.rng;
         match kind {
             Kind::Create => self.create(),
             Kind::Delete => Request::Delete {
@@ -404,7 +405,8 @@ impl Generator {
     }
 
     fn create(&mut self) -> Request {
-        let (theme, rng) = (&self.theme, &mut self.rng);
+        let theme = &self.theme;
+        let rng = &mut self.rng;
         let flags = match rng.weighted(&[40, 18, 14, 10, 5, 4, 3, 2]) {
             7 => *rng.pick(&[7, 8, -1, 100]),
             flag => flag as i32,
@@ -414,7 +416,8 @@ impl Generator {
         } else {
             theme.path(rng)
         };
-        let (data, acl) = (theme.data(&path, rng), theme.acl(rng));
+        let data = theme.data(&path, rng);
+        let acl = theme.acl(rng);
         let ttl_op = matches!(flags, 5 | 6) && rng.chance(80) || rng.chance(2);
         if ttl_op {
             let mut ttl_ms = *rng.pick(&[
@@ -459,7 +462,8 @@ impl Generator {
     }
 
     fn set_data(&mut self) -> Request {
-        let (theme, rng) = (&self.theme, &mut self.rng);
+        let theme = &self.theme;
+        let rng = &mut self.rng;
         let path = theme.path(rng);
         let data = theme.data(&path, rng);
         Request::SetData {
@@ -540,7 +544,8 @@ impl Generator {
         let mut parts: Vec<Part> = (0..n)
             .map(|_| {
                 let op = *self.rng.pick(&[OpCode::GetData, OpCode::GetChildren]);
-                let (path, watch) = (self.theme.path(&mut self.rng), self.rng.chance(20));
+                let path = self.theme.path(&mut self.rng);
+                let watch = self.rng.chance(20);
                 Part::of(Request::Read { op, path, watch })
             })
             .collect();
@@ -664,8 +669,10 @@ impl Generator {
 
     /// A request of this operation as a client would send it.
     fn proper(&mut self, op: OpCode) -> Request {
-        let (theme, rng) = (&self.theme, &mut self.rng);
-        let (path, acl) = (theme.path(rng), || AclArg(Some(open_acl())));
+        let theme = &self.theme;
+        let rng = &mut self.rng;
+        let path = theme.path(rng);
+        let acl = || AclArg(Some(open_acl()));
         let data = if path.starts_with(path::QUOTA) {
             theme.data(&path, rng)
         } else {
@@ -817,7 +824,8 @@ pub fn reaper_program(seed: u64) -> Program {
             });
         }
         if rng.chance(50) {
-            let (data, flags) = (Data::text("x"), 4);
+            let data = Data::text("x");
+            let flags = 4;
             steps.push(request(Request::Create {
                 op: OpCode::CreateContainer,
                 path: path.clone(),
@@ -839,7 +847,9 @@ pub fn reaper_program(seed: u64) -> Program {
                 version: -1,
             }));
         } else {
-            let (data, flags, ttl_ms) = (Data::text("x"), 5, 1 + rng.below(200) as i64);
+            let data = Data::text("x");
+            let flags = 5;
+            let ttl_ms = 1 + rng.below(200) as i64;
             steps.push(request(Request::CreateTtl {
                 path: path.clone(),
                 data,

@@ -26,7 +26,8 @@ pub fn mismatch(program: &Program, mismatch: &Mismatch, left: &str, right: &str)
         "* {:>3} {:?}",
         mismatch.at, program.steps[mismatch.at]
     ));
-    let (l, r) = (&mismatch.left, &mismatch.right);
+    let l = &mismatch.left;
+    let r = &mismatch.right;
     for text in l.iter().filter(|text| r.contains(text)) {
         line(format!("    both:  {text}"));
     }

@@ -305,7 +305,9 @@ fn write_multi_header(number: i32, done: bool, w: &mut Writer) {
 
 fn write_set_watches(op: OpCode, relative_zxid: Zxid, lists: &[Vec<String>; 5], w: &mut Writer) {
     let list = |i: usize| lists[i].iter().map(|p| p.as_str().into()).collect();
-    let (data, exist, child) = (list(0), list(1), list(2));
+    let data = list(0);
+    let exist = list(1);
+    let child = list(2);
     if op == OpCode::SetWatches {
         SetWatchesRequest {
             relative_zxid,
@@ -315,7 +317,8 @@ fn write_set_watches(op: OpCode, relative_zxid: Zxid, lists: &[Vec<String>; 5], 
         }
         .write(w);
     } else {
-        let (persistent, recursive) = (list(3), list(4));
+        let persistent = list(3);
+        let recursive = list(4);
         SetWatches2Request {
             relative_zxid,
             data,

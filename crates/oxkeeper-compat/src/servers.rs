@@ -314,7 +314,8 @@ impl Server {
         if self.child.wait_until_serving(self.address).is_ok() {
             return Ok(());
         }
-        let (command, output) = (self.command.clone(), self.output());
+        let command = self.command.clone();
+        let output = self.output();
         Err(match self.child.try_wait() {
             Ok(Some(status)) => ServerError::Ended {
                 command,
@@ -380,10 +381,8 @@ fn command(kind: &ServerKind, config: &ServerConfig, conf: &Path) -> Command {
             }
             if config.audited {
                 // The log's settings are read before zoo.cfg is.
-                let (logging, dir) = (
-                    script.with_file_name("logback-audit.xml"),
-                    conf.with_file_name(""),
-                );
+                let logging = script.with_file_name("logback-audit.xml");
+                let dir = conf.with_file_name("");
                 flags.push_str(&format!(
                     " -Dlogback.configurationFile={} -Dzookeeper.log.dir={}",
                     logging.display(),

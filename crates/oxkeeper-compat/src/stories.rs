@@ -448,8 +448,10 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
         })?;
         runner.done(create_as(&below("es-"), Data::text("s"), open_acl(), 3))?;
         if runner.minor >= 5 {
-            let (op, acl) = (OpCode::CreateContainer, AclArg(Some(open_acl())));
-            let (data, flags) = (Data::text("c"), 4);
+            let op = OpCode::CreateContainer;
+            let acl = AclArg(Some(open_acl()));
+            let data = Data::text("c");
+            let flags = 4;
             runner.done(Request::Create {
                 op,
                 path: below("container"),
@@ -519,7 +521,8 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
             runner.done(Request::Bare {
                 op: OpCode::CloseSession,
             })?;
-            (runner.open, runner.session) = (None, (SessionId(0), vec![0; 16]));
+            runner.open = None;
+            runner.session = (SessionId(0), vec![0; 16]);
             runner.done(create("/between"))?;
             runner.restart()?;
         }

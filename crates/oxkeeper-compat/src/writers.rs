@@ -121,7 +121,8 @@ pub fn write(
     let mut rng = plan.rng;
     let mut ledger = Ledger::default();
     let mut waiting: VecDeque<(Write, Response)> = VecDeque::new();
-    let (mut sent, mut broken) = (0, false);
+    let mut sent = 0;
+    let mut broken = false;
     while !broken
         && !progress.over.load(Ordering::Relaxed)
         && plan.close_after.is_none_or(|n| sent < n)

@@ -183,7 +183,8 @@ fn multis_succeed_or_fail_as_a_whole() {
 #[ignore = "needs a server: run by `./test --only live`"]
 fn watches_and_ephemerals_survive_a_broken_connection() {
     let server = start();
-    let (client, other) = (connect(&server), connect(&server));
+    let client = connect(&server);
+    let other = connect(&server);
     client.create("/a", b"", CreateMode::Persistent).unwrap();
     client.create("/mine", b"", CreateMode::Ephemeral).unwrap();
     client.get("/a", true).unwrap();

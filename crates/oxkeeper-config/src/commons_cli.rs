@@ -157,7 +157,8 @@ impl Parser<'_> {
             .first()
             .filter(|(first, _)| self.is_exclusive && *first != at)
         {
-            let (name, first) = (self.specs[at].name, self.specs[*first].name);
+            let name = self.specs[at].name;
+            let first = self.specs[*first].name;
             let message = format!(
                 "The option '{name}' was specified but an option from this group has already been \
                  selected: '{first}'"

@@ -172,7 +172,9 @@ fn split_unquoted(source: &str, text: &str) -> Options {
 
 /// The JVM's own syntax: quotes group, and there are no escapes.
 fn split_quoted(source: &str, text: &str) -> Options {
-    let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut quote = None;
     for c in text.chars() {
         match (quote, c) {
             (None, '"' | '\'') => quote = Some(c),
@@ -191,7 +193,9 @@ fn split_quoted(source: &str, text: &str) -> Options {
 /// The launcher's syntax adds comments and, inside quotes, escapes. A line end closes an open
 /// quote.
 fn split_argfile(source: &str, text: &str) -> Vec<JvmOption> {
-    let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut quote = None;
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
         match (quote, c) {

@@ -14,7 +14,8 @@ use crate::sources::Sources;
 
 /// Checks a properties file. Syntax errors are left to the parser.
 pub(crate) fn file(source: &str, text: &str) -> Vec<Warning> {
-    let (mut warnings, mut lines) = (Vec::new(), BTreeMap::new());
+    let mut warnings = Vec::new();
+    let mut lines = BTreeMap::new();
     for entry in properties::parse_all(text).unwrap_or_default() {
         let at = Some(At {
             source: source.to_owned(),

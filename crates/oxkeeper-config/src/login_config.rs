@@ -290,10 +290,8 @@ mod tests {
 
     #[test]
     fn one_file_is_found_wherever_java_finds_it() {
-        let (url, home) = (
-            "login.config.url.1=file:${user.home}/a ",
-            ("/ann/.java.login.config", ""),
-        );
+        let url = "login.config.url.1=file:${user.home}/a ";
+        let home = ("/ann/.java.login.config", "");
         for (flags, files, expected) in [
             (
                 "",

@@ -39,7 +39,8 @@ pub(crate) fn parse_all(text: &str) -> Result<Vec<Entry>, MalformedEscape> {
         let value = unescape(value).ok_or(MalformedEscape { line })?;
         // ZooKeeper trims both (`QuorumPeerConfig.parseProperties`). If two keys are equal only
         // after that, its choice is arbitrary.
-        let (key, value) = (key.trim().to_string(), value.trim().to_string());
+        let key = key.trim().to_string();
+        let value = value.trim().to_string();
         entries.push(Entry {
             key,
             value,

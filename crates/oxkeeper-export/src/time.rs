@@ -123,7 +123,8 @@ fn informal(text: &str, now: &Zoned) -> Option<Timestamp> {
         .iter()
         .copied()
         .peekable();
-    let (mut time, mut zone) = (None, None);
+    let mut time = None;
+    let mut zone = None;
     if let Some(word) = words.next_if(|word| word.starts_with(|c: char| c.is_ascii_digit())) {
         let (digits, suffix) = word.split_at(word.find(['Z', '+', '-']).unwrap_or(word.len()));
         let padding = if digits.find(':')? == 1 { "0" } else { "" };

@@ -86,7 +86,8 @@ impl RecordFile {
     }
 
     pub fn append<T: Serialize>(&self, records: &[T]) -> io::Result<()> {
-        let (mut file, mut length) = (self.open()?, 0);
+        let mut file = self.open()?;
+        let mut length = 0;
         match file.length()? {
             full if full >= self.bytes_max => {
                 self.disk.rename(&self.path, &self.predecessor())?;
@@ -94,7 +95,8 @@ impl RecordFile {
             }
             current => length = current,
         }
-        let (mut lines, mut last) = (Vec::new(), [b'\n']);
+        let mut lines = Vec::new();
+        let mut last = [b'\n'];
         // A crash may have left half a line.
         file.read_at(length.saturating_sub(1), &mut last)?;
         lines.extend((last != [b'\n']).then_some(b'\n'));
@@ -124,7 +126,8 @@ impl RecordFile {
             read => read,
         };
         // In this order, a rotation in between repeats records instead of hiding them.
-        let (newer, older) = (content(&self.path)?, content(&self.predecessor())?);
+        let newer = content(&self.path)?;
+        let older = content(&self.predecessor())?;
         let lines = [&older, &newer]
             .into_iter()
             .flat_map(|text| text.split(|byte| *byte == b'\n'));

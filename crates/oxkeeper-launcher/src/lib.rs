@@ -79,14 +79,17 @@ pub fn free_port() -> io::Result<u16> {
 
 /// The zoo.cfg lines that every test server has. Small preallocation keeps the log files small.
 pub fn base_config(data_dir: &Path, client: SocketAddr) -> String {
-    let (port, ip, data_dir) = (client.port(), client.ip(), data_dir.display());
+    let port = client.port();
+    let ip = client.ip();
+    let data_dir = data_dir.display();
     format!("clientPort={port}\nclientPortAddress={ip}\npreAllocSize=64\ndataDir={data_dir}\n")
 }
 
 /// Whether the server reports a mode. The timeout is short because a starting ZooKeeper may accept
 /// a connection and never respond on it.
 fn is_serving(address: SocketAddr) -> io::Result<bool> {
-    let (mut socket, mut response) = (TcpStream::connect(address)?, String::new());
+    let mut socket = TcpStream::connect(address)?;
+    let mut response = String::new();
     socket.set_read_timeout(Some(Duration::from_millis(500)))?;
     socket.write_all(b"srvr")?;
     socket.read_to_string(&mut response)?;

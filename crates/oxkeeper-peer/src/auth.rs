@@ -135,10 +135,8 @@ impl PeerAuth {
         silence: Option<Duration>,
     ) -> io::Result<Option<String>> {
         let Some(sasl) = &self.0 else { return Ok(None) };
-        let (deadline, silence) = (
-            handshake.deadline,
-            silence.filter(|_| !sasl.server_requires),
-        );
+        let deadline = handshake.deadline;
+        let silence = silence.filter(|_| !sasl.server_requires);
         handshake.deadline =
             silence.map_or(deadline, |silence| deadline.min(Instant::now() + silence));
         let first = match handshake.peek() {

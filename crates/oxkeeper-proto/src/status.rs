@@ -168,13 +168,21 @@ fn read(r: &mut Reader) -> Option<MemberStatus> {
     r.int().ok().filter(|marker| *marker == MARKER)?;
     let bits = r.int().ok()?;
     let flag = |n: u32| bits >> n & 1 == 1;
-    let (directory, remembered) = (r.long().ok()? as u64, r.long().ok()? as u64);
-    let (identity, next, current_epoch) =
-        (read_identity(r)?, read_identity(r)?, Epoch(r.long().ok()?));
+    let directory = r.long().ok()? as u64;
+    let remembered = r.long().ok()? as u64;
+    let identity = read_identity(r)?;
+    let next = read_identity(r)?;
+    let current_epoch = Epoch(r.long().ok()?);
     let mut status = MemberStatus::new(directory, read_position(r)?);
-    (status.identity, status.next, status.current_epoch) = (identity, next, current_epoch);
-    (status.is_empty, status.is_degraded, status.is_trusted) = (flag(0), flag(1), flag(2));
-    (status.can_abstain, status.has_served, status.is_serving) = (flag(3), flag(4), flag(5));
+    status.identity = identity;
+    status.next = next;
+    status.current_epoch = current_epoch;
+    status.is_empty = flag(0);
+    status.is_degraded = flag(1);
+    status.is_trusted = flag(2);
+    status.can_abstain = flag(3);
+    status.has_served = flag(4);
+    status.is_serving = flag(5);
     status.remembered = flag(6).then_some(remembered);
     status.committed = Zxid(r.long().ok()?);
     status.oldest_node =
@@ -189,7 +197,8 @@ fn read(r: &mut Reader) -> Option<MemberStatus> {
             after: Zxid(r.long().ok()?),
         })
     })?;
-    (status.is_doubtful, status.is_chosen) = (flag(7), flag(8));
+    status.is_doubtful = flag(7);
+    status.is_chosen = flag(8);
     // Release 0.1.1 ends here.
     if flag(9) {
         (status.last_logged, status.last_change) = (Zxid(r.long().ok()?), Zxid(r.long().ok()?));
@@ -279,18 +288,20 @@ mod tests {
             confirmed: true,
         };
         let mut status = MemberStatus::new(u64::MAX, position);
-        (status.identity, status.next) = (
-            Some(identity),
-            Some(Identity {
-                confirmed: false,
-                ..identity
-            }),
-        );
-        (status.remembered, status.has_served, status.committed) = (Some(0), true, Zxid(8));
+        status.identity = Some(identity);
+        status.next = Some(Identity {
+            confirmed: false,
+            ..identity
+        });
+        status.remembered = Some(0);
+        status.has_served = true;
+        status.committed = Zxid(8);
         status.oldest_node = Some((Zxid(2), 6));
         status.last_write_time = Some(Millis(12));
         status.node_count = Some(13);
-        (status.last_logged, status.last_change, status.is_chosen) = (Zxid(11), Zxid(7), true);
+        status.last_logged = Zxid(11);
+        status.last_change = Zxid(7);
+        status.is_chosen = true;
         status.directories = (0..DIRECTORIES_MAX as i64)
             .map(|id| (ServerId(id), 3))
             .collect();
@@ -325,7 +336,8 @@ mod tests {
                 protocol_version: LEARNER_PROTOCOL,
             },
         ] {
-            let (mut plain, mut extended) = (Vec::new(), Vec::new());
+            let mut plain = Vec::new();
+            let mut extended = Vec::new();
             packet.write(&mut plain);
             write_handshake(&packet, &largest(), &mut extended);
             assert_eq!(of_handshake(&packet, &plain), None);
@@ -350,13 +362,11 @@ mod tests {
             protocol_version: LEARNER_PROTOCOL,
             config_version: Zxid(1),
         };
-        let (packet, mut bytes) = (
-            Packet::FollowerInfo {
-                accepted_epoch: Epoch(4),
-                info,
-            },
-            Vec::new(),
-        );
+        let packet = Packet::FollowerInfo {
+            accepted_epoch: Epoch(4),
+            info,
+        };
+        let mut bytes = Vec::new();
         write_handshake(&packet, &status, &mut bytes);
         let consumed = bytes.len();
         assert_eq!(
@@ -367,11 +377,9 @@ mod tests {
 
     #[test]
     fn a_notification_reads_the_same_with_and_without_a_status() {
-        let (state, leader, config) = (
-            PeerState::Leading,
-            ServerId(1),
-            Some("version=0".to_owned()),
-        );
+        let state = PeerState::Leading;
+        let leader = ServerId(1);
+        let config = Some("version=0".to_owned());
         let vote = Notification {
             state,
             leader,
@@ -381,7 +389,8 @@ mod tests {
             version: 2,
             config,
         };
-        let (mut plain, mut extended) = (Vec::new(), Vec::new());
+        let mut plain = Vec::new();
+        let mut extended = Vec::new();
         vote.write_frame(&mut plain);
         add_to_frame(&plain, &largest(), &mut extended);
         assert_eq!(Notification::read(&extended[4..]), Ok(Some(vote)));

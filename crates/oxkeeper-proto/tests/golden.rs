@@ -114,7 +114,8 @@ fn reply(op: OpCode, r: &mut Reader, w: &mut Writer) -> Result<(), DecodeError> 
 /// One record, read and written again.
 fn round_trip(name: &str, bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let mut out = Vec::new();
-    let (mut r, mut w) = (Reader::unbounded(bytes), Writer::new(&mut out));
+    let mut r = Reader::unbounded(bytes);
+    let mut w = Writer::new(&mut out);
     let op = |text: &str| {
         OpCode::ALL
             .iter()
@@ -160,7 +161,8 @@ fn every_captured_record_survives() {
             let text = fs::read_to_string(&path).expect("a text file");
             let lines: Vec<&str> = text.lines().collect();
             for record in lines.chunks(2) {
-                let (name, bytes) = (record[0], unhex(record[1]));
+                let name = record[0];
+                let bytes = unhex(record[1]);
                 let written = round_trip(name, &bytes)
                     .unwrap_or_else(|e| panic!("{}: {name}: {e}", path.display()));
                 assert_eq!(written, bytes, "{}: {name}", path.display());
@@ -190,7 +192,8 @@ fn every_captured_record_survives() {
 /// Log records are framed as checksum, length, body and end mark. Zeros follow the last one.
 fn log_bodies(path: &Path) -> Vec<Bytes> {
     let bytes = Bytes::from(fs::read(path).unwrap_or_else(|e| panic!("{}: {e}", path.display())));
-    let (mut at, mut bodies) = (16, Vec::new());
+    let mut at = 16;
+    let mut bodies = Vec::new();
     while at + 12 <= bytes.len() {
         let length =
             u32::from_be_bytes(bytes[at + 8..at + 12].try_into().expect("four bytes")) as usize;

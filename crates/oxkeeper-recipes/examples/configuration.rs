@@ -34,7 +34,8 @@ async fn story(stage: Stage) -> Result<(), ClientError> {
     let mut applications = JoinSet::new();
     let (tell, mut told) = channel(APPLICATIONS.len());
     for name in APPLICATIONS {
-        let (stage, tell) = (stage.clone(), tell.clone());
+        let stage = stage.clone();
+        let tell = tell.clone();
         applications.spawn(async move {
             let ended = application(name, stage, &tell).await;
             // The receiver is gone if the example has ended early.

@@ -44,7 +44,8 @@ async fn story(stage: Stage) -> Result<(), Failure> {
     let mut clients = Vec::new();
     for host in CLIENTS {
         let client = connect(&stage).await?;
-        let (followed, tell) = (client.clone(), tell.clone());
+        let followed = client.clone();
+        let tell = tell.clone();
         tokio::spawn(async move {
             let ended = follow(followed, host, &tell).await;
             // The receiver is gone once the example has ended.

@@ -104,7 +104,9 @@ pub struct ServiceDiscovery<T> {
 
 impl<T> Clone for ServiceDiscovery<T> {
     fn clone(&self) -> ServiceDiscovery<T> {
-        let (client, base, codec) = (self.client.clone(), self.base.clone(), self.codec.clone());
+        let client = self.client.clone();
+        let base = self.base.clone();
+        let codec = self.codec.clone();
         ServiceDiscovery {
             client,
             base,
@@ -123,7 +125,8 @@ impl<T> fmt::Debug for ServiceDiscovery<T> {
 impl<T> ServiceDiscovery<T> {
     /// Uses the registry under `base`, which must be the same for all participants.
     pub fn new(client: &Client, base: &str) -> ServiceDiscovery<T> {
-        let (client, base) = (client.clone(), base.to_string());
+        let client = client.clone();
+        let base = base.to_string();
         ServiceDiscovery {
             client,
             base,
@@ -236,10 +239,8 @@ impl<T: Serialize> ServiceDiscovery<T> {
         &self,
         instance: ServiceInstance<T>,
     ) -> Result<Registration<T>, DiscoveryError> {
-        let (data, path) = (
-            self.write(&instance)?,
-            self.path(&instance.name, &instance.id),
-        );
+        let data = self.write(&instance)?;
+        let path = self.path(&instance.name, &instance.id);
         let mode = match instance.service_type {
             ServiceType::Dynamic => CreateMode::Ephemeral,
             ServiceType::DynamicSequential => CreateMode::EphemeralSequential,

@@ -103,10 +103,8 @@ impl Asked {
                 return;
             };
             operation = "create";
-            (details.path, details.mode) = (
-                Some(create.path.to_string()),
-                CreateMode::from_flag(create.flags),
-            );
+            details.path = Some(create.path.to_string());
+            details.mode = CreateMode::from_flag(create.flags);
         }
         out.push(AuditRecord {
             session,
@@ -171,7 +169,8 @@ impl Asked {
                 }
                 _ => None,
             };
-            let (client, znode) = (Some(self.auth.clone()), part.path);
+            let client = Some(self.auth.clone());
+            let znode = part.path;
             out.push(AuditRecord {
                 session,
                 client,

@@ -44,7 +44,8 @@ impl Consensus {
     }
 
     pub fn set_role(&mut self, role: RoleChange, now: Millis) {
-        (self.role, self.role_since) = (role, now);
+        self.role = role;
+        self.role_since = now;
     }
 
     pub fn looking_since(&self) -> Option<Millis> {

@@ -19,7 +19,8 @@ pub fn bucket_floor(bucket: usize) -> u64 {
     if bucket < 8 {
         return bucket as u64;
     }
-    let (power, eighth) = ((bucket - 8) / 8 + 3, (bucket - 8) % 8);
+    let power = (bucket - 8) / 8 + 3;
+    let eighth = (bucket - 8) % 8;
     (8 + eighth as u64) << (power - 3)
 }
 
@@ -80,7 +81,8 @@ mod tests {
 
     #[test]
     fn the_range_grows_in_both_directions() {
-        let (mut one, mut other) = (Distribution::default(), Distribution::default());
+        let mut one = Distribution::default();
+        let mut other = Distribution::default();
         [4, 2, 5, 4].into_iter().for_each(|value| one.add(value));
         assert_eq!(
             (one.buckets(), one.counts.len()),

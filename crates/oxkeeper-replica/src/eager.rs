@@ -122,7 +122,8 @@ mod tests {
                 time: 0,
             };
             let acl = vec![Acl::new(Perms::ALL, id)];
-            let (path, data) = (path.to_owned(), None);
+            let path = path.to_owned();
+            let data = None;
             let txn = Txn::Create {
                 op: OpCode::Create,
                 path,
@@ -151,7 +152,8 @@ mod tests {
 
     #[test]
     fn eager_check_uses_the_same_acl_as_the_leader() {
-        let (owner, stranger) = (Id::new("digest", "u:h"), Id::new("ip", "127.0.0.1"));
+        let owner = Id::new("digest", "u:h");
+        let stranger = Id::new("ip", "127.0.0.1");
         let create = |path: &'static str, acl| {
             move |w: &mut Writer| {
                 CreateRequest {

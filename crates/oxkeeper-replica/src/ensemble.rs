@@ -81,10 +81,8 @@ impl Ensemble {
         keep_connections: bool,
         now: Millis,
     ) -> Ensemble {
-        let (transfer, failover) = (
-            Transfer::new(&options),
-            Failover::new(keep_connections, &options),
-        );
+        let transfer = Transfer::new(&options);
+        let failover = Failover::new(keep_connections, &options);
         let long_lease = LongLease::new(&options);
         let zab = Zab::with_features(options, features, durable, now);
         Ensemble {
@@ -137,10 +135,8 @@ impl Ensemble {
             .chain(self.long_lease.next_deadline(&service.clients))
             .min();
         let handshake = self.handshakes.front().map(|h| h.due);
-        let (transfer, admission) = (
-            self.transfer.next_deadline(),
-            self.admission.as_ref().and_then(|a| a.deadline()),
-        );
+        let transfer = self.transfer.next_deadline();
+        let admission = self.admission.as_ref().and_then(|a| a.deadline());
         [
             self.read_only_at(service),
             transfer,
@@ -232,7 +228,8 @@ impl Ensemble {
         if let Some(admission) = &mut self.admission {
             admission.on_output(cx, self.consensus.zab(), &output);
         }
-        let (out, flight) = (&mut *cx.out, &mut service.flight);
+        let out = &mut *cx.out;
+        let flight = &mut service.flight;
         match output {
             Output::Notify { to, notification } => {
                 out.peers.push(PeerOutput::Notify { to, notification })
@@ -801,7 +798,8 @@ impl Ensemble {
             tree.reduce_to_outline();
         }
         for link in std::mem::take(&mut self.freezes) {
-            let (image, zxid) = (tree.freeze(), tree.last_processed());
+            let image = tree.freeze();
+            let zxid = tree.last_processed();
             // If the learner has left, the I/O layer discards both and reports the image as sent.
             effects.io.send_packet(link, Packet::Snap { zxid });
             effects.io.peers.push(PeerOutput::SendImage { link, image });

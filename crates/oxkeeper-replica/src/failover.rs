@@ -200,12 +200,12 @@ impl Failover {
         flight: &Flight,
         hold_limit: Millis,
     ) {
-        let (are_moves_logged, is_drained) = (
-            self.logged_after.take().is_some(),
-            std::mem::take(&mut self.is_drained),
-        );
+        let are_moves_logged = self.logged_after.take().is_some();
+        let is_drained = std::mem::take(&mut self.is_drained);
         self.awaits_barrier = false;
-        let (left, heard_at, now) = (self.position.take(), self.heard_at.take(), cx.now.monotonic);
+        let left = self.position.take();
+        let heard_at = self.heard_at.take();
+        let now = cx.now.monotonic;
         if let Some(hold) = &mut self.hold {
             hold.stage = Stage::Electing;
             return;
@@ -255,7 +255,8 @@ impl Failover {
     /// A quorum has promised `epoch` to the current leader by now, so no other server can lead in
     /// it.
     pub fn on_announcement(&mut self, epoch: Epoch, after: Epoch) {
-        (self.logged_after, self.last_known) = (Some(after), Some((after, epoch)));
+        self.logged_after = Some(after);
+        self.last_known = Some((after, epoch));
     }
 
     fn on_synced(
@@ -322,7 +323,8 @@ impl Failover {
     /// the hold is over.
     pub fn advance(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) -> bool {
         if let Some(hold) = self.hold.take_if(|hold| hold.stage == Stage::Settled) {
-            let (held, timed_out) = (cx.now.monotonic - hold.since, clients.timed_out());
+            let held = cx.now.monotonic - hold.since;
+            let timed_out = clients.timed_out();
             cx.signals
                 .failover_events
                 .push(FailoverEvent::Kept { held, timed_out });
@@ -357,7 +359,8 @@ impl Failover {
             }
             extension::send_sessions(list, clients, upstream.link, cx.out);
             clients.send_barrier(upstream, cx.out);
-            (hold.stage, self.awaits_barrier) = (Stage::Claimed, true);
+            hold.stage = Stage::Claimed;
+            self.awaits_barrier = true;
         }
         false
     }

@@ -39,7 +39,8 @@ impl Replica {
         };
         run(self, &mut effects);
         effects.signals.failover_events.clear();
-        (*out, self.unpolled) = (effects.io, effects.signals);
+        *out = effects.io;
+        self.unpolled = effects.signals;
     }
 
     #[doc(hidden)]

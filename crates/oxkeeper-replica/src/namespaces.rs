@@ -100,7 +100,8 @@ impl Namespaces {
             sizes.add(value);
             stats.add(value);
         } else if self.stats.len() < NAMESPACES_MAX && namespace.len() <= NAME_BYTES_MAX {
-            let (mut stats, mut sizes) = (NamespaceFigures::NONE, Distribution::default());
+            let mut stats = NamespaceFigures::NONE;
+            let mut sizes = Distribution::default();
             sizes.add(value);
             stats.add(value);
             self.stats.insert(namespace.into(), (stats, sizes));

@@ -297,7 +297,8 @@ mod tests {
 
     #[test]
     fn nothing_follows_a_withheld_response() {
-        let (moved, other) = (ConnId(1), ConnId(2));
+        let moved = ConnId(1);
+        let other = ConnId(2);
         let mut out = Outputs::default();
         out.send(moved, true, |b| b.push(1));
         out.controls.push(Control::Close {

@@ -154,7 +154,8 @@ fn parse_membership(
 ) -> Result<Ensemble, ErrorCode> {
     let members = Ensemble::from_text(&list.replace(',', "\n"), rules)
         .map_err(|_| ErrorCode::BadArguments)?;
-    let (voters, observers) = (members.voters().count(), members.observers().count());
+    let voters = members.voters().count();
+    let observers = members.observers().count();
     let is_empty = voters == 0 && !options.standalone_enabled;
     if is_empty || (observers > 0 && voters < voters_min(options)) {
         return Err(ErrorCode::MarshallingError);

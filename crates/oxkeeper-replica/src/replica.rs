@@ -46,7 +46,8 @@ pub struct Replica {
 impl Replica {
     /// A replica on a recovered state, in which the whole log is applied.
     pub fn with_setup(setup: Setup, state: &State, now: Now) -> Replica {
-        let (options, tree) = (setup.options, &state.tree);
+        let options = setup.options;
+        let tree = &state.tree;
         assert!(
             options.apply_batch_max > 0,
             "apply_batch_max must be positive"
@@ -412,12 +413,11 @@ impl Replica {
             .ensemble
             .as_ref()
             .and_then(|ensemble| ensemble.zab().epoch_began());
-        let (last, upstream) = (
-            cx.tree
-                .last_processed()
-                .max(epoch_began.unwrap_or(Zxid::ZERO)),
-            self.upstream(),
-        );
+        let last = cx
+            .tree
+            .last_processed()
+            .max(epoch_began.unwrap_or(Zxid::ZERO));
+        let upstream = self.upstream();
         let Service {
             clients,
             options,

@@ -96,7 +96,9 @@ impl fmt::Display for QuotaExceeded {
             QuotaKind::Bytes => ("bytes", "Byte"),
         };
         let hardness = if self.is_hard { "hard" } else { "soft" };
-        let (prefix, used, max) = (&self.prefix, self.used, self.limit);
+        let prefix = &self.prefix;
+        let used = self.used;
+        let max = self.limit;
         write!(
             f,
             "Quota exceeded: {prefix} [current {what}={used}, {hardness}{limit}Limit={max}]"

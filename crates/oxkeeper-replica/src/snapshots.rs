@@ -118,7 +118,8 @@ impl Snapshots {
     }
 
     pub fn start(&mut self, tree: &mut Tree, out: &mut Outputs) {
-        let (image, zxid) = (tree.freeze(), tree.last_processed());
+        let image = tree.freeze();
+        let zxid = tree.last_processed();
         (self.is_due, self.writing, self.covered_bytes) = (false, Some(image), self.log_bytes);
         self.started += 1;
         out.controls.push(Control::Snapshot { image, zxid });
@@ -165,7 +166,8 @@ impl Snapshots {
                 tree.thaw(image);
             }
         }
-        (self.is_free_due, self.free_at) = (false, tree.free_thawed().then_some(now + Millis(1)));
+        self.is_free_due = false;
+        self.free_at = tree.free_thawed().then_some(now + Millis(1));
     }
 }
 

@@ -135,11 +135,9 @@ impl Space {
     }
 
     pub fn set_memory_budget(&mut self, budget: Option<u64>, tree: &Tree) {
-        (
-            self.memory_budget,
-            self.is_memory_full,
-            self.is_above_ceiling,
-        ) = (budget, false, false);
+        self.memory_budget = budget;
+        self.is_memory_full = false;
+        self.is_above_ceiling = false;
         self.measure(tree);
     }
 
@@ -201,12 +199,14 @@ impl Space {
     /// could take over, if it is time for a short leader to hand over.
     pub fn review(&mut self, cx: &mut Step, consensus: &Consensus) -> Option<Vec<ServerId>> {
         self.decided = Shortage::None;
-        let (own, handover) = (self.own(), self.handover.take());
+        let own = self.own();
+        let handover = self.handover.take();
         let short_since = self.short_since.take();
         if own == Shortage::None && self.peers.values().all(|peer| *peer == Peer::default()) {
             return None;
         }
-        let (zab, now) = (consensus.zab(), cx.now.monotonic);
+        let zab = consensus.zab();
+        let now = cx.now.monotonic;
         self.short_since = (own != Shortage::None).then(|| short_since.unwrap_or(now));
         self.peers.retain(|link, _| zab.has_link(*link));
         let Some(leading_since) = consensus.leading_since() else {

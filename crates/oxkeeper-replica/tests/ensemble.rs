@@ -178,7 +178,8 @@ fn learner_sync_is_ordered_among_commits() {
     for learner in [0, 2] {
         let (mut c, leader) = serving(3, 1);
         let others = followers(&c, leader);
-        let (here, others) = (others[learner], [others[0], others[1]]);
+        let here = others[learner];
+        let others = [others[0], others[1]];
         let conns: Vec<ConnId> = (0..3).map(|_| c.client(here)).collect();
         c.sent.clear();
         let requests: [(usize, i32); 5] =
@@ -378,7 +379,8 @@ fn a_watch_on_a_follower_fires_for_a_write_elsewhere() {
     let [here, there] = followers(&c, leader)[..] else {
         panic!("two followers")
     };
-    let (reader, writer) = (c.client(here), c.client(there));
+    let reader = c.client(here);
+    let writer = c.client(there);
     assert_eq!(exists(&mut c, here, reader, "/w", true), NO_NODE);
     assert_eq!(create(&mut c, there, writer, "/w", 0).0, 0);
     c.run_until("the event", |c| {
@@ -476,7 +478,8 @@ fn only_idle_sessions_expire_in_an_ensemble() {
     let [here, there] = followers(&c, leader)[..] else {
         panic!("two followers")
     };
-    let (silent, lively) = (c.client(here), c.client(there));
+    let silent = c.client(here);
+    let lively = c.client(there);
     assert_eq!(create(&mut c, here, silent, "/silent", EPHEMERAL).0, 0);
     assert_eq!(create(&mut c, there, lively, "/lively", EPHEMERAL).0, 0);
     for _ in 0..20 {

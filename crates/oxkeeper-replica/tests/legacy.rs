@@ -12,18 +12,16 @@ use oxkeeper_types::{ConnId, OpCode, SessionId, Xid, Zxid};
 
 #[test]
 fn released_methods_open_a_session_and_poll_results() {
-    let (mut state, now, conn) = (
-        State {
-            tree: Tree::new(TreeOptions::default()),
-        },
-        Now::default(),
-        ConnId(1),
-    );
-    let (mut replica, mut out) = (
-        Replica::new(Options::default(), &state, 0, false, now),
-        Outputs::default(),
-    );
-    let (last_zxid_seen, session, password) = (Zxid::ZERO, SessionId::NONE, vec![0; 16]);
+    let mut state = State {
+        tree: Tree::new(TreeOptions::default()),
+    };
+    let now = Now::default();
+    let conn = ConnId(1);
+    let mut replica = Replica::new(Options::default(), &state, 0, false, now);
+    let mut out = Outputs::default();
+    let last_zxid_seen = Zxid::ZERO;
+    let session = SessionId::NONE;
+    let password = vec![0; 16];
     let request = ConnectRequest {
         protocol_version: 0,
         last_zxid_seen,

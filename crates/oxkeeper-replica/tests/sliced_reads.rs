@@ -102,7 +102,8 @@ fn with_context<T>(
 /// Compares both forms for several slice sizes, and returns the number of watches that the request
 /// sets.
 fn compare(op: OpCode, churns: bool, write: impl FnOnce(&mut Writer)) -> usize {
-    let (mut body, mut expected) = (Vec::new(), Vec::new());
+    let mut body = Vec::new();
+    let mut expected = Vec::new();
     write(&mut Writer::new(&mut body));
     let request = ReadRequest {
         xid: Xid(9),
@@ -215,7 +216,9 @@ fn a_late_error_replaces_the_whole_response() {
 fn set_watches_restores_every_list() {
     let paths =
         |range: std::ops::Range<usize>| range.map(|n| format!("/dir/n{n}").into()).collect();
-    let (data, exist, child) = (paths(0..45), paths(38..43), Vec::new());
+    let data = paths(0..45);
+    let exist = paths(38..43);
+    let child = Vec::new();
     let request = SetWatches2Request {
         relative_zxid: Zxid(20),
         data,

@@ -147,7 +147,8 @@ fn watch_event_precedes_the_write_response() {
 #[test]
 fn session_close_deletes_ephemerals_and_disconnects() {
     let mut s = server();
-    let (owner, other) = (s.client(), s.client());
+    let owner = s.client();
+    let other = s.client();
     create(&mut s, owner, "/e", 1);
     exists(&mut s, other, "/e", true);
     s.send(owner, 9, CLOSE, |_| {});
@@ -171,9 +172,11 @@ fn session_close_deletes_ephemerals_and_disconnects() {
 #[test]
 fn killing_a_session_twice_logs_one_close() {
     let mut s = server();
-    let (owner, other) = (s.client(), s.client());
+    let owner = s.client();
+    let other = s.client();
     create(&mut s, owner, "/e", 1);
-    let (session, before) = (s.session(owner), s.state.tree.last_processed());
+    let session = s.session(owner);
+    let before = s.state.tree.last_processed();
     s.auto_sync = false;
     (0..2).for_each(|_| s.input(oxkeeper_replica::Event::KillSession(session)));
     s.auto_sync = true;
@@ -189,7 +192,8 @@ fn killing_a_session_twice_logs_one_close() {
 #[test]
 fn only_idle_sessions_expire() {
     let mut s = server();
-    let (silent, heard) = (s.client(), s.client());
+    let silent = s.client();
+    let heard = s.client();
     create(&mut s, silent, "/e", 1);
     for _ in 0..6 {
         s.advance(2000);
@@ -589,7 +593,8 @@ fn exists_needs_read_permission() {
 #[test]
 fn get_ephemerals_filters_by_string_prefix() {
     let mut s = server();
-    let (conn, other) = (s.client(), s.client());
+    let conn = s.client();
+    let other = s.client();
     for (conn, path) in [(conn, "/ab"), (conn, "/b"), (other, "/ac")] {
         assert_eq!(create(&mut s, conn, path, 1), 0);
     }

@@ -72,7 +72,8 @@ pub(crate) fn verify(
     // An unknown user costs the same work, so that timing does not reveal which users exist.
     let known = users.get(&*user);
     let password = known.map_or("", |password| &password.0);
-    let (cnonce, authzid) = (fields.required("cnonce")?, fields.optional("authzid")?);
+    let cnonce = fields.required("cnonce")?;
+    let authzid = fields.optional("authzid")?;
     let (response, rspauth) = Inputs {
         user: &user,
         password,
@@ -110,7 +111,8 @@ pub(crate) fn respond(
     if fields.required("algorithm")? != b"md5-sess" {
         return Err(invalid("algorithm must be md5-sess"));
     }
-    let ((realm, uri), cnonce) = (realm_and_uri(service), &nonce()?);
+    let (realm, uri) = realm_and_uri(service);
+    let cnonce = &nonce()?;
     let nonce = fields.required("nonce")?;
     let (response, rspauth) = Inputs {
         user,
@@ -285,7 +287,8 @@ fn split_value(bytes: &[u8]) -> Option<(Cow<'_, [u8]>, &[u8])> {
             .count();
         return Some((bytes[..length].into(), &bytes[length..]));
     };
-    let (mut value, mut rest) = (Vec::with_capacity(48), quoted.iter());
+    let mut value = Vec::with_capacity(48);
+    let mut rest = quoted.iter();
     loop {
         match *rest.next()? {
             b'"' => return Some((value.into(), rest.as_slice())),

@@ -46,7 +46,8 @@ impl Jaas {
             }
             None => path.into(),
         };
-        let (source, bytes) = (path.display().to_string(), read_file(&path, "JAAS file")?);
+        let source = path.display().to_string();
+        let bytes = read_file(&path, "JAAS file")?;
         if bytes.contains(&0) {
             return Err(Error::new(format!(
                 "{source}: the JAAS file is binary or UTF-16; save it as UTF-8"
@@ -191,7 +192,8 @@ impl Section {
             .iter()
             .find(|module| !known(module) && (module.required || none_known))
         {
-            let (class, digest) = (&module.class, PASSWORD_MODULES[0]);
+            let class = &module.class;
+            let digest = PASSWORD_MODULES[0];
             let text = format!(
                 "the login module {class} is not supported; use {digest} or {KERBEROS_MODULE}"
             );

@@ -92,7 +92,8 @@ pub(crate) fn expand(
     properties: &Properties,
     is_public: bool,
 ) -> Result<String, String> {
-    let (mut expanded, mut rest) = (String::new(), value);
+    let mut expanded = String::new();
+    let mut rest = value;
     while let Some((before, after)) = rest.split_once("${") {
         let literal = after.starts_with('{');
         let Some((name, tail)) = after.split_once(if literal { "}}" } else { "}" }) else {
@@ -140,7 +141,8 @@ impl Parser<'_> {
             }
         };
         self.advance()?;
-        let (mut options, mut unexpanded) = (BTreeMap::new(), None);
+        let mut options = BTreeMap::new();
+        let mut unexpanded = None;
         while self.token != Token::Symbol(';') {
             let key = self.text("an option, or ; after the last one")?;
             self.symbol(

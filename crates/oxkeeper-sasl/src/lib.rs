@@ -114,7 +114,8 @@ fn check_length(token: &[u8], max: usize) -> Result<(), Error> {
 
 /// `kind` names the file in errors.
 fn read_file(path: &Path, kind: &str) -> Result<Vec<u8>, Error> {
-    let (name, mut bytes) = (path.display(), Vec::new());
+    let name = path.display();
+    let mut bytes = Vec::new();
     std::fs::File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
         .map_err(|error| {

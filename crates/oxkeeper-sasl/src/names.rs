@@ -170,7 +170,8 @@ impl Rule {
         let (header, mut rest) = text.strip_prefix("RULE:[")?.split_once(']')?;
         let (components, format) = header.split_once(':')?;
         let components = components.parse().ok()?;
-        let (mut filter, mut substitution) = (None, None);
+        let mut filter = None;
+        let mut substitution = None;
         if let Some(tail) = rest.strip_prefix('(') {
             let (pattern, tail) = tail.split_once(')')?;
             filter = Some(Regex::new(&format!("^(?:{})$", translate(pattern))).ok()?);
@@ -240,7 +241,9 @@ impl Rule {
 /// Rewrites Java's `\Q...\E`, which generated rules put around realms, and its POSIX classes such
 /// as `\p{Alpha}`.
 fn translate(pattern: &str) -> String {
-    let (mut out, mut chars, mut is_in_class) = (String::new(), pattern.chars(), false);
+    let mut out = String::new();
+    let mut chars = pattern.chars();
+    let mut is_in_class = false;
     while let Some(c) = chars.next() {
         let rest = chars.as_str();
         if c != '\\' {
@@ -275,7 +278,8 @@ fn translate(pattern: &str) -> String {
 
 impl Template {
     fn parse(text: &str, reference_max: usize, has_escapes: bool) -> Option<Template> {
-        let (mut pieces, mut chars) = (Vec::new(), text.chars());
+        let mut pieces = Vec::new();
+        let mut chars = text.chars();
         while let Some(c) = chars.next() {
             pieces.push(match c {
                 '$' => Piece::Reference(

@@ -109,7 +109,8 @@ fn receive(stream: &mut impl Read) -> io::Result<(i32, Vec<u8>)> {
                 _ => error,
             })
     };
-    let (mut magic, mut header) = ([0; 8], [[0; 4]; 2]);
+    let mut magic = [0; 8];
+    let mut header = [[0; 4]; 2];
     fill(&mut magic)?;
     if magic != MAGIC {
         return Err(denied(

@@ -161,11 +161,9 @@ mod tests {
         let scratch = tempfile::tempdir().unwrap();
         let dir = scratch.path();
         std::fs::create_dir_all(dir.join("data")).unwrap();
-        let (config, dynamic, data) = (
-            dir.join("zoo.cfg"),
-            dir.join("zoo.cfg.dynamic"),
-            dir.join("data"),
-        );
+        let config = dir.join("zoo.cfg");
+        let dynamic = dir.join("zoo.cfg.dynamic");
+        let data = dir.join("data");
         let search = |text: &str| {
             std::fs::write(&config, format!("dataDir={}\n{text}", data.display())).unwrap();
             let Search { notes, found } = find(&config);

@@ -136,7 +136,8 @@ fn initialize(task: &Task) -> Result<(), String> {
 
 /// Removes the server's files from the directory, and nothing else.
 fn empty(dir: &Path) -> Result<(), String> {
-    let (versions, my_id) = (dir.join(VERSION_DIR), dir.join("myid"));
+    let versions = dir.join(VERSION_DIR);
+    let my_id = dir.join("myid");
     let gone = |result: io::Result<()>| {
         result.or_else(|error| match error.kind() {
             ErrorKind::NotFound => Ok(()),

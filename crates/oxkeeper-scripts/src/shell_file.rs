@@ -112,7 +112,8 @@ fn changes(variables: &str, environment: &Environment) -> Changes {
 /// Without a shell, only `NAME=value` and `export NAME=value` are understood, with `$NAME` in the
 /// value. Other lines are reported.
 fn plain(path: &Path, text: &str, environment: &Environment) -> Result<Changes, ExitCode> {
-    let (mut changes, mut known) = (Changes::new(), environment.clone());
+    let mut changes = Changes::new();
+    let mut known = environment.clone();
     for (at, line) in text.lines().enumerate() {
         let line = line.trim();
         if line.is_empty() || line.starts_with('#') {

@@ -96,11 +96,9 @@ impl Core {
 /// Two threads submit one event each, followed by the stop; `bring` is how the first submits.
 fn check(bring: fn(&Core)) {
     loom::model(move || {
-        let (done, more, at_work) = (
-            Mutex::new(Vec::new()),
-            loom::sync::Condvar::new(),
-            Mutex::new(()),
-        );
+        let done = Mutex::new(Vec::new());
+        let more = loom::sync::Condvar::new();
+        let at_work = Mutex::new(());
         let core = Arc::new(Core {
             duty: Combiner::default(),
             done,

@@ -63,7 +63,8 @@ fn many_large_responses_to_one_small_packet_all_arrive() {
 #[test]
 fn a_client_that_does_not_read_is_served_again_when_it_does() {
     let server = TestServer::start("");
-    let (mut slow, mut other) = (server.client(), server.client());
+    let mut slow = server.client();
+    let mut other = server.client();
     slow.call(&create(1, "/big", &vec![b'x'; 1_000_000], 0));
     let gets: Vec<u8> = (2..102).flat_map(|xid| get(xid, "/big", false)).collect();
     slow.send(&gets);
@@ -83,7 +84,8 @@ fn a_client_that_does_not_read_is_served_again_when_it_does() {
 fn a_client_that_never_reads_its_events_is_closed() {
     // Its session would outlive the test.
     let server = TestServer::start("minSessionTimeout=600000\nmaxSessionTimeout=600000");
-    let (mut slow, mut other) = (server.client(), server.client());
+    let mut slow = server.client();
+    let mut other = server.client();
     let path = format!("/{}", "p".repeat(500_000));
     other.call(&create(1, &path, b"", 0));
     let mut add = text(&path);
@@ -115,7 +117,8 @@ fn a_client_that_does_not_read_is_closed_when_its_session_expires() {
 #[test]
 fn an_event_arrives_before_the_new_data_is_read() {
     let server = TestServer::start("");
-    let (mut reader, mut writer) = (server.client(), server.client());
+    let mut reader = server.client();
+    let mut writer = server.client();
     writer.call(&create(1, "/w", b"00000000", 0));
     let mut version = -1;
     let stop = std::sync::atomic::AtomicBool::new(false);
@@ -263,7 +266,8 @@ fn a_client_that_shuts_down_its_side_is_closed() {
 #[test]
 fn close_session_responds_before_disconnecting() {
     let server = TestServer::start("");
-    let (mut client, mut other) = (server.client(), server.client());
+    let mut client = server.client();
+    let mut other = server.client();
     client.call(&create(1, "/e", b"", 1));
     let reply = client.call(&request(2, CLOSE, b""));
     assert_eq!((reply.xid, reply.error), (2, 0));
@@ -428,7 +432,8 @@ fn a_silent_session_expires() {
 #[test]
 fn connections_of_one_address_are_limited() {
     let server = TestServer::start("maxClientCnxns=2");
-    let (first, _second) = (server.client(), server.client());
+    let first = server.client();
+    let _second = server.client();
     let mut third = server.socket();
     assert!(is_closed(&mut third));
     drop(first);
@@ -456,7 +461,8 @@ fn large_requests_share_a_budget() {
 fn too_many_handshakes_at_once_are_refused() {
     let server =
         TestServer::start("connection_throttle_tokens=2\nconnection_throttle_fill_time=1000000");
-    let (_first, _second) = (server.client(), server.client());
+    let _first = server.client();
+    let _second = server.client();
     let mut third = server.socket();
     third
         .write_all(&connect_request(10_000, 0, &[0; 16]))

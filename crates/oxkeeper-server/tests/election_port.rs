@@ -35,11 +35,10 @@ fn between_with(greeting_timeout: Duration) -> Between {
 fn between_with_timeouts(greeting_timeout: Duration, connect_timeout: Duration) -> Between {
     // Reserved ports, because some tests close a listener and open it again.
     let listen = || TcpListener::bind(("127.0.0.1", free_port())).unwrap();
-    let (one, three) = (listen(), listen());
-    let (one_port, three_port) = (
-        one.local_addr().unwrap().port(),
-        three.local_addr().unwrap().port(),
-    );
+    let one = listen();
+    let three = listen();
+    let one_port = one.local_addr().unwrap().port();
+    let three_port = three.local_addr().unwrap().port();
     let port = free_port();
     let members = [
         (1, address(1, one_port)),
@@ -233,11 +232,13 @@ fn hanging_dial_times_out_without_blocking_other_peers() {
 fn full_port(port: u16) -> (TcpListener, Vec<socket2::Socket>) {
     let socket =
         || socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
-    let (listener, address) = (socket(), std::net::SocketAddr::from(([127, 0, 0, 1], port)));
+    let listener = socket();
+    let address = std::net::SocketAddr::from(([127, 0, 0, 1], port));
     listener.set_reuse_address(true).unwrap();
     listener.bind(&address.into()).unwrap();
     listener.listen(0).unwrap();
-    let (mut fillers, mut hung) = (Vec::new(), 0);
+    let mut fillers = Vec::new();
+    let mut hung = 0;
     // On loopback a connect either completes at once or waits for backlog space.
     while hung < 3 {
         let filler = socket();
@@ -438,10 +439,8 @@ fn at_most_32_unknown_servers_are_dialled_back() {
 #[test]
 fn wildcard_addresses_are_not_dialled_back() {
     let t = between();
-    let (listener, wrong) = (
-        TcpListener::bind("127.0.0.1:0").unwrap(),
-        TcpListener::bind("127.0.0.1:0").unwrap(),
-    );
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let wrong = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = |listener: &TcpListener| listener.local_addr().unwrap().port();
     let wildcards = [
         format!("0.0.0.0:{}", port(&wrong)),
@@ -481,10 +480,8 @@ fn two_members_that_dial_each_other_end_up_with_one_connection() {
         (1, address(ports[0], ports[1])),
         (2, address(ports[2], ports[3])),
     ];
-    let (mut one, mut two) = (
-        Member::start(options(1, &members)),
-        Member::start(options(2, &members)),
-    );
+    let mut one = Member::start(options(1, &members));
+    let mut two = Member::start(options(2, &members));
     for round in 1..=50 {
         let to = |to| PeerOutput::Notify {
             to: ServerId(to),

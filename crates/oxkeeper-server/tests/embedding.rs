@@ -27,7 +27,8 @@ fn is_closed(server: &Server) -> bool {
 #[test]
 fn restart_keeps_port_data_and_sessions() {
     let mut server = Server::builder().start().unwrap();
-    let (address, client) = (server.connect_string(), server.connect().unwrap());
+    let address = server.connect_string();
+    let client = server.connect().unwrap();
     client.create("/owned", "", CreateMode::Ephemeral).unwrap();
     server.kill();
     assert!(is_closed(&server) && server.role().is_none());
@@ -61,7 +62,8 @@ fn data_dir_is_locked_and_outlives_the_server() {
 #[test]
 fn options_override_the_config_file() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, data) = (dir.path().join("zoo.cfg"), dir.path().join("data"));
+    let file = dir.path().join("zoo.cfg");
+    let data = dir.path().join("data");
     std::fs::write(
         &file,
         format!(
@@ -333,7 +335,8 @@ fn ensemble_continues_after_the_leaders_disk_fails() {
     let builder =
         TestEnsemble::builder().configure(|id, member| member.disk(disks[id as usize - 1].clone()));
     let mut ensemble = builder.start().unwrap();
-    let (leader, client) = (ensemble.leader().unwrap(), ensemble.connect().unwrap());
+    let leader = ensemble.leader().unwrap();
+    let client = ensemble.connect().unwrap();
     disks[leader as usize - 1].fail_log_call(1);
     // The followers alone may commit it.
     let _ = create(&client, "/either");

@@ -40,12 +40,15 @@ fn hung_disk_blocks_clients_with_bounded_memory() {
             .for_each(|mut socket| std::io::Write::write_all(&mut socket, &request).unwrap());
     });
     // Waits until the number of outstanding requests stops growing.
-    let (mut last, mut since, end) = (0, Instant::now(), Instant::now() + TIMEOUT);
+    let mut last = 0;
+    let mut since = Instant::now();
+    let end = Instant::now() + TIMEOUT;
     while last * data.len() < DISK_BYTES_MAX || since.elapsed() < Duration::from_secs(1) {
         assert!(Instant::now() < end, "{last} requests wait");
         let now = outstanding();
         if now != last {
-            (last, since) = (now, Instant::now());
+            last = now;
+            since = Instant::now();
         }
         std::thread::sleep(Duration::from_millis(20));
     }
@@ -83,10 +86,10 @@ fn leader_with_a_hung_disk_steps_down_and_later_follows() {
     let builder = TestEnsemble::builder()
         .configure(|id, server| server.config_text(lines).disk(Arc::new(gate(id).disk())));
     let ensemble = builder.start().unwrap();
-    let (first, member) = (ensemble.leader().unwrap(), |id| {
-        ensemble.member(id).unwrap()
-    });
-    let (hung, other) = (member(first), member(first % 3 + 1));
+    let first = ensemble.leader().unwrap();
+    let member = |id| ensemble.member(id).unwrap();
+    let hung = member(first);
+    let other = member(first % 3 + 1);
     create_on(hung, "/before");
     let shut = gate(first).shut();
     // The others are a quorum without its disk.

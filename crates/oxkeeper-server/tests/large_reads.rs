@@ -27,7 +27,8 @@ fn int(bytes: &[u8], at: usize) -> usize {
 #[test]
 fn concurrent_listings_are_atomic_and_precede_their_watch_events() {
     let server = TestServer::start("nio.numSelectorThreads=2");
-    let (mut writer, mut readers) = (server.client(), [(); 5].map(|()| server.client()));
+    let mut writer = server.client();
+    let mut readers = [(); 5].map(|()| server.client());
     populate(&mut writer, 0);
     let base = writer.call(&get(1, "/dir", false)).zxid;
     for round in 0..4 {

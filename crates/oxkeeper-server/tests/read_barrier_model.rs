@@ -129,7 +129,8 @@ fn leader(said: bool) {
         let server = Arc::new(Server::default());
         let heard = Arc::new(AtomicBool::new(false));
         let core = {
-            let (server, heard) = (server.clone(), heard.clone());
+            let server = server.clone();
+            let heard = heard.clone();
             thread::spawn(move || server.round(Some(said), || heard.store(true, SeqCst)))
         };
         let seen = heard.load(SeqCst).then(|| server.read());

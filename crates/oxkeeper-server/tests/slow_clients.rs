@@ -70,10 +70,8 @@ impl Flooded {
         SockRef::from(&socket)
             .set_recv_buffer_size(CLIENT_BUFFER_BYTES)
             .unwrap();
-        let (mut writer, path) = (
-            open(server.socket(), FOR_EVER_MS),
-            format!("/{}", "p".repeat(EVENT_BYTES)),
-        );
+        let mut writer = open(server.socket(), FOR_EVER_MS);
+        let path = format!("/{}", "p".repeat(EVENT_BYTES));
         assert_eq!(writer.call(&create(1, &path, b"", 0)).error, 0);
         let mut slow = open(socket, timeout_ms);
         assert_eq!(slow.call(&create(1, "/lock", b"", 1)).error, 0);
@@ -138,7 +136,8 @@ fn read_slowly(server: &TestServer, mut socket: &TcpStream) {
 fn a_client_that_cannot_send_keeps_its_session_while_it_reads() {
     let server = TestServer::start(CONFIG);
     let mut flooded = Flooded::new(&server, server.socket(), SHORT_MS, 120);
-    let (mut socket, pings) = (&flooded.slow.socket, ping().repeat(1000));
+    let mut socket = &flooded.slow.socket;
+    let pings = ping().repeat(1000);
     socket
         .set_write_timeout(Some(Duration::from_millis(100)))
         .unwrap();
@@ -182,10 +181,8 @@ fn the_response_to_close_session_follows_the_backlog() {
 #[test]
 fn a_request_that_arrives_slowly_keeps_the_session() {
     let server = TestServer::start(CONFIG);
-    let (mut client, request) = (
-        open(server.socket(), SHORT_MS),
-        create(1, "/a", &vec![0; 100_000], 1),
-    );
+    let mut client = open(server.socket(), SHORT_MS);
+    let request = create(1, "/a", &vec![0; 100_000], 1);
     let mut sent = 0;
     let send_byte = || sent += client.socket.write(&request[sent..=sent]).unwrap_or(0);
     repeating(send_byte, || {
@@ -198,10 +195,8 @@ fn a_request_that_arrives_slowly_keeps_the_session() {
 fn pings_behind_a_write_keep_the_session_through_a_disk_stall() {
     let gate = Gate::default();
     let server = TestServer::start_on(Arc::new(gate.disk()), CONFIG);
-    let (mut client, mut other) = (
-        open(server.socket(), SHORT_MS),
-        open(server.socket(), FOR_EVER_MS),
-    );
+    let mut client = open(server.socket(), SHORT_MS);
+    let mut other = open(server.socket(), FOR_EVER_MS);
     let shut = gate.shut();
     client.send(&create(1, "/lock", b"", 1));
     pinging(&client.socket, || sleep(SHORT * 3 / 2));
@@ -241,10 +236,8 @@ fn a_throttled_response_follows_the_events_up_to_its_zxid() {
         "request_throttle_max_requests=1\nrequest_throttle_stall_time=1\nthrottled_op_wait_time=1";
     let disk = WatchedDisk::new(|_| sleep(Duration::from_millis(5)));
     let server = TestServer::start_on(Arc::new(disk), &format!("{CONFIG}{lines}"));
-    let (mut watcher, mut writer) = (
-        open(server.socket(), FOR_EVER_MS),
-        open(server.socket(), FOR_EVER_MS),
-    );
+    let mut watcher = open(server.socket(), FOR_EVER_MS);
+    let mut writer = open(server.socket(), FOR_EVER_MS);
     for path in ["/watched", "/other"] {
         assert_eq!(writer.call(&create(1, path, b"", 0)).error, 0);
     }
@@ -256,7 +249,9 @@ fn a_throttled_response_follows_the_events_up_to_its_zxid() {
         14,
         &[part("/watched"), part("/other").repeat(5000), header(-1, 1)].concat(),
     );
-    let (mut seen, mut events, mut throttled) = (0, 0, 0);
+    let mut seen = 0;
+    let mut events = 0;
+    let mut throttled = 0;
     repeating(
         || drop(writer.call(&multi)),
         || {
@@ -272,8 +267,8 @@ fn a_throttled_response_follows_the_events_up_to_its_zxid() {
                     );
                     events += 1;
                 } else {
-                    (seen, throttled) =
-                        (reply.zxid, throttled + i32::from(reply.error == THROTTLED));
+                    seen = reply.zxid;
+                    throttled = throttled + i32::from(reply.error == THROTTLED);
                     watcher.send(&set(1, "/other", b""));
                 }
             }

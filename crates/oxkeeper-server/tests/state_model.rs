@@ -40,7 +40,8 @@ fn check(read: fn(&SharedState<u8>, &Outbox<()>, &mut Vec<u8>)) {
         let state = Arc::new(SharedState::new(OLD_DATA));
         let outbox = Arc::new(Outbox::<()>::default());
         let core = {
-            let (state, outbox) = (Arc::clone(&state), Arc::clone(&outbox));
+            let state = Arc::clone(&state);
+            let outbox = Arc::clone(&outbox);
             loom::thread::spawn(move || {
                 let mut exclusive = state.write();
                 *exclusive = NEW_DATA;

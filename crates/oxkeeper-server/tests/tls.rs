@@ -154,7 +154,8 @@ fn quorum_tls_accepts_plaintext_members_during_migration() {
     };
     let serves = |server: &TestServer| server.query("srvr").contains("Mode: ");
     let both = "sslQuorum=true\nportUnification=true";
-    let (first, second) = (start(1, both), start(2, both));
+    let first = start(1, both);
+    let second = start(2, both);
     eventually("two of them serve", || serves(&first) && serves(&second));
     let data = vec![b'x'; 900_000];
     let mut client = first.client();

@@ -59,7 +59,8 @@ impl World {
                 accepted,
                 current,
             };
-            (running.shadow, running.applied) = (shadow, (last, digest));
+            running.shadow = shadow;
+            running.applied = (last, digest);
             host.ends.on_start(last).unwrap_or_else(|how| {
                 check.fail("Durability", format!("server {} {how}", h + 1));
             });
@@ -97,7 +98,9 @@ impl World {
         let Some(running) = &mut host.running else {
             return;
         };
-        let (mut installs, mut looks, was_holding) = (false, false, check.is_holding(h));
+        let mut installs = false;
+        let mut looks = false;
+        let was_holding = check.is_holding(h);
         match seen {
             Observation::Started { .. } => unreachable!("looked at above"),
             Observation::Logged(text) => {
@@ -119,7 +122,8 @@ impl World {
             Observation::Heard(activity, _) => check.on_session_activity(h, activity),
             Observation::Durable(done) => confirm(check, running, done, *died),
             Observation::Replaced(last) => {
-                (host.ends.latest, host.ends.installing) = (Some(last), None);
+                host.ends.latest = Some(last);
+                host.ends.installing = None;
                 running.disk_requests -= 1;
                 running.history_is(last);
             }

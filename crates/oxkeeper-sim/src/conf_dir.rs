@@ -61,8 +61,10 @@ impl ConfDir {
 
     pub fn on_start(&self, files: Members) {
         let mut state = self.state();
-        (state.files, state.adopted, state.written, state.has_failed) =
-            (Some(files), None, Vec::new(), false);
+        state.files = Some(files);
+        state.adopted = None;
+        state.written = Vec::new();
+        state.has_failed = false;
     }
 
     /// Returns what the process leaves in the files.

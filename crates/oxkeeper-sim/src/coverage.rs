@@ -415,7 +415,8 @@ impl Coverage {
         let is_low =
             |floor: &&Floor| self.seeds >= SEEDS_MIN && self.of(floor.name) < self.least(floor);
         let sentence = |floor: &Floor| {
-            let (seen, least) = (self.of(floor.name), self.least(floor));
+            let seen = self.of(floor.name);
+            let least = self.least(floor);
             format!(
                 "in {} seeds {} {seen} times, and {least} is the least there may be: the \
                  simulated world has stopped to test this, or the floor of '{}' in \

@@ -293,7 +293,8 @@ impl Host {
         let mut tree = Tree::new(tree_options);
         tree.set_last_processed(options.begins_at);
         let image = tree.freeze();
-        let (mut cursor, digest) = (tree.image_cursor(image), tree.image_digest(image));
+        let mut cursor = tree.image_cursor(image);
+        let digest = tree.image_digest(image);
         let mut next = |out: &mut Vec<u8>, wanted: usize| {
             tree.image_next(&mut cursor, out, wanted.min(PIECE_BYTES))
         };
@@ -348,12 +349,15 @@ impl Host {
             .take()
             .filter(|(written, _)| written + FILE_US > now)
         {
-            (self.list, self.proposed, self.settings) = (before, None, None);
+            self.list = before;
+            self.proposed = None;
+            self.settings = None;
         }
     }
 
     pub fn mark_corrupt(&mut self) {
-        (self.is_damaged, self.ends) = (true, Ends::default());
+        self.is_damaged = true;
+        self.ends = Ends::default();
     }
 
     pub fn paced_disk(&self, planted: Option<Mutant>) -> PacedDisk {

@@ -71,7 +71,8 @@ pub(crate) fn draw(
             ChildFilter::Persistent,
             ChildFilter::Ephemeral,
         ][r.index(3)];
-        let (watch, with_data) = (may_watch && r.chance(35), r.chance(50));
+        let watch = may_watch && r.chance(35);
+        let with_data = r.chance(50);
         let request = match with_data {
             true => calls::list_with_data(&path, filter, watch).0,
             false => calls::filtered_list(&path, filter, watch).0,
@@ -437,7 +438,8 @@ fn outcome(
 
 /// A node's stat after the `earlier` records of a multi.
 fn stat_before(model: &Model, entry: &TxnEntry, earlier: &[Txn], path: &str) -> Option<Stat> {
-    let (zxid, time) = (entry.header.zxid, entry.header.time);
+    let zxid = entry.header.zxid;
+    let time = entry.header.time;
     let mut node = model.stat(path, Zxid(zxid.0 - 1));
     let data_length = DATA.len() as i32;
     for record in earlier {

@@ -47,7 +47,8 @@ pub struct Knobs {
 
 impl Default for Knobs {
     fn default() -> Knobs {
-        let (log, replica) = (LogOptions::default(), Options::default());
+        let log = LogOptions::default();
+        let replica = Options::default();
         Knobs {
             apply_batch_max: replica.apply_batch_max,
             preallocate_bytes: 16 << 10,

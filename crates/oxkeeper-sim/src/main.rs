@@ -142,18 +142,19 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
         }
     }
     if arguments.observer_masters && options.voters > 1 {
-        (
-            options.observers,
-            options.observer_masters,
-            options.others.members,
-        ) = (2, true, false);
+        options.observers = 2;
+        options.observer_masters = true;
+        options.others.members = false;
     }
     if arguments.operator {
-        (options.always_operates, options.members, options.others) =
-            (true, Members::Same, Others::NONE);
-        (options.voters, options.weighted, options.observer_masters) =
-            (options.voters.max(3), false, false);
-        (options.duration_ms, options.faults) = (1000, 1);
+        options.always_operates = true;
+        options.members = Members::Same;
+        options.others = Others::NONE;
+        options.voters = options.voters.max(3);
+        options.weighted = false;
+        options.observer_masters = false;
+        options.duration_ms = 1000;
+        options.faults = 1;
         options.weights.clear();
     }
     simplify(options.settled(), &arguments.simplify).unwrap_or_else(|text| {
@@ -224,7 +225,8 @@ fn shrink_seed(seed: u64, arguments: &Arguments) -> ExitCode {
             .output()
             .expect("the program can start itself")
     };
-    let (whole, worker) = (options(seed, arguments), ["--worker"]);
+    let whole = options(seed, arguments);
+    let worker = ["--worker"];
     let first = Reduction {
         without: arguments.without.clone(),
         words: arguments.simplify.clone(),
@@ -349,7 +351,9 @@ fn run_mutants(arguments: &Arguments) -> ExitCode {
                     let (seed, rule) = found
                         .clone()
                         .unwrap_or(("none".to_string(), "not found".to_string()));
-                    let (name, what, like) = (bug.name(), bug.what(), bug.like());
+                    let name = bug.name();
+                    let what = bug.what();
+                    let like = bug.like();
                     println!("| `{name}` | {what} | {like} | {seed} | {rule} | {seconds:.1} s |");
                     missed.fetch_add(
                         usize::from(found.is_none()),
@@ -446,10 +450,12 @@ fn many(arguments: &Arguments) -> ExitCode {
         arguments.start + arguments.seeds - 1
     );
     let (sender, lines) = std::sync::mpsc::channel();
-    let (end, jobs) = (arguments.start + arguments.seeds, arguments.jobs.max(1));
+    let end = arguments.start + arguments.seeds;
+    let jobs = arguments.jobs.max(1);
     let workers: Vec<_> = (0..jobs)
         .map(|n| {
-            let (sender, start) = (sender.clone(), arguments.start + n);
+            let sender = sender.clone();
+            let start = arguments.start + n;
             std::thread::spawn(move || supervise(start, end, jobs, &sender))
         })
         .collect();

@@ -259,7 +259,8 @@ impl World {
                     return false;
                 }
             }
-            let (pause_us, seed) = (self.random.between(300_000, 3_000_000), self.random.draw());
+            let pause_us = self.random.between(300_000, 3_000_000);
+            let seed = self.random.draw();
             self.begin_list(pause_us, seed);
         }
     }

@@ -142,7 +142,8 @@ impl Model {
     /// The stat that a client sees as of `at`.
     pub fn stat(&self, path: &str, at: Zxid) -> Option<Stat> {
         let node = self.node(path, at)?;
-        let (children, s) = (node.children, node.stat);
+        let children = node.children;
+        let s = node.stat;
         Some(Stat {
             czxid: s.czxid,
             mzxid: s.mzxid,
@@ -291,7 +292,9 @@ impl Model {
                     .ok_or_else(|| format!("setData of {path}, which is not there"))?;
                 let node = Rc::make_mut(&mut node);
                 node.data = data.as_deref().map(<[u8]>::to_vec);
-                (node.stat.mzxid, node.stat.mtime, node.stat.version) = (h.zxid, h.time, *version);
+                node.stat.mzxid = h.zxid;
+                node.stat.mtime = h.time;
+                node.stat.version = *version;
                 self.put(path, h.zxid, Some(node.clone()));
                 self.change(ChangeKind::DataChanged, h.zxid, path);
                 Ok(())

@@ -252,7 +252,8 @@ impl Network {
     pub fn wake_stalled(&mut self, now: u64) {
         for (key, conn) in &mut self.conns {
             for side in 0..2 {
-                let (from, to) = (conn.ends[side], conn.ends[1 - side]);
+                let from = conn.ends[side];
+                let to = conn.ends[1 - side];
                 let pipe = &mut conn.pipes[side];
                 if !pipe.queue.is_empty() && !pipe.scheduled && !self.cut[from * self.nodes + to] {
                     pipe.scheduled = true;
@@ -306,7 +307,8 @@ impl Network {
 
     fn push(&mut self, now: u64, key: ConnKey, side: Side, message: Message) {
         let conn = &self.conns[&key];
-        let (from, to) = (conn.ends[side], conn.ends[1 - side]);
+        let from = conn.ends[side];
+        let to = conn.ends[1 - side];
         let delay = self.delay(from, to);
         let cut = self.is_cut(from, to) && !self.has_backoff;
         let pipe = &mut self.conns.get_mut(&key).expect("looked up above").pipes[side];
@@ -395,10 +397,12 @@ impl Network {
         side: Side,
     ) -> Option<(Node, Kind, u64, Message)> {
         let conn = self.conns.get_mut(&key)?;
-        let (from, to) = (conn.ends[side], conn.ends[1 - side]);
+        let from = conn.ends[side];
+        let to = conn.ends[1 - side];
         let pipe = &mut conn.pipes[side];
         pipe.scheduled = false;
-        let (direction, reverse) = (from * self.nodes + to, to * self.nodes + from);
+        let direction = from * self.nodes + to;
+        let reverse = to * self.nodes + from;
         if self.cut[direction] && !self.has_backoff {
             return None;
         }
@@ -419,7 +423,9 @@ impl Network {
             pipe.scheduled = true;
             self.due.push(((*next).max(now), key, side));
         }
-        let (deaf, kind, name) = (conn.closed[1 - side], conn.kind, conn.names[1 - side]);
+        let deaf = conn.closed[1 - side];
+        let kind = conn.kind;
+        let name = conn.names[1 - side];
         if matches!(message, Message::Closed) {
             conn.closed[1 - side] = true;
             self.drop_if_over(key);

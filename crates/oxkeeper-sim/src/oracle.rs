@@ -83,7 +83,8 @@ impl World {
         };
         let r = &mut detector.random;
         detector.next_check = self.now + r.between(20_000, 1_200_000);
-        let (h, roll) = (r.index(2), r.below(100));
+        let h = r.index(2);
+        let roll = r.below(100);
         let is_other_lost = self.hosts[1 - h].running.is_none()
             || self.hosts[1 - h].paused
             || !self.reachable(0, 1);

@@ -153,7 +153,8 @@ impl World {
                     return;
                 }
             }
-            let (leaders, expired) = (self.check.counts.leaders, self.check.counts.expired);
+            let leaders = self.check.counts.leaders;
+            let expired = self.check.counts.expired;
             since = self.now;
             let us = (expiry * 12 / 10 + 3_000) * 1000;
             if !self.run_until(since + us) {

@@ -67,11 +67,10 @@ impl World {
             last_synced,
             ..Running::default()
         };
-        let (outcome, disk) = (
-            running.outcome.clone(),
-            host.volumes
-                .limit(host.paced_disk(self.options.planted), &host.dirs),
-        );
+        let outcome = running.outcome.clone();
+        let disk = host
+            .volumes
+            .limit(host.paced_disk(self.options.planted), &host.dirs);
         host.running = Some(running);
         let settings = host
             .settings
@@ -84,7 +83,8 @@ impl World {
                 proposed: host.proposed.clone(),
             });
         }
-        let (options, readable) = (self.options.clone(), self.trace.is_readable());
+        let options = self.options.clone();
+        let readable = self.trace.is_readable();
         machine::boot(h, move || {
             let build = |setup, state: &_, now| {
                 Watched::with_setup(setup, state, now, h, &options, readable)
@@ -161,7 +161,9 @@ impl World {
             server.abandon();
         }
         if let Some(files) = host.conf.on_end() {
-            (host.list, host.proposed, host.settings) = (files.active, files.proposed, None);
+            host.list = files.active;
+            host.proposed = files.proposed;
+            host.settings = None;
         }
         host.paused = false;
         host.deferred.clear();
@@ -242,7 +244,8 @@ impl World {
                 }
             }
             Some(Err(error)) => {
-                let (error, lost_file) = (error.to_string(), running.lost_file.take());
+                let error = error.to_string();
+                let lost_file = running.lost_file.take();
                 self.end_process(h);
                 self.hosts[h].disk.crash(Loss::Nothing);
                 // Recovery may give up on a file that vanishes under it. The next start must cope

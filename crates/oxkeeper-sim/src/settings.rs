@@ -165,7 +165,8 @@ fn tamper(options: &RunOptions, host: &Host, settings: &mut ServerSettings) {
             }
         }
         (Some(Mutant::OldListKept), Some(ensemble)) => {
-            (ensemble.zab.reconfig_enabled, ensemble.zab.last_seen) = (true, host.kept.clone());
+            ensemble.zab.reconfig_enabled = true;
+            ensemble.zab.last_seen = host.kept.clone();
         }
         _ => {}
     }

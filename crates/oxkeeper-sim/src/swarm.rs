@@ -87,7 +87,8 @@ pub struct RunOptions {
 impl RunOptions {
     /// Half of the seeds are wide.
     pub fn of_seed(seed: u64) -> RunOptions {
-        let (mut plain, r) = (RunOptions::plain(seed), &mut Random::new(seed, "wide"));
+        let mut plain = RunOptions::plain(seed);
+        let r = &mut Random::new(seed, "wide");
         if Random::new(seed, "local sessions").chance(15) {
             plain.enable_local_sessions();
         }
@@ -206,7 +207,8 @@ impl RunOptions {
             planted: None,
         };
         if Random::new(seed, "long syncLimit").chance(15) {
-            (options.init_limit, options.sync_limit) = (10, 10);
+            options.init_limit = 10;
+            options.sync_limit = 10;
         }
         let r = &mut Random::new(seed, "unusual syncLimit");
         if r.chance(35) {

@@ -41,7 +41,9 @@ impl<'a> Line<'a> {
     fn parse(line: &'a str) -> Option<Line<'a>> {
         let (time, rest) = line.trim_start().split_once(' ')?;
         time.parse::<f64>().ok()?;
-        let (actor, what, detail) = (rest.get(..9)?, rest.get(10..24)?, rest.get(25..)?);
+        let actor = rest.get(..9)?;
+        let what = rest.get(10..24)?;
+        let detail = rest.get(25..)?;
         Some(Line {
             time,
             actor: actor.trim_end(),
@@ -195,7 +197,8 @@ fn about(lines: &[Line], broken: &str) -> BTreeSet<usize> {
 /// Summarises a trace that ended with the violation `broken`.
 pub fn summarize(trace: &str, broken: &str) -> String {
     let lines: Vec<Line> = trace.lines().filter_map(Line::parse).collect();
-    let (about, mut summarizer) = (about(&lines, broken), Summarizer::default());
+    let about = about(&lines, broken);
+    let mut summarizer = Summarizer::default();
     let mut summary: Vec<String> = Vec::new();
     for (n, line) in lines.iter().enumerate() {
         let rendered = summarizer.summarize_line(*line);

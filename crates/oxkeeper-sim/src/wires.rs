@@ -129,7 +129,8 @@ impl World {
             }
             // The checkers assume one history, which ends with the operator's phase.
             Some(Wire::Client(wire)) if self.operator.is_none() => {
-                let (arrived, check) = (self.check.arrived(h), &mut self.check);
+                let arrived = self.check.arrived(h);
+                let check = &mut self.check;
                 wire.inbound.extend_from_slice(new);
                 let ClientWire {
                     inbound,
@@ -183,7 +184,8 @@ impl World {
         else {
             return;
         };
-        let ([node, h], [generation, socket]) = (conn.ends, conn.names);
+        let [node, h] = conn.ends;
+        let [generation, socket] = conn.names;
         let (Some(Wire::Client(wire)), None) = (self.wires.get_mut(&socket), &self.operator) else {
             return;
         };

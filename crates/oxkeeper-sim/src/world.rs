@@ -153,7 +153,8 @@ impl Drop for World {
 impl World {
     pub fn new(options: RunOptions, readable: bool) -> World {
         let seed = options.seed;
-        let (servers, clients) = (options.machines(), options.clients);
+        let servers = options.machines();
+        let clients = options.clients;
         let mut net = Network::new(
             servers + clients,
             options.network_delay_us,

@@ -25,7 +25,8 @@ fn planted(bug: Mutant, options: RunOptions) -> Option<&'static str> {
 fn same_seed_gives_same_trace() {
     for seed in [1, 3, 5] {
         let options = RunOptions::of_seed(seed);
-        let (first, second) = (run(&options, false), run(&options, false));
+        let first = run(&options, false);
+        let second = run(&options, false);
         assert_eq!(
             (first.hash, first.events),
             (second.hash, second.events),
@@ -59,7 +60,8 @@ fn servers_that_need_longer_than_init_limit_for_a_snapshot_join() {
         others: Others::NONE,
         ..(1..).map(RunOptions::plain).find(fits).unwrap()
     };
-    (options.knobs.snapshot_us, options.knobs.force_snapshot_sync) = (1_500_000, true);
+    options.knobs.snapshot_us = 1_500_000;
+    options.knobs.force_snapshot_sync = true;
     assert_eq!(run(&options, false).violation, None, "{options}");
 }
 

@@ -60,7 +60,8 @@ impl DirLock {
         if !dirs.snapshots.parent().is_some_and(DirLock::is_taken) {
             refuse_other_writer(dirs)?;
         }
-        let (mut handles, mut previous) = (Vec::new(), None);
+        let mut handles = Vec::new();
+        let mut previous = None;
         for versioned in [&dirs.snapshots, &dirs.logs] {
             let dir = versioned
                 .parent()

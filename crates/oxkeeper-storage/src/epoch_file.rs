@@ -20,7 +20,8 @@ pub(crate) fn replace_file(
     name: &str,
     content: &[u8],
 ) -> StorageResult<()> {
-    let (path, tmp) = (dir.join(name), dir.join(tmp_name(name)));
+    let path = dir.join(name);
+    let tmp = dir.join(tmp_name(name));
     let file = disk
         .create(&tmp)
         .map_err(|e| StorageError::io("create", &tmp, e))?;

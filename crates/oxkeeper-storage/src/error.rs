@@ -229,7 +229,8 @@ impl StorageError {
         got: impl Into<String>,
         advice: &'static str,
     ) -> StorageError {
-        let (expected, got) = (expected.into(), got.into());
+        let expected = expected.into();
+        let got = got.into();
         StorageError::Damaged(Box::new(Damage {
             path: path.to_path_buf(),
             offset,

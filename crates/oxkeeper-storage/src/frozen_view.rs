@@ -46,7 +46,8 @@ pub fn freeze(disk: Arc<dyn Disk>, dirs: &Dirs) -> StorageResult<OverlayDisk> {
 fn pin_padding(file: &dyn DiskFile) -> io::Result<()> {
     static ZEROS: [u8; 1 << 16] = [0; _];
     let length = file.length()?;
-    let (mut end, mut buffer) = (length, ZEROS.to_vec());
+    let mut end = length;
+    let mut buffer = ZEROS.to_vec();
     while end > 0 {
         end = end.saturating_sub(buffer.len() as u64);
         let count = file.read_at(end, &mut buffer)?;
@@ -70,7 +71,8 @@ mod tests {
 
     #[test]
     fn later_records_logs_and_sync_markers_stay_hidden() {
-        let (disk, dirs) = (FaultDisk::new(), Dirs::new(Path::new("/d"), None));
+        let disk = FaultDisk::new();
+        let dirs = Dirs::new(Path::new("/d"), None);
         disk.create_dir_all(&dirs.logs).unwrap();
         let paths = ["log.1", LAST_SYNCED].map(|name| dirs.logs.join(name));
         let [log, marker] = paths.each_ref().map(|path| disk.create(path).unwrap());

@@ -89,10 +89,8 @@ impl LastSynced {
             .filter(|hex| !hex.is_empty())
             .map(zxid)
             .collect::<Option<_>>()?;
-        let (accepted, current) = (
-            value("acceptedEpoch")?.parse().ok()?,
-            value("currentEpoch")?.parse().ok()?,
-        );
+        let accepted = value("acceptedEpoch")?.parse().ok()?;
+        let current = value("currentEpoch")?.parse().ok()?;
         let found = LastSynced {
             accepted: Epoch(accepted),
             current: Epoch(current),
@@ -119,7 +117,8 @@ impl LastSynced {
             Err(StorageError::BadEpochFile { .. }) => Ok(None),
             other => other,
         };
-        let (accepted, current) = (read(ACCEPTED_EPOCH)?, read(CURRENT_EPOCH)?);
+        let accepted = read(ACCEPTED_EPOCH)?;
+        let current = read(CURRENT_EPOCH)?;
         let mut repaired = Vec::new();
         let is_lost = match accepted {
             Some(accepted) => accepted < self.accepted,

@@ -209,10 +209,8 @@ impl DiskFile for LayeredFile {
             below.read_at(offset, &mut into[..from_below])?;
         }
         for (start, bytes) in &layer.written {
-            let (from, to) = (
-                offset.max(*start),
-                (offset + wanted as u64).min(start + bytes.len() as u64),
-            );
+            let from = offset.max(*start);
+            let to = (offset + wanted as u64).min(start + bytes.len() as u64);
             if from < to {
                 let source = &bytes[(from - start) as usize..(to - start) as usize];
                 into[(from - offset) as usize..(to - offset) as usize].copy_from_slice(source);

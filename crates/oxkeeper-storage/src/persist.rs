@@ -127,7 +127,8 @@ impl Persister {
     /// Epochs are still written. A history that is not in the files cannot be truncated there, so
     /// it needs a snapshot instead.
     fn persist_without_log(&mut self, batch: &[Persist]) -> StorageResult<Vec<Persisted>> {
-        let (mut unlogged, mut done) = (self.unlogged, Vec::new());
+        let mut unlogged = self.unlogged;
+        let mut done = Vec::new();
         self.guarded(|log| {
             for request in batch {
                 match (request, unlogged) {
@@ -279,7 +280,8 @@ mod tests {
 
     #[test]
     fn without_log_writes_epochs_but_no_transactions() {
-        let (disk, dirs) = (FaultDisk::new(), Dirs::new(Path::new("/data"), None));
+        let disk = FaultDisk::new();
+        let dirs = Dirs::new(Path::new("/data"), None);
         disk.create_dir_all(&dirs.snapshots).unwrap();
         let log = LogWriter::new(
             Arc::new(disk.clone()),

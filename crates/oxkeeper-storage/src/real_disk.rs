@@ -291,7 +291,8 @@ mod tests {
     fn files_follow_the_disk_contract() {
         let temp = tempfile::tempdir().unwrap();
         let dir = temp.path();
-        let (a, b) = (dir.join("sub/a"), dir.join("sub/b"));
+        let a = dir.join("sub/a");
+        let b = dir.join("sub/b");
         RealDisk.create_dir_all(&dir.join("sub")).unwrap();
         let file = RealDisk.create(&a).unwrap();
         file.write_at(3, b"xyz").unwrap();

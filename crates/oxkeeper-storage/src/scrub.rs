@@ -34,7 +34,8 @@ pub fn scrub(disk: Arc<dyn Disk>, dirs: &Dirs, pace: Pace) -> StorageResult<Vec<
         bypass_cache: true,
         ..ReadOnlyDisk::new(disk, pace)
     };
-    let (disk, pace) = (&*paced.disk, &paced.pace);
+    let disk = &*paced.disk;
+    let pace = &paced.pace;
     let mut found = Vec::new();
     let mut base = None;
     for snapshot in list_snapshots(disk, &dirs.snapshots)? {

@@ -162,10 +162,8 @@ pub fn purgeable_bytes(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<u64> {
     let Some(newest) = newest_snapshot(disk, dirs) else {
         return Ok(0);
     };
-    let (snapshots, logs) = (
-        list_snapshots(disk, &dirs.snapshots)?,
-        list_logs(disk, &dirs.logs)?,
-    );
+    let snapshots = list_snapshots(disk, &dirs.snapshots)?;
+    let logs = list_logs(disk, &dirs.logs)?;
     let old_logs = logs[..logs.len() - logs_from(&logs, newest.zxid).len()]
         .iter()
         .map(|log| log.length);
@@ -196,7 +194,8 @@ pub fn purge_while(
     let Surplus {
         snapshots, logs, ..
     } = surplus_beyond(disk, dirs, 1)?;
-    let (mut snapshots, mut logs) = (snapshots.iter(), logs.iter().peekable());
+    let mut snapshots = snapshots.iter();
+    let mut logs = logs.iter().peekable();
     while snapshots.len() > 0 || logs.peek().is_some() {
         let oldest = list_snapshots(disk, &dirs.snapshots)?.pop();
         let oldest = oldest.ok_or_else(|| {
@@ -229,7 +228,8 @@ mod tests {
 
     /// Snapshots at 0, 4 and 8, and logs of 100 bytes that begin at 1, 3, 5, 7 and 9.
     fn files() -> (FaultDisk, Dirs) {
-        let (disk, dirs) = (FaultDisk::new(), Dirs::new(Path::new("/data"), None));
+        let disk = FaultDisk::new();
+        let dirs = Dirs::new(Path::new("/data"), None);
         disk.create_dir_all(&dirs.snapshots).unwrap();
         let mut tree = Tree::new(TreeOptions::default());
         for zxid in [0, 4, 8] {

@@ -39,10 +39,8 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> World {
-        let (disk, dirs) = (
-            FaultDisk::new(),
-            Dirs::new(Path::new("/d"), Some(Path::new("/l"))),
-        );
+        let disk = FaultDisk::new();
+        let dirs = Dirs::new(Path::new("/d"), Some(Path::new("/l")));
         disk.create_dir_all(&dirs.logs).unwrap();
         disk.create_dir_all(&dirs.snapshots).unwrap();
         let random = Random(seed);
@@ -219,7 +217,8 @@ impl World {
         if let Err(e) = report {
             panic!("seed {seed}, kill {}: recovery refused: {e}", self.kills);
         }
-        let (n, at_least) = (found.len(), self.acknowledged);
+        let n = found.len();
+        let at_least = self.acknowledged;
         assert!(
             n >= at_least,
             "seed {seed}, kill {}: {n} transactions, {at_least} were acknowledged",
@@ -246,7 +245,8 @@ impl World {
                 (*durable..=*requested).contains(&stored),
                 "seed {seed}: {name} {stored}, {durable} acknowledged"
             );
-            (*durable, *requested) = (stored, stored);
+            *durable = stored;
+            *requested = stored;
         }
         if self.random.below(3) == 0 {
             self.disk.crash(Loss::Everything);
@@ -280,8 +280,10 @@ fn one_seed() {
 /// acknowledgement.
 fn run_with_snapshots(seed: u64, runs: usize) -> usize {
     let mut random = Random(seed ^ 0x5eed);
-    let (disk, dirs) = (FaultDisk::new(), Dirs::new(Path::new("/d"), None));
-    let (shared, mut kills): (Arc<dyn Disk>, _) = (Arc::new(disk.clone()), 0);
+    let disk = FaultDisk::new();
+    let dirs = Dirs::new(Path::new("/d"), None);
+    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+    let mut kills = 0;
     // A crash must never make a member degraded.
     let is_member = seed.is_multiple_of(2);
     let options = RecoverOptions {
@@ -394,7 +396,10 @@ fn transact(tree: &mut Tree, random: &mut Random) -> Persist {
     let txn = match (tree.contains(&path), random.below(3)) {
         (false, 0) => Txn::Error { code: -101 },
         (false, _) => {
-            let (op, acl, ephemeral, parent_cversion) = (OpCode::Create, open_acl(), false, -1);
+            let op = OpCode::Create;
+            let acl = open_acl();
+            let ephemeral = false;
+            let parent_cversion = -1;
             Txn::Create {
                 op,
                 path,

@@ -62,7 +62,8 @@ fn member() -> Server {
 }
 
 fn member_on(mut server: Server) -> Server {
-    (server.options.epochs, server.options.heals) = (true, true);
+    server.options.epochs = true;
+    server.options.heals = true;
     let mut recovered = start(&server).unwrap();
     let mut persister = persister(&server, &recovered);
     for (epoch, counters) in [(1, 3), (2, 6), (3, 3)] {
@@ -224,7 +225,8 @@ fn log_lost_while_running_is_detected_at_the_next_start() {
 fn gap_beyond_last_synced_is_detected() {
     // Simulator seed 95816: the end of a lost log was in neither the snapshot nor `.lastSynced`.
     let mut server = Server::new();
-    (server.options.epochs, server.options.heals) = (true, true);
+    server.options.epochs = true;
+    server.options.heals = true;
     let mut recovered = start(&server).unwrap();
     let mut persister = persister(&server, &recovered);
     persister
@@ -388,7 +390,9 @@ fn fill(server: &Server, donor: &Server) -> Recovered {
 
 #[test]
 fn gap_is_refilled_from_another_member() {
-    let (intact, mut filled, mut others) = (member(), 0, 0);
+    let intact = member();
+    let mut filled = 0;
+    let mut others = 0;
     for path in files(&intact)
         .into_iter()
         .filter(|path| path.to_string_lossy().contains("log."))
@@ -446,7 +450,9 @@ fn gap_is_refilled_from_another_member() {
 
 #[test]
 fn donor_with_other_corruption_can_fill_a_gap() {
-    let (server, donor, log) = (member(), member(), Zxid(z(2, 4)));
+    let server = member();
+    let donor = member();
+    let log = Zxid(z(2, 4));
     // Corrupt the third of three records here, and the first on the donor, which precedes the
     // requested range.
     server
@@ -482,7 +488,8 @@ fn crash_while_filling_a_gap_is_recoverable() {
 
 #[test]
 fn transactions_that_do_not_fit_the_gap_are_rejected() {
-    let (intact, server) = (member(), member());
+    let intact = member();
+    let server = member();
     server
         .disk
         .damage(&server.dirs.log_path(Zxid(z(2, 4))), |bytes| bytes[60] ^= 1);
@@ -652,10 +659,8 @@ fn a_member_without_its_log_volume_is_degraded_until_that_returns() {
         .disk
         .remove(&server.dirs.snapshots.join(LAST_SYNCED))
         .unwrap();
-    let (snapshots, unmounted) = (
-        server.snapshots(),
-        Dirs::new(Path::new("/data"), Some(Path::new("/empty"))),
-    );
+    let snapshots = server.snapshots();
+    let unmounted = Dirs::new(Path::new("/data"), Some(Path::new("/empty")));
     for _ in 0..2 {
         let (recovered, state) =
             recover_and_classify(Arc::new(server.disk.clone()), &unmounted, &server.options)

@@ -27,7 +27,8 @@ fn golden(kind: &str) -> PathBuf {
 
 /// Copies a golden directory to an in-memory disk, so that tests can change it.
 fn loaded(kind: &str) -> (FaultDisk, Dirs) {
-    let (disk, dirs) = (FaultDisk::new(), Dirs::new(Path::new("/data"), None));
+    let disk = FaultDisk::new();
+    let dirs = Dirs::new(Path::new("/data"), None);
     disk.create_dir_all(&dirs.logs).unwrap();
     for entry in std::fs::read_dir(golden(kind)).unwrap() {
         let entry = entry.unwrap();
@@ -165,10 +166,8 @@ fn log_records_match_zookeeper_byte_for_byte() {
             }
             let end = reader.offset() as usize;
             writer.sync().unwrap();
-            let (theirs, mine) = (
-                disk.bytes_of(&log.path).unwrap(),
-                disk.bytes_of(&ours.log_path(log.first)).unwrap(),
-            );
+            let theirs = disk.bytes_of(&log.path).unwrap();
+            let mine = disk.bytes_of(&ours.log_path(log.first)).unwrap();
             assert_eq!(theirs[..end], mine[..end]);
             assert!(
                 mine[end..].iter().all(|b| *b == 0) && mine.len() % 4096 == 16,

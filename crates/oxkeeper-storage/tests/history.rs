@@ -33,7 +33,8 @@ struct Server {
 impl Server {
     /// With a snapshot of the empty tree at `zxid`, and no log yet.
     fn at(zxid: i64) -> Server {
-        let (disk, dirs) = (FaultDisk::new(), Dirs::new(Path::new("/data"), None));
+        let disk = FaultDisk::new();
+        let dirs = Dirs::new(Path::new("/data"), None);
         disk.create_dir_all(&dirs.logs).unwrap();
         let mut tree = Tree::new(Default::default());
         tree.set_last_processed(Zxid(zxid));
@@ -115,7 +116,8 @@ fn entry(zxid: i64, txn: Txn) -> TxnEntry {
 }
 
 fn create_txn(zxid: i64) -> Txn {
-    let (op, data) = (OpCode::Create, Some(Bytes::from_static(b"data")));
+    let op = OpCode::Create;
+    let data = Some(Bytes::from_static(b"data"));
     Txn::Create {
         op,
         path: format!("/n{zxid}"),

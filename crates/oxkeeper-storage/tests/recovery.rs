@@ -261,7 +261,8 @@ fn logs_that_end_before_the_snapshot_are_moved_aside() {
 /// zxids then look contiguous, and only the snapshot between them reveals the gap (BG013).
 #[test]
 fn snapshot_between_epochs_reveals_a_gap() {
-    let (new_epoch, began) = (Zxid::new(Epoch(1), 1), Zxid::new(Epoch(1), 0));
+    let new_epoch = Zxid::new(Epoch(1), 1);
+    let began = Zxid::new(Epoch(1), 0);
     for sent in [Zxid(9), began] {
         let server = Server::with_history(1..=6, &[3]);
         let mut tree = server.recover().unwrap().tree;
@@ -764,7 +765,8 @@ fn lost_leader_snapshot_has_no_fallback() {
 
 #[test]
 fn snapshot_between_epochs_prevents_truncation() {
-    let (old, new) = (0x1_0000_0000, 0x2_0000_0000);
+    let old = 0x1_0000_0000;
+    let new = 0x2_0000_0000;
     let server = Server::with_history((old + 1..=old + 3).chain(new + 1..=new + 2), &[old + 2]);
     let truncates_to = |zxid| {
         let done = server

@@ -42,7 +42,8 @@ fn a_crash_leaves_the_old_tree_or_the_restored_one() {
         .bytes_of(&original.dirs.snapshot_path(Zxid(3), Compression::None))
         .unwrap();
     let nodes = original.recover().unwrap().tree.node_count();
-    let (old, restored) = ((Zxid(9), nodes), (Zxid::new(Epoch(5), 0), nodes - 6));
+    let old = (Zxid(9), nodes);
+    let restored = (Zxid::new(Epoch(5), 0), nodes - 6);
     let copy = || Server {
         disk: original.disk.copy(),
         dirs: original.dirs.clone(),

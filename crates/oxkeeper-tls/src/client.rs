@@ -35,7 +35,8 @@ pub fn context(find: &Find, files: &PemFiles, reload: Reload) -> Result<Option<C
     let Some(options) = wanted(&without_crls(find), files)? else {
         return Ok(None);
     };
-    let (context, file) = (Context::for_client(options, reload)?, crl_file(find));
+    let context = Context::for_client(options, reload)?;
+    let file = crl_file(find);
     if is_true(find, OCSP, false)? {
         context.with_ocsp(file.as_deref()).map(Some)
     } else if is_true(find, CRL, false)? || file.is_some() {
@@ -218,7 +219,8 @@ mod tests {
             ("zookeeper.ssl.hostnameVerification", "false"),
         ])
         .unwrap();
-        let (key, trust) = (options.key_store.unwrap(), options.trust_store.unwrap());
+        let key = options.key_store.unwrap();
+        let trust = options.trust_store.unwrap();
         assert_eq!(
             (key.password.reveal(), key.kind),
             ("secret", Some(StoreKind::Jks))

@@ -243,7 +243,8 @@ impl Context {
         file: Option<&Path>,
         uses_ocsp: bool,
     ) -> Result<Context, TlsError> {
-        let (Loaded { server, keys, .. }, key) = (self.current(), self.options.key("crl.location"));
+        let Loaded { server, keys, .. } = self.current();
+        let key = self.options.key("crl.location");
         let may_block = server.is_none() && self.watch.is_none();
         let revocation =
             Revocation::new(key.clone(), file, uses_ocsp, may_block).map_err(TlsError::Settings)?;
@@ -276,7 +277,8 @@ impl Context {
     /// One message for each presented certificate and each loaded CRL that has expired at `now` or
     /// soon will.
     pub fn expiry_warnings(&self, now: UnixTime) -> Vec<String> {
-        let (keys, key) = (self.current().keys, self.options.key("keyStore"));
+        let keys = self.current().keys;
+        let key = self.options.key("keyStore");
         let presented = keys
             .iter()
             .flat_map(|keys| [Role::Server, Role::Client].map(|role| keys.default_for(role)));
@@ -322,7 +324,8 @@ impl Context {
             trust,
             ..
         } = self.current();
-        let (keys, now) = (keys?, UnixTime::now());
+        let keys = keys?;
+        let now = UnixTime::now();
         let rejection = |role| {
             let chain = &keys.default_for(role).certified.cert;
             let error = trust
@@ -699,17 +702,16 @@ fn suites(
     if options.cipher_suites.is_empty() {
         return Ok(all);
     }
-    let (mut found, mut unknown) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut unknown = Vec::new();
     for name in options.cipher_suites.iter().map(|name| name.trim()) {
         match all.iter().find(|suite| iana_name(suite) == name) {
             Some(suite) => found.push(*suite),
             None => unknown.push(name),
         }
     }
-    let (key, names) = (
-        options.key("ciphersuites"),
-        all.iter().map(iana_name).collect::<Vec<_>>().join(", "),
-    );
+    let key = options.key("ciphersuites");
+    let names = all.iter().map(iana_name).collect::<Vec<_>>().join(", ");
     if found.is_empty() {
         return Err(TlsError::Settings(format!(
             "{key}: none of these cipher suites is supported (CBC, DHE and static RSA suites \

@@ -24,10 +24,8 @@ pub(crate) struct Lifetime {
 impl Lifetime {
     /// Automatic renewal usually happens with a third of the lifetime left.
     pub fn of_certificate(certificate: &X509Certificate<'_>, key: &str) -> Lifetime {
-        let (start, end) = (
-            unix_time(certificate.validity().not_before),
-            unix_time(certificate.validity().not_after),
-        );
+        let start = unix_time(certificate.validity().not_before);
+        let end = unix_time(certificate.validity().not_after);
         let name = format!(
             "{key}: certificate {:?}",
             subject::text(certificate.subject())
@@ -59,14 +57,16 @@ impl Lifetime {
 /// Logs each warning when it arises and then daily. The closure returns the pause before its next
 /// call.
 pub(crate) fn logger() -> impl FnMut(&Context) -> Duration {
-    let (mut logged, mut logged_at) = (Vec::new(), Instant::now());
+    let mut logged = Vec::new();
+    let mut logged_at = Instant::now();
     move |context| {
         let warnings = context.expiry_warnings(UnixTime::now());
         if warnings != logged || logged_at.elapsed() >= DAY {
             warnings
                 .iter()
                 .for_each(|warning| tracing::warn!("{warning}"));
-            (logged, logged_at) = (warnings, Instant::now());
+            logged = warnings;
+            logged_at = Instant::now();
         }
         CHECK_INTERVAL
     }

@@ -63,10 +63,8 @@ mod tests {
     #[test]
     #[allow(deprecated, reason = "ring is the independent implementation")]
     fn agrees_with_ring() {
-        let (ours, theirs) = (
-            P384.start().unwrap(),
-            rustls::crypto::ring::kx_group::SECP384R1.start().unwrap(),
-        );
+        let ours = P384.start().unwrap();
+        let theirs = rustls::crypto::ring::kx_group::SECP384R1.start().unwrap();
         let public = ours.pub_key().to_vec();
         let secret = ours.complete(theirs.pub_key()).unwrap();
         assert_eq!(
@@ -78,10 +76,8 @@ mod tests {
     #[test]
     fn rejects_invalid_points() {
         let valid = P384.start().unwrap().pub_key().to_vec();
-        let (compressed, off_curve) = (
-            [&[2], &valid[1..49]].concat(),
-            [&valid[..96], &[valid[96] ^ 1]].concat(),
-        );
+        let compressed = [&[2], &valid[1..49]].concat();
+        let off_curve = [&valid[..96], &[valid[96] ^ 1]].concat();
         for point in [&[][..], &[0], &valid[..96], &compressed, &off_curve] {
             assert!(P384.start().unwrap().complete(point).is_err(), "{point:?}");
         }

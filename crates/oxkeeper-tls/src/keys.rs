@@ -36,7 +36,8 @@ impl Keys {
         provider: &CryptoProvider,
         mut warn: impl FnMut(String),
     ) -> Result<Keys, String> {
-        let (mut keys, mut errors) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut errors = Vec::new();
         for identity in identities {
             match Key::new(identity, provider) {
                 Ok(key) => keys.push(key),

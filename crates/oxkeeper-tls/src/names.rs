@@ -97,7 +97,8 @@ pub(crate) fn ip(bytes: &[u8]) -> Option<IpAddr> {
 pub(crate) fn is_host(pattern: &str, host: &str) -> bool {
     // Unicode would fold the Kelvin sign into `k`, and let a name match that name constraints do
     // not see as a host.
-    let (pattern, host) = (pattern.to_ascii_lowercase(), host.to_ascii_lowercase());
+    let pattern = pattern.to_ascii_lowercase();
+    let host = host.to_ascii_lowercase();
     let Some((before, behind)) = pattern.split_once('*') else {
         return pattern == host;
     };

@@ -382,7 +382,8 @@ impl Stream {
 
     /// The client's certificate must match its address or one of `hosts`.
     fn check_name(&self, session: &mut Session, hosts: &[String]) -> io::Result<()> {
-        let (options, connection) = (&self.context.options, session.connection.as_ref());
+        let options = &self.context.options;
+        let connection = session.connection.as_ref();
         let Some(Connection::Server(connection)) = connection.filter(|_| options.client_names)
         else {
             return Ok(());
@@ -501,7 +502,8 @@ impl Stream {
         }
         let length = session.record_bytes().min(session.record.len());
         let connection = session.connection.as_mut().expect("there are records");
-        let (mut rest, mut why) = (&session.record[..length], None);
+        let mut rest = &session.record[..length];
+        let mut why = None;
         while !rest.is_empty() && why.is_none() {
             connection.read_tls(&mut rest)?;
             why = connection.process_new_packets().err();

@@ -100,7 +100,8 @@ fn java_value(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
 
 /// The value decoded according to its string type, for host names.
 pub(crate) fn value(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
-    let (value, bytes) = (attribute.attr_value(), attribute.attr_value().data);
+    let value = attribute.attr_value();
+    let bytes = attribute.attr_value().data;
     match value.tag() {
         Tag::Utf8String => String::from_utf8(bytes.to_vec()).ok(),
         Tag::PrintableString | Tag::Ia5String | Tag::T61String | Tag::GeneralString => {

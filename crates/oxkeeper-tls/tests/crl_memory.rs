@@ -41,11 +41,10 @@ fn encode(tag: Tag, content: &[u8]) -> Vec<u8> {
 /// A version 1 list of 100,000 odd serial numbers in descending order.
 fn list(ca: &CertifiedIssuer<'_, KeyPair>) -> Vec<u8> {
     let signed = Vec::<AnyRef>::from_der(ca.der()).unwrap();
-    let (algorithm, issuer) = (
-        signed[1].to_der().unwrap(),
-        signed[0].decode_as::<Vec<AnyRef>>().unwrap()[3],
-    );
-    let (start, end) = (&b"\x17\x0d200101000000Z"[..], b"\x18\x0f22000101000000Z");
+    let algorithm = signed[1].to_der().unwrap();
+    let issuer = signed[0].decode_as::<Vec<AnyRef>>().unwrap()[3];
+    let start = &b"\x17\x0d200101000000Z"[..];
+    let end = b"\x18\x0f22000101000000Z";
     let entry = |n: u32| {
         [
             b"\x30\x15\x02\x04",
@@ -83,7 +82,8 @@ fn a_large_crl_needs_little_more_than_its_size() {
 
     let mut contexts = Vec::new();
     for (serial, is_revoked) in [(0x0101_2345u64, true), (0x0101_2346, false)] {
-        let (mut params, key) = (CertificateParams::default(), key());
+        let mut params = CertificateParams::default();
+        let key = key();
         params.serial_number = Some(serial.into());
         std::fs::write(
             dir.join("key.pem"),

@@ -114,10 +114,8 @@ fn every_chain_gets_the_verdict_of_java() {
         let [name, client, server] = line.split(' ').collect::<Vec<_>>()[..] else {
             panic!("{line}")
         };
-        let (name, mut expected) = (
-            name.trim_end_matches(".pem"),
-            [client, server].map(|word| word == "accepted"),
-        );
+        let name = name.trim_end_matches(".pem");
+        let mut expected = [client, server].map(|word| word == "accepted");
         if let Some((_, stricter)) = STRICTER_THAN_JAVA.iter().find(|(known, _)| *known == name) {
             assert_eq!(expected, [true, true], "{name}");
             expected = *stricter;
@@ -221,7 +219,8 @@ fn any_change_to_the_signed_content_is_rejected() {
 /// Each of these is a valid issuer of all the others, so there are billions of paths.
 #[test]
 fn the_search_is_bounded_for_cas_that_sign_each_other() {
-    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+    let key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let sent = (1..=20u64).map(|serial| {
         params.serial_number = Some(serial.into());
@@ -313,7 +312,8 @@ fn a_certificate_without_its_private_key_is_rejected() {
 
 #[test]
 fn a_large_trust_store_works_and_an_invalid_entry_is_reported() {
-    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+    let key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::default();
     let mut text = "-----BEGIN CERTIFICATE-----\nMAA=\n-----END CERTIFICATE-----\n".to_owned();
     for number in 0..70 {
         params
@@ -445,7 +445,8 @@ fn a_loopback_client_may_be_named_localhost_where_that_is_enabled() {
     ] {
         let own = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
         std::fs::write(&path, own.signing_key.serialize_pem() + &own.cert.pem()).unwrap();
-        let (key_store, trust_store) = (Some(StoreFile::new(&path)), Some(StoreFile::new(&path)));
+        let key_store = Some(StoreFile::new(&path));
+        let trust_store = Some(StoreFile::new(&path));
         let options = Options {
             key_store,
             trust_store,

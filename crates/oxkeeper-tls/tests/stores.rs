@@ -34,7 +34,8 @@ fn a_key_and_its_certificates_are_found_in_every_form() {
         assert_eq!(found.chain, expected.chain, "{name}");
         // This also checks that the key matches the certificate.
         let mut options = Options::new("ssl.");
-        (options.key_store, options.trust_store) = (Some(file(name)), Some(file("ca.pem")));
+        options.key_store = Some(file(name));
+        options.trust_store = Some(file("ca.pem"));
         Context::for_both(options, Reload::Never).unwrap();
     }
     let as_jks = StoreFile {
@@ -59,8 +60,8 @@ fn certificates_of_version_1_are_taken_from_a_known_issuer() {
     ] {
         let mut options = Options::new("ssl.");
         options.protocols = vec![version.into()];
-        (options.key_store, options.trust_store) =
-            (Some(file("version1.pem")), Some(file("ca.pem")));
+        options.key_store = Some(file("version1.pem"));
+        options.trust_store = Some(file("ca.pem"));
         let client = Arc::new(Context::for_client(options.clone(), Reload::Never).unwrap());
         options.trust_store = Some(file(issuer));
         let server = Arc::new(Context::for_server(options, Reload::Never).unwrap());

@@ -62,9 +62,11 @@ fn comparer(words: &[String], console: &mut Console<'_>) -> Outcome {
             .map_err(|_| Stopped::uncaught(format!("-{option} {text}: expected a whole number")))?
             .into())
     };
-    let (bytes, nodes) = (number('b')?, number('n')?);
+    let bytes = number('b')?;
+    let nodes = number('n')?;
     writeln!(console.out, "Successfully parsed options!")?;
-    let (left, right) = (load(value('l'), console)?, load(value('r'), console)?);
+    let left = load(value('l'), console)?;
+    let right = load(value('r'), console)?;
     write!(console.out, "{}\n{}\n", left.overview(), right.overview())?;
     let is_interactive = given.has('i');
     let comparison = Comparison {
@@ -90,7 +92,8 @@ fn load(name: &str, console: &mut Console<'_>) -> Result<Sums, Stopped> {
     let path = Path::new(name);
     let started = Instant::now();
     let snapshot = Snapshot::load(path, console)?;
-    let (seconds, started) = (started.elapsed().as_secs_f64(), Instant::now());
+    let seconds = started.elapsed().as_secs_f64();
+    let started = Instant::now();
     let file = path.file_name().unwrap_or_default().to_string_lossy();
     writeln!(
         console.out,
@@ -165,7 +168,8 @@ impl Sums {
     }
 
     fn overview(&self) -> String {
-        let (count, bytes) = (self.positions.len(), self.by_depth[0][0].bytes);
+        let count = self.positions.len();
+        let bytes = self.by_depth[0][0].bytes;
         let mut text = format!(
             "Node count: {count}\nTotal size: {bytes}\nMax depth: {}\n",
             self.by_depth.len()
@@ -224,7 +228,8 @@ impl Comparison {
     }
 
     fn write_limits(&self, out: &mut dyn Write) -> io::Result<()> {
-        let (bytes, nodes) = (self.bytes, self.nodes);
+        let bytes = self.bytes;
+        let nodes = self.nodes;
         writeln!(
             out,
             "Printing analysis for nodes difference larger than {bytes} bytes or node count \
@@ -239,7 +244,8 @@ impl Comparison {
 
     /// Prompts for what to show next, until the last depth has been shown.
     fn run_interactive(&self, console: &mut Console<'_>) -> Outcome {
-        let (mut depth, last) = (0, self.depths() - 1);
+        let mut depth = 0;
+        let last = self.depths() - 1;
         while depth <= last {
             write!(console.out, "Current depth is {depth}\n{PROMPT}")?;
             console.out.flush()?;
@@ -298,7 +304,8 @@ impl Comparison {
 
     /// Merges two sorted lists and prints their differences.
     fn write_pairs(&self, left: &[&Sum], right: &[&Sum], out: &mut dyn Write) -> io::Result<()> {
-        let (mut left, mut right) = (left.iter().peekable(), right.iter().peekable());
+        let mut left = left.iter().peekable();
+        let mut right = right.iter().peekable();
         loop {
             let order = match (left.peek(), right.peek()) {
                 (None, None) => return Ok(()),
@@ -346,11 +353,9 @@ impl Comparison {
     }
 
     fn write_both(&self, left: &Sum, right: &Sum, out: &mut dyn Write) -> io::Result<()> {
-        let (label, bytes, nodes) = (
-            &left.label,
-            right.bytes - left.bytes,
-            right.nodes - left.nodes,
-        );
+        let label = &left.label;
+        let bytes = right.bytes - left.bytes;
+        let nodes = right.nodes - left.nodes;
         if bytes.abs() > self.bytes || nodes.abs() > self.nodes {
             return writeln!(
                 out,
@@ -358,7 +363,8 @@ impl Comparison {
             );
         }
         if self.is_detailed {
-            let (left, right) = (left.bytes, right.bytes);
+            let left = left.bytes;
+            let right = right.bytes;
             writeln!(
                 out,
                 "Filtered node {label} of left size {left}, right size {right}"

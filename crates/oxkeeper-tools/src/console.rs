@@ -46,7 +46,8 @@ impl From<io::Error> for Stopped {
 
 /// Runs a tool on the process's own console.
 pub fn run(tool: impl FnOnce(&mut Console<'_>) -> Outcome) -> ExitCode {
-    let (mut input, mut err) = (io::stdin().lock(), io::stderr().lock());
+    let mut input = io::stdin().lock();
+    let mut err = io::stderr().lock();
     let mut out = BufWriter::new(io::stdout().lock());
     ExitCode::from(finish(
         tool,
@@ -78,7 +79,9 @@ pub fn run_captured(
     input: &str,
     tool: impl FnOnce(&mut Console<'_>) -> Outcome,
 ) -> (u8, String, String) {
-    let (mut input, mut out, mut err) = (input.as_bytes(), Vec::new(), Vec::new());
+    let mut input = input.as_bytes();
+    let mut out = Vec::new();
+    let mut err = Vec::new();
     let code = finish(
         tool,
         &mut Console {

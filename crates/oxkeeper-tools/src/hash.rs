@@ -49,7 +49,9 @@ fn hash(
     query: Ask<'_>,
     console: &mut Console<'_>,
 ) -> Outcome {
-    let (mut at, mut log_dir, mut names) = (None, None, Vec::new());
+    let mut at = None;
+    let mut log_dir = None;
+    let mut names = Vec::new();
     let mut words = words.iter().map(String::as_str);
     while let Some(word) = words.next() {
         let mut value = || {
@@ -150,7 +152,8 @@ impl Source {
     ) -> Result<Source, Stopped> {
         let mut place = Place::find(name, log_dir, read_config)?;
         place.recover.tree.digest_enabled = true;
-        (place.recover.epochs, place.recover.in_service) = (false, true);
+        place.recover.epochs = false;
+        place.recover.in_service = true;
         let disk = Arc::new(OverlayDisk::new(Arc::new(RealDisk)));
         let last = recover(disk, &place.dirs, &place.recover)
             .map_err(|error| cannot(error.to_string()))?

@@ -46,7 +46,8 @@ fn summary(words: &[String], console: &mut Console<'_>) -> Outcome {
     } in sums(node)
     {
         if depth_max == 0 || i64::from(depth_max) >= depth as i64 {
-            let (dashes, path) = ("--".repeat(depth), if depth == 0 { start } else { &path });
+            let dashes = "--".repeat(depth);
+            let path = if depth == 0 { start } else { &path };
             writeln!(
                 console.out,
                 "{dashes} {path}\n{dashes}   children: {nodes}\n{dashes}   data: {bytes}"
@@ -87,7 +88,8 @@ fn sums(start: Node<'_>) -> Vec<Sum> {
             Step::Leave(..) => {
                 let (index, nodes, bytes) = open.pop().expect("it was entered");
                 if let Some(index) = index {
-                    (sums[index].nodes, sums[index].bytes) = (nodes, bytes);
+                    sums[index].nodes = nodes;
+                    sums[index].bytes = bytes;
                 }
                 if let Some((_, parent_nodes, parent_bytes)) = open.last_mut() {
                     *parent_nodes += nodes + 1;

@@ -58,7 +58,8 @@ impl Writer {
     }
 
     fn create(&mut self, path: String, data: &Bytes, parent_cversion: i32) -> TxnEntry {
-        let (data, acl) = (Some(data.clone()), open_acl());
+        let data = Some(data.clone());
+        let acl = open_acl();
         self.entry(Txn::Create {
             op: OpCode::Create,
             path,
@@ -128,8 +129,9 @@ fn fill(tree: &mut Tree, writer: &mut Writer, nodes: usize) {
         let entry = writer.create(format!("/zkload/d{n}"), &empty, n as i32 + 1);
         writer.apply(tree, &entry);
     }
-    let (data, mut taken, mut slowest) =
-        (Bytes::from(vec![b'x'; 100]), Duration::ZERO, Duration::ZERO);
+    let data = Bytes::from(vec![b'x'; 100]);
+    let mut taken = Duration::ZERO;
+    let mut slowest = Duration::ZERO;
     for n in 0..nodes {
         let entry = writer.create(path(n), &data, (n / DIRECTORIES) as i32 + 1);
         let start = Instant::now();
@@ -212,7 +214,8 @@ fn image(tree: &mut Tree, writer: &mut Writer, nodes: usize) {
     report("image", nodes, start.elapsed());
     tree.thaw(id);
     for _ in 0..3 {
-        let (start, cpu) = (Instant::now(), cpu_seconds());
+        let start = Instant::now();
+        let cpu = cpu_seconds();
         let mut loader = ImageLoader::new(TreeOptions::default());
         for piece in bytes.chunks(1 << 18) {
             loader.feed(piece).expect("our own image");

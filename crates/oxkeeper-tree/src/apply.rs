@@ -71,10 +71,8 @@ impl Tree {
     ) -> Applied {
         assert!(!self.is_outline, "a transaction was applied to an outline");
         self.garbage.pop();
-        let (zxid, mut applied) = (
-            entry.header.zxid,
-            Applied::new(entry.header.zxid, entry.txn.op()),
-        );
+        let zxid = entry.header.zxid;
+        let mut applied = Applied::new(entry.header.zxid, entry.txn.op());
         let mut context = Context {
             header: &entry.header,
             hints: hints.iter(),
@@ -181,7 +179,8 @@ impl Tree {
                 ttl_ms,
             } => {
                 let result = if (1..=TTL_MS_MAX).contains(ttl_ms) {
-                    let (data, owner) = (data.as_deref(), Owner::Ttl { ttl_ms: *ttl_ms }.raw());
+                    let data = data.as_deref();
+                    let owner = Owner::Ttl { ttl_ms: *ttl_ms }.raw();
                     let create = Create {
                         path,
                         data,
@@ -237,7 +236,8 @@ impl Tree {
         let hint = context.hints.next().copied();
         let (parent_path, name) = split(new.path).ok_or(ErrorCode::NodeExists)?;
         let parent = self.lookup(parent_path).ok_or(ErrorCode::NoNode)?;
-        let (zxid, time) = (context.header.zxid, context.header.time);
+        let zxid = context.header.zxid;
+        let time = context.header.time;
         let hash = self.index.hash(parent, name);
         let existing = self.index.find(&self.nodes, parent, name, hash);
         self.count_created_child(parent, parent_path, new.parent_cversion, zxid);

@@ -86,7 +86,9 @@ mod tests {
     }
 
     fn create(tree: &mut Tree, path: &str) {
-        let (op, path, acl) = (OpCode::Create2, path.into(), open_acl());
+        let op = OpCode::Create2;
+        let path = path.into();
+        let acl = open_acl();
         apply(
             tree,
             Txn::Create {

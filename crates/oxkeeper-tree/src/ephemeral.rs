@@ -71,7 +71,8 @@ impl Tree {
             return;
         }
         let extension = self.extension_mut(id);
-        let (next, prev) = (extension.owner_next, extension.owner_prev);
+        let next = extension.owner_next;
+        let prev = extension.owner_prev;
         if next != NodeId::NONE {
             self.extension_mut(next).owner_prev = prev;
         }
@@ -153,7 +154,8 @@ impl Tree {
     /// Like [`Tree::ephemerals_of`], with the nodes.
     #[doc(hidden)]
     pub fn ephemeral_nodes(&self, session: SessionId) -> impl Iterator<Item = (String, Node<'_>)> {
-        let (mut parent, mut prefix) = (NodeId::NONE, String::new());
+        let mut parent = NodeId::NONE;
+        let mut prefix = String::new();
         self.ephemeral_ids(session).map(move |id| {
             if std::mem::replace(&mut parent, self.record(id).parent) != parent {
                 prefix.clear();

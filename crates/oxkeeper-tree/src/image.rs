@@ -254,7 +254,8 @@ impl Tree {
     /// A cursor at the image's first byte.
     pub fn image_cursor(&self, id: ImageId) -> ImageCursor {
         let written = SlotSet::new(self.image(id).slots);
-        let (parent, parent_path) = (NodeId::ROOT, String::new());
+        let parent = NodeId::ROOT;
+        let parent_path = String::new();
         ImageCursor {
             image: id,
             at: Position::Sessions(0),

@@ -227,7 +227,9 @@ mod tests {
     fn entries_stay_findable_while_neighbours_come_and_go() {
         // Few hash values, so that runs collide and wrap around; a simple generator for the
         // choices.
-        let (mut shard, mut twin, mut random) = (Shard::default(), BTreeMap::new(), 1u64);
+        let mut shard = Shard::default();
+        let mut twin = BTreeMap::new();
+        let mut random = 1u64;
         for n in 0..20_000u32 {
             random = random
                 .wrapping_mul(6_364_136_223_846_793_005)

@@ -210,7 +210,8 @@ impl ImageLoader {
             Phase::SessionCount => self.phase = Phase::Sessions(read_count(r, "sessions")?),
             Phase::Sessions(0) => self.phase = Phase::AclCount,
             Phase::Sessions(left) => {
-                let (session, timeout) = (SessionId(r.long()?), Millis(r.int()? as i64));
+                let session = SessionId(r.long()?);
+                let timeout = Millis(r.int()? as i64);
                 self.tree.sessions.open(session, timeout);
                 self.phase = Phase::Sessions(left - 1);
             }

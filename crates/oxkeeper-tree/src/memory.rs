@@ -72,7 +72,8 @@ pub(crate) fn acl_bytes(acl: &[Acl]) -> usize {
 
 impl Tree {
     pub fn memory(&self) -> Memory {
-        let (nodes, extensions) = (self.nodes.len(), self.extensions.len());
+        let nodes = self.nodes.len();
+        let extensions = self.extensions.len();
         let extension_bytes = Slab::<Extension>::SLOT_BYTES;
         let slots =
             nodes * SLOT_BYTES + extensions * extension_bytes + self.sessions.len() * SESSION_BYTES;
@@ -125,13 +126,17 @@ mod tests {
 
     #[test]
     fn data_acls_and_pre_images_count_until_they_are_gone() {
-        let (mut tree, path) = (Tree::new(TreeOptions::default()), "/a".to_owned());
-        let (empty, data) = (tree.memory(), Some(vec![0; 32 << 10].into()));
+        let mut tree = Tree::new(TreeOptions::default());
+        let path = "/a".to_owned();
+        let empty = tree.memory();
+        let data = Some(vec![0; 32 << 10].into());
         let acl = vec![Acl::new(
             Perms::READ,
             Id::new("digest", "x".repeat(100_000)),
         )];
-        let (op, ephemeral, parent_cversion) = (OpCode::Create, false, 1);
+        let op = OpCode::Create;
+        let ephemeral = false;
+        let parent_cversion = 1;
         assert!(!tree.shares_acl(&acl));
         let create = Txn::Create {
             op,

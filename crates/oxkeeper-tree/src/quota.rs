@@ -41,7 +41,8 @@ impl StatsTrack {
             .filter(|(at, pair)| *at == 0 || !pair.is_empty());
         for (_, pair) in pieces.take_while(|_| !pairs.is_empty()) {
             let mut parts = pair.trim_end_matches('=').split('=');
-            let (key, value) = (parts.next()?, parts.next()?);
+            let key = parts.next()?;
+            let value = parts.next()?;
             values.insert(
                 key.to_owned(),
                 if value.is_empty() {

@@ -74,7 +74,9 @@ pub struct Tree {
 
 impl std::fmt::Debug for Tree {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (nodes, sessions, digest) = (self.nodes.len(), self.sessions.len(), self.digest.value);
+        let nodes = self.nodes.len();
+        let sessions = self.sessions.len();
+        let digest = self.digest.value;
         write!(
             f,
             "Tree(at {}, {nodes} nodes, {sessions} sessions, digest {digest:x})",
@@ -440,19 +442,23 @@ impl Tree {
         if first == NodeId::NONE {
             extension.first_child = id;
             let node = self.record_mut(id);
-            (node.next, node.prev) = (id, id);
+            node.next = id;
+            node.prev = id;
             return;
         }
         let last = std::mem::replace(&mut self.record_mut(first).prev, id);
         self.record_mut(last).next = id;
         let node = self.record_mut(id);
-        (node.next, node.prev) = (first, last);
+        node.next = first;
+        node.prev = last;
         self.join_segment(id, num_children);
     }
 
     fn unlink_child(&mut self, id: NodeId) {
         let node = self.record(id);
-        let (parent, next, prev) = (node.parent, node.next, node.prev);
+        let parent = node.parent;
+        let next = node.next;
+        let prev = node.prev;
         let extension = self.extension_mut(parent);
         extension.num_children -= 1;
         if extension.first_child == id {

@@ -27,7 +27,8 @@ fn options() -> TreeOptions {
 }
 
 fn entries() -> Vec<TxnEntry> {
-    let (mut entries, mut rest) = (Vec::new(), &LOG[FILE_HEADER..]);
+    let mut entries = Vec::new();
+    let mut rest = &LOG[FILE_HEADER..];
     while !rest.is_empty() {
         let length = i32::from_be_bytes(rest[8..12].try_into().unwrap()) as usize;
         entries.push(TxnEntry::read(&Bytes::copy_from_slice(&rest[12..12 + length])).unwrap());
@@ -127,7 +128,8 @@ fn each_zookeeper_transaction_yields_its_digest() {
 fn our_image_of_the_loaded_state_has_the_same_records() {
     let mut tree = snapshot().0.tree;
     let id = tree.freeze();
-    let (mut cursor, mut bytes) = (tree.image_cursor(id), Vec::new());
+    let mut cursor = tree.image_cursor(id);
+    let mut bytes = Vec::new();
     while tree.image_next(&mut cursor, &mut bytes, 1) == ImageProgress::More {}
     let (again, taken) = ImageLoader::load(options(), &bytes).unwrap();
     assert_eq!(taken, bytes.len());
@@ -144,7 +146,8 @@ fn our_image_of_the_loaded_state_has_the_same_records() {
 #[test]
 fn replaying_the_log_over_its_own_snapshot_changes_nothing() {
     let (loaded, zxid, version, digest) = snapshot();
-    let (mut tree, before) = (loaded.tree, seen(&snapshot().0.tree));
+    let mut tree = loaded.tree;
+    let before = seen(&snapshot().0.tree);
     tree.await_snapshot_digest(zxid, version, digest, Zxid(1));
     assert!(tree.is_awaiting_snapshot_digest());
     for entry in &entries() {

@@ -48,11 +48,9 @@ mod tests {
     #[test]
     fn only_small_copies_share_a_chunk() {
         let mut arena = Arena::default();
-        let (first, large, second) = (
-            arena.copy(b"a"),
-            arena.copy(&[0; SHARED_BYTES_MAX + 1]),
-            arena.copy(b"b"),
-        );
+        let first = arena.copy(b"a");
+        let large = arena.copy(&[0; SHARED_BYTES_MAX + 1]);
+        let second = arena.copy(b"b");
         assert_eq!(first.as_ptr_range().end, second.as_ptr());
         assert!(large.is_unique());
     }

@@ -264,13 +264,11 @@ mod tests {
 
     #[test]
     fn restoring_the_same_state_gives_the_same_descendant() {
-        let (parent, state) = (
-            HistoryId::new(7),
-            Position {
-                zxid: Zxid(9),
-                digest: 5,
-            },
-        );
+        let parent = HistoryId::new(7);
+        let state = Position {
+            zxid: Zxid(9),
+            digest: 5,
+        };
         let child = HistoryId::restored(Some(parent), state);
         assert!(child.descends_from(parent) && !parent.descends_from(child));
         assert_eq!(child, HistoryId::restored(Some(parent), state));

@@ -246,7 +246,8 @@ impl Core {
             self.committed_txn
         );
         self.committed = self.committed.min(zxid);
-        (self.needs_snapshot, self.expected_snapshot) = (false, None);
+        self.needs_snapshot = false;
+        self.expected_snapshot = None;
         self.history.reset(zxid);
         self.disk.replace(self.generation, zxid);
         out.push(Output::Persist(Persist::InstallSnapshot { zxid }));

@@ -17,7 +17,8 @@ use crate::core::Core;
 
 /// What holds in every role.
 pub(crate) fn check(core: &Core) {
-    let (committed, last) = (core.committed, core.history.last_logged());
+    let committed = core.committed;
+    let last = core.history.last_logged();
     assert!(
         committed <= last.max(oxkeeper_types::Zxid::ZERO),
         "{committed} is committed, the log ends at {last}"

@@ -115,7 +115,8 @@ mod tests {
     #[test]
     fn adapters_elect_and_retire_a_lone_voter() {
         let options = ZabOptions::new(ServerId(1), members(&[1, 2], &[], Zxid::ZERO));
-        let (mut zab, mut out) = (Zab::new(options, durable(3), Millis(0)), Vec::new());
+        let mut zab = Zab::new(options, durable(3), Millis(0));
+        let mut out = Vec::new();
         zab.enable_oracle();
         zab.start(Millis(0), &mut out);
         assert!(zab.needs_oracle() && !zab.is_wounded());
@@ -135,7 +136,8 @@ mod tests {
             leader: ServerId(2),
             serving: false,
         };
-        let (looking, preparing) = (RoleChange::Looking, RoleChange::Preparing { epoch: None });
+        let looking = RoleChange::Looking;
+        let preparing = RoleChange::Preparing { epoch: None };
         assert_eq!(
             roles.collect::<Vec<_>>(),
             [looking, preparing, looking, looking, following, looking]

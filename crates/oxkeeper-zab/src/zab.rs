@@ -229,7 +229,8 @@ impl Zab {
         let versions = self.core.member_versions();
         if versions != self.members_reported {
             self.members_reported = versions;
-            let (active, proposed) = (self.ensemble().clone(), self.proposed_ensemble().cloned());
+            let active = self.ensemble().clone();
+            let proposed = self.proposed_ensemble().cloned();
             out.push(Output::Members(Box::new(Members { active, proposed })));
         }
     }
@@ -443,7 +444,8 @@ impl Zab {
         if !can_be || !self.is_ready_to_look() {
             return self.begin_election(now, out);
         }
-        let (last, epoch) = (self.core.history.last_logged(), self.core.epochs.current());
+        let last = self.core.history.last_logged();
+        let epoch = self.core.epochs.current();
         let elected = self.core.election.appoint(leader, last, epoch);
         self.on_elected(now, Some(elected), out);
     }
@@ -515,8 +517,8 @@ impl Zab {
             self.core.election.exclude(excluded);
             match self.core.participation {
                 Participation::Candidate if !self.core.health.is_degraded() && !abstains => {
-                    let (last, epoch) =
-                        (self.core.history.last_logged(), self.core.epochs.current());
+                    let last = self.core.history.last_logged();
+                    let epoch = self.core.epochs.current();
                     self.core.election.look(now, last, epoch, out);
                 }
                 Participation::Supporter => self.core.election.look_as_supporter(now, out),

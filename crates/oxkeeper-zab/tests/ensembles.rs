@@ -51,7 +51,8 @@ fn fail_for_a_while(world: &mut World, mut also: impl FnMut(&mut World, usize)) 
 
 fn fault(world: &mut World) {
     let n = world.nodes.len() as u64;
-    let (a, b) = (world.rng.below(n) as usize, world.rng.below(n) as usize);
+    let a = world.rng.below(n) as usize;
+    let b = world.rng.below(n) as usize;
     match world.rng.below(9) {
         0 => world.crash(a),
         1 | 2 => (0..n as usize).for_each(|at| world.start(at)),
@@ -123,7 +124,9 @@ fn nothing_committed_is_lost_under_random_faults() {
         return;
     }
     let seeds: u64 = std::env::var("ZAB_SEEDS").map_or(1000, |n| n.parse().expect("a number"));
-    let (mut committed, mut epochs, mut confirmed) = (0, 0, 0);
+    let mut committed = 0;
+    let mut epochs = 0;
+    let mut confirmed = 0;
     let mut ways = BTreeMap::new();
     for seed in 0..seeds {
         let result = std::panic::catch_unwind(|| run(seed));

@@ -99,10 +99,8 @@ impl ChangesArguments {
             let result = serde_json::json!({ "notes": export.notes, "partial": export.is_partial });
             return Ok(oxkeeper_cli::print_changes(&result, false));
         }
-        let (mut found, mut clients) = (
-            changes::changes(&files, &request, &FullAccess)?,
-            Clients::default(),
-        );
+        let mut found = changes::changes(&files, &request, &FullAccess)?;
+        let mut clients = Clients::default();
         drop(files);
         let records = RecordFile::clients(Arc::new(RealDisk), &dirs);
         match records.read_clients(&found.sessions()) {
@@ -137,10 +135,8 @@ fn open_with_progress(dirs: Dirs) -> Result<Files, String> {
         ProgressStyle::with_template("Reading the logs [{wide_bar}] {msg} transactions {elapsed}");
     let bar =
         ProgressBar::new(0).with_style(style.expect("the template is valid").progress_chars("=> "));
-    let (bar, progress) = (
-        bar.with_finish(ProgressFinish::AndClear),
-        Arc::<Progress>::default(),
-    );
+    let bar = bar.with_finish(ProgressFinish::AndClear);
+    let progress = Arc::<Progress>::default();
     let shown = progress.clone();
     let update = move || {
         bar.set_length(shown.total_bytes.load(Relaxed));

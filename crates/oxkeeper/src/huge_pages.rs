@@ -86,12 +86,12 @@ impl Heap {
         collapse(&(0..0)).ok()?;
         let huge: usize = read_to_string(HUGE_SIZE).ok()?.trim().parse().ok()?;
         let page = rustix::param::page_size();
-        let (statm, pagemap) = (
-            File::open("/proc/self/statm").ok()?,
-            File::open("/proc/self/pagemap").ok()?,
-        );
+        let statm = File::open("/proc/self/statm").ok()?;
+        let pagemap = File::open("/proc/self/pagemap").ok()?;
         let entries = vec![0; huge / page * ENTRY];
-        let (resident, resident_max, done) = (0, u64::MAX, BTreeSet::new());
+        let resident = 0;
+        let resident_max = u64::MAX;
+        let done = BTreeSet::new();
         (huge > page).then_some(Heap {
             statm,
             pagemap,
@@ -140,7 +140,8 @@ impl Heap {
     /// Collapses every range that is mostly resident, and returns their number.
     fn pass(&mut self) -> io::Result<usize> {
         let before = self.done.len();
-        let (huge, pages) = (self.huge, self.huge / self.page);
+        let huge = self.huge;
+        let pages = self.huge / self.page;
         let mut run = 0..0;
         for mapping in anonymous(&read_to_string("/proc/self/maps")?) {
             let whole = mapping.start.next_multiple_of(huge)..mapping.end / huge * huge;
@@ -196,7 +197,9 @@ fn anonymous(maps: &str) -> Vec<Range<usize>> {
     let range = |line: &str| {
         let mut words = line.split_ascii_whitespace();
         let (start, end) = words.next()?.split_once('-')?;
-        let (access, inode, name) = (words.next()?, words.nth(2)?, words.next().unwrap_or(""));
+        let access = words.next()?;
+        let inode = words.nth(2)?;
+        let name = words.next().unwrap_or("");
         let heap = access == "rw-p"
             && inode == "0"
             && (name.is_empty() || name == "[heap]" || name.starts_with("[anon"));

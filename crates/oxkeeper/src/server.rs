@@ -169,7 +169,8 @@ fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> Ex
     if let Some(Err(error)) = members_file.map(|file| file.check_writable()) {
         return failed(&error.to_string(), EXIT_CONFIG);
     }
-    let (files, audit) = (settings.files.clone(), settings.audit.clone());
+    let files = settings.files.clone();
+    let audit = settings.audit.clone();
     if !crate::full_disk::wait_for_space(&files, &|| stopping.load(Ordering::Relaxed)) {
         return ExitCode::SUCCESS;
     }

@@ -139,7 +139,8 @@ fn good_work(client: &Client, stop: &AtomicBool) -> u64 {
 /// Runs concurrent waves and slow readers, and checks that each bad connection is closed and
 /// logged.
 fn siege(server: &Single, client: &Client, waves: usize) {
-    let (before, port) = (reasons(server), server.port);
+    let before = reasons(server);
+    let port = server.port;
     let stop = AtomicBool::new(false);
     let rounds = std::thread::scope(|scope| {
         let good = scope.spawn(|| good_work(client, &stop));
@@ -267,7 +268,8 @@ fn a_wrong_password_leaves_the_owner_of_the_session_alone() {
     let owner = server.client();
     owner.create("/e", b"", CreateMode::Ephemeral).unwrap();
     let address = format!("127.0.0.1:{}", server.port);
-    let (session, mut password) = (owner.session(), owner.password());
+    let session = owner.session();
+    let mut password = owner.password();
     password[0] ^= 1;
     let sessions = [
         (session, password),

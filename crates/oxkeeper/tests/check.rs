@@ -83,7 +83,8 @@ fn stores(prefix: &str, keys: &str, trust: &str) -> String {
 #[test]
 fn reads_new_live_and_corrupt_data_without_changing_it() {
     let scratch = Scratch::new("check-data");
-    let (config, data) = (scratch.config(""), scratch.0.join("data"));
+    let config = scratch.config("");
+    let data = scratch.0.join("data");
     check(&config)
         .expect("warn data", "no transactions")
         .expect("ok disk", "MiB free");
@@ -151,7 +152,8 @@ fn names_ignored_settings_and_flags_but_no_values() {
 #[cfg(target_os = "linux")]
 fn reports_properties_that_only_the_running_server_has() {
     let scratch = Scratch::new("check-running");
-    let (config, flag) = (scratch.config(""), "-Djute.maxbuffer=2000000");
+    let config = scratch.config("");
+    let flag = "-Djute.maxbuffer=2000000";
     let running = Single::of(server(&[flag, config.to_str().unwrap()]));
     fs::write(
         scratch.0.join("data/zookeeper_server.pid"),
@@ -331,10 +333,8 @@ fn an_ensemble_of_three_can_spare_one_server_but_not_two() {
     let (leader, followers) = trio.wait_for_leader(3);
     check(&trio.config(followers[0])).expect("ok ensemble", "form a quorum");
     check(&trio.config(leader)).expect("warn ensemble", "restart it last");
-    let (config, wrong) = (
-        fs::read_to_string(trio.config(followers[0])).unwrap(),
-        trio.dir().join("wrong.cfg"),
-    );
+    let config = fs::read_to_string(trio.config(followers[0])).unwrap();
+    let wrong = trio.dir().join("wrong.cfg");
     for id in [leader, followers[0]] {
         let swapped = format!(
             "127.0.0.1:{}:{}",
@@ -404,7 +404,8 @@ fn reports_the_oracle_of_two_voters() {
     });
     (1..=2).for_each(|id| pair.start_again(id));
     pair.wait_for_leader(2);
-    let (config, oracle) = (pair.config(1), pair.dir().join("oracle1"));
+    let config = pair.config(1);
+    let oracle = pair.dir().join("oracle1");
     check(&config).expect("warn ensemble", "this server cannot serve alone");
     for (content, status, text) in [
         (

@@ -87,14 +87,16 @@ fn a_running_server_purges_periodically() {
     let server = Single::start(&config);
     let client = server.client();
     let removed = |kind: &str| {
-        let (said, name) = (server.said(), format!("/version-2/{kind}."));
+        let said = server.said();
+        let name = format!("/version-2/{kind}.");
         said.iter()
             .filter(|line| line.contains(" removed ") && line.contains(&name))
             .count()
     };
     client.create("/a", b"", CreateMode::Persistent).unwrap();
     for round in 1..=3 {
-        let (snapshots, logs) = (removed("snapshot"), removed("log"));
+        let snapshots = removed("snapshot");
+        let logs = removed("log");
         eventually(
             &format!("purge {round} takes snapshots and logs away"),
             || {
@@ -107,7 +109,8 @@ fn a_running_server_purges_periodically() {
     // The log that covers the oldest snapshot is kept, and every later one.
     let number = |name: &str| i64::from_str_radix(name.rsplit_once('.').unwrap().1, 16).unwrap();
     eventually("what is to be kept is left", || {
-        let (snapshots, logs) = (files(&data, "snapshot."), files(&data, "log."));
+        let snapshots = files(&data, "snapshot.");
+        let logs = files(&data, "log.");
         snapshots.len() == 3
             && logs
                 .first()
@@ -207,7 +210,8 @@ fn an_observer_with_sync_enabled_false_keeps_no_log_and_writes_no_snapshots() {
     trio.start_again(3);
     observes(&trio);
     everywhere(&trio, "/c", 5);
-    let (voter, observer) = (trio.client(leader), trio.client(3));
+    let voter = trio.client(leader);
+    let observer = trio.client(3);
     observer.sync("/").unwrap();
     voter.sync("/").unwrap();
     assert_eq!(tree(&observer), tree(&voter));

@@ -28,8 +28,11 @@ fn an_unresponsive_peer_that_reports_a_status_is_probed_with_a_status_request() 
     eventually("it responds", || trio.ask(1, "ruok") == "imok");
 
     // It abstains, so the server keeps looking and has no other reason to request a status.
-    let (leader, state, peer_epoch) = (ServerId(SCRIPTED as i64), PeerState::Looking, Epoch(0));
-    let (mut vote, mut bytes) = (Vec::new(), Vec::new());
+    let leader = ServerId(SCRIPTED as i64);
+    let state = PeerState::Looking;
+    let peer_epoch = Epoch(0);
+    let mut vote = Vec::new();
+    let mut bytes = Vec::new();
     Notification {
         state,
         leader,
@@ -60,7 +63,8 @@ fn an_unresponsive_peer_that_reports_a_status_is_probed_with_a_status_request() 
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     socket.write_all(&bytes).unwrap();
 
-    let (started, mut requests) = (Instant::now(), 0);
+    let started = Instant::now();
+    let mut requests = 0;
     while let Some(body) = read_body(&mut socket) {
         assert!(started.elapsed() < TIMEOUT, "the connection stays open");
         match status::read_frame(&body) {

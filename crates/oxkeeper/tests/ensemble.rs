@@ -137,11 +137,12 @@ fn without_a_quorum_no_client_is_served_and_commands_report_it() {
 fn commands_and_the_log_report_roles_and_synced_followers() {
     let mut ensemble = Trio::start("commands");
     let (leader, followers) = ensemble.wait_for_leader(3);
-    let (follower, has) = (followers[0], |id, word: &str, line: &str| {
+    let follower = followers[0];
+    let has = |id, word: &str, line: &str| {
         eventually(&format!("{line:?} in {word} of {id}"), || {
             ensemble.ask(id, word).lines().any(|l| l == line)
         })
-    });
+    };
     // Before the first transaction, the leader reports the start of its epoch and its followers
     // report zero.
     let zxid = |id| {

@@ -212,7 +212,8 @@ fn a_server_listens_at_all_its_addresses_and_is_found_at_each() {
         let text = with_addresses(&text, |ports| {
             format!("127.0.0.1:{ports}|127.0.0.2:{ports}")
         });
-        let (first, second) = (trio.member(3), trio.member(3).replace("0.0.1", "0.0.2"));
+        let first = trio.member(3);
+        let second = trio.member(3).replace("0.0.1", "0.0.2");
         let known = if id == 1 {
             first.clone()
         } else {
@@ -427,7 +428,8 @@ fn a_read_only_server_rejoins_and_catches_up() {
     });
     (1..=3).for_each(|id| trio.start_again(id));
     let (leader, followers) = trio.wait_for_leader(3);
-    let (alone, other) = (followers[0], followers[1]);
+    let alone = followers[0];
+    let other = followers[1];
     let client = trio.client(alone);
     client.create("/a", b"old", CreateMode::Persistent).unwrap();
     client.close().unwrap();
@@ -520,10 +522,8 @@ fn successive_leaders_reap_empty_containers_and_ttl_nodes() {
             .create("/used/child", b"", CreateMode::Persistent)
             .unwrap();
         client.delete("/used/child", -1).unwrap();
-        let (open, mode) = (
-            oxkeeper_types::acl::open_acl(),
-            CreateMode::PersistentWithTtl,
-        );
+        let open = oxkeeper_types::acl::open_acl();
+        let mode = CreateMode::PersistentWithTtl;
         client
             .create_ttl("/short", Some(b""), &open, mode, 300)
             .unwrap();

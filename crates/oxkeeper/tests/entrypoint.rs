@@ -124,7 +124,8 @@ fn files_are_written_for_any_command_and_only_if_they_are_missing() {
 #[test]
 fn hooks_set_variables_and_run_before_the_configuration_is_written() {
     let scratch = Scratch::new("entrypoint-hooks");
-    let (root, hooks) = (&scratch.0, scratch.0.join("docker-entrypoint.d"));
+    let root = &scratch.0;
+    let hooks = scratch.0.join("docker-entrypoint.d");
     std::fs::create_dir_all(&hooks).unwrap();
     std::fs::write(hooks.join("10-id.envsh"), "export ZOO_MY_ID=$((40 + 2))\n").unwrap();
     let program = hooks.join("20-see.sh");
@@ -177,7 +178,8 @@ fn a_server_starts_from_a_configuration_in_the_spare_directory_and_is_healthy() 
         &["zkServer.sh", "start-foreground"],
     );
     // As `docker exec` would see it: the variables of the image, and none of the entry point's.
-    let (conf, memory) = (root.join("conf"), root.join("memory"));
+    let conf = root.join("conf");
+    let memory = root.join("memory");
     let variables = [
         ("ZOOCFGDIR", conf.to_str().unwrap()),
         ("OXKEEPER_SPARE_CONF_DIR", memory.to_str().unwrap()),
@@ -316,7 +318,8 @@ fn bitnami_variables_secure_an_ensemble() {
     eventually("the ACLs are set", || {
         read(root, "log").contains("restricted /zookeeper/quota")
     });
-    let (conf, address) = (root.join(conf), format!("127.0.0.1:{}", ports[0]));
+    let conf = root.join(conf);
+    let address = format!("127.0.0.1:{}", ports[0]);
     let get_acl = |option| {
         let words = ["-server", &address, option, "getAcl", "/"];
         text(

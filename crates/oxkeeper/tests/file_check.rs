@@ -113,8 +113,10 @@ fn verify_predicts_the_result_of_a_start() {
     let scratch = Scratch::new("verdicts");
     let config = killed_server(&scratch);
     let dir = scratch.0.join("data/version-2");
-    let (logs, snapshots) = (file_names(&dir, "log."), file_names(&dir, "snapshot."));
-    let (first_log, last_log) = (dir.join(&logs[0]), dir.join(logs.last().unwrap()));
+    let logs = file_names(&dir, "log.");
+    let snapshots = file_names(&dir, "snapshot.");
+    let first_log = dir.join(&logs[0]);
+    let last_log = dir.join(logs.last().unwrap());
     let last_snapshot = dir.join(snapshots.last().unwrap());
     let last_end = end(&last_log);
     let good = contents(&dir);
@@ -266,7 +268,8 @@ fn the_hash_is_the_same_from_a_server_and_from_its_files() {
                 .unwrap(),
         )
     });
-    let (address, data) = (format!("127.0.0.1:{}", server.port), scratch.0.join("data"));
+    let address = format!("127.0.0.1:{}", server.port);
+    let data = scratch.0.join("data");
     let data = data.to_str().unwrap();
     // A running server has the same hash as its files, at the latest zxid for which it has one.
     let mut both = oxkeeper(&["hash", &address, data]);
@@ -322,7 +325,8 @@ fn the_hash_is_the_same_from_a_server_and_from_its_files() {
 #[test]
 #[ignore = "needs Java: the part `tools` of the tests runs it"]
 fn zookeeper_reports_the_hash_of_its_files() {
-    let (scratch, port) = (Scratch::new("hash-reference"), free_ports(1)[0]);
+    let scratch = Scratch::new("hash-reference");
+    let port = free_ports(1)[0];
     let lines = format!(
         "clientPort={port}\n4lw.commands.whitelist=*\nadmin.enableServer=false\nsnapCount=100"
     );

@@ -113,7 +113,8 @@ fn the_tools_match_zookeepers() {
         write_own_files(&scratch);
     }
     let recorded = std::fs::read_to_string(RECORDED).unwrap_or_default();
-    let (mut written, mut wrong) = (String::new(), String::new());
+    let mut written = String::new();
+    let mut wrong = String::new();
     for (number, case) in CASES.iter().enumerate() {
         let expected = java.as_ref().map(|classes| {
             play(
@@ -165,7 +166,8 @@ fn the_tools_match_zookeepers() {
 fn play(dir: &Path, case: &str, java: Option<&str>, traced: Option<bool>) -> String {
     std::fs::create_dir_all(dir).unwrap();
     let (line, input) = case.split_once(" < ").unwrap_or((case, ""));
-    let (mut words, mut given) = (Vec::new(), Vec::new());
+    let mut words = Vec::new();
+    let mut given = Vec::new();
     for (at, part) in line.split(['{', '}']).enumerate() {
         if at % 2 == 0 {
             words.extend(part.split_whitespace().map(str::to_owned));
@@ -331,7 +333,8 @@ fn write_own_files(scratch: &Scratch) {
     let server = Single::start(
         &scratch.config("snapCount=200\nsnapshot.compression.method=gz\nextendedTypesEnabled=true"),
     );
-    let (client, staying) = (server.client(), server.client());
+    let client = server.client();
+    let staying = server.client();
     let make = |client: &Client, path: &str, mode| client.create(path, "data", mode).unwrap();
     make(&client, "/a", CreateMode::Persistent);
     make(&client, "/a/gone-", CreateMode::EphemeralSequential);

@@ -154,7 +154,8 @@ fn trio(lines: &str) -> (Trio, [usize; 3]) {
 #[ignore = "needs a mount namespace"]
 fn a_full_server_refuses_growth_serves_the_rest_and_resumes_after_cleanup() {
     with_own_mounts(|| {
-        let (scratch, port) = (Scratch::new("full"), free_ports(1)[0]);
+        let scratch = Scratch::new("full");
+        let port = free_ports(1)[0];
         let data = mount(scratch.0.join("data"));
         let server = Single::start(&scratch.config(&format!(
             "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n\
@@ -272,10 +273,8 @@ fn stopped_on_a_full_disk(
     scratch: &Scratch,
     lines: &str,
 ) -> (PathBuf, PathBuf, impl Fn(&Single) + use<>) {
-    let (data, config) = (
-        mount(scratch.0.join("data")),
-        scratch.config(&format!("extendedTypesEnabled=true\n{lines}")),
-    );
+    let data = mount(scratch.0.join("data"));
+    let config = scratch.config(&format!("extendedTypesEnabled=true\n{lines}"));
     let server = Single::start(&config);
     let client = server.client();
     create(&client, &["/node"]);
@@ -397,10 +396,8 @@ fn cleanup_completes_an_interrupted_run() {
         let scratch = Scratch::new("interrupted");
         let (data, config, check) = stopped_on_a_full_disk(&scratch, "");
         assert!(cleanup(&[&data]).0);
-        let (link, staged) = (
-            files(&data, "snapshot.").remove(0),
-            scratch.0.join("oxkeeper-cleanup-1"),
-        );
+        let link = files(&data, "snapshot.").remove(0);
+        let staged = scratch.0.join("oxkeeper-cleanup-1");
         fs::create_dir(&staged).unwrap();
         fs::copy(&link, staged.join("snapshot")).unwrap();
         fs::remove_file(&link).unwrap();
@@ -554,10 +551,8 @@ fn little_data_needs_little_of_a_large_shared_volume() {
     with_own_mounts(|| {
         let scratch = Scratch::new("shared");
         let data = mount_with(scratch.0.join("data"), "size=512m");
-        let (filler, config) = (
-            File::create(data.join("filler")).unwrap(),
-            scratch.config("snapCount=2"),
-        );
+        let filler = File::create(data.join("filler")).unwrap();
+        let config = scratch.config("snapCount=2");
         let server = Single::start(&config);
         let client = server.client();
         create(&client, &["/node"]);

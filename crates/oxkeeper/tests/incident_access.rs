@@ -49,7 +49,8 @@ fn a_stranger_sees_only_the_listed_fields_and_no_secret() {
         "access",
         &format!("audit.enable=true\nlog.dir={}", logs.0.display()),
     );
-    let (app, stranger) = (authenticated(&server, "hush-token"), server.client());
+    let app = authenticated(&server, "hush-token");
+    let stranger = server.client();
     for path in ["/vault", "/gone", "/reborn", "/open"] {
         create(&app, path, "");
     }
@@ -70,7 +71,8 @@ fn a_stranger_sees_only_the_listed_fields_and_no_secret() {
     }
     create(&stranger, "/reborn", "");
 
-    let (id, mut fields) = (format!("id={}", app.session()), BTreeSet::new());
+    let id = format!("id={}", app.session());
+    let mut fields = BTreeSet::new();
     for (name, parameters) in [
         ("top_clients", "by=identity"),
         ("top_clients", ""),
@@ -173,10 +175,8 @@ fn restoring_protected_nodes_never_logs_the_operators_hash() {
             "access-recover",
             &format!("DigestAuthenticationProvider.digestAlg={algorithm}"),
         );
-        let (app, admin) = (
-            authenticated(&server, "app:secret"),
-            authenticated(&server, "operator:secret"),
-        );
+        let app = authenticated(&server, "app:secret");
+        let admin = authenticated(&server, "operator:secret");
         for path in ["/a", "/a/b", "/a/b/c"] {
             create(&app, path, "");
             app.set_acl(

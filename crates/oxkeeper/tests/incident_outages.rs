@@ -57,10 +57,8 @@ fn events_and_status_explain_a_lost_quorum_across_a_restart() {
             trio.start_again(leader);
             eventually("it listens", || trio.ask(leader, "ruok") == "imok");
         }
-        let (events, status) = (
-            as_admin(&trio, "events --since -1h"),
-            as_admin(&trio, "status"),
-        );
+        let events = as_admin(&trio, "events --since -1h");
+        let status = as_admin(&trio, "status");
         assert_eq!(
             (events.code, status.code),
             (3, 1),

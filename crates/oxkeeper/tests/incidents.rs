@@ -82,7 +82,8 @@ fn the_commands_of_the_manual_answer_the_five_questions() {
     });
     (1..=3).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(3);
-    let (mut page, ann) = (Page::new(), trio.client(1));
+    let mut page = Page::new();
+    let ann = trio.client(1);
     ann.auth("digest", b"ann:secret").unwrap();
     find_the_load(&trio, &mut page, &ann);
     stop_a_client(&trio, &mut page);
@@ -119,7 +120,8 @@ fn find_the_load(trio: &Trio, page: &mut Page, ann: &Client) {
 }
 
 fn end_the_lock(trio: &Trio, page: &mut Page) {
-    let (holder, waiter) = (trio.client(2), trio.client(3));
+    let holder = trio.client(2);
+    let waiter = trio.client(3);
     create(&holder, "/locks", "");
     create(&holder, "/locks/billing", "");
     // The names sort in the opposite order to the queue.
@@ -413,10 +415,8 @@ fn the_commands_can_be_disabled() {
 #[test]
 fn access_follows_the_acl_of_the_root_and_of_the_time() {
     let (scratch, server) = single("incident-access", "");
-    let (ann, own) = (
-        server.client(),
-        vec![Acl::new(Perms::ALL, Id::new("auth", ""))],
-    );
+    let ann = server.client();
+    let own = vec![Acl::new(Perms::ALL, Id::new("auth", ""))];
     ann.auth("digest", b"ann:secret").unwrap();
     for path in ["/vault", "/held"] {
         create(&ann, path, "");

@@ -252,10 +252,8 @@ fn parts_of_a_multi_see_earlier_parts_and_fail_together() {
         ],
     ));
     let created = |code, path| part(code, 0, &sized(path));
-    let (first, last) = (
-        [part(501, 0, &[]), created(502, "/a"), created(502, "/a")],
-        [part(2, 0, &[]), part(504, 0, &[])],
-    );
+    let first = [part(501, 0, &[]), created(502, "/a"), created(502, "/a")];
+    let last = [part(2, 0, &[]), part(504, 0, &[])];
     assert_eq!(
         results,
         parts(
@@ -344,7 +342,8 @@ fn a_sliced_list_shows_one_state_and_precedes_its_watch_event() {
         MULTI,
         (0..CHILDREN).map(|n| create(&format!("/d/n{n:04}"), b"data", n as i32 % 2)),
     ));
-    let (base, mut writer) = (client.stat("/d").pzxid, Wire::plain(server.port));
+    let base = client.stat("/d").pzxid;
+    let mut writer = Wire::plain(server.port);
     for round in 0..3 {
         client.send([op(506, "/d", &[1, PERSISTENT, 1, 1])]);
         (0..5).for_each(|n| drop(writer.ok(create(&format!("/d/m{round}{n:03}"), b"data", 0))));
@@ -361,7 +360,8 @@ fn a_sliced_list_shows_one_state_and_precedes_its_watch_event() {
         assert_eq!(client.receive().xid, -1);
     }
     let list = op(506, "/d", &[0, EPHEMERAL, 0, 1]);
-    let (alone, node) = (client.ok(list.clone()), client.ok(get("/d")));
+    let alone = client.ok(list.clone());
+    let node = client.ok(get("/d"));
     assert_eq!(
         client.ok(multi(MULTI_READ, [list, get("/d")])),
         parts([part(506, 0, &alone), part(4, 0, &node)])

@@ -10,7 +10,8 @@ async fn linearizable_reads_are_current_and_fail_without_a_quorum() {
     });
     (1..=3).for_each(|id| trio.start_again(id));
     let (leader, followers) = trio.wait_for_leader(3);
-    let (writer, port) = (trio.client(leader), trio.port(followers[0]));
+    let writer = trio.client(leader);
+    let port = trio.port(followers[0]);
     let host = format!("127.0.0.1:{port}");
     writer.create("/a", b"", CreateMode::Persistent).unwrap();
     let reader = Client::connect(&host).await.unwrap();

@@ -39,10 +39,8 @@ fn secured(name: &str) -> (Scratch, PathBuf, Single) {
 #[tokio::test(flavor = "multi_thread")]
 async fn both_clients_log_in_again_after_a_restart() {
     let (_scratch, config, server) = secured("login-clients");
-    let (address, login) = (
-        format!("127.0.0.1:{}", server.port),
-        Login::digest("ann", "hunter2"),
-    );
+    let address = format!("127.0.0.1:{}", server.port);
+    let login = Login::digest("ann", "hunter2");
     let writer =
         blocking::Client::connect_with_login(&address, Options::default(), login.clone()).unwrap();
     writer

@@ -76,10 +76,8 @@ impl Ensemble {
     }
 
     pub fn metric(&self, id: usize, name: &str) -> Option<f64> {
-        let (mut socket, mut text) = (
-            TcpStream::connect(("127.0.0.1", self.metrics_ports[id - 1])).ok()?,
-            String::new(),
-        );
+        let mut socket = TcpStream::connect(("127.0.0.1", self.metrics_ports[id - 1])).ok()?;
+        let mut text = String::new();
         socket
             .write_all(b"GET /metrics HTTP/1.0\r\n\r\n")
             .and_then(|()| socket.read_to_string(&mut text))

@@ -52,7 +52,8 @@ fn assert_relayed(trio: &Trio) {
 fn admits_anonymous(port: u16) -> bool {
     let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
-    let (mut hello, mut kind) = (Vec::new(), [0; 4]);
+    let mut hello = Vec::new();
+    let mut kind = [0; 4];
     Packet::ObserverInfo {
         accepted_epoch: Epoch(0),
         info: info(9),
@@ -99,7 +100,8 @@ fn an_occupied_port_is_retried_and_the_observer_uses_the_leader_meanwhile() {
 
 #[test]
 fn quorum_sasl_covers_the_observer_port() {
-    let (port, scratch) = (free_ports(1)[0], Scratch::new("observer-jaas"));
+    let port = free_ports(1)[0];
+    let scratch = Scratch::new("observer-jaas");
     let jaas = scratch.0.join("jaas.conf");
     std::fs::write(&jaas, JAAS).unwrap();
     let trio = start(
@@ -116,10 +118,8 @@ fn quorum_sasl_covers_the_observer_port() {
 
 #[test]
 fn quorum_tls_covers_the_observer_port() {
-    let (port, stores) = (
-        free_ports(1)[0],
-        concat!(env!("CARGO_MANIFEST_DIR"), "/../oxkeeper-tls/tests/stores"),
-    );
+    let port = free_ports(1)[0];
+    let stores = concat!(env!("CARGO_MANIFEST_DIR"), "/../oxkeeper-tls/tests/stores");
     let lines = format!(
         "sslQuorum=true\n\
          ssl.quorum.keyStore.location={stores}/member.pem\n\

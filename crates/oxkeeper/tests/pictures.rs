@@ -93,7 +93,8 @@ fn three_servers_at_work() {
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         for id in 1..=3 {
-            let (client, is_over) = (trio.client(id), &is_over);
+            let client = trio.client(id);
+            let is_over = &is_over;
             scope.spawn(move || {
                 while !is_over.load(Relaxed) {
                     client.set("/app/config", "new", -1).unwrap();

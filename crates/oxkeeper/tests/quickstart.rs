@@ -58,7 +58,8 @@ fn output(child: &mut Child) -> impl Iterator<Item = String> + use<> {
 
 #[test]
 fn starts_three_servers_prints_next_steps_and_keeps_the_data() {
-    let (scratch, base) = (Scratch::new("quickstart"), base(3));
+    let scratch = Scratch::new("quickstart");
+    let base = base(3);
     let connect = format!(
         "127.0.0.1:{base},127.0.0.1:{},127.0.0.1:{}",
         base + 1,
@@ -135,7 +136,8 @@ fn victim_of(parent: &Child) -> String {
 
 #[test]
 fn one_server_runs_on_its_own() {
-    let (scratch, base) = (Scratch::new("quickstart-one"), base(1));
+    let scratch = Scratch::new("quickstart-one");
+    let base = base(1);
     let mut child = quickstart(&scratch.0, 1, base);
     let mut lines = output(&mut child);
     let welcome = read_until(&mut lines, "Ctrl-C").join("\n");
@@ -147,7 +149,8 @@ fn one_server_runs_on_its_own() {
 
 #[test]
 fn a_port_in_use_is_named_and_nothing_is_left_behind() {
-    let (scratch, base) = (Scratch::new("quickstart-port"), base(3));
+    let scratch = Scratch::new("quickstart-port");
+    let base = base(3);
     let _taken = TcpListener::bind(("127.0.0.1", base + 1)).unwrap();
     let child = quickstart(&scratch.0, 3, base);
     let ended = child.wait_with_output().unwrap();
@@ -164,7 +167,8 @@ fn a_port_in_use_is_named_and_nothing_is_left_behind() {
 
 #[test]
 fn another_size_in_the_same_directory_is_refused() {
-    let (scratch, base) = (Scratch::new("quickstart-size"), base(3));
+    let scratch = Scratch::new("quickstart-size");
+    let base = base(3);
     let mut child = quickstart(&scratch.0, 1, base);
     read_until(&mut output(&mut child), "Ctrl-C");
     // As when the terminal is closed.

@@ -46,7 +46,8 @@ impl Pair {
 
     fn settle(&mut self) {
         let (leader, followers) = self.trio.wait_for_leader(2);
-        (self.leader, self.follower) = (leader, followers[0]);
+        self.leader = leader;
+        self.follower = followers[0];
     }
 
     fn port(&self) -> u16 {
@@ -55,7 +56,8 @@ impl Pair {
 
     /// The reasons that the leader has logged for closing this connection.
     fn said_of(&self, link: &Link) -> Vec<String> {
-        let (log, address) = (self.trio.log(self.leader), link.address().to_string());
+        let log = self.trio.log(self.leader);
+        let address = link.address().to_string();
         let other = ["connected as a learner", "sent a snapshot of"];
         let lines = log.lines().filter(|line| {
             line.contains(&address) && !other.iter().any(|words| line.contains(words))
@@ -82,7 +84,8 @@ fn epoch(client: &Client) -> Epoch {
 fn a_follower_that_falls_silent_is_dropped_after_sync_limit_while_the_others_are_served() {
     let mut pair = Pair::start("silent-follower", 600, FOR_EVER, 10, "");
     let client = pair.trio.client(pair.follower);
-    let (before, start) = (epoch(&client), Instant::now());
+    let before = epoch(&client);
+    let start = Instant::now();
     let (mut silent, _) = Link::in_sync(pair.port(), SCRIPTED as i64);
     // The same applies to a non-member that responds to pings but logs nothing.
     let (mut idle, _) = Link::in_sync(pair.port(), 99);
@@ -426,7 +429,8 @@ fn a_hanging_election_port_delays_no_peer_and_times_out() {
 fn plan(pair: &Pair, last: Zxid) -> (Packet, Vec<Zxid>) {
     let (mut link, _) = Link::discover(pair.port(), SCRIPTED as i64, last);
     let history = link.history();
-    let (mut proposed, mut committed) = (Vec::new(), Vec::new());
+    let mut proposed = Vec::new();
+    let mut committed = Vec::new();
     for packet in &history[1..] {
         match packet {
             Packet::Proposal { zxid, .. } => proposed.push(*zxid),
@@ -475,7 +479,8 @@ fn learners_get_a_diff_from_memory_or_a_snapshot_if_the_log_is_long() {
         (22, 4),
         "20 and 2 nodes, and a session each that comes and goes"
     );
-    let (old, new) = (first.epoch(), last.epoch());
+    let old = first.epoch();
+    let new = last.epoch();
     let diff = Packet::Diff { zxid: last };
     assert_eq!(plan(&pair, last), (diff.clone(), vec![]));
     assert_eq!(

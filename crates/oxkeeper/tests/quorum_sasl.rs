@@ -58,10 +58,8 @@ fn packet(status: i32, length: i32, token: &[u8]) -> Vec<u8> {
 }
 
 fn greeting(trio: &Trio, id: usize) -> Vec<u8> {
-    let (mut bytes, addresses) = (
-        Vec::new(),
-        vec![format!("127.0.0.1:{}", trio.peer_port(id, true))],
-    );
+    let mut bytes = Vec::new();
+    let addresses = vec![format!("127.0.0.1:{}", trio.peer_port(id, true))];
     Greeting {
         server: ServerId(id as i64),
         addresses,
@@ -116,7 +114,8 @@ fn no_peer_port_serves_a_connection_without_valid_credentials() {
     let observer_info = [16, 0, 0, 20, 0, 9, 0x10000, 0, 0, -1]
         .map(i32::to_be_bytes)
         .concat();
-    let (first, error) = (packet(0, 0, b""), packet(-1, 0, b""));
+    let first = packet(0, 0, b"");
+    let error = packet(-1, 0, b"");
     for (is_election, prefix) in [
         (false, Vec::new()),
         (true, greeting(&trio, followers[0])),
@@ -166,7 +165,8 @@ fn a_wrong_password_keeps_a_server_out_and_is_not_logged() {
 fn unfinished_exchanges_are_bounded_in_count_and_time() {
     let mut trio = start("sasl-stalled", 3);
     let (leader, followers) = trio.wait_for_leader(3);
-    let (mut stalled, greeting) = (Vec::new(), greeting(&trio, followers[0]));
+    let mut stalled = Vec::new();
+    let greeting = greeting(&trio, followers[0]);
     for (is_election, prefix) in [(false, &[][..]), (true, &greeting)] {
         let port = trio.peer_port(leader, is_election);
         stalled.extend((0..100).map(|_| send(port, &[prefix, &packet(0, 100_000, b"")].concat())));

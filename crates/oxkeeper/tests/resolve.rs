@@ -81,10 +81,8 @@ fn is_chosen(trio: &Trio, id: usize) -> bool {
 }
 
 fn post(port: u16, query: &str, login: &str) -> u16 {
-    let (mut socket, mut text) = (
-        TcpStream::connect(("127.0.0.1", port)).unwrap(),
-        String::new(),
-    );
+    let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    let mut text = String::new();
     write!(
         socket,
         "POST /commands/resolve?{query} HTTP/1.0\r\nAuthorization: {login}\r\n\r\n"
@@ -451,10 +449,8 @@ fn a_standalone_server_with_an_empty_log_volume_advises_a_command_that_works() {
         error.matches("`oxkeeper").count() == 1 && !error.contains("--discard"),
         "{error}"
     );
-    let (command, report) = (
-        between(&error, "run `", '`'),
-        try_sh(&scratch.0, "oxkeeper verify zoo.cfg"),
-    );
+    let command = between(&error, "run `", '`');
+    let report = try_sh(&scratch.0, "oxkeeper verify zoo.cfg");
     assert!(
         String::from_utf8_lossy(&report.stdout).contains(command),
         "{report:?}"

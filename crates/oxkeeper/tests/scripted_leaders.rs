@@ -32,10 +32,8 @@ fn ticks(count: u32) -> Duration {
 fn history(trio: &Trio, wanted: impl Fn(&str) -> bool) -> Zxid {
     let scratch = Scratch::new("history-of-one");
     let server = Single::start(&scratch.config("snapCount=4"));
-    let (from, to) = (
-        scratch.0.join("data/version-2"),
-        trio.data(1).join("version-2"),
-    );
+    let from = scratch.0.join("data/version-2");
+    let to = trio.data(1).join("version-2");
     let files = || {
         std::fs::read_dir(&from)
             .unwrap()
@@ -330,7 +328,9 @@ fn committed(header: TxnHeader, txn: Txn) -> Vec<u8> {
 }
 
 fn committed_with(header: TxnHeader, txn: Txn, digest: Option<TxnDigest>) -> Vec<u8> {
-    let (zxid, mut bytes, mut packets) = (header.zxid, Vec::new(), Vec::new());
+    let zxid = header.zxid;
+    let mut bytes = Vec::new();
+    let mut packets = Vec::new();
     TxnEntry {
         header,
         txn,

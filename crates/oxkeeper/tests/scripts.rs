@@ -491,10 +491,8 @@ fn initialize_creates_directories_and_spares_a_running_server() {
     home.configure(&format!("dataLogDir={}", log_dir.display()));
     let initialize = |words: &[&str]| run(&mut home.command("zkServer-initialize.sh", words));
     let done = |code, text: String| (code, text, String::new());
-    let (data, config) = (
-        home.path("data").display().to_string(),
-        home.path("bin/../conf/zoo.cfg").display().to_string(),
-    );
+    let data = home.path("data").display().to_string();
+    let config = home.path("bin/../conf/zoo.cfg").display().to_string();
     let no_id =
         format!("No myid provided, be sure to specify it in {data}/myid if using non-standalone\n");
     assert_eq!(initialize(&[]), done(0, no_id));

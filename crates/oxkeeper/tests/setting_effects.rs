@@ -207,7 +207,8 @@ mod sockets {
 
     /// For a listener, Linux reports the backlog as `tcpi_sacked`.
     fn backlog(listener: &Socket) -> u32 {
-        let (mut info, mut length) = ([0u32; 8], 32);
+        let mut info = [0u32; 8];
+        let mut length = 32;
         // SAFETY: the kernel writes at most `length` bytes, the size of `info`.
         unsafe {
             libc::getsockopt(
@@ -243,10 +244,8 @@ mod sockets {
                 trio.mode(1).as_deref() == Some("follower")
             });
             assert_eq!(backlog(&of_port(trio.port(1))[0][0]), 17);
-            let (election, quorum) = (
-                of_port(trio.peer_port(1, true)),
-                of_port(trio.peer_port(2, false)),
-            );
+            let election = of_port(trio.peer_port(1, true));
+            let quorum = of_port(trio.peer_port(2, false));
             for listener in [&election[0][0], &quorum[0][0]] {
                 assert_eq!(
                     listener

@@ -102,7 +102,8 @@ fn start_up_errors_print_one_line_and_set_the_exit_code() {
         "zookeeper.client.secure=true\nzookeeper.ssl.trustStore.location=none.pem\n",
     )
     .unwrap();
-    let (file, none) = (file.to_str().unwrap(), scratch.0.join("none.cfg"));
+    let file = file.to_str().unwrap();
+    let none = scratch.0.join("none.cfg");
     let none = none.to_str().unwrap();
     for (words, said, code) in [
         (

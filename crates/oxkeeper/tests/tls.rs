@@ -186,10 +186,8 @@ fn the_blocking_client_supports_tls_and_prepared_settings() {
 fn the_shell_accepts_zookeepers_tls_properties_and_short_options() {
     let secured = Secured::start("tls-shell", "4lw.commands.whitelist=srvr");
     let host = secured.host();
-    let (ca, member) = (
-        store("ca.pem").display().to_string(),
-        store("member.pem").display().to_string(),
-    );
+    let ca = store("ca.pem").display().to_string();
+    let member = store("member.pem").display().to_string();
     let short = [
         "cli",
         "--quiet",
@@ -249,7 +247,8 @@ fn the_shell_accepts_zookeepers_tls_properties_and_short_options() {
 #[test]
 fn scripts_and_probes_query_a_tls_only_server() {
     let secured = Secured::start("tls-scripts", "");
-    let (port, config) = (secured.server.port.to_string(), secured.config());
+    let port = secured.server.port.to_string();
+    let config = secured.config();
     let link = secured.scratch.0.join("zkServer.sh");
     std::os::unix::fs::symlink(BINARY, &link).unwrap();
     let status = |flags: &str| {
@@ -266,8 +265,10 @@ fn scripts_and_probes_query_a_tls_only_server() {
     let found =
         format!("Client port found: {port}. Client address: 127.0.0.1. Client SSL: true.\n");
     let with_stores = |trusted: &str| {
-        let (own, trusted) = (store("member.pem"), store(trusted));
-        let (own, trusted) = (own.display(), trusted.display());
+        let own = store("member.pem");
+        let trusted = store(trusted);
+        let own = own.display();
+        let trusted = trusted.display();
         format!(
             "-Dzookeeper.ssl.keyStore.location={own} -Dzookeeper.ssl.trustStore.location={trusted} \
              -Dzookeeper.ssl.hostnameVerification=false"
@@ -291,10 +292,8 @@ fn scripts_and_probes_query_a_tls_only_server() {
         &with_stores("ca.pem"),
     );
     assert!(code == 0 && out.contains("Mode: standalone"), "{out}{said}");
-    let (ca, member) = (
-        store("ca.pem").display().to_string(),
-        store("member.pem").display().to_string(),
-    );
+    let ca = store("ca.pem").display().to_string();
+    let member = store("member.pem").display().to_string();
     let (code, out, said) = run(
         &[
             "4lw",
@@ -417,10 +416,8 @@ async fn an_ensemble_runs_from_a_kubernetes_secret() {
 
 #[test]
 fn the_shell_waits_for_a_revocation_download() {
-    let (scratch, http) = (
-        Scratch::new("tls-download-pki"),
-        std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
-    );
+    let scratch = Scratch::new("tls-download-pki");
+    let http = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let ca =

@@ -74,7 +74,8 @@ fn watch(mut worker: Command, seed_time_max: Duration) -> std::io::Result<Option
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()?;
-    let (stdout, (sender, lines)) = (child.stdout.take().expect("it is piped"), channel());
+    let stdout = child.stdout.take().expect("it is piped");
+    let (sender, lines) = channel();
     std::thread::spawn(move || {
         BufReader::new(stdout)
             .lines()

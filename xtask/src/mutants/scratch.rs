@@ -137,10 +137,8 @@ pub fn first_failure(root: &Path, tests: &str, mutant: &str) -> Result<Option<St
     let output = command
         .output()
         .map_err(|error| format!("cargo: {error}"))?;
-    let (stdout, stderr) = (
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr),
-    );
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     match failed_test(&stdout, &stderr) {
         None if !output.status.success() => Err(format!("cargo test {tests}: {stderr}")),
         failed => Ok(failed.map(str::to_owned)),

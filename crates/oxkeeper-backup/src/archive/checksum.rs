@@ -20,7 +20,8 @@ impl Hasher {
     pub fn of_file(path: &Path, length: u64) -> Result<Hasher> {
         let mut file = File::open(path).map_err(cannot("open", path))?.take(length);
         let progress = Progress::new(format!("Checking {}", name(path)), Some(length));
-        let (mut hasher, mut buffer) = (Hasher::default(), vec![0; 256 << 10]);
+        let mut hasher = Hasher::default();
+        let mut buffer = vec![0; 256 << 10];
         while let count @ 1.. = file.read(&mut buffer).map_err(cannot("read", path))? {
             hasher.update(&buffer[..count]);
             progress.advance(count);

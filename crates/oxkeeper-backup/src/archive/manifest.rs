@@ -107,7 +107,8 @@ impl Segment {
 impl Manifest {
     /// `None` if `dir` has no manifest.
     pub fn read(dir: &Path) -> Result<Option<Manifest>> {
-        let (path, mut bytes) = (dir.join(NAME), Vec::new());
+        let path = dir.join(NAME);
+        let mut bytes = Vec::new();
         match File::open(&path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes)) {
             Err(error)
                 if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>

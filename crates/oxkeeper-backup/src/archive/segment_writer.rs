@@ -34,11 +34,9 @@ impl SharedTree {
     /// Writes a frozen image to `dir`, thaws it, and reads the file back.
     fn write_snapshot(&self, image: ImageId, dir: &Path) -> Result<SnapshotFile> {
         let tree = self.lock();
-        let (zxid, digest, mut cursor) = (
-            tree.image_zxid(image),
-            tree.image_digest(image),
-            tree.image_cursor(image),
-        );
+        let zxid = tree.image_zxid(image);
+        let digest = tree.image_digest(image);
+        let mut cursor = tree.image_cursor(image);
         drop(tree);
         let progress = Progress::new("Writing the snapshot", None);
         let mut next = |out: &mut Vec<u8>, bytes| {
@@ -46,13 +44,11 @@ impl SharedTree {
             progress.advance(out.len());
             state
         };
-        let (dirs, options) = (
-            Dirs {
-                snapshots: dir.into(),
-                logs: dir.into(),
-            },
-            SnapshotOptions::default(),
-        );
+        let dirs = Dirs {
+            snapshots: dir.into(),
+            logs: dir.into(),
+        };
+        let options = SnapshotOptions::default();
         let file =
             snapshot::write_snapshot(Arc::new(RealDisk), &dirs, zxid, &options, digest, &mut next)?;
         self.lock().thaw(image);
@@ -83,9 +79,12 @@ impl SegmentWriter {
         history: SegmentOrigin,
     ) -> Result<SegmentWriter> {
         let mut locked = tree.lock();
-        let (image, zxid, digest) = (locked.freeze(), locked.last_processed(), locked.digest());
+        let image = locked.freeze();
+        let zxid = locked.last_processed();
+        let digest = locked.digest();
         drop(locked);
-        let (shared, target) = (tree.clone(), dir.to_owned());
+        let shared = tree.clone();
+        let target = dir.to_owned();
         let write = move || -> Result<FileEntry> {
             let file = shared.write_snapshot(image, &target)?;
             Ok(Hasher::of_file(&file.path, file.length)?.entry(&file.path))
@@ -93,7 +92,9 @@ impl SegmentWriter {
         let thread = thread::Builder::new().name("snapshot".into()).spawn(write);
         let snapshot_thread =
             Some(thread.map_err(|error| fatal(format!("cannot start a thread: {error}")))?);
-        let (snapshot, log, last_txn_ms) = (FileEntry::default(), None, None);
+        let snapshot = FileEntry::default();
+        let log = None;
+        let last_txn_ms = None;
         let segment = Segment {
             first_zxid: zxid,
             last_zxid: zxid,
@@ -131,10 +132,8 @@ impl SegmentWriter {
     pub fn resume(dir: &Path, tree: Tree, segment: &Segment) -> Result<SegmentWriter> {
         checksum::verify(dir, &segment.snapshot)?;
         let reopen = |log: &FileEntry| Log::open(dir.join(&log.name), checksum::verify(dir, log)?);
-        let (tree, log) = (
-            SharedTree::new(tree),
-            segment.log.as_ref().map(reopen).transpose()?,
-        );
+        let tree = SharedTree::new(tree);
+        let log = segment.log.as_ref().map(reopen).transpose()?;
         Ok(SegmentWriter {
             dir: dir.into(),
             tree,

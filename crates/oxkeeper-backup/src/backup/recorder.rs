@@ -73,7 +73,8 @@ impl<'a> Recorder<'a> {
         reporter: Reporter,
         authorise: Authorise<'a>,
     ) -> Recorder<'a> {
-        let (needs_snapshot, authorise) = (!options.follow, Some(authorise));
+        let needs_snapshot = !options.follow;
+        let authorise = Some(authorise);
         Recorder {
             source,
             archive,
@@ -114,7 +115,8 @@ impl<'a> Recorder<'a> {
                 Err(Error::Unavailable(why)) => note(format!("warning: {why}; retrying")),
                 Err(Error::Inconsistent(why)) => {
                     note(format!("warning: {why}; requesting a snapshot"));
-                    (self.needs_snapshot, self.writer) = (true, None);
+                    self.needs_snapshot = true;
+                    self.writer = None;
                 }
             }
             if let Some(newest) = self
@@ -185,7 +187,8 @@ impl<'a> Recorder<'a> {
             Some(writer) => self.catch_up(&mut *stream, writer)?,
             None => self.start_from_snapshot(&mut *stream)?,
         };
-        (self.needs_snapshot, self.witness) = (false, None);
+        self.needs_snapshot = false;
+        self.witness = None;
         if let Some(identity) = stream.identity() {
             writer.set_identity(identity);
         }
@@ -219,7 +222,8 @@ impl<'a> Recorder<'a> {
         let is_recognisable =
             newest.last_txn_ms.is_some() && resume_point(newest.last_zxid) != newest.last_zxid;
         if !self.options.check_digests && !is_recognisable {
-            (self.needs_snapshot, self.writer) = (true, None);
+            self.needs_snapshot = true;
+            self.writer = None;
         }
         if !self.needs_snapshot && self.writer.is_none() {
             self.writer = Some(SegmentWriter::resume(
@@ -302,7 +306,8 @@ impl<'a> Recorder<'a> {
     fn receive_tree(&self, stream: &mut dyn Stream) -> Result<(Tree, Time)> {
         let mut tree = stream.read_snapshot()?;
         // On a fuzzy tree, only the last digest has to match.
-        let (mut matches, mut last_write) = (true, Time::default());
+        let mut matches = true;
+        let mut last_write = Time::default();
         let progress = Progress::new("Catching up", None);
         loop {
             match self.next(stream, &progress)? {
@@ -324,9 +329,11 @@ impl<'a> Recorder<'a> {
         self.authorise
             .take()
             .map_or(Ok(()), |authorise| authorise(&tree))?;
-        let (kinship, mut history) = (self.kinship(stream)?, SegmentOrigin::default());
+        let kinship = self.kinship(stream)?;
+        let mut history = SegmentOrigin::default();
         if let Some(newest) = self.archive.newest().cloned() {
-            let (last, zxid) = (newest.last_zxid, tree.last_processed());
+            let last = newest.last_zxid;
+            let zxid = tree.last_processed();
             let evidence = self
                 .witness
                 .as_ref()
@@ -475,7 +482,8 @@ fn decode(txn: &Bytes) -> Result<TxnEntry> {
 /// `None` if the tree already has the transaction.
 fn apply(tree: &mut Tree, txn: &Bytes) -> Result<Option<TxnEntry>> {
     let entry = decode(txn)?;
-    let (last, zxid) = (tree.last_processed(), entry.header.zxid);
+    let last = tree.last_processed();
+    let zxid = entry.header.zxid;
     if last.0.checked_add(1) == Some(zxid.0) || zxid.epoch() > last.epoch() && zxid.counter() == 1 {
         tree.replay(&entry);
         return Ok(Some(entry));

@@ -63,7 +63,8 @@ fn safe_text(newest: &Segment, lag: Duration) -> String {
 }
 
 fn safe_json(newest: &Segment, lag: Duration) -> Value {
-    let (zxid, time) = (newest.last_zxid.to_string(), newest.until.to_string());
+    let zxid = newest.last_zxid.to_string();
+    let time = newest.until.to_string();
     json!({ "safe_zxid": zxid, "safe_time": time, "lag_ms": lag.as_millis() as u64 })
 }
 
@@ -71,7 +72,9 @@ pub fn inspect(dir: &Path, verify: bool, max_lag: Option<Duration>, json: bool) 
     let archive = Archive::open(dir)?;
     let newest = archive.newest().expect("an open archive has a segment");
     let lag = Time::now().since(newest.until);
-    let (mut rows, mut damaged, mut previous) = (Vec::new(), 0, None::<&Segment>);
+    let mut rows = Vec::new();
+    let mut damaged = 0;
+    let mut previous = None::<&Segment>;
     for segment in &archive.manifest.segments {
         let &Segment {
             first_zxid,

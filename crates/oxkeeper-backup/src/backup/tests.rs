@@ -22,7 +22,8 @@ const END: &str = "end of script";
 /// A history is a word. Its Nth letter is a node, created by transaction N at N seconds. A digit
 /// has its own value as the time, and a capital letter deletes its node.
 fn build(history: &str) -> (Tree, Vec<u8>) {
-    let (mut tree, mut bytes) = (Tree::new(Default::default()), Vec::new());
+    let mut tree = Tree::new(Default::default());
+    let mut bytes = Vec::new();
     for (name, n) in history.chars().zip(1..) {
         let time = name.to_digit(10).map_or(n, i64::from) * 1000;
         let header = TxnHeader {
@@ -31,7 +32,9 @@ fn build(history: &str) -> (Tree, Vec<u8>) {
             zxid: Zxid(n),
             time,
         };
-        let (op, path, acl) = (OpCode::Create, format!("/{name}"), open_acl());
+        let op = OpCode::Create;
+        let path = format!("/{name}");
+        let acl = open_acl();
         let txn = Txn::Create {
             op,
             path,
@@ -148,7 +151,8 @@ fn run(
     keep: Option<Duration>,
     snapshot_every: Duration,
 ) -> String {
-    let (timeout, stop) = (Duration::MAX, Default::default());
+    let timeout = Duration::MAX;
+    let stop = Default::default();
     let options = Options {
         follow: true,
         keep,

@@ -52,11 +52,9 @@ pub fn restore(
         )));
     }
     let mut tree = point::load(archive, at)?;
-    let (zxid, nodes, sessions) = (
-        tree.last_processed(),
-        tree.node_count(),
-        tree.sessions().len(),
-    );
+    let zxid = tree.last_processed();
+    let nodes = tree.node_count();
+    let sessions = tree.sessions().len();
 
     let [dir, log_dir] = &parents;
     parents.iter().try_for_each(|dir| create_dir_durably(dir))?;
@@ -99,7 +97,8 @@ pub fn restore(
     let _ = std::fs::remove_dir_all(dirs.snapshots.join(STAGING));
 
     // All remaining owners are TTLs.
-    let (ephemerals, ttl_nodes) = (nodes - tree.node_count(), tree.ephemerals_count());
+    let ephemerals = nodes - tree.node_count();
+    let ttl_nodes = tree.ephemerals_count();
     print(format!(
         "restored {zxid} to {} as epoch {}: {} nodes; removed {sessions} session(s) and \
          {ephemerals} ephemeral node(s)",

@@ -62,9 +62,12 @@ fn write_file(tree: &Tree, top: Node<'_>, target: &Path) -> Result<(u64, u64)> {
 
 /// Returns the numbers of written and of ephemeral nodes.
 fn write(tree: &Tree, top: Node<'_>, out: impl Write) -> io::Result<(u64, u64)> {
-    let (root, progress) = (top.path(), Progress::new("Exporting", None));
+    let root = top.path();
+    let progress = Progress::new("Exporting", None);
     let mut writer = Writer::begin(BufWriter::new(out), &root)?;
-    let (mut pending, mut nodes, mut ephemerals) = (vec![top], 0, 0);
+    let mut pending = vec![top];
+    let mut nodes = 0;
+    let mut ephemerals = 0;
     while let Some(node) = pending.pop() {
         let path = node.path();
         // Clients cannot write the servers' own nodes.
@@ -75,10 +78,8 @@ fn write(tree: &Tree, top: Node<'_>, out: impl Write) -> io::Result<(u64, u64)> 
             ephemerals += 1;
             continue;
         };
-        let (data, acl) = (
-            node.data().unwrap_or_default().to_vec(),
-            node.acl().to_vec(),
-        );
+        let data = node.data().unwrap_or_default().to_vec();
+        let acl = node.acl().to_vec();
         progress.advance(path.len() + data.len());
         let has_children = node.num_children() > 0;
         let entry = Entry {

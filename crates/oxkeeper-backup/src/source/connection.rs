@@ -69,10 +69,8 @@ impl Connection {
 
     /// Reads what follows a SNAP packet.
     pub fn receive_snapshot(&mut self) -> io::Result<Tree> {
-        let (mut loader, progress) = (
-            ImageLoader::new(tree_options()),
-            Progress::new("Receiving a snapshot", None),
-        );
+        let mut loader = ImageLoader::new(tree_options());
+        let progress = Progress::new("Receiving a snapshot", None);
         while !loader.is_done() {
             if self.unread.is_empty() {
                 self.fill()?;
@@ -101,7 +99,8 @@ impl Connection {
             Ok(count) => {
                 let mut bytes = Vec::from(std::mem::take(&mut self.unread));
                 bytes.extend_from_slice(&self.buffer[..count]);
-                (self.unread, self.last_read) = (bytes.into(), Instant::now());
+                self.unread = bytes.into();
+                self.last_read = Instant::now();
                 Ok(())
             }
             Err(error)

@@ -119,7 +119,9 @@ impl EnsembleSource {
         let searching = Arc::new(());
         // A thread per member, so that an unreachable host delays no other.
         for places in members.into_values() {
-            let (dialer, sender, timeout) = (self.dialer.clone(), sender.clone(), self.init_limit);
+            let dialer = self.dialer.clone();
+            let sender = sender.clone();
+            let timeout = self.init_limit;
             let searching = Arc::downgrade(&searching);
             let dial = move || {
                 for (place, attempt) in places
@@ -135,7 +137,8 @@ impl EnsembleSource {
             let spawned = thread::Builder::new().name("dial".into()).spawn(dial);
             spawned.map_err(|error| fatal(format!("cannot start a thread: {error}")))?;
         }
-        let (started, mut failures) = (Instant::now(), BTreeMap::new());
+        let started = Instant::now();
+        let mut failures = BTreeMap::new();
         let mut has_noted = false;
         while started.elapsed() < self.options.timeout && !self.options.stop.load(Relaxed) {
             if started.elapsed() >= SILENT_WAIT && !std::mem::replace(&mut has_noted, true) {

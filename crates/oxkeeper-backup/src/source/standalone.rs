@@ -164,7 +164,8 @@ impl Stream for Tail<'_> {
         ));
         // ZooKeeper may still be writing the newest one.
         for file in list_snapshots(&RealDisk, &self.source.dirs.snapshots).map_err(unavailable)? {
-            (self.log, self.last) = (self.source.log_after(file.zxid)?, file.zxid);
+            self.log = self.source.log_after(file.zxid)?;
+            self.last = file.zxid;
             let disk = Progress::new("Loading the server's snapshot", Some(file.length)).disk();
             match snapshot::load(&*disk, &file, tree_options()) {
                 Ok(loaded) => {
@@ -203,7 +204,8 @@ impl Stream for Tail<'_> {
                 return Ok(Event::Idle);
             }
         }
-        let (snapshot, began) = (round.newest_snapshot.max(self.exact_at), round.began);
+        let snapshot = round.newest_snapshot.max(self.exact_at);
+        let began = round.began;
         if snapshot > self.last {
             return Err(Error::Inconsistent(format!(
                 "the logs end at {}, before snapshot {snapshot}",
@@ -213,7 +215,8 @@ impl Stream for Tail<'_> {
         // Otherwise a power failure could leave the archive ahead of the server. Read-only mounts
         // may refuse, and need no sync.
         let _ = self.log.as_ref().map(|log| log.file.sync_data());
-        (self.round, self.caught_up) = (None, Some(Instant::now()));
+        self.round = None;
+        self.caught_up = Some(Instant::now());
         Ok(Event::CaughtUp(began))
     }
 }
@@ -255,7 +258,8 @@ impl Log {
                     std::thread::sleep(Duration::from_millis(5))
                 }
                 Err(error) => {
-                    let (path, offset) = (self.name.path.display(), self.offset);
+                    let path = self.name.path.display();
+                    let offset = self.offset;
                     let text = format!(
                         "{path}, byte {offset}: {error}; run `oxkeeper verify` on the server"
                     );

@@ -128,7 +128,8 @@ async fn grpc(sender: &SendRequest<Bytes>, method: &str, message: &[u8]) -> Resu
             .into(),
         true,
     )?;
-    let ((head, mut body), mut size) = (response.await?.into_parts(), 0);
+    let (head, mut body) = response.await?.into_parts();
+    let mut size = 0;
     while let Some(data) = body.data().await.transpose()? {
         size += data.len();
         body.flow_control().release_capacity(data.len())?;

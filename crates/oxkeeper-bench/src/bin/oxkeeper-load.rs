@@ -135,11 +135,13 @@ fn set_up(workload: &Workload, swarm: &mut Swarm) -> io::Result<()> {
 fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32]) -> io::Result<()> {
     let mut latency =
         Histogram::<u64>::new_with_bounds(1, 60_000_000, 3).expect("bounds of a histogram");
-    let (mut errors, mut measuring) = (0u64, false);
+    let mut errors = 0u64;
+    let mut measuring = false;
     let start = Instant::now();
     let warm = start + Duration::from_secs_f64(args.warmup);
     let end = warm + Duration::from_secs_f64(args.secs);
-    let (mut before, mut from) = (Usage::default(), start);
+    let mut before = Usage::default();
+    let mut from = start;
     let mut sent = 0u64;
     if args.rate == 0.0 {
         for i in 0..swarm.conns.len() {
@@ -155,7 +157,10 @@ fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32])
             break;
         }
         if !measuring && now >= warm {
-            (measuring, errors, before, from) = (true, 0, Usage::of(pids), now);
+            measuring = true;
+            errors = 0;
+            before = Usage::of(pids);
+            from = now;
             latency.reset();
         }
         let mut wait = Duration::from_millis(20);
@@ -181,7 +186,8 @@ fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32])
         })?;
     }
     let seconds = from.elapsed().as_secs_f64();
-    let (after, ops) = (Usage::of(pids), latency.len() as f64);
+    let after = Usage::of(pids);
+    let ops = latency.len() as f64;
     println!(
         "op={} ops={:.0} errs={errors} p50_us={} p99_us={} p999_us={} max_us={} \
          server_cpu_us_per_op={:.2} rss_mb={:.1}",
@@ -199,7 +205,8 @@ fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32])
 
 /// Sessions opened per second, a bounded number of handshakes at a time.
 fn connect(args: &Args, hosts: &[SocketAddr], pids: &[u32]) -> io::Result<()> {
-    let (before, start) = (Usage::of(pids), Instant::now());
+    let before = Usage::of(pids);
+    let start = Instant::now();
     let mut swarm = Swarm::trusting(args.tls.as_deref())?;
     let mut ready = 0;
     while ready < args.conns {
@@ -217,7 +224,8 @@ fn connect(args: &Args, hosts: &[SocketAddr], pids: &[u32]) -> io::Result<()> {
             )));
         }
     }
-    let (seconds, after) = (start.elapsed().as_secs_f64(), Usage::of(pids));
+    let seconds = start.elapsed().as_secs_f64();
+    let after = Usage::of(pids);
     println!(
         "op=connect sessions_per_s={:.0} server_cpu_us_per_session={:.1} rss_mb={:.1} \
          rss_before_mb={:.1}",
@@ -270,8 +278,11 @@ fn counted(
     expected: ErrorCode,
     mut request: impl FnMut(&mut Conn, usize),
 ) -> io::Result<()> {
-    let (before, start) = (Usage::of(pids), Instant::now());
-    let (mut next, mut done, mut errors) = (0usize, 0usize, 0u64);
+    let before = Usage::of(pids);
+    let start = Instant::now();
+    let mut next = 0usize;
+    let mut done = 0usize;
+    let mut errors = 0u64;
     let mut send = |conn: &mut Conn| {
         if next < count {
             request(conn, next);
@@ -289,7 +300,8 @@ fn counted(
             send(conn);
         })?;
     }
-    let (seconds, after) = (start.elapsed().as_secs_f64(), Usage::of(pids));
+    let seconds = start.elapsed().as_secs_f64();
+    let after = Usage::of(pids);
     println!(
         "op={} nodes={count} ops={:.0} errs={errors} server_cpu_us_per_op={:.2} rss_mb={:.1} \
          rss_before_mb={:.1}",

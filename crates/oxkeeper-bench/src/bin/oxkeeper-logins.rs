@@ -166,11 +166,9 @@ fn or_zero(result: std::io::Result<usize>) -> std::io::Result<usize> {
 }
 
 fn run_batch(arguments: &Arguments, prepared: Vec<(ClientExchange, Vec<u8>)>) -> Result<()> {
-    let (mut poll, mut events, mut buffer) = (
-        Poll::new()?,
-        Events::with_capacity(1024),
-        vec![0; TOKEN_BYTES_MAX],
-    );
+    let mut poll = Poll::new()?;
+    let mut events = Events::with_capacity(1024);
+    let mut buffer = vec![0; TOKEN_BYTES_MAX];
     let mut remaining = prepared.len();
     let mut waiting = prepared.into_iter().zip(arguments.hosts.iter().cycle());
     let mut open = |poll: &Poll, slot: usize| {
@@ -210,11 +208,15 @@ fn main() -> Result<()> {
         Ok((exchange, token))
     };
     let own_cpu = || Usage::of(&[std::process::id()]).cpu_seconds;
-    let (start, server_before) = (Instant::now(), Usage::of(&arguments.pids).cpu_seconds);
-    let (mut sessions, mut seconds, mut generator_cpu) = (0, 0.0, 0.0);
+    let start = Instant::now();
+    let server_before = Usage::of(&arguments.pids).cpu_seconds;
+    let mut sessions = 0;
+    let mut seconds = 0.0;
+    let mut generator_cpu = 0.0;
     while sessions == 0 || start.elapsed().as_secs() < arguments.seconds {
         let prepared = (0..BATCH).map(prepare).collect::<Result<Vec<_>>>()?;
-        let (cpu_before, batch_start) = (own_cpu(), Instant::now());
+        let cpu_before = own_cpu();
+        let batch_start = Instant::now();
         run_batch(&arguments, prepared)?;
         seconds += batch_start.elapsed().as_secs_f64();
         generator_cpu += own_cpu() - cpu_before;

@@ -55,7 +55,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             Err(Failure::new(format!("{name} {given}: expected 1 to {max}")))
         }
     };
-    let (seconds, window) = (within("-t", "4", 600)?, within("-c", "64", 10_000)?);
+    let seconds = within("-t", "4", 600)?;
+    let window = within("-c", "64", 10_000)?;
     let bytes = within("-b", "100", 1_000_000)?;
     // Its nodes are ephemeral, so they are deleted even if this program crashes.
     let client = shell.connect_beside(&shell.server, true).await?;
@@ -138,7 +139,9 @@ impl Load {
         mut ask: impl FnMut(usize) -> Request<T>,
     ) -> Result<Measured, ClientError> {
         let begin = Instant::now();
-        let (mut count, mut open, mut latencies) = (0, VecDeque::new(), Vec::new());
+        let mut count = 0;
+        let mut open = VecDeque::new();
+        let mut latencies = Vec::new();
         loop {
             while open.len() < self.window
                 && count < count_max
@@ -168,7 +171,9 @@ impl Measured {
         let at =
             |part: f64| f64::from(self.latencies[((count - 1) as f64 * part) as usize]) / 1000.0;
         let rate = (count as f64 / self.took.as_secs_f64()).round();
-        let (p50, p99, max) = (at(0.5), at(0.99), at(1.0));
+        let p50 = at(0.5);
+        let p99 = at(0.99);
+        let max = at(1.0);
         shell.printer.row(
             &format!("{operation:<8}{count:>10}{rate:>12}{p50:>10.2}{p99:>10.2}{max:>10.2}"),
             || {

@@ -52,7 +52,8 @@ pub const MV: Command = Command {
 
 async fn places(shell: &Shell, arguments: &Arguments) -> Result<(Place, Place), Failure> {
     let [from, to] = [0, 1].map(|at| arguments.get(at).expect("it has two paths"));
-    let (from, to) = (place::of(shell, from).await?, place::of(shell, to).await?);
+    let from = place::of(shell, from).await?;
+    let to = place::of(shell, to).await?;
     if from.contains(&to).await? {
         return Err(Failure::new(format!(
             "{} is within {}: choose a destination outside the source",
@@ -64,7 +65,8 @@ async fn places(shell: &Shell, arguments: &Arguments) -> Result<(Place, Place), 
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let (from, to) = places(shell, &arguments).await?;
-    let (printer, is_recursive) = (&shell.printer, arguments.has("r"));
+    let printer = &shell.printer;
+    let is_recursive = arguments.has("r");
     let mode = Mode {
         is_dry: arguments.has("n"),
         overwrites: arguments.has("f"),

@@ -144,8 +144,9 @@ async fn create_parents(shell: &Shell, path: &str) -> Outcome {
 
 /// The create mode, and the TTL in milliseconds.
 pub fn mode(arguments: &Arguments) -> Result<(CreateMode, Option<i64>), Failure> {
-    let (ephemeral, sequential, container) =
-        (arguments.has("e"), arguments.has("s"), arguments.has("c"));
+    let ephemeral = arguments.has("e");
+    let sequential = arguments.has("s");
+    let container = arguments.has("c");
     let refused = |why: &str| Err(Failure::new(why));
     if container && (ephemeral || sequential) {
         return refused(

@@ -34,10 +34,8 @@ pub const COMMAND: Command = Command {
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let [left, right] = [0, 1].map(|at| arguments.get(at).expect("it has two paths"));
-    let (left, right) = (
-        place::of(shell, left).await?,
-        place::of(shell, right).await?,
-    );
+    let left = place::of(shell, left).await?;
+    let right = place::of(shell, right).await?;
     let progress = shell.printer.progress("Comparing");
     let mut diff = Diff::new(
         (&left.client, &left.path),
@@ -92,10 +90,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 
 /// The differing lines with context, or `None` if either value is binary.
 pub fn lines(old: &[u8], new: &[u8], colours: Colours) -> Option<String> {
-    let (old, new) = (
-        std::str::from_utf8(old).ok()?,
-        std::str::from_utf8(new).ok()?,
-    );
+    let old = std::str::from_utf8(old).ok()?;
+    let new = std::str::from_utf8(new).ok()?;
     let diff = TextDiff::from_lines(old, new)
         .unified_diff()
         .context_radius(2)

@@ -85,7 +85,9 @@ async fn export(shell: &mut Shell, arguments: Arguments) -> Outcome {
         shell.printer.progress("Exporting")
     };
     let mut walk = Walk::new(client, &path, WHOLE).reporting(&progress);
-    let (mut nodes, mut ephemerals, mut masked) = (0, 0, 0);
+    let mut nodes = 0;
+    let mut ephemerals = 0;
+    let mut masked = 0;
     while let Some(node) = walk.next().await.map_err(|error| failed(client, error))? {
         let stat = node.stat;
         let Some(entry) = node.into_entry(&path) else {
@@ -119,7 +121,8 @@ async fn import(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let target = place::local(shell, arguments.get(0).expect("it has a path"))?;
     let file = arguments.get(1).expect("it has a file");
     let bytes = files::read(shell, file)?;
-    let (is_dry, is_forced) = (arguments.has("n"), arguments.has("f"));
+    let is_dry = arguments.has("n");
+    let is_forced = arguments.has("f");
     if !arguments.has("R") {
         if !is_forced && json::is_export(&bytes) {
             return Err(Failure::new(format!(

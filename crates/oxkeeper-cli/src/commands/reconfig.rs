@@ -76,10 +76,12 @@ struct Change {
 
 impl Change {
     fn read(arguments: &Arguments) -> Result<Change, Failure> {
-        let (file, members) = (arguments.value("file"), arguments.value("members"));
-        let (joining, leaving) = (arguments.value("add"), arguments.value("remove"));
-        let (is_whole, is_incremental) =
-            (file.or(members).is_some(), joining.or(leaving).is_some());
+        let file = arguments.value("file");
+        let members = arguments.value("members");
+        let joining = arguments.value("add");
+        let leaving = arguments.value("remove");
+        let is_whole = file.or(members).is_some();
+        let is_incremental = joining.or(leaving).is_some();
         let refused = |why: &str| Err(Failure::new(why));
         if !is_whole && !is_incremental {
             return Err(Failure::new(COMMAND.usage()));

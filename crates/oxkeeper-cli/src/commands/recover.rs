@@ -45,10 +45,8 @@ pub const COMMAND: Command = Command {
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let (word, zxid) = (
-        arguments.get(0).expect("it has a path"),
-        arguments.get(1).expect("it has a zxid"),
-    );
+    let word = arguments.get(0).expect("it has a path");
+    let zxid = arguments.get(1).expect("it has a zxid");
     let [is_recursive, restores_acl, is_dry, is_forced] =
         ["R", "a", "n", "f"].map(|option| arguments.has(option));
     if is_recursive && restores_acl {
@@ -58,11 +56,9 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         .with_path(shell, word)?
         .with("recursive", is_recursive)
         .with("zxid", zxid);
-    let (result, target, printer) = (
-        query.scan(shell).await?,
-        place::local(shell, word)?,
-        &shell.printer,
-    );
+    let result = query.scan(shell).await?;
+    let target = place::local(shell, word)?;
+    let printer = &shell.printer;
     let export = json::read(result["export"].as_str().unwrap_or_default().as_bytes());
     let export =
         export.map_err(|why| Failure::new(format!("the server's export is invalid: {why}")))?;
@@ -89,7 +85,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     if let Some(why) = refusal {
         return Err(Failure::new(format!("{} {why}", target.path)));
     }
-    let (keeps_data, keeps_acls) = (is_recursive || restores_acl, !restores_acl);
+    let keeps_data = is_recursive || restores_acl;
+    let keeps_acls = !restores_acl;
     let mode = Mode {
         is_dry: true,
         overwrites: true,
@@ -160,7 +157,9 @@ async fn differences(
         is_forced: true,
         ..Mode::default()
     };
-    let (mut values, mut acls, mut lines) = (0, 0, Vec::new());
+    let mut values = 0;
+    let mut acls = 0;
+    let mut lines = Vec::new();
     let note = |path: &str, change: &Change| {
         let (count, option) = match change {
             Change::Data { .. } => (&mut values, ""),
@@ -212,9 +211,8 @@ async fn confirm_overwrite(
     seen: Option<Stat>,
     what: &str,
 ) -> Outcome {
-    let (path, versions) = (&target.path, |stat: Option<Stat>| {
-        stat.map(|stat| (stat.mzxid, stat.aversion))
-    });
+    let path = &target.path;
+    let versions = |stat: Option<Stat>| stat.map(|stat| (stat.mzxid, stat.aversion));
     let written = seen.map_or(String::new(), |stat| {
         format!(
             ", last written at {} ({})",

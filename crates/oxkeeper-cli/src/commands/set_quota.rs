@@ -64,7 +64,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         return Err(Failure::new(format!("{path} does not exist.")));
     }
     check_relatives(&root, &full, &path).await?;
-    let (limits_node, stats_node) = (quota::limits(&full), quota::stats(&full));
+    let limits_node = quota::limits(&full);
+    let stats_node = quota::stats(&full);
     let limits = match quota::read(&root, &limits_node).await? {
         Some(limits) => {
             let limits = limit.put(limits);

@@ -274,7 +274,8 @@ fn fit(colours: Colours, mut rows: Vec<Vec<String>>, optional: usize, width_max:
             width_max,
         )
     };
-    let (compact, minimal) = (without(&[optional]), without(&[optional, WATCHES]));
+    let compact = without(&[optional]);
+    let minimal = without(&[optional, WATCHES]);
     if minimal.lines().count() == rows.len() && compact.lines().count() > rows.len() {
         minimal
     } else {
@@ -293,7 +294,8 @@ fn behind(answer: &Answer, reports: &[Report]) -> i64 {
         .iter()
         .filter_map(|report| report.answer.as_ref().ok())
         .map(|answer| answer.zxid);
-    let (zxid, newest) = (answer.zxid, zxids.max().unwrap_or(answer.zxid));
+    let zxid = answer.zxid;
+    let newest = zxids.max().unwrap_or(answer.zxid);
     if zxid >> 32 == newest >> 32 {
         newest - zxid
     } else {
@@ -317,9 +319,11 @@ fn columns(colours: Colours, rows: &[Vec<String>], gap: &str, width_max: usize) 
         .map(|row| row[0].chars().count())
         .max()
         .unwrap_or(0);
-    let (mut lines, mut from) = (Vec::new(), 1);
+    let mut lines = Vec::new();
+    let mut from = 1;
     while from < rows[0].len() {
-        let (mut to, mut used) = (from, first);
+        let mut to = from;
+        let mut used = first;
         while to < rows[0].len() && (to == from || used + gap.len() + width(to) <= width_max) {
             used += gap.len() + width(to);
             to += 1;

@@ -240,7 +240,8 @@ async fn repeat(
     count_max: Option<u64>,
     mut screen: Option<&mut dyn FnMut(String)>,
 ) -> Outcome {
-    let (mut count, mut outcome) = (0, Ok(()));
+    let mut count = 0;
+    let mut outcome = Ok(());
     while count_max.is_none_or(|max| count < max) && !shell.printer.is_closed() {
         if count > 0 {
             sleep(Duration::from_secs_f64(seconds)).await;

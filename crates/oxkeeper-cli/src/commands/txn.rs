@@ -56,10 +56,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         }
     };
     for (line, result) in lines.iter().zip(results) {
-        let (text, fields) = (
-            format!("done: {line}"),
-            Fields::new().with("command", *line),
-        );
+        let text = format!("done: {line}");
+        let fields = Fields::new().with("command", *line);
         match result {
             MultiResult::Create { path } | MultiResult::Create2 { path, .. } => {
                 shell.printer.row(&format!("Created {path}"), || {

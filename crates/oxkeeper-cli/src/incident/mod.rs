@@ -117,7 +117,8 @@ impl Query {
     pub async fn scan(&self, shell: &Shell) -> Result<Value, Failure> {
         // A follower may lag. If this fails for lack of a leader, the result says so.
         let _ = shell.client().sync("/").await;
-        let (mut signals, progress) = (Signals::catch()?, shell.printer.progress(""));
+        let mut signals = Signals::catch()?;
+        let progress = shell.printer.progress("");
         let mut scan: Option<String> = None;
         loop {
             let poll = scan

@@ -50,7 +50,8 @@ impl Names {
     /// The sorted children of a path. `None` if the node does not exist, or its listing has not
     /// arrived yet.
     pub fn below(&self, path: &str) -> Option<Arc<Vec<String>>> {
-        let (names, path) = (self.clone(), path.to_owned());
+        let names = self.clone();
+        let path = path.to_owned();
         // The request continues after the wait times out.
         let asked = self.runtime.spawn(async move { names.ask(path).await });
         self.runtime

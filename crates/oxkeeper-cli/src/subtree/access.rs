@@ -67,10 +67,8 @@ impl Access {
             .who_am_i()
             .await
             .map_err(|error| place.failed(error))?;
-        let (is_anonymous, has_digest) = (
-            ids.iter().all(|id| id.scheme == "ip"),
-            ids.iter().any(|id| id.scheme == "digest"),
-        );
+        let is_anonymous = ids.iter().all(|id| id.scheme == "ip");
+        let has_digest = ids.iter().any(|id| id.scheme == "digest");
         if !is_anonymous && !has_digest {
             return Ok(Access {
                 one_time: None,

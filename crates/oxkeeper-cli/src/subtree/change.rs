@@ -157,7 +157,8 @@ impl<'a> Changes<'a> {
     }
 
     async fn apply(&mut self, steps: &[Step<'_>]) -> Result<(), ClientError> {
-        let (mut creates, mut updates) = (Vec::new(), Vec::new());
+        let mut creates = Vec::new();
+        let mut updates = Vec::new();
         for step @ Step {
             path,
             entry,
@@ -223,7 +224,8 @@ impl<'a> Changes<'a> {
     /// Follows the last [`Changes::put`]. A counter that cannot be advanced does not hold up the
     /// others.
     pub async fn advance_counters(&self) -> Result<Vec<(String, Change)>, Failure> {
-        let (mut changes, mut outcome) = (Vec::new(), Ok(()));
+        let mut changes = Vec::new();
+        let mut outcome = Ok(());
         for Wanted {
             path,
             counter,
@@ -260,7 +262,8 @@ impl<'a> Changes<'a> {
 
     /// Sets every deferred ACL that can be set, which ends the temporary access.
     pub async fn finish(self) -> Outcome {
-        let (mut unset, mut first_error) = (self.deferred.len(), None);
+        let mut unset = self.deferred.len();
+        let mut first_error = None;
         'pages: for page in self.deferred.chunks(PAGE) {
             let requests: Vec<_> = page
                 .iter()

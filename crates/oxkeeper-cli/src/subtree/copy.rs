@@ -92,7 +92,8 @@ pub async fn write(
     let pages = async {
         let mut tally = Tally::default();
         loop {
-            let (mut page, mut bytes) = (Vec::new(), 0);
+            let mut page = Vec::new();
+            let mut bytes = 0;
             while page.len() < PAGE
                 && bytes < PAGE_BYTES
                 && let Some((mut entry, counter)) = next().await?

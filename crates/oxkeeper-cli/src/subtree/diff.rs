@@ -46,7 +46,8 @@ impl Side {
 
     async fn read(&mut self) -> Result<(), ClientError> {
         if !self.is_read {
-            (self.next, self.is_read) = (self.walk.next().await?, true);
+            self.next = self.walk.next().await?;
+            self.is_read = true;
         }
         Ok(())
     }

@@ -66,11 +66,9 @@ async fn is_same_ensemble(writer: &Client, reader: &Client) -> Result<bool, Clie
             Ok(_) | Err(ClientError::Refused { .. }) => {}
             Err(error) => return Err(error),
         }
-        let (before, seen, after) = (
-            latest(writer).await?,
-            latest(reader).await?,
-            latest(writer).await?,
-        );
+        let before = latest(writer).await?;
+        let seen = latest(reader).await?;
+        let after = latest(writer).await?;
         if !(before..=after).contains(&seen) {
             return Ok(false);
         }

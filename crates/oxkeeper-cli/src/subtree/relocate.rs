@@ -39,7 +39,8 @@ pub async fn plan(
         .await
         .map_err(|error| from.failed(error))?;
     let mut walk = Walk::new(&from.client, &from.path, WHOLE).reporting(progress);
-    let (mut atomic, mut bytes) = ((from.servers == to.servers).then(Atomic::default), 0);
+    let mut atomic = (from.servers == to.servers).then(Atomic::default);
+    let mut bytes = 0;
     let overhead = from.prefix().len() + to.prefix().len() + 2 * OPERATION_BYTES;
     while let Some((original, entry)) = next_movable(from, &mut walk).await? {
         let acl_bytes: usize = entry

@@ -171,7 +171,9 @@ mod tests {
     fn the_greatest_are_kept_in_order() {
         let mut greatest = Greatest::new(3);
         for (measure, path) in [(1, "/a"), (5, "/b"), (3, "/d"), (3, "/c"), (2, "/e")] {
-            let (path, acl, data) = (path.to_owned(), Vec::new(), Vec::new());
+            let path = path.to_owned();
+            let acl = Vec::new();
+            let data = Vec::new();
             let node = Node {
                 path,
                 depth: 1,

@@ -92,7 +92,9 @@ mod tests {
                 data_length: bytes,
                 ..Stat::default()
             };
-            let (path, acl, data) = (path.to_owned(), Vec::new(), Vec::new());
+            let path = path.to_owned();
+            let acl = Vec::new();
+            let data = Vec::new();
             told.extend(sums.add(&Node {
                 path,
                 depth,

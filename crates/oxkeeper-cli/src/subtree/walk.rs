@@ -162,7 +162,8 @@ impl Walk {
 
     /// Asks for the children of the next nodes that have any.
     async fn list(&mut self) -> Result<(), ClientError> {
-        let (mut asked, mut names_wanted) = (Vec::new(), 0);
+        let mut asked = Vec::new();
+        let mut names_wanted = 0;
         for (at, item) in self.queue.iter().enumerate().take(READY_MAX) {
             if let Item::Closed {
                 path,
@@ -206,7 +207,8 @@ impl Walk {
         let mut front: Vec<Item> = self.queue.drain(..window).collect();
         let wanted = self.wanted(&mut front);
         let asked: Vec<Requests> = wanted.iter().map(|wanted| self.ask(&wanted.path)).collect();
-        let (mut filled, mut front) = (Vec::new(), front.into_iter().enumerate().peekable());
+        let mut filled = Vec::new();
+        let mut front = front.into_iter().enumerate().peekable();
         let mut largest = 1;
         for (wanted, asked) in wanted.into_iter().zip(asked) {
             while let Some((_, item)) = front.next_if(|(at, _)| *at < wanted.at) {
@@ -216,7 +218,8 @@ impl Walk {
                 continue;
             };
             largest = largest.max(node.data.len());
-            let (depth, children) = (node.depth, node.stat.num_children as usize);
+            let depth = node.depth;
+            let children = node.stat.num_children as usize;
             let closed =
                 (children > 0 && self.reads.depth_max.is_none_or(|max| depth < max)).then(|| {
                     Item::Closed {
@@ -241,10 +244,12 @@ impl Walk {
 
     /// Takes names out of the queue, as many as there is room for and at least one.
     fn wanted(&self, front: &mut [Item]) -> Vec<Planned> {
-        let (mut ready, mut bytes) = (0, 0);
+        let mut ready = 0;
+        let mut bytes = 0;
         for item in &*front {
             if let Item::Ready(node) = item {
-                (ready, bytes) = (ready + 1, bytes + node.data.len());
+                ready = ready + 1;
+                bytes = bytes + node.data.len();
             }
         }
         let room = if bytes > BYTES_MAX / 2 {
@@ -296,7 +301,8 @@ impl Walk {
             is_last,
             ..
         } = wanted;
-        let (data, acl) = (Vec::new(), Vec::new());
+        let data = Vec::new();
+        let acl = Vec::new();
         let mut node = Node {
             path,
             depth,

@@ -119,7 +119,8 @@ impl Connector for TcpConnector {
 }
 
 fn plain_wire(stream: TcpStream) -> io::Result<Wire> {
-    let (reader, writer) = (stream.try_clone()?, stream.try_clone()?);
+    let reader = stream.try_clone()?;
+    let writer = stream.try_clone()?;
     let shutdown = Box::new(move || drop(stream.shutdown(Shutdown::Both)));
     Ok(Wire {
         reader: Box::new(reader),
@@ -233,7 +234,8 @@ impl Driver {
                 .spawn(run)
                 .expect("the system can start a thread")
         };
-        let (reader, keeper) = (driver.clone(), driver.clone());
+        let reader = driver.clone();
+        let keeper = driver.clone();
         let threads = vec![
             spawn("client-reader", Box::new(move || reader.read_loop(hosts))),
             spawn("client-timer", Box::new(move || keeper.time_loop())),

@@ -225,7 +225,9 @@ async fn serve(
     let (mut reader, mut writer) = tokio::io::split(connection);
     shared.step(|session, now| session.on_connected(name, now));
     let mut input = vec![0; READ_BYTES];
-    let (mut output, mut at, mut kept_back) = (Vec::new(), 0, false);
+    let mut output = Vec::new();
+    let mut at = 0;
+    let mut kept_back = false;
     let mut tick = interval(Duration::from_millis(
         shared.lock().session.ping_ms().clamp(4, TICK_MS_MAX) as u64 / 4 + 1,
     ));

@@ -88,7 +88,8 @@ impl Client {
         data: impl AsRef<[u8]>,
         options: impl Into<NodeOptions>,
     ) -> Result<(), ClientError> {
-        let (options, full) = (options.into(), self.checked(path)?);
+        let options = options.into();
+        let full = self.checked(path)?;
         if options.mode.is_sequential() {
             let code = ErrorCode::BadArguments.number();
             return Err(ClientError::Server {
@@ -148,7 +149,8 @@ impl Client {
         read: impl Fn(&str) -> Request<T>,
     ) -> Result<(Vec<(String, T)>, Stat), ClientError> {
         let (names, stat) = self.children(path).await?;
-        let (parent, mut children) = (path.trim_end_matches('/'), Vec::with_capacity(names.len()));
+        let parent = path.trim_end_matches('/');
+        let mut children = Vec::with_capacity(names.len());
         for batch in names.chunks(PIPELINE_DEPTH) {
             let requests: Vec<Request<T>> = batch
                 .iter()

@@ -77,7 +77,8 @@ impl<T> Request<T> {
         chroot: &Arc<str>,
         localise: fn(&str, T) -> T,
     ) -> Request<T> {
-        let (shared, chroot) = (shared.clone(), chroot.clone());
+        let shared = shared.clone();
+        let chroot = chroot.clone();
         Request {
             stage: Stage::Sent(Sent {
                 shared,

@@ -38,7 +38,9 @@ pub async fn start(
     mailbox: &Mailbox<Watched>,
 ) -> Result<watch::Sender<()>, ClientError> {
     let (feeding, stream) = watch::channel(());
-    let (client, path, mailbox) = (client.root(), path.to_string(), mailbox.clone());
+    let client = client.root();
+    let path = path.to_string();
+    let mailbox = mailbox.clone();
     let rewatch = Rewatch {
         client,
         path,
@@ -102,7 +104,8 @@ impl Rewatch {
     /// the node `is_new`, they are reported as created.
     fn grow(&self, is_new: bool) -> Registering<'_> {
         Box::pin(async move {
-            let (look, mut followed) = (self.look().await?, Followed::new());
+            let look = self.look().await?;
+            let mut followed = Followed::new();
             self.follow_listed(&mut followed, &look, is_new).await?;
             Ok((look, followed))
         })
@@ -116,7 +119,8 @@ impl Rewatch {
         mut followed: Followed,
     ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         Box::pin(async move {
-            let (mut look, mut stream) = (first, self.stream.clone());
+            let mut look = first;
+            let mut stream = self.stream.clone();
             loop {
                 let listed = async {
                     match &mut look.children {
@@ -164,7 +168,8 @@ impl Rewatch {
         if !is_list || self.kind == StreamKind::Children {
             self.tell(Watched::Event(event.clone()));
         }
-        let (was, is) = (before.stat.as_ref(), now.stat.as_ref());
+        let was = before.stat.as_ref();
+        let is = now.stat.as_ref();
         let steps = match (was, is) {
             (Some(was), Some(is)) if was.czxid != is.czxid => 2,
             (Some(was), Some(is)) => {

@@ -114,11 +114,10 @@ impl Shared {
         &self,
         extended: Extended,
     ) -> Result<Option<(Ticket, Answer)>, ClientError> {
-        let (mut inner, now) = (self.lock(), self.now());
-        let (ticket, named) = (
-            inner.take_ticket(),
-            (extended.request.op, extended.request.path.clone()),
-        );
+        let mut inner = self.lock();
+        let now = self.now();
+        let ticket = inner.take_ticket();
+        let named = (extended.request.op, extended.request.path.clone());
         if !inner.session.submit_extended(ticket, extended, now)? {
             return Ok(None);
         }
@@ -199,7 +198,8 @@ impl Shared {
     /// Times out overdue requests.
     pub fn expire(&self) {
         let mut inner = self.lock();
-        let (timeout, now) = (self.request_timeout, self.now());
+        let timeout = self.request_timeout;
+        let now = self.now();
         let is_late = |waiting: &Waiting| (now - waiting.since).0 > timeout.as_millis() as i64;
         let late: Vec<Ticket> = inner
             .waiting
@@ -275,7 +275,8 @@ impl Shared {
                 && let Some(waiting) = inner.waiting.remove(&ticket)
             {
                 let after_ms = (self.now() - waiting.since).0;
-                let (hosts, last) = (self.hosts.clone(), inner.last_failure.clone());
+                let hosts = self.hosts.clone();
+                let last = inner.last_failure.clone();
                 // The future may have been dropped.
                 let _ = waiting.answer.send(Err(ClientError::Unreachable {
                     hosts,
@@ -294,7 +295,8 @@ impl Inner {
         watch: Option<NewWatch>,
         now: Millis,
     ) -> Result<(Ticket, Answer), ClientError> {
-        let (ticket, named) = (self.take_ticket(), (request.op, request.path.clone()));
+        let ticket = self.take_ticket();
+        let named = (request.op, request.path.clone());
         self.session.submit(ticket, request, now)?;
         Ok((ticket, self.wait_for(ticket, named, watch, now)))
     }

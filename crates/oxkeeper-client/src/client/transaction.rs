@@ -44,7 +44,9 @@ impl Write {
                 data,
                 options: NodeOptions { mode, acl, ttl },
             } => {
-                let (path, data, acl) = (path.as_str().into(), Some(&data[..]), Some(acl.clone()));
+                let path = path.as_str().into();
+                let data = Some(&data[..]);
+                let acl = Some(acl.clone());
                 match ttl {
                     Some(ttl) => MultiOp::CreateTtl(CreateTtlRequest {
                         path,
@@ -138,7 +140,8 @@ impl Transaction {
         data: impl AsRef<[u8]>,
         options: impl Into<NodeOptions>,
     ) -> Transaction {
-        let (data, options) = (data.as_ref().to_vec(), options.into());
+        let data = data.as_ref().to_vec();
+        let options = options.into();
         self.with(path, options.mode.is_sequential(), |path| Write::Create {
             path,
             data,

@@ -74,7 +74,8 @@ mod tests {
 
     #[tokio::test]
     async fn retries_only_after_a_connection_loss() {
-        let (op, path) = (OpCode::GetData, "/a".to_string());
+        let op = OpCode::GetData;
+        let path = "/a".to_string();
         let lost = ClientError::ConnectionLost {
             op,
             path: path.clone(),

@@ -109,7 +109,8 @@ pub fn list_with_data(
 }
 
 fn children(r: &mut Reader) -> Result<(Vec<Child>, Stat), DecodeError> {
-    let (names, parent) = (call::texts(r)?, read_stat(r)?);
+    let names = call::texts(r)?;
+    let parent = read_stat(r)?;
     let count = |r: &mut Reader| match (r.position(), r.int()?) {
         (_, count) if usize::try_from(count) == Ok(names.len()) => Ok(names.len()),
         (at, count) => Err(DecodeError::Unknown {
@@ -136,10 +137,8 @@ pub fn create_if_not_exists(
     acl: &[Acl],
     mode: CreateMode,
 ) -> (Extended, ReplyReader<()>) {
-    let (op, body) = (
-        Extension::CreateIfNotExists,
-        call::create_body(path, Some(data), acl, mode),
-    );
+    let op = Extension::CreateIfNotExists;
+    let body = call::create_body(path, Some(data), acl, mode);
     extended(
         op.number(),
         op.flag(),

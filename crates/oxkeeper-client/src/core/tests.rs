@@ -63,7 +63,8 @@ fn event(kind: EventType, path: &str) -> Vec<u8> {
 
 /// Headers of all frames in `bytes`.
 fn headers(bytes: &[u8]) -> Vec<(i32, i32)> {
-    let (mut at, mut found) = (0, Vec::new());
+    let mut at = 0;
+    let mut found = Vec::new();
     while let Frame::Whole { body, consumed } = frame::next(&bytes[at..], usize::MAX) {
         let header = RequestHeader::read(&mut Reader::unbounded(body)).unwrap();
         found.push((header.xid.0, header.op));

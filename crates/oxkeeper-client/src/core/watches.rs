@@ -187,12 +187,11 @@ fn packet(relative_zxid: Zxid, lists: &[Vec<&str>; 5]) -> (OpCode, Vec<u8>) {
             .map(|p| (*p).into())
             .collect::<Vec<Cow<str>>>()
     };
-    let (data, exist, child) = (
-        list(WatchKind::Data),
-        list(WatchKind::Exist),
-        list(WatchKind::Child),
-    );
-    let (persistent, recursive) = (list(WatchKind::Persistent), list(WatchKind::Recursive));
+    let data = list(WatchKind::Data);
+    let exist = list(WatchKind::Exist);
+    let child = list(WatchKind::Child);
+    let persistent = list(WatchKind::Persistent);
+    let recursive = list(WatchKind::Recursive);
     let mut out = Vec::new();
     if persistent.is_empty() && recursive.is_empty() {
         SetWatchesRequest {

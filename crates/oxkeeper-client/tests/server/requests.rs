@@ -621,7 +621,8 @@ async fn a_client_can_drop_its_watches_with_the_connection() {
             .unwrap();
         let mut stream = client.watch("/").await.unwrap();
         let (_, mut once) = client.exists_and_watch("/").await.unwrap();
-        let (session, mut states) = (client.session(), client.state());
+        let session = client.session();
+        let mut states = client.state();
         proxy.cut();
         until(&mut states, SessionState::Disconnected).await;
         assert_eq!(

@@ -55,11 +55,9 @@ async fn find(registry: &Registry, name: &str) -> Client {
 #[tokio::test]
 async fn a_service_is_found_and_followed_to_where_it_moves() {
     let server = start("");
-    let (first, second, dead) = (
-        Proxy::to(port(&server)),
-        Proxy::to(port(&server)),
-        oxkeeper_launcher::free_port().unwrap(),
-    );
+    let first = Proxy::to(port(&server));
+    let second = Proxy::to(port(&server));
+    let dead = oxkeeper_launcher::free_port().unwrap();
     let registry = Registry::default();
     // The lower priority number is tried first.
     registry.say(&[(dead, 2), (first.port(), 1)]);
@@ -78,7 +76,8 @@ async fn a_service_is_found_and_followed_to_where_it_moves() {
         (first.connections(), registry.asked.lock().unwrap().clone()),
         (1, vec!["_zk._tcp.example.org".to_string()])
     );
-    let (session, mut states) = (client.session(), client.state());
+    let session = client.session();
+    let mut states = client.state();
 
     // The server moves while the registry is down. The client retries the known list until it gets
     // a new one.
@@ -199,10 +198,8 @@ async fn srv_records_locate_a_service() {
 #[tokio::test]
 async fn a_refreshed_list_applies_at_the_next_reconnect() {
     let server = start("");
-    let ([first, retired, added], registry) = (
-        [(); 3].map(|()| Proxy::to(port(&server))),
-        Registry::default(),
-    );
+    let [first, retired, added] = [(); 3].map(|()| Proxy::to(port(&server)));
+    let registry = Registry::default();
     registry.say(&[(first.port(), 1), (retired.port(), 2)]);
     let builder = Client::builder()
         .srv_lookup(registry.clone())

@@ -216,9 +216,11 @@ fn run_mixed(args: &Args, versions: &[String], only: &str) -> ExitCode {
     let mut report = Report { failed: 0 };
     let seed = args.seed * 1000;
     for version in versions {
-        let (ours, java) = (args.ours(), java(version));
+        let ours = args.ours();
+        let java = java(version);
         let mix = |solo: &ServerKind, pair: &ServerKind, from_log| {
-            let (observer, solo) = (solo.clone(), solo.clone());
+            let observer = solo.clone();
+            let solo = solo.clone();
             Mix {
                 solo,
                 pair: pair.clone(),
@@ -249,7 +251,8 @@ fn run_pipelined(args: &Args, versions: &[String], solo: &str, seconds: u64) -> 
     let time = Duration::from_secs(seconds);
     let solo_is_ours = solo == "ours";
     for version in versions {
-        let (ours, java) = (args.ours(), java(version));
+        let ours = args.ours();
+        let java = java(version);
         let (solo, pair) = if solo_is_ours {
             (ours, java)
         } else {
@@ -287,7 +290,8 @@ fn run_unreadable(args: &Args, versions: &[String]) -> ExitCode {
 fn run_rollover(args: &Args, versions: &[String]) -> ExitCode {
     let mut report = Report { failed: 0 };
     for version in versions {
-        let (ours, java) = (args.ours(), java(version));
+        let ours = args.ours();
+        let java = java(version);
         for (leader, followers) in [(&ours, &java), (&java, &ours)] {
             let started = Instant::now();
             let name = format!("rollover {version}, {} leads", leader.short());
@@ -316,7 +320,8 @@ fn run_rolling(args: &Args, versions: &[String]) -> ExitCode {
 fn run_secured(args: &Args, versions: &[String], only: &str) -> ExitCode {
     let mut report = Report { failed: 0 };
     for version in versions {
-        let (ours, java) = (args.ours(), java(version));
+        let ours = args.ours();
+        let java = java(version);
         for (pair, solo) in [(&ours, &java), (&java, &ours)] {
             let started = Instant::now();
             let name = format!("secured {version}, 2 {} + 1 {}", pair.short(), solo.short());
@@ -349,7 +354,8 @@ fn run_members(args: &Args, kinds: &[String]) -> ExitCode {
 fn run_reconfigure(args: &Args, kinds: &[String]) -> ExitCode {
     let mut report = Report { failed: 0 };
     for text in kinds {
-        let (ours, other) = (args.ours(), args.kind(text));
+        let ours = args.ours();
+        let other = args.kind(text);
         let name = format!("reconfigure with {}", other.short());
         let started = Instant::now();
         let kinds = [ours.clone(), other.clone(), ours.clone(), other, ours];

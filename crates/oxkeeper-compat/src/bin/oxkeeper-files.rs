@@ -102,7 +102,8 @@ fn main() -> ExitCode {
         ("to-reference", &o.candidate, &o.reference),
         ("to-candidate", &o.reference, &o.candidate),
     ];
-    let (mut good, mut failed) = (0, 0);
+    let mut good = 0;
+    let mut failed = 0;
     let all = Instant::now();
     for n in o.from..o.from + o.rounds {
         let round = Round::new(o.seed, n);

@@ -80,10 +80,8 @@ impl Shared {
     }
 
     pub fn wait_for_writes(&self, more: usize, patience: Duration) -> Result<(), String> {
-        let (from, deadline) = (
-            self.acknowledged.load(Ordering::Relaxed),
-            Instant::now() + patience,
-        );
+        let from = self.acknowledged.load(Ordering::Relaxed);
+        let deadline = Instant::now() + patience;
         loop {
             let got = self.acknowledged.load(Ordering::Relaxed) - from;
             if got >= more {
@@ -215,14 +213,12 @@ impl Session<'_> {
 
     fn write(&mut self, key: Key, expected: i32) {
         let value = self.shared.fresh_value();
-        let (op, start) = (
-            Call::Write {
-                key,
-                value,
-                expected,
-            },
-            self.shared.now(),
-        );
+        let op = Call::Write {
+            key,
+            value,
+            expected,
+        };
+        let start = self.shared.now();
         let sent = self
             .client
             .send(call::set_data(&path(key), Some(&data(value)), expected));

@@ -86,7 +86,8 @@ impl Faults {
         let shared = Shared::new(!self.kind.is_java());
         let faults = std::thread::scope(|scope| {
             for n in 0..CLIENTS {
-                let (shared, hosts) = (&shared, &hosts);
+                let shared = &shared;
+                let hosts = &hosts;
                 let rng = Rng::fork(self.seed, 100 + n as u64);
                 scope.spawn(move || clients::run(hosts, n, rng, shared));
             }

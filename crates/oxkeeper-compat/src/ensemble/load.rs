@@ -55,7 +55,8 @@ impl Load {
 
     /// Waits for `more` further acknowledged writes.
     pub fn wait(&self, more: usize) -> Result<(), EnsembleError> {
-        let (target, deadline) = (self.acknowledged() + more, Instant::now() + PATIENCE);
+        let target = self.acknowledged() + more;
+        let deadline = Instant::now() + PATIENCE;
         while self.acknowledged() < target {
             if Instant::now() > deadline || self.threads.iter().any(JoinHandle::is_finished) {
                 let got = self.acknowledged() + more - target;

@@ -216,7 +216,8 @@ impl Run {
     /// may stay LOOKING until its own restart if its files do not list the leader, or if the
     /// serving members are not a quorum of its older membership.
     fn serves(&mut self) -> Result<(), EnsembleError> {
-        let (files, running) = (self.files.clone(), self.ensemble.running());
+        let files = self.files.clone();
+        let running = self.ensemble.running();
         let is_quorum = |files: &List, up: &[u8]| {
             let voters = files
                 .iter()
@@ -252,7 +253,8 @@ impl Run {
                     .map(|(id, _)| *id)
                     .collect();
                 let may_look = |id| {
-                    let (own, its) = (&files[&id], &files[&leader]);
+                    let own = &files[&id];
+                    let its = &files[&leader];
                     !own.contains_key(&leader) || own != its && !is_quorum(own, &serving)
                 };
                 roles

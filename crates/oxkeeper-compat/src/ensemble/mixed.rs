@@ -59,7 +59,9 @@ pub struct Mix {
 impl Mix {
     pub fn name(&self) -> String {
         let from = if self.from_log { "log" } else { "snapshot" };
-        let (solo, pair, observer) = (self.solo.short(), self.pair.short(), self.observer.short());
+        let solo = self.solo.short();
+        let pair = self.pair.short();
+        let observer = self.observer.short();
         format!("1 {solo} + 2 {pair}, {observer} observes, far behind by {from}")
     }
 
@@ -281,7 +283,8 @@ impl Run {
 
 /// Replaces a stopped Oxkeeper member's files with one snapshot of everything in its log.
 fn begin_with_snapshot(member: &Member) -> StorageResult<()> {
-    let (disk, dirs) = (Arc::new(RealDisk), Dirs::new(&member.data_dir(), None));
+    let disk = Arc::new(RealDisk);
+    let dirs = Dirs::new(&member.data_dir(), None);
     let mut recovered = recover(disk.clone(), &dirs, &RecoverOptions::default())?;
     let written = write_frozen(
         disk.clone(),

@@ -62,7 +62,8 @@ impl Network {
         cleanup::add_command(&["ip", "netns", "del", &namespace]);
         ip(&format!("-n {namespace} link set lo up"))?;
         for (side, address) in [('p', self.peer_ip(n)), ('c', self.client_ip(n))] {
-            let (outside, inside) = (self.link(side, n), format!("oxk{side}"));
+            let outside = self.link(side, n);
+            let inside = format!("oxk{side}");
             ip(&format!(
                 "link add {outside} type veth peer name {inside} netns {namespace}"
             ))?;

@@ -117,7 +117,8 @@ impl Pipelined {
         };
         let injected = std::thread::scope(|scope| {
             for n in 0..addresses.len() * (SETTLED + MOVING) {
-                let (known, addresses) = (&known, &addresses);
+                let known = &known;
+                let addresses = &addresses;
                 let rng = Rng::fork(self.seed, 100 + n as u64);
                 scope.spawn(move || live(addresses, n, rng, known));
             }
@@ -381,15 +382,14 @@ impl Session<'_> {
     }
 
     fn send_random(&self, rng: &mut Rng) -> Result<InFlight, ClientError> {
-        let (key, start) = (rng.below(KEYS), self.known.shared.now());
+        let key = rng.below(KEYS);
+        let start = self.known.shared.now();
         let path = clients::path(key);
         let additions = &self.known.additions;
         let (what, waits) = match rng.weighted(&[22, 10, 12, 24, 20, 2, 8, 4]) {
             n @ (0 | 1) => {
-                let (value, expected) = (
-                    self.known.shared.fresh_value(),
-                    if n == 0 { -1 } else { self.versions[key] },
-                );
+                let value = self.known.shared.fresh_value();
+                let expected = if n == 0 { -1 } else { self.versions[key] };
                 let write = Call::Write {
                     key,
                     value,
@@ -406,15 +406,14 @@ impl Session<'_> {
                 )
             }
             2 => {
-                let (value, expected) = (self.known.shared.fresh_value(), self.versions[key]);
-                let (write, data) = (
-                    Call::Write {
-                        key,
-                        value,
-                        expected,
-                    },
-                    clients::data(value),
-                );
+                let value = self.known.shared.fresh_value();
+                let expected = self.versions[key];
+                let write = Call::Write {
+                    key,
+                    value,
+                    expected,
+                };
+                let data = clients::data(value);
                 let check = CheckVersionRequest {
                     path: path.as_str().into(),
                     version: expected,
@@ -430,7 +429,8 @@ impl Session<'_> {
             3 => ("syncs", Waits::Sync(self.client.send(call::sync(&path))?)),
             5 if additions.fetch_add(1, Ordering::Relaxed) < ADDITIONS_MAX => {
                 let value = self.known.shared.fresh_value();
-                let (parent, data) = (format!("{}/n-", clients::ADDITIONS), clients::data(value));
+                let parent = format!("{}/n-", clients::ADDITIONS);
+                let data = clients::data(value);
                 let create = call::create2(
                     &parent,
                     Some(&data),

@@ -153,7 +153,9 @@ impl Run {
 
     /// Changes all of a server's ports. Existing clients stay connected; new ones use the new port.
     fn moves(&mut self, id: u8) -> Result<(), EnsembleError> {
-        let (client, quorum, election) = (free_port()?, free_port()?, free_port()?);
+        let client = free_port()?;
+        let quorum = free_port()?;
+        let election = free_port()?;
         let member = self.ensemble.member(id);
         let before = std::mem::replace(
             &mut member.address,
@@ -192,9 +194,11 @@ impl Run {
         is_done: impl Fn(&mut Run) -> Result<bool, EnsembleError>,
     ) -> Result<(), EnsembleError> {
         let leaving: Vec<String> = leaving.iter().map(u8::to_string).collect();
-        let (joining, leaving) = (joining.join(","), leaving.join(","));
+        let joining = joining.join(",");
+        let leaving = leaving.join(",");
         let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-        let (joining, leaving) = (some(&joining), some(&leaving));
+        let joining = some(&joining);
+        let leaving = some(&leaving);
         let deadline = Instant::now() + PATIENCE;
         loop {
             let client = self.operator(&self.ensemble.hosts())?;

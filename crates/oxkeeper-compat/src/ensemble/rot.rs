@@ -64,9 +64,11 @@ fn lose_all(
     let load = Load::start(ensemble, seed, Some(400));
     // Produces several logs and snapshots on each server.
     load.wait(600)?;
-    let (started, mut rng) = (Instant::now(), Rng::fork(seed, 77));
+    let started = Instant::now();
+    let mut rng = Rng::fork(seed, 77);
     let mut done: BTreeMap<(String, Loss, When), usize> = BTreeMap::new();
-    let (mut rounds, mut longest) = (0, Duration::ZERO);
+    let mut rounds = 0;
+    let mut longest = Duration::ZERO;
     while started.elapsed() < time {
         let id = rounds % victims + 1;
         rounds += 1;

@@ -181,10 +181,8 @@ impl<'a> Pair<'a> {
 
     fn creates(&self) -> Checked {
         for (n, mode) in MODES.into_iter().enumerate() {
-            let (path, data) = (
-                self.path(&format!("{mode:?}")),
-                format!("{mode:?}").into_bytes(),
-            );
+            let path = self.path(&format!("{mode:?}"));
+            let data = format!("{mode:?}").into_bytes();
             let acl = open_acl();
             let made = if mode.is_ttl() {
                 self.writer
@@ -231,7 +229,8 @@ impl<'a> Pair<'a> {
     }
 
     fn multi(&self) -> Checked {
-        let (a, b) = (self.path("multi-a"), self.path("multi-b"));
+        let a = self.path("multi-a");
+        let b = self.path("multi-b");
         let create = |path: &str| MultiOp::Create {
             // ZooKeeper 3.8.0 cannot apply create2 in a multi.
             op: OpCode::Create,
@@ -294,7 +293,8 @@ impl<'a> Pair<'a> {
     }
 
     fn refusals(&self) -> Checked {
-        let (path, missing) = (self.path("multi-a"), self.path("missing"));
+        let path = self.path("multi-a");
+        let missing = self.path("missing");
         let node = |path: &str| self.writer.create(path, b"", CreateMode::Persistent);
         refused("a second create", node(&path), ErrorCode::NodeExists)?;
         refused(
@@ -332,7 +332,8 @@ impl<'a> Pair<'a> {
 
     fn watches(&self) -> Checked {
         let path = self.path("watched");
-        let (reader, writer) = (&self.reader, &self.writer);
+        let reader = &self.reader;
+        let writer = &self.writer;
         catch_up(reader, self.reader_at)?;
         same(
             "before its creation",
@@ -359,7 +360,8 @@ impl<'a> Pair<'a> {
     /// A session moves from the writer's member to the reader's, misses no watch event, and closes
     /// there.
     fn moved_session(&self) -> Checked {
-        let (own, watched) = (self.path("own"), self.path("multi-a"));
+        let own = self.path("own");
+        let watched = self.path("multi-a");
         let server = |member: &Member| member.address.to_string();
         let before = done(
             "connect",
@@ -368,7 +370,8 @@ impl<'a> Pair<'a> {
         done("create", before.create(&own, b"", CreateMode::Ephemeral))?;
         done("watch", before.get(&watched, true))?;
         let resume = Some((before.session(), before.password()));
-        let (session, relative_zxid) = (before.session(), before.last_zxid());
+        let session = before.session();
+        let relative_zxid = before.last_zxid();
         drop(before);
         done("set", self.writer.set(&watched, b"meanwhile", -1))?;
         catch_up(&self.reader, self.reader_at)?;

@@ -94,7 +94,8 @@ impl Run {
         let unanswered = self.pipelined(RESPONSE_TIMEOUT)?;
         let leader = self.restart_java()?;
         self.ensemble.start_all()?;
-        let (name, skipped) = (self.name(JAVA), self.skip_counts());
+        let name = self.name(JAVA);
+        let skipped = self.skip_counts();
         step(&format!(
             "{name} was sent pipelines with some, owed {unanswered} answers and was restarted; \
              ours passed over {skipped:?}, {leader} leads"
@@ -226,7 +227,8 @@ impl Run {
             .iter()
             .map(|id| self.client(*id))
             .collect::<Result<Vec<Client>, _>>()?;
-        let (mut good, mut bad) = (Vec::new(), Vec::new());
+        let mut good = Vec::new();
+        let mut bad = Vec::new();
         for _ in 0..WRITES {
             for client in &clients {
                 good.push(self.send_good(client)?);

@@ -362,7 +362,8 @@ fn sessions_keep_their_order(history: &[Operation], found: &mut Found) {
     }
     for (session, mut ops) in sessions {
         ops.sort_by_key(|op| op.start);
-        let (mut seen, mut written) = (i64::MIN, i64::MIN);
+        let mut seen = i64::MIN;
+        let mut written = i64::MIN;
         let mut of_key: HashMap<Key, i64> = HashMap::new();
         for op in ops {
             let mut rule = |ok: bool, what: &str| {

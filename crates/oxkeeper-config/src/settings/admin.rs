@@ -207,10 +207,8 @@ impl StallDetector {
 impl ServerLog {
     pub(crate) fn read(r: &mut Reader) -> Result<ServerLog, ConfigError> {
         let dir = r.path("log.dir").unwrap_or_default();
-        let (threshold, bytes_max) = (
-            LogLevel::of(r.choice("log.threshold")?),
-            r.size("log.maxfilesize")?,
-        );
+        let threshold = LogLevel::of(r.choice("log.threshold")?);
+        let bytes_max = r.size("log.maxfilesize")?;
         let files_kept = checked(r.int("log.maxbackupindex")?);
         let file = r.path("log.file").map(|file| LogFile {
             path: dir.join(file),

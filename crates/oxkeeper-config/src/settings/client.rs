@@ -162,7 +162,8 @@ fn warn_if_only_in_file(r: &mut Reader, name: &'static str) {
         && r.sources.property(name).is_none()
         && crate::reader::decode(&found.value).is_some()
     {
-        let (key, value) = (row.name, found.value.clone());
+        let key = row.name;
+        let value = found.value.clone();
         r.warn(
             &found,
             format!(
@@ -243,10 +244,8 @@ impl Sessions {
                 set.unwrap_or(tick_time_ms * ticks).min(i64::from(i32::MAX)),
             ))
         };
-        let (timeout_min_ms, timeout_max_ms) = (
-            timeout("minSessionTimeout", 2)?,
-            timeout("maxSessionTimeout", 20)?,
-        );
+        let timeout_min_ms = timeout("minSessionTimeout", 2)?;
+        let timeout_max_ms = timeout("maxSessionTimeout", 20)?;
         if timeout_min_ms > timeout_max_ms {
             let text = format!(
                 "minSessionTimeout is {timeout_min_ms}, more than maxSessionTimeout, which is \

@@ -266,7 +266,8 @@ fn check_voters(
     standalone_enabled: bool,
     source: &str,
 ) -> Result<usize> {
-    let (voters, observers) = (members.voters().count(), members.observers().count());
+    let voters = members.voters().count();
+    let observers = members.observers().count();
     let conflict = |text: &str| {
         let at = At {
             source: source.to_string(),

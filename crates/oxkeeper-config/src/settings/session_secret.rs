@@ -28,7 +28,9 @@ pub enum SessionSecretMode {
 
 impl SessionSecret {
     pub(crate) fn read(r: &mut Reader) -> Result<Option<SessionSecret>, ConfigError> {
-        let (file, name, row) = (r.path(FILE), r.choice(MODE)?, r.row(MODE));
+        let file = r.path(FILE);
+        let name = r.choice(MODE)?;
+        let row = r.row(MODE);
         let mode = match name {
             "accept" => SessionSecretMode::Accept,
             "issue" => SessionSecretMode::Issue,

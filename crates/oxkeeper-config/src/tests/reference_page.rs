@@ -72,8 +72,10 @@ fn tables() -> String {
             };
             let (meaning, difference) =
                 row.doc.split_once(DIFFERENCE).unwrap_or((row.doc, implied));
-            let (name, default, property, values) =
-                (row.name, default(row), property(row), values(row));
+            let name = row.name;
+            let default = default(row);
+            let property = property(row);
+            let values = values(row);
             text += &format!(
                 "| `{name}` | {default} | {property} | {meaning}{values} | {difference} |\n"
             );

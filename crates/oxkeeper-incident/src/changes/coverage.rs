@@ -35,7 +35,10 @@ pub(super) fn check(
         .iter()
         .find(|snapshot| files.first_after(snapshot).is_some());
     let Some(oldest) = oldest else { return Ok(()) };
-    let (mut earlier, mut undone, mut writes, mut is_deleted) = (None::<Deletes>, None, 0, false);
+    let mut earlier = None::<Deletes>;
+    let mut undone = None;
+    let mut writes = 0;
+    let mut is_deleted = false;
     scan(
         files,
         top,
@@ -61,7 +64,8 @@ pub(super) fn check(
                     ..deletes
                 });
                 if header.zxid == before {
-                    (undone, is_deleted) = (earlier, is_deleted || path == top);
+                    undone = earlier;
+                    is_deleted = is_deleted || path == top;
                 }
             }
             _ if header.zxid < before || is_deleted => {}
@@ -88,7 +92,8 @@ pub(super) fn check(
         return Ok(());
     };
     if count > 0 {
-        let (time, command) = (time_text(time), recover_command("-R ", top, zxid));
+        let time = time_text(time);
+        let command = recover_command("-R ", top, zxid);
         export.notes.push(format!(
             "{count} node(s) there were deleted earlier, from {time} on. If that was part of the \
              mistake, also run: {command}"

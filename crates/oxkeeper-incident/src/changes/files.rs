@@ -147,7 +147,8 @@ impl Files {
 
     /// The zxid and time of the transaction that directly follows `snapshot`, if the logs have it.
     pub(super) fn first_after(&self, snapshot: &SnapshotFile) -> Option<(Zxid, i64)> {
-        let (mut last, mut first) = (snapshot.zxid, None);
+        let mut last = snapshot.zxid;
+        let mut first = None;
         let read = self.read_after(&mut last, |record| {
             first = Some((record.zxid, time_of(record)));
             false

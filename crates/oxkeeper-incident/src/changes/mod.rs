@@ -233,7 +233,8 @@ fn describe(
         .map(|change| ((change.zxid, change.path.as_str()), change))
         .collect();
     let mut nodes = Nodes::new(|path| tracked.contains(path), VALUE_BYTES_MAX, usize::MAX);
-    let (mut hidden, last) = (0, run[run.len() - 1].zxid);
+    let mut hidden = 0;
+    let last = run[run.len() - 1].zxid;
     let (start, fuzzy_end) = load_before(files, &mut nodes, run[0].base, run[0].zxid)?;
     if fuzzy_end >= run[0].zxid {
         changes.lacks(format!(
@@ -252,10 +253,8 @@ fn describe(
             else {
                 return;
             };
-            let (old, new) = (
-                old.filter(|_| operation != Operation::Create),
-                nodes.nodes.get(path),
-            );
+            let old = old.filter(|_| operation != Operation::Create);
+            let new = nodes.nodes.get(path);
             let is_readable = |node: Option<&Node>| {
                 node.is_some_and(|node| access.allows(&node.acl, Perms::READ))
             };
@@ -397,7 +396,8 @@ fn replay(
     top: &str,
     mut visit: impl FnMut(&TxnEntry),
 ) -> Result<(), String> {
-    let (finder, mut corrupt) = (memchr::memmem::Finder::new(top), None);
+    let finder = memchr::memmem::Finder::new(top);
+    let mut corrupt = None;
     let read = files.read_after(&mut start, |record| {
         if record.zxid <= last && finder.find(&record.body).is_some() {
             match TxnEntry::read(&record.body) {
@@ -487,7 +487,8 @@ pub fn export(
         }
         Some(_) => {}
     }
-    let (mut document, mut hidden) = (Vec::new(), 0);
+    let mut document = Vec::new();
+    let mut hidden = 0;
     let mut writer = Writer::begin(&mut document, top).map_err(|error| error.to_string())?;
     if bytes_max < usize::MAX {
         writer = writer.without_text();
@@ -513,11 +514,9 @@ pub fn export(
             .data
             .as_ref()
             .ok_or_else(|| format!("the snapshot before {before} holds a later value of {path}"))?;
-        let (path, data, acl) = (
-            below(top, path).to_owned(),
-            data.start.to_vec(),
-            access.visible_acl(&node.acl),
-        );
+        let path = below(top, path).to_owned();
+        let data = data.start.to_vec();
+        let acl = access.visible_acl(&node.acl);
         // Clients derive the counter from this form.
         let stat = Stat {
             cversion: node.counter.wrapping_mul(2),

@@ -93,9 +93,14 @@ pub(super) fn scan(
     (mut base, since): (Zxid, Option<Since>),
     mut visit: impl FnMut(Stretch, bool, &TxnHeader, Operation, &str, &Txn),
 ) -> Result<Scanned, String> {
-    let (finder, mut count, mut has_begun, mut problems) = (Finder::new(top), 0, false, Vec::new());
+    let finder = Finder::new(top);
+    let mut count = 0;
+    let mut has_begun = false;
+    let mut problems = Vec::new();
     loop {
-        let (mut last, mut undecodable, mut start_ms) = (base, None, None);
+        let mut last = base;
+        let mut undecodable = None;
+        let mut start_ms = None;
         let read = files.read_after(&mut last, |record| {
             count += 1;
             files.report(count, record);

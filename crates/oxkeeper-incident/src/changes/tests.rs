@@ -66,14 +66,12 @@ impl Fixture {
             zxid,
             time: zxid.0 * 1000,
         };
-        let (entry, mut body) = (
-            TxnEntry {
-                header,
-                txn,
-                digest: None,
-            },
-            Vec::new(),
-        );
+        let entry = TxnEntry {
+            header,
+            txn,
+            digest: None,
+        };
+        let mut body = Vec::new();
         self.tree.replay(&entry);
         entry.write(&mut body);
         write_record(&mut self.log.1, &body);
@@ -81,7 +79,9 @@ impl Fixture {
     }
 
     fn create(&mut self, path: &str, data: &str) {
-        let (path, data, acl) = (path.into(), Some(data.to_owned().into()), acl::open_acl());
+        let path = path.into();
+        let data = Some(data.to_owned().into());
+        let acl = acl::open_acl();
         self.add(Txn::Create {
             op: OpCode::Create,
             path,
@@ -324,7 +324,8 @@ fn missing_logs_are_reported_and_never_yield_a_wrong_old_value() {
         history.set("/a", value);
     }
     // After the scan has listed the files and opened the first log.
-    let (progress, purged) = (Arc::<Progress>::default(), history.dirs.log_path(Zxid(3)));
+    let progress = Arc::<Progress>::default();
+    let purged = history.dirs.log_path(Zxid(3));
     let reads = std::sync::atomic::AtomicUsize::new(0);
     let purge = move || reads.fetch_add(1, Relaxed) != 3 || std::fs::remove_file(&purged).is_ok();
     let files = Files::open(
@@ -535,7 +536,8 @@ fn the_sessions_of_a_deletion_in_the_console_count_as_one() {
         .iter()
         .for_each(|path| history.create(path, ""));
     for (path, session) in ["/a/1", "/a/2", "/a"].into_iter().zip(10..) {
-        (history.session, history.cxid) = (SessionId(session), CONSOLE_XIDS.start + 1);
+        history.session = SessionId(session);
+        history.cxid = CONSOLE_XIDS.start + 1;
         history.add(delete(path));
     }
     assert_eq!(

@@ -170,7 +170,8 @@ impl TcpStream {
         let whole = |time: Duration| Duration::from_secs(time.as_secs().clamp(1, SECONDS_MAX));
         #[cfg(target_os = "linux")]
         socket.set_tcp_user_timeout(Some(limit.min(Duration::from_secs(SECONDS_MAX))))?;
-        let (idle, interval) = (whole(limit / 2), whole(limit / 2 / PROBES));
+        let idle = whole(limit / 2);
+        let interval = whole(limit / 2 / PROBES);
         socket.set_tcp_keepalive(
             &TcpKeepalive::new()
                 .with_time(idle)

@@ -33,7 +33,8 @@ impl Simulated {
 
     /// Waits until it is connected.
     pub fn connect(id: SocketId, duration: Duration) -> io::Result<Simulated> {
-        let (socket, until) = (Simulated::new(id, false), machine().now() + duration);
+        let socket = Simulated::new(id, false);
+        let until = machine().now() + duration;
         loop {
             if let Some(error) = machine().take_error(id) {
                 return Err(error);

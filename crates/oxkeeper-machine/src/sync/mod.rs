@@ -208,7 +208,8 @@ impl Condvar {
         guard: MutexGuard<'a, T>,
         until: Option<Duration>,
     ) -> LockResult<MutexGuard<'a, T>> {
-        let (mutex, current) = (guard.mutex, machine.current());
+        let mutex = guard.mutex;
+        let current = machine.current();
         self.waiting().push(current);
         drop(guard);
         machine.park(until);

@@ -277,7 +277,8 @@ pub struct Writes<'a> {
 impl<'a> Writes<'a> {
     /// Decodes a client's request of type `op`. It may use only the extensions in `allowed`.
     pub fn of_client(op: i32, body: &'a [u8], allowed: Flags) -> Result<Writes<'a>, DecodeError> {
-        let (r, mut parts) = (&mut Reader::unbounded(body), Vec::new());
+        let r = &mut Reader::unbounded(body);
+        let mut parts = Vec::new();
         let read = |op: i32, at: usize, r: &mut Reader<'a>| match Extension::from_number(op) {
             Some(extension) if !allowed.contains(extension.flag()) => Err(DecodeError::Unknown {
                 at,
@@ -293,7 +294,8 @@ impl<'a> Writes<'a> {
             });
         }
         loop {
-            let (at, header) = (r.position(), MultiHeader::read(r)?);
+            let at = r.position();
+            let header = MultiHeader::read(r)?;
             if header.done {
                 return Ok(Writes {
                     parts,

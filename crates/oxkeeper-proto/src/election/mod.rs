@@ -361,7 +361,9 @@ mod tests {
                 })
             );
         }
-        let (mut lost, after, before) = (Vec::new(), Zxid(5), Zxid(0x1_0000_0002));
+        let mut lost = Vec::new();
+        let after = Zxid(5);
+        let before = Zxid(0x1_0000_0002);
         write_lost(ServerId(2), after, before, &mut lost);
         for cut in 0..lost.len() {
             assert_eq!(

@@ -140,7 +140,8 @@ pub fn text(bytes: &[u8]) -> Cow<'_, str> {
         Err(fault) => fault,
     };
     let mut decoded = String::with_capacity(bytes.len());
-    let (mut rest, mut valid) = (bytes, fault.valid_up_to());
+    let mut rest = bytes;
+    let mut valid = fault.valid_up_to();
     loop {
         decoded.push_str(std::str::from_utf8(&rest[..valid]).expect("checked up to here"));
         rest = &rest[valid..];

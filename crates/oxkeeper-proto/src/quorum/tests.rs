@@ -4,7 +4,8 @@ use super::*;
 use oxkeeper_types::{SessionId, Xid};
 
 fn all_packets() -> Vec<Packet> {
-    let (zxid, epoch) = (Zxid(0x3_0000_0005), Epoch(3));
+    let zxid = Zxid(0x3_0000_0005);
+    let epoch = Epoch(3);
     let info = LearnerInfo {
         server: Some(ServerId(2)),
         protocol_version: LEARNER_PROTOCOL,
@@ -124,12 +125,11 @@ fn packets_survive_the_stream() {
 /// Type, zxid, data and identities, as `QuorumPacket` of ZooKeeper has them.
 #[test]
 fn packet_types_and_data_match_zookeepers() {
-    let (z, epoch, none) = (
-        0x3_0000_0005_i64.to_be_bytes(),
-        0x3_0000_0000_i64.to_be_bytes(),
-        (-1_i64).to_be_bytes(),
-    );
-    let (session, timeout) = (0x200_0000_i64.to_be_bytes(), 4000_i32.to_be_bytes());
+    let z = 0x3_0000_0005_i64.to_be_bytes();
+    let epoch = 0x3_0000_0000_i64.to_be_bytes();
+    let none = (-1_i64).to_be_bytes();
+    let session = 0x200_0000_i64.to_be_bytes();
+    let timeout = 4000_i32.to_be_bytes();
     let txn = b"header and record";
     let info = [
         &2_i64.to_be_bytes()[..],

@@ -306,12 +306,10 @@ fn read_record(
     let path = |r: &mut Reader| r.required_string().map(|p| p.into_owned());
     Ok(match op {
         OpCode::Create | OpCode::Create2 => {
-            let (path, data, acl, ephemeral) = (
-                path(r)?,
-                data(r)?,
-                read_acl_list(r)?.unwrap_or_default(),
-                r.boolean()?,
-            );
+            let path = path(r)?;
+            let data = data(r)?;
+            let acl = read_acl_list(r)?.unwrap_or_default();
+            let ephemeral = r.boolean()?;
             // Logs from before 3.4 end here; -1 makes the tree count the parent's version itself
             // (`CreateTxnV0`).
             let parent_cversion = if r.is_empty() && op == OpCode::Create {

@@ -27,11 +27,9 @@ fn bytes_of(e: &TxnEntry) -> Bytes {
 }
 
 fn all_kinds() -> Vec<Txn> {
-    let (path, data, acl) = (
-        "/a/b".to_string(),
-        Some(Bytes::from_static(b"data")),
-        open_acl(),
-    );
+    let path = "/a/b".to_string();
+    let data = Some(Bytes::from_static(b"data"));
+    let acl = open_acl();
     vec![
         Txn::Create {
             op: OpCode::Create,

@@ -67,7 +67,8 @@ enum Notification {
 
 impl Refresher {
     pub fn new(shared: Arc<Shared>, client: &Client, path: &str, extent: Extent) -> Refresher {
-        let (client, path) = (client.clone(), path.to_string());
+        let client = client.clone();
+        let path = path.to_string();
         Refresher {
             shared,
             client,
@@ -236,7 +237,8 @@ impl Refresher {
 
     /// Returns the nodes that have children, and removes the cached children of the others.
     async fn read_nodes(&mut self, paths: &[String]) -> Result<Vec<String>, ClientError> {
-        let (shared, mut parents) = (self.shared.clone(), Vec::new());
+        let shared = self.shared.clone();
+        let mut parents = Vec::new();
         self.read(paths, Read::Node, |path, answer| match answer {
             ReadAnswer::Data(data, stat) => {
                 shared.change(|tree| tree.put(path, data, stat));
@@ -254,7 +256,8 @@ impl Refresher {
 
     /// Returns the paths of all children.
     async fn read_lists(&mut self, parents: &[String]) -> Result<Vec<String>, ClientError> {
-        let (shared, mut below) = (self.shared.clone(), Vec::new());
+        let shared = self.shared.clone();
+        let mut below = Vec::new();
         self.read(parents, Read::Children, |path, answer| match answer {
             ReadAnswer::Children(names) => {
                 below.extend(names.iter().map(|name| child(path, name)));
@@ -274,7 +277,9 @@ impl Refresher {
         what: Read,
         mut take: impl FnMut(&str, ReadAnswer),
     ) -> Result<(), ClientError> {
-        let (mut asked, mut done, mut under_way) = (0, 0, VecDeque::new());
+        let mut asked = 0;
+        let mut done = 0;
+        let mut under_way = VecDeque::new();
         loop {
             while under_way.len() < READS_AT_ONCE && asked < paths.len() {
                 let count = if self.one_by_one {

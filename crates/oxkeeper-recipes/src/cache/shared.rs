@@ -34,7 +34,8 @@ struct Follower {
 
 impl Shared {
     pub fn new(root: &str) -> Shared {
-        let (tree, state) = (Tree::new(root), CacheState::Filling);
+        let tree = Tree::new(root);
+        let state = CacheState::Filling;
         Shared {
             inner: Mutex::new(Inner {
                 tree,

@@ -81,7 +81,9 @@ impl Turn {
     /// one: sequence numbers restart when the parent is recreated, so two nodes could get the same
     /// name.
     pub fn new(dir: &str, prefix: &str, kind: &'static str, data: &[u8], rule: Rule) -> Turn {
-        let (dir, prefix, data) = (dir.to_string(), prefix.to_string(), data.to_vec());
+        let dir = dir.to_string();
+        let prefix = prefix.to_string();
+        let data = data.to_vec();
         Turn {
             dir,
             prefix,

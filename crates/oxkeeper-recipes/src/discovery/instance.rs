@@ -194,9 +194,12 @@ impl FromStr for UriSpec {
             text: text.to_string(),
             at,
         };
-        let (mut parts, mut at, mut open) = (Vec::new(), 0, None);
+        let mut parts = Vec::new();
+        let mut at = 0;
+        let mut open = None;
         for (brace, _) in text.match_indices(['{', '}']).chain([(text.len(), "")]) {
-            let (variable, piece) = (open.is_some(), &text[at..brace]);
+            let variable = open.is_some();
+            let piece = &text[at..brace];
             if !piece.is_empty() {
                 let value = if variable { piece.trim() } else { piece }.to_string();
                 parts.push(UriPart { value, variable });

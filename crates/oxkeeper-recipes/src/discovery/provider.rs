@@ -101,7 +101,8 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
     /// Marks an instance down after `errors` errors, until `window` has passed since the first
     /// (default: 2 errors, 30 s).
     pub fn down_after(mut self, errors: u32, window: Duration) -> ServiceProvider<T> {
-        (self.errors_until_down, self.errors_count_for) = (errors, window);
+        self.errors_until_down = errors;
+        self.errors_count_for = window;
         self
     }
 
@@ -189,7 +190,8 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
             .entry(key(instance))
             .or_insert((Instant::now(), 0));
         if since.elapsed() >= self.errors_count_for {
-            (*since, *errors) = (Instant::now(), 0);
+            *since = Instant::now();
+            *errors = 0;
         }
         *errors += 1;
     }

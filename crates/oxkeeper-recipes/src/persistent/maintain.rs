@@ -82,7 +82,8 @@ enum Next {
 
 impl Maintainer {
     pub fn new(client: &Client, path: &str, options: NodeOptions) -> Maintainer {
-        let (client, path) = (client.clone(), path.to_string());
+        let client = client.clone();
+        let path = path.to_string();
         Maintainer {
             client,
             path,
@@ -113,7 +114,8 @@ impl Maintainer {
         wished: watch::Receiver<Desired>,
         tell: watch::Sender<Status>,
     ) -> Result<(), ClientError> {
-        let (mut states, data) = (self.client.state(), wished.borrow().data.clone());
+        let mut states = self.client.state();
+        let data = wished.borrow().data.clone();
         let mut running = Running {
             maintainer: self,
             wished,

@@ -92,7 +92,9 @@ async fn hold(line: &Line, locks: &str, name: &str) -> Result<Option<Lease>, Que
 impl Held {
     /// `None` if another consumer holds the lock.
     async fn new(client: &Client, path: &str) -> Result<Option<Held>, ClientError> {
-        let (client, path, id) = (client.clone(), path.to_string(), Uuid::new_v4().to_string());
+        let client = client.clone();
+        let path = path.to_string();
+        let id = Uuid::new_v4().to_string();
         let mut held = Held {
             client,
             path,
@@ -177,7 +179,8 @@ impl Lease {
 impl Drop for Held {
     fn drop(&mut self) {
         if !self.is_gone {
-            let (path, id) = (self.path.clone(), self.id.clone());
+            let path = self.path.clone();
+            let id = self.id.clone();
             cleanup::spawn(&self.client, move |client| {
                 let held = Held {
                     client,

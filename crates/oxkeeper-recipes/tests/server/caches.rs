@@ -27,7 +27,8 @@ fn cached(cache: &TreeCache) -> Content {
 }
 
 async fn on_server(client: &Client, root: &str) -> Content {
-    let (mut all, mut open) = (Content::new(), vec![root.to_string()]);
+    let mut all = Content::new();
+    let mut open = vec![root.to_string()];
     while !open.is_empty() {
         let asked: Vec<_> = open
             .iter()
@@ -111,7 +112,8 @@ impl Follower {
 #[tokio::test]
 async fn a_node_cache_follows_creation_and_deletion() {
     let server = start("");
-    let (client, other) = (direct(&server).await, direct(&server).await);
+    let client = direct(&server).await;
+    let other = direct(&server).await;
     other
         .create("/app", "", CreateMode::Persistent)
         .await
@@ -159,7 +161,8 @@ async fn a_node_cache_follows_creation_and_deletion() {
 #[tokio::test]
 async fn a_tree_cache_follows_changes_under_a_chroot() {
     let server = start("");
-    let (client, other) = (direct(&server).await, direct(&server).await);
+    let client = direct(&server).await;
+    let other = direct(&server).await;
     for path in ["/app", "/app/a", "/app/a/b", "/apple"] {
         other
             .create(path, path, CreateMode::Persistent)
@@ -221,7 +224,8 @@ async fn a_tree_cache_follows_changes_under_a_chroot() {
 async fn changes_during_an_outage_are_reported_as_exact_differences() {
     let server = start("");
     let proxy = Proxy::to(port(&server));
-    let (client, other) = (connect(&proxy.address()).await, direct(&server).await);
+    let client = connect(&proxy.address()).await;
+    let other = direct(&server).await;
     for path in [
         "/t",
         "/t/keep",
@@ -355,14 +359,16 @@ async fn session_expiry_ends_a_cache_and_its_streams() {
 #[tokio::test]
 async fn a_slow_reader_gets_a_snapshot_instead_of_missed_events() {
     let server = start("");
-    let (client, other) = (direct(&server).await, direct(&server).await);
+    let client = direct(&server).await;
+    let other = direct(&server).await;
     other
         .create("/t", "", CreateMode::Persistent)
         .await
         .unwrap();
     let cache = TreeCache::start(&client, "/t");
     soon("fill", cache.ready()).await.unwrap();
-    let (mut slow, mut follower) = (cache.events_up_to(3), Follower::default());
+    let mut slow = cache.events_up_to(3);
+    let mut follower = Follower::default();
     follower.until(&mut slow, |f| f.states.len() == 1).await;
     for i in 0..20 {
         other
@@ -382,7 +388,8 @@ async fn a_slow_reader_gets_a_snapshot_instead_of_missed_events() {
 async fn caches_work_without_persistent_watches_and_multi_read() {
     let server = start("");
     let proxy = Proxy::to_older(port(&server));
-    let (client, other) = (connect(&proxy.address()).await, direct(&server).await);
+    let client = connect(&proxy.address()).await;
+    let other = direct(&server).await;
     for path in ["/t", "/t/a", "/t/a/b"] {
         other
             .create(path, "1", CreateMode::Persistent)
@@ -414,7 +421,8 @@ async fn caches_work_without_persistent_watches_and_multi_read() {
 async fn a_cache_fails_over_when_servers_are_killed() {
     let mut ensemble = TestEnsemble::start(3).unwrap();
     let all = ensemble.connect_string();
-    let (client, other) = (connect(&all).await, connect(&all).await);
+    let client = connect(&all).await;
+    let other = connect(&all).await;
     if let Err(error) = retry(|| other.create("/t", "", CreateMode::Persistent)).await {
         assert!(error.is(ErrorCode::NodeExists), "{error}");
     }
@@ -455,7 +463,8 @@ async fn a_cache_fails_over_when_servers_are_killed() {
 async fn a_recreated_node_is_followed_without_persistent_watches() {
     let server = start("");
     let proxy = Proxy::to_older(port(&server));
-    let (client, other) = (connect(&proxy.address()).await, direct(&server).await);
+    let client = connect(&proxy.address()).await;
+    let other = direct(&server).await;
     other
         .create("/t", "", CreateMode::Persistent)
         .await
@@ -507,7 +516,8 @@ fn change(client: &Client, random: &mut Random) -> oxkeeper_client::Committing {
 async fn ten_thousand_nodes_agree_with_the_tree_through_random_writes_cuts_and_a_restart() {
     let mut server = start("");
     let proxy = Proxy::to(port(&server));
-    let (client, other) = (connect(&proxy.address()).await, direct(&server).await);
+    let client = connect(&proxy.address()).await;
+    let other = direct(&server).await;
     other
         .create("/t", "", CreateMode::Persistent)
         .await

@@ -130,10 +130,8 @@ async fn a_corrupt_counter_is_reported_and_left_unchanged() {
         .create("/n", "", CreateMode::Persistent)
         .await
         .unwrap();
-    let (long, count) = (
-        AtomicLong::new(&client, "/n"),
-        SharedCount::new(&client, "/n", 0),
-    );
+    let long = AtomicLong::new(&client, "/n");
+    let count = SharedCount::new(&client, "/n", 0);
     assert_eq!(long.get().await, Ok(0));
     for length in 1..8 {
         client.set("/n", vec![1; length], -1).await.unwrap();

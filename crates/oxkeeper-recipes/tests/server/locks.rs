@@ -32,10 +32,12 @@ async fn contend<G: Send + 'static, F>(
 ) where
     F: Future<Output = Result<G, ClientError>> + Send,
 {
-    let (inside, turns) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let inside = Arc::new(AtomicUsize::new(0));
+    let turns = Arc::new(AtomicUsize::new(0));
     let mut tasks = JoinSet::new();
     for client in clients {
-        let (inside, turns) = (inside.clone(), turns.clone());
+        let inside = inside.clone();
+        let turns = turns.clone();
         tasks.spawn(async move {
             for _ in 0..TURNS {
                 let guard = take(client.clone()).await.unwrap();

@@ -29,7 +29,8 @@ async fn data(client: &Client, path: &str) -> Option<Vec<u8>> {
 #[tokio::test]
 async fn a_persistent_node_is_recreated_until_it_is_closed() {
     let server = start("");
-    let (client, other) = (direct(&server).await, direct(&server).await);
+    let client = direct(&server).await;
+    let other = direct(&server).await;
     other
         .create("/app", "", CreateMode::Persistent)
         .await
@@ -83,7 +84,8 @@ async fn a_persistent_node_is_recreated_until_it_is_closed() {
 async fn a_persistent_node_keeps_its_number_and_is_not_duplicated_by_lost_responses() {
     let server = start("tickTime=200");
     let proxy = Proxy::to(port(&server));
-    let (client, other) = (short_lived(&proxy.address()).await, direct(&server).await);
+    let client = short_lived(&proxy.address()).await;
+    let other = direct(&server).await;
     for mode in [
         CreateMode::EphemeralSequential,
         CreateMode::PersistentSequential,
@@ -116,7 +118,8 @@ async fn a_persistent_node_keeps_its_number_and_is_not_duplicated_by_lost_respon
 async fn an_unacknowledged_create_is_adopted_and_a_late_duplicate_deleted() {
     let server = start("tickTime=200");
     let proxy = Proxy::to(port(&server));
-    let (client, other) = (short_lived(&proxy.address()).await, direct(&server).await);
+    let client = short_lived(&proxy.address()).await;
+    let other = direct(&server).await;
     other
         .create("/line", "", CreateMode::Persistent)
         .await
@@ -161,7 +164,8 @@ async fn an_unacknowledged_create_is_adopted_and_a_late_duplicate_deleted() {
 async fn an_outage_is_reported_and_a_deleted_node_recreated() {
     let server = start("");
     let proxy = Proxy::to(port(&server));
-    let (client, other) = (connect(&proxy.address()).await, direct(&server).await);
+    let client = connect(&proxy.address()).await;
+    let other = direct(&server).await;
     let node = PersistentNode::start(&client, "/node", "1", CreateMode::Ephemeral);
     let mut states = node.states();
     comes(&mut states, &NodeState::There).await;
@@ -192,7 +196,8 @@ async fn an_outage_is_reported_and_a_deleted_node_recreated() {
 async fn a_persistent_node_ends_with_its_session_and_its_successor_waits() {
     let server = start("tickTime=200");
     let proxy = Proxy::to(port(&server));
-    let (client, other) = (short_lived(&proxy.address()).await, direct(&server).await);
+    let client = short_lived(&proxy.address()).await;
+    let other = direct(&server).await;
     let lasting = PersistentNode::start(&client, "/lasting", "", CreateMode::Persistent);
     soon("creation", lasting.created()).await.unwrap();
     let old = PersistentNode::start(&client, "/node", "old", CreateMode::Ephemeral);
@@ -280,7 +285,8 @@ async fn a_refused_request_ends_a_persistent_node() {
 #[tokio::test]
 async fn a_ttl_node_is_refreshed_and_expires_after_its_owner() {
     let server = start("extendedTypesEnabled=true\nznode.container.checkIntervalMs=50");
-    let (client, other) = (direct(&server).await, direct(&server).await);
+    let client = direct(&server).await;
+    let other = direct(&server).await;
     let node = PersistentTtlNode::start(&client, "/jobs/nightly", "1", Duration::from_secs(3));
     assert_eq!(
         soon("creation", node.created()).await.unwrap(),
@@ -390,7 +396,8 @@ fn ids(provider: &ServiceProvider<Payload>) -> Vec<String> {
 #[tokio::test]
 async fn services_are_registered_found_updated_and_unregistered() {
     let server = start("");
-    let (client, other) = (direct(&server).await, direct(&server).await);
+    let client = direct(&server).await;
+    let other = direct(&server).await;
     let discovery =
         ServiceDiscovery::<Payload>::new(&client, "/services").payload_class("java.util.HashMap");
     let elsewhere =
@@ -507,7 +514,8 @@ async fn services_are_registered_found_updated_and_unregistered() {
 async fn a_provider_selects_live_instances_through_outages() {
     let server = start("");
     let proxy = Proxy::to(port(&server));
-    let (client, other) = (connect(&proxy.address()).await, direct(&server).await);
+    let client = connect(&proxy.address()).await;
+    let other = direct(&server).await;
     let discovery = ServiceDiscovery::<Payload>::new(&other, "/services").writing_enabled();
     let found = ServiceDiscovery::<Payload>::new(&client, "/services");
     let provider = |strategy| {

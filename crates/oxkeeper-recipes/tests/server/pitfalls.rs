@@ -67,7 +67,8 @@ async fn two_leaders_after_a_reconnect() {
 #[tokio::test]
 async fn a_protected_create_that_finds_the_node_of_the_closing_session() {
     let server = start("");
-    let (closing, ours) = (direct(&server).await, direct(&server).await);
+    let closing = direct(&server).await;
+    let ours = direct(&server).await;
     let prefix = protection("b1f4c5c0-0000-4000-8000-000000000000");
     closing
         .create("/lock", "", CreateMode::Persistent)
@@ -84,7 +85,8 @@ async fn a_protected_create_that_finds_the_node_of_the_closing_session() {
     let mut turn = Turn::new("/lock", &prefix, "lock-", b"", Rule::First(1));
     let mut input = Input::Begin;
     let mut waited: Option<OneShotWatch> = None;
-    let (mut created, mut lost) = (0, false);
+    let mut created = 0;
+    let mut lost = false;
     let placed = loop {
         input = match turn.step(input).unwrap() {
             Step::Done(placed) => break placed,
@@ -102,7 +104,8 @@ async fn a_protected_create_that_finds_the_node_of_the_closing_session() {
                 let result = match ask {
                     Ask::Create { .. } if !lost => {
                         lost = true;
-                        let (op, path) = (oxkeeper_client::OpCode::Create2, "/lock".to_string());
+                        let op = oxkeeper_client::OpCode::Create2;
+                        let path = "/lock".to_string();
                         Err(oxkeeper_client::ClientError::ConnectionLost {
                             op,
                             path,
@@ -151,7 +154,8 @@ async fn a_protected_create_that_finds_the_node_of_the_closing_session() {
 #[tokio::test]
 async fn an_abandoned_attempt_does_not_affect_the_next() {
     let server = start("");
-    let (client, other) = (direct(&server).await, direct(&server).await);
+    let client = direct(&server).await;
+    let other = direct(&server).await;
     let election = LeaderElection::latch(&client, "/leader", "x");
     for moment in 0..20 {
         let given_up = tokio::spawn({
@@ -180,7 +184,8 @@ async fn an_abandoned_attempt_does_not_affect_the_next() {
 #[tokio::test]
 async fn suspended_is_not_ignored() {
     let server = start("tickTime=200");
-    let (proxy, other) = (Proxy::to(port(&server)), direct(&server).await);
+    let proxy = Proxy::to(port(&server));
+    let other = direct(&server).await;
     let client = through(&proxy).await;
     other
         .create("/config", "1", CreateMode::Persistent)
@@ -221,12 +226,11 @@ async fn suspended_is_not_ignored() {
 #[tokio::test]
 async fn a_spurious_wake_up_at_a_barrier() {
     let server = start("");
-    let (proxy, other) = (Proxy::to(port(&server)), direct(&server).await);
+    let proxy = Proxy::to(port(&server));
+    let other = direct(&server).await;
     let client = connect(&proxy.address()).await;
-    let (barrier, double) = (
-        Barrier::new(&client, "/barrier"),
-        DoubleBarrier::new(&client, "/double", 2),
-    );
+    let barrier = Barrier::new(&client, "/barrier");
+    let double = DoubleBarrier::new(&client, "/double", 2);
     barrier.set().await.unwrap();
     let waiting = tokio::spawn({
         let barrier = barrier.clone();
@@ -268,7 +272,8 @@ async fn a_spurious_wake_up_at_a_barrier() {
 #[tokio::test]
 async fn a_dropped_watch_is_removed_from_the_server() {
     let server = start("");
-    let (client, other) = (direct(&server).await, direct(&server).await);
+    let client = direct(&server).await;
+    let other = direct(&server).await;
     client
         .create("/a", "", CreateMode::Persistent)
         .await

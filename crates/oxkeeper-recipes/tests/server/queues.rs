@@ -18,7 +18,8 @@ async fn names(client: &Client, dir: &str) -> Vec<String> {
 #[tokio::test]
 async fn a_barrier_blocks_all_waiters_until_it_is_removed() {
     let server = start("");
-    let (client, other) = (direct(&server).await, direct(&server).await);
+    let client = direct(&server).await;
+    let other = direct(&server).await;
     let barrier = Barrier::new(&client, "/deep/barrier");
     soon("open way", barrier.wait()).await.unwrap();
     barrier.set().await.unwrap();
@@ -278,7 +279,8 @@ async fn a_malformed_item_is_an_error_and_does_not_stop_the_queue() {
 #[tokio::test]
 async fn a_leased_item_is_exclusive_until_it_is_completed_or_returned() {
     let server = start("");
-    let (client, other) = (direct(&server).await, direct(&server).await);
+    let client = direct(&server).await;
+    let other = direct(&server).await;
     let queue = |client: &Client| Queue::new(client, "/jobs");
     queue(&client).put(["one", "two"]).await.unwrap();
     let lease = queue(&client).lease("/locks").await.unwrap();
@@ -335,7 +337,8 @@ async fn a_disconnected_consumer_loses_its_lease_and_cannot_complete_it() {
 async fn outages_lose_no_item() {
     let server = start("");
     let proxy = Proxy::to(port(&server));
-    let (client, producer) = (connect(&proxy.address()).await, direct(&server).await);
+    let client = connect(&proxy.address()).await;
+    let producer = direct(&server).await;
     const ITEMS: usize = 100;
     let queue = SimpleQueue::new(&producer, "/jobs");
     for n in 0..ITEMS {

@@ -62,7 +62,8 @@ impl Auditor {
     pub fn suspect(&mut self, withholds: bool) {
         self.is_suspicious = true;
         if withholds && !std::mem::replace(&mut self.has_withheld, true) {
-            (self.is_withheld, self.not_before) = (true, None);
+            self.is_withheld = true;
+            self.not_before = None;
         }
     }
 
@@ -79,9 +80,11 @@ impl Auditor {
     }
 
     pub fn on_role(&mut self, is_serving: bool) {
-        (self.not_before, self.is_beyond_repair) = (None, false);
+        self.not_before = None;
+        self.is_beyond_repair = false;
         if !is_serving {
-            (self.has_mismatch, self.has_withheld) = (false, false);
+            self.has_mismatch = false;
+            self.has_withheld = false;
         }
     }
 
@@ -101,7 +104,8 @@ impl Auditor {
             self.current.get_or_insert_with(|| (now, Servers::new()));
         }
         let (began, reported) = self.current.as_ref()?;
-        let (is_late, is_overdue) = (now - *began > WITHHOLD_MAX, now - *began > RESPONSE_MAX);
+        let is_late = now - *began > WITHHOLD_MAX;
+        let is_overdue = now - *began > RESPONSE_MAX;
         let own: Vec<_> = checkpoints_of(tree).chain([position_of(tree)]).collect();
         let mut digests = Digests {
             me: panel.me,
@@ -154,7 +158,9 @@ impl Auditor {
     }
 
     pub fn conclude(&mut self, now: Millis) {
-        (self.is_withheld, self.is_suspicious) = (self.is_beyond_repair, false);
-        (self.current, self.not_before) = (None, Some(now + RESPONSE_MAX));
+        self.is_withheld = self.is_beyond_repair;
+        self.is_suspicious = false;
+        self.current = None;
+        self.not_before = Some(now + RESPONSE_MAX);
     }
 }

@@ -160,7 +160,8 @@ impl Admission {
     ) {
         let peer = self.peers.entry(id).or_default();
         let was_serving = peer.status.as_ref().is_some_and(|status| status.is_serving);
-        (peer.status, peer.expires) = (status.cloned(), None);
+        peer.status = status.cloned();
+        peer.expires = None;
         let Some(status) = &mut peer.status else {
             return;
         };
@@ -168,7 +169,8 @@ impl Admission {
             .directories
             .extend(status.remembered.map(|directory| (self.me, directory)));
         self.auditor.on_status(id);
-        let (actions, relation) = (&mut cx.signals.admission.actions, relation(own, status));
+        let actions = &mut cx.signals.admission.actions;
+        let relation = relation(own, status);
         if status.is_serving && !was_serving && self.verdict.part(self.me) == Abstainer {
             // It may have asked for a leader long ago.
             self.for_zab.push(Event::Participate(Abstainer));
@@ -186,7 +188,8 @@ impl Admission {
         if peer.is_logged && !was_logged {
             // The evidence must outlast the quorum that is serving now.
             self.ledger.record.committed = own.committed;
-            let (theirs, ours) = (describe(status), describe(own));
+            let theirs = describe(status);
+            let ours = describe(own);
             let text = format!(
                 "server {} has {theirs}, and this server has {ours}. See that server's log",
                 id.0
@@ -214,10 +217,8 @@ impl Admission {
         status: Option<&MemberStatus>,
         own: &MemberStatus,
     ) {
-        let (known, is_doubtful) = (
-            self.ledger.record.directories.get(&id),
-            self.verdict.doubtful.contains(&id),
-        );
+        let known = self.ledger.record.directories.get(&id);
+        let is_doubtful = self.verdict.doubtful.contains(&id);
         // A server that has just lost its quorum may not know of the next epoch yet.
         let is_stray =
             |epoch: Epoch| own.is_serving && epoch.0 > own.current_epoch.0.saturating_add(1);
@@ -387,7 +388,8 @@ impl Admission {
             )
             .ok_or(OTHER_HISTORY)?;
             if plan.needs_snapshot && !own.is_empty && !own.is_degraded {
-                let (theirs, ours) = (describe(status), describe(&own));
+                let theirs = describe(status);
+                let ours = describe(&own);
                 let text = format!(
                     "leader {} has {theirs}, and this server has {ours}. {KEEPS_A_COPY}",
                     leader.0

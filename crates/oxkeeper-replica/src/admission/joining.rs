@@ -46,7 +46,8 @@ pub(super) fn plan(
         .terms
         .iter()
         .any(|term| term.kind == TermKind::Standalone);
-    let (ours, theirs) = (own.position, leader.position);
+    let ours = own.position;
+    let theirs = leader.position;
     let is_comparable = ours.zxid == theirs.zxid && ours.digest != 0 && theirs.digest != 0;
     let may_differ = has_other_nodes || is_comparable || is_replaced || ran_standalone;
     let is_suspect = match tail(&own.terms, own.last_logged, &leader.terms) {

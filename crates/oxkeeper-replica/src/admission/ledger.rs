@@ -113,19 +113,23 @@ impl Ledger {
 
     /// `last_logged` is `None` on a degraded server.
     pub fn status(&self, tree: &Tree, last_logged: Option<Zxid>) -> MemberStatus {
-        let (record, applied) = (&self.record, tree.last_processed());
+        let record = &self.record;
+        let applied = tree.last_processed();
         let mut status = MemberStatus::new(record.directory, position_of(tree));
         let is_rolled_back = self.rolled_back_to.is_some() && last_logged.is_none();
         status.identity = self.stored_identity.map(|id| Identity {
             confirmed: id.confirmed && !is_rolled_back,
             ..id
         });
-        (status.current_epoch, status.oldest_node) = (self.current_epoch, oldest_node(tree));
-        (status.is_trusted, status.is_chosen, status.has_served) =
-            (record.is_trusted, record.is_chosen, self.has_served);
+        status.current_epoch = self.current_epoch;
+        status.oldest_node = oldest_node(tree);
+        status.is_trusted = record.is_trusted;
+        status.is_chosen = record.is_chosen;
+        status.has_served = self.has_served;
         status.directories.clone_from(&record.directories);
         let Some(last) = last_logged else {
-            (status.is_degraded, status.is_empty) = (true, self.has_no_files);
+            status.is_degraded = true;
+            status.is_empty = self.has_no_files;
             status.last_logged = self.rolled_back_to.unwrap_or(Zxid::NONE);
             return status;
         };
@@ -135,7 +139,8 @@ impl Ledger {
         } else {
             tree.last_change().min(last)
         };
-        (status.last_logged, status.committed) = (last, self.committed.min(last));
+        status.last_logged = last;
+        status.committed = self.committed.min(last);
         status.last_write_time = self.logged_write_time.or(tree.last_write_time());
         status.node_count = tree
             .node_count()
@@ -174,7 +179,8 @@ impl Ledger {
             own.identity = self.record.identity;
         } else {
             let offer = self.own_offer(own, epoch, company);
-            (own.identity, own.terms) = (offer.identity, offer.terms);
+            own.identity = offer.identity;
+            own.terms = offer.terms;
         }
     }
 
@@ -205,10 +211,8 @@ impl Ledger {
             kind,
         });
         terms.drain(..terms.len().saturating_sub(TERMS_MAX));
-        let (identity, retention) = (
-            self.choose_identity(own.position, company),
-            Retention::default(),
-        );
+        let identity = self.choose_identity(own.position, company);
+        let retention = Retention::default();
         self.offer
             .insert(Offer {
                 epoch,
@@ -290,11 +294,13 @@ impl Ledger {
                 self.record.terms,
                 self.record.is_chosen,
             ) = Default::default();
-            (self.committed, self.record.committed, self.stored_identity) =
-                (Zxid::ZERO, Zxid::ZERO, None);
+            self.committed = Zxid::ZERO;
+            self.record.committed = Zxid::ZERO;
+            self.stored_identity = None;
         }
         if let Some(own) = &mut self.rolled_back_to {
-            (*own, self.record.identity) = (last.min(*own), None);
+            *own = last.min(*own);
+            self.record.identity = None;
         }
         self.store(When::BeforeReplacement(retention), None, effects);
     }
@@ -310,7 +316,9 @@ impl Ledger {
         let offer = self.offer.clone().filter(|offer| offer.epoch == epoch);
         let offer = offer.unwrap_or_else(|| self.own_offer(own, epoch, company));
         self.record.identity = offer.identity.or(self.record.identity);
-        (self.record.terms, self.record.epoch, self.current_epoch) = (offer.terms, epoch, epoch);
+        self.record.terms = offer.terms;
+        self.record.epoch = epoch;
+        self.current_epoch = epoch;
         self.has_no_files = false;
         self.store(When::BeforeEpoch(epoch), None, effects);
     }
@@ -328,7 +336,10 @@ impl Ledger {
             .as_ref()
             .and_then(|offer| offer.next)
             .or(*identity);
-        (self.has_served, *unverified_after, *is_trusted, *is_chosen) = (true, None, true, false);
+        self.has_served = true;
+        *unverified_after = None;
+        *is_trusted = true;
+        *is_chosen = false;
     }
 
     /// For a leader. Any identity that a quorum has stored is known to it or to one of its peers,

@@ -49,7 +49,8 @@ struct Branch<'a> {
 impl<'a> Branch<'a> {
     fn of(member: &'a MemberStatus, other: &MemberStatus) -> Option<Branch<'a>> {
         let (own, theirs) = last_common(&member.terms, &other.terms)?;
-        let (terms, others) = (&member.terms[own + 1..], &other.terms[theirs + 1..]);
+        let terms = &member.terms[own + 1..];
+        let others = &other.terms[theirs + 1..];
         let end =
             |terms: &[Term], last: Zxid| terms.first().map_or(last, |term| term.after.min(last));
         let shared = end(terms, member.last_logged).min(end(others, other.last_logged));
@@ -155,7 +156,8 @@ pub(super) fn relation(a: &MemberStatus, b: &MemberStatus) -> Relation {
     let Some((of_a, of_b)) = Branch::of(a, b).zip(Branch::of(b, a)) else {
         return without_common_term(a, b);
     };
-    let (of_a, of_b) = (of_a.surplus(), of_b.surplus());
+    let of_a = of_a.surplus();
+    let of_b = of_b.surplus();
     let order = (of_a, rank(a)).cmp(&(of_b, rank(b)));
     match of_a.min(of_b) {
         Surplus::Changes => Relation::Forked,

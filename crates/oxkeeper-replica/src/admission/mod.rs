@@ -151,10 +151,8 @@ impl Admission {
         if self.is_serving && !is_degraded {
             status.committed = cx.tree.last_processed();
         }
-        (status.is_serving, status.is_doubtful) = (
-            self.is_serving,
-            self.condition.is_doubtful && !self.is_serving,
-        );
+        status.is_serving = self.is_serving;
+        status.is_doubtful = self.condition.is_doubtful && !self.is_serving;
         status.can_abstain = self.can_abstain;
         status
     }
@@ -188,7 +186,8 @@ impl Admission {
     fn on_persist(&mut self, cx: &mut Step, zab: &Zab, request: &Persist) {
         match *request {
             Persist::CurrentEpoch(epoch) => {
-                let (own, effects) = (self.status(cx, zab), &mut cx.signals.admission);
+                let own = self.status(cx, zab);
+                let effects = &mut cx.signals.admission;
                 self.with_company(zab, &own, |ledger, company| {
                     ledger.on_current_epoch(&own, epoch, company, effects)
                 });
@@ -215,7 +214,8 @@ impl Admission {
             | RoleChange::Observing { leader, serving } => (Some(leader), serving),
         };
         self.auditor.on_role(self.is_serving);
-        (self.poll, self.is_due) = (None, true);
+        self.poll = None;
+        self.is_due = true;
         if role == RoleChange::Looking {
             self.learners.clear();
         }
@@ -301,7 +301,8 @@ impl Admission {
         let mut condition = self.review_verdict(cx, zab, &own);
         let mut polled = Servers::new();
         if let Some(leader) = self.leader.filter(|_| self.is_serving) {
-            let (tree, effects) = (cx.tree, &mut cx.signals.admission);
+            let tree = cx.tree;
+            let effects = &mut cx.signals.admission;
             polled.extend(self.with_company(zab, &own, |ledger, peers| {
                 ledger.advance_identity(tree, leader, peers, effects)
             }));
@@ -521,7 +522,8 @@ impl Admission {
             abstains.then_some(why),
             &mut cx.signals.admission,
         );
-        (self.repair, self.has_diverged) = (Some(abstains), true);
+        self.repair = Some(abstains);
+        self.has_diverged = true;
     }
 
     fn with_company<T>(

@@ -175,28 +175,29 @@ impl Member {
                 digest: self.writes() as u64 + 1,
             },
         );
-        let (process, origin) = (
-            self.process.unwrap_or_default(),
-            Position {
-                zxid: Zxid::ZERO,
-                digest: 1,
-            },
-        );
+        let process = self.process.unwrap_or_default();
+        let origin = Position {
+            zxid: Zxid::ZERO,
+            digest: 1,
+        };
         status.identity = self.cluster.map(|id| Identity {
             id: HistoryId::new(id),
             origin,
             confirmed: !self.is_rolled_back || self.is_corrupt(),
         });
-        (status.current_epoch, status.committed, status.is_empty) =
-            (self.current, process.committed, self.log.is_empty());
+        status.current_epoch = self.current;
+        status.committed = process.committed;
+        status.is_empty = self.log.is_empty();
         status.oldest_node = self
             .log
             .first()
             .map(|(zxid, write)| (*zxid, i64::from(*write)));
-        (status.is_trusted, status.is_chosen, status.is_degraded) =
-            (self.is_trusted, self.is_chosen, self.is_rolled_back);
-        (status.is_serving, status.has_served, status.is_doubtful) =
-            (process.is_serving, process.has_served, process.is_doubtful);
+        status.is_trusted = self.is_trusted;
+        status.is_chosen = self.is_chosen;
+        status.is_degraded = self.is_rolled_back;
+        status.is_serving = process.is_serving;
+        status.has_served = process.has_served;
+        status.is_doubtful = process.is_doubtful;
         for &(epoch, token, after, kind) in self.terms.iter().filter(|_| !self.is_rolled_back) {
             status.terms.push(Term {
                 epoch,
@@ -360,10 +361,8 @@ impl Model {
         &self,
         statuses: impl Iterator<Item = (&'a ServerId, &'a MemberStatus)>,
     ) -> Verdict {
-        let (statuses, is_quorum) = (
-            statuses.map(|(id, status)| (*id, status)).collect(),
-            &|ids: &Servers| self.is_quorum(ids),
-        );
+        let statuses = statuses.map(|(id, status)| (*id, status)).collect();
+        let is_quorum = &|ids: &Servers| self.is_quorum(ids);
         judge(&Evidence {
             voters: &self.voters,
             is_quorum,
@@ -464,10 +463,12 @@ impl Model {
             }
         }
         if let Some(member) = verdict.resumes.map(|id| &mut world.members[id.0 as usize]) {
-            (member.is_rolled_back, member.is_trusted, member.process) =
-                (false, true, Some(Process::default()));
-            (member.current, member.terms, member.cluster) =
-                (member.last().epoch(), Vec::new(), None);
+            member.is_rolled_back = false;
+            member.is_trusted = true;
+            member.process = Some(Process::default());
+            member.current = member.last().epoch();
+            member.terms = Vec::new();
+            member.cluster = None;
             world.promised &= member.writes();
             self.settle(world);
         }
@@ -480,10 +481,8 @@ impl Model {
         leader: (ServerId, &MemberStatus),
         verdict: &Verdict,
     ) -> Checked<bool> {
-        let (theirs, member) = (
-            world.members[leader.0.0 as usize].clone(),
-            &mut world.members[index],
-        );
+        let theirs = world.members[leader.0.0 as usize].clone();
+        let member = &mut world.members[index];
         let own = member.status(self.mutant);
         let Some(plan) = plan(verdict, (id(index), &own), leader, false) else {
             return Ok(false);
@@ -515,20 +514,19 @@ impl Model {
         member
             .log
             .extend(&theirs.log[known.map_or(0, |at| at + 1)..]);
-        (member.accepted, member.current, member.cluster) =
-            (theirs.current, theirs.current, theirs.cluster);
+        member.accepted = theirs.current;
+        member.current = theirs.current;
+        member.cluster = theirs.cluster;
         member.terms = theirs.terms;
         Ok(true)
     }
 
     fn serve(world: &mut World, index: usize) {
         let member = &mut world.members[index];
-        (
-            member.is_trusted,
-            member.is_chosen,
-            member.is_rolled_back,
-            member.is_touched,
-        ) = (true, false, false, false);
+        member.is_trusted = true;
+        member.is_chosen = false;
+        member.is_rolled_back = false;
+        member.is_touched = false;
         member.process = Some(Process {
             is_serving: true,
             has_served: true,
@@ -582,18 +580,18 @@ impl Model {
         quorum
             .iter()
             .for_each(|voter| world.members[voter.0 as usize].accepted = epoch);
-        let (token, elected) = (
-            10 + u64::from(world.elections),
-            &mut world.members[leader.0 as usize],
-        );
+        let token = 10 + u64::from(world.elections);
+        let elected = &mut world.members[leader.0 as usize];
         elected
             .terms
             .push((epoch, token, elected.last(), kind as u8));
         elected.cluster = elected.cluster.or(inherited).or((!fails).then_some(token));
         let mut offer = statuses[&leader].clone();
-        (offer.terms, elected.current) = (elected.status(None).terms, epoch);
+        offer.terms = elected.status(None).terms;
+        elected.current = epoch;
         if fails {
-            (elected.process, world.promised) = (None, world.promised & held);
+            elected.process = None;
+            world.promised = world.promised & held;
             return Ok(true);
         }
         for voter in quorum.iter().filter(|voter| **voter != leader) {
@@ -755,15 +753,18 @@ impl Model {
             }
             WriteStandalone if member.is_rolled_back => return false,
             WriteStandalone => {
-                let (last, write) = (member.last(), 1 << (8 + world.operator_actions));
+                let last = member.last();
+                let write = 1 << (8 + world.operator_actions);
                 member
                     .terms
                     .push((last.epoch(), fresh, last, TermKind::Standalone as u8));
                 member.log.push((Zxid(last.0 + 1), write));
                 member.cluster.get_or_insert(fresh);
-                (world.committed, world.has_parted) = (world.committed | write, true);
+                world.committed = world.committed | write;
+                world.has_parted = true;
                 if self.mutant == Some(Mutant::ExtensionIsAnotherHistory) {
-                    (member.cluster, member.terms) = (Some(fresh), Vec::new());
+                    member.cluster = Some(fresh);
+                    member.terms = Vec::new();
                 }
             }
             MountForeignVolume => {
@@ -796,10 +797,8 @@ impl Model {
 
     /// `None` if the step is not possible.
     fn take(&self, before: &World, step: Step) -> Checked<Option<World>> {
-        let (is_up, bounds) = (
-            |index: usize| before.members[index].process.is_some(),
-            self.bounds,
-        );
+        let is_up = |index: usize| before.members[index].process.is_some();
+        let bounds = self.bounds;
         let is_enabled = match step {
             Step::Crash(index) => is_up(index),
             Step::Join(index) => is_up(index) && before.leader.is_some(),
@@ -833,11 +832,9 @@ impl Model {
             }
             (Step::Write | Step::LoseProposal, Some(leader)) => {
                 world.writes += 1;
-                let (last, epoch, write) = (
-                    before.members[leader].last(),
-                    before.members[leader].current,
-                    1 << world.writes,
-                );
+                let last = before.members[leader].last();
+                let epoch = before.members[leader].current;
+                let write = 1 << world.writes;
                 let zxid = Zxid(last.max(Zxid::new(epoch, 0)).0 + 1);
                 if matches!(step, Step::LoseProposal) {
                     world.members[leader].log.push((zxid, write));
@@ -923,7 +920,8 @@ impl Model {
             steps.extend(sources.map(|source| Step::Operate(CopyMember(source), index)));
             steps.extend(OPERATIONS.map(|operation| Step::Operate(operation, index)));
         }
-        let (mut seen, mut queue) = (BTreeSet::new(), VecDeque::from([(start, Vec::new())]));
+        let mut seen = BTreeSet::new();
+        let mut queue = VecDeque::from([(start, Vec::new())]);
         while let Some((world, path)) = queue.pop_front() {
             for (number, step) in steps.iter().enumerate() {
                 let path = || [&path[..], &[number as u8]].concat();

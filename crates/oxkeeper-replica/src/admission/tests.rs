@@ -40,7 +40,9 @@ fn member(number: u64, last: Zxid) -> MemberStatus {
         confirmed: true,
     });
     status.directories = (1..=5).map(|id| (ServerId(id), id as u64)).collect();
-    (status.is_empty, status.is_trusted, status.current_epoch) = (false, true, Epoch(1));
+    status.is_empty = false;
+    status.is_trusted = true;
+    status.current_epoch = Epoch(1);
     status.terms = vec![Term {
         epoch: Epoch(1),
         token: 1,
@@ -172,18 +174,18 @@ fn an_election_after_a_standalone_run_counts_only_until_a_later_one() {
 
 #[test]
 fn an_empty_learner_that_has_not_applied_its_log_has_not_forked() {
-    let (mut leader, mut learner) = (
-        member(1, zxid(1, 5)),
-        MemberStatus::new(
-            9,
-            Position {
-                zxid: Zxid::ZERO,
-                digest: 1,
-            },
-        ),
+    let mut leader = member(1, zxid(1, 5));
+    let mut learner = MemberStatus::new(
+        9,
+        Position {
+            zxid: Zxid::ZERO,
+            digest: 1,
+        },
     );
     leader.oldest_node = Some((zxid(1, 2), 100));
-    (learner.last_logged, learner.is_empty, learner.is_doubtful) = (zxid(1, 5), false, true);
+    learner.last_logged = zxid(1, 5);
+    learner.is_empty = false;
+    learner.is_doubtful = true;
     assert_eq!(relation(&leader, &learner), Relation::Shared);
 }
 
@@ -302,16 +304,15 @@ fn a_member_that_has_gone_back_to_zookeeper_needs_a_witness_of_its_epoch() {
 
 #[test]
 fn a_restore_wins_only_with_a_quorum() {
-    let (mut restored, parent) = (member(1, zxid(101, 0)), member(2, zxid(1, 9)));
+    let mut restored = member(1, zxid(101, 0));
+    let parent = member(2, zxid(1, 9));
     let id = HistoryId::restored(Some(HistoryId::new(7)), parent.position);
-    (restored.identity, restored.terms) = (
-        Some(Identity {
-            id,
-            origin: restored.position,
-            confirmed: true,
-        }),
-        Vec::new(),
-    );
+    restored.identity = Some(Identity {
+        id,
+        origin: restored.position,
+        confirmed: true,
+    });
+    restored.terms = Vec::new();
     assert!(may_join(&parent, &restored) && !may_join(&restored, &parent));
     assert_eq!(
         judged(3, &[restored, parent, member(3, zxid(1, 9))], &[]).0,
@@ -329,13 +330,12 @@ fn an_uncommitted_first_node_loses_to_a_later_epoch_of_zookeeper() {
                 digest: last.0 as u64,
             },
         );
-        (status.is_empty, status.current_epoch) = (is_empty, last.epoch());
+        status.is_empty = is_empty;
+        status.current_epoch = last.epoch();
         status
     };
-    let (stale, mut later) = (
-        migrated(1, zxid(1, 9), false),
-        migrated(2, zxid(2, 4), true),
-    );
+    let stale = migrated(1, zxid(1, 9), false);
+    let mut later = migrated(2, zxid(2, 4), true);
     assert_eq!(
         judged(3, &[stale.clone(), later.clone()], &[]).1,
         Verdict::default()
@@ -346,10 +346,8 @@ fn an_uncommitted_first_node_loses_to_a_later_epoch_of_zookeeper() {
         confirmed: true,
     });
     assert_eq!(relation(&stale, &later), Relation::Shared);
-    let (mut committed, empty) = (
-        migrated(1, zxid(2, 1), false),
-        migrated(2, zxid(7, 4), true),
-    );
+    let mut committed = migrated(1, zxid(2, 1), false);
+    let empty = migrated(2, zxid(7, 4), true);
     committed.oldest_node = Some((zxid(1, 2), 100));
     assert_eq!(
         relation(&committed, &empty),
@@ -392,11 +390,9 @@ fn a_learner_that_missed_an_election_hears_of_the_new_leader() {
     let zab = zab_at(last);
     let mut setup = AdmissionSetup::default();
     setup.record.terms = member(2, last).terms;
-    let (mut admission, tree, mut effects) = (
-        Admission::new(setup, &zab),
-        Tree::new(Default::default()),
-        Effects::default(),
-    );
+    let mut admission = Admission::new(setup, &zab);
+    let tree = Tree::new(Default::default());
+    let mut effects = Effects::default();
     let cx = &mut Step::new(&tree, Now::default(), &mut effects);
     admission.on_output(
         cx,
@@ -407,16 +403,15 @@ fn a_learner_that_missed_an_election_hears_of_the_new_leader() {
         }),
     );
 
-    let (from, status) = (
-        ServerId(3),
-        in_term(member(3, zxid(2, 1)), 2, last, TermKind::Failover).into(),
-    );
+    let from = ServerId(3);
+    let status = in_term(member(3, zxid(2, 1)), 2, last, TermKind::Failover).into();
     assert!(
         admission
             .on_event(cx, &zab, AdmissionEvent::VoteStatus { peer: from, status })
             .is_ok()
     );
-    let (state, peer_epoch) = (PeerState::Leading, Epoch(2));
+    let state = PeerState::Leading;
+    let peer_epoch = Epoch(2);
     let notification = Notification {
         state,
         leader: from,

@@ -60,7 +60,8 @@ pub(super) fn judge(evidence: &Evidence) -> Verdict {
         .filter(|id| is_doubtful(evidence, *id))
         .collect();
     let histories = Comparison::new(evidence, &doubtful);
-    let (trusted, is_quorum) = (&present - &doubtful, evidence.is_quorum);
+    let trusted = &present - &doubtful;
+    let is_quorum = evidence.is_quorum;
     // Corrupt files may hold anything, so their member counts as absent.
     let readable = &present
         - &histories.those(|status| status.is_degraded && status.last_logged == Zxid::NONE);

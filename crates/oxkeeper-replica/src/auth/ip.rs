@@ -53,11 +53,9 @@ fn parse_v4(text: &str) -> Option<Address> {
 /// Eight groups of at most four hex digits, or fewer with one `::`. No embedded IPv4, no zone.
 fn parse_v6(text: &str) -> Option<[u8; 16]> {
     let mut halves = text.split("::");
-    let (before, after, more) = (
-        halves.next().unwrap_or_default(),
-        halves.next(),
-        halves.next(),
-    );
+    let before = halves.next().unwrap_or_default();
+    let after = halves.next();
+    let more = halves.next();
     if more.is_some() {
         return None;
     }

@@ -86,9 +86,11 @@ mod tests {
 
     #[test]
     fn a_large_acl_is_checked_once_per_permission_and_caller() {
-        let (memo, options) = (AclMemo::default(), Options::default());
+        let memo = AclMemo::default();
+        let options = Options::default();
         let acl = readable_by([users(0..100), vec![Id::new("ip", "10.0.0.0/8")]].concat());
-        let (member, stranger) = (users(99..120), users(100..120));
+        let member = users(99..120);
+        let stranger = users(100..120);
         let by_address = [users(100..120), vec![Id::new("ip", "10.1.2.3")]].concat();
         for _ in 0..3 {
             assert!(memo.allowed(&options, Some(&acl), Perms::READ, &member));
@@ -101,7 +103,9 @@ mod tests {
 
     #[test]
     fn a_new_acl_never_inherits_the_verdict_of_a_dropped_one() {
-        let (memo, options, caller) = (AclMemo::default(), Options::default(), users(0..1));
+        let memo = AclMemo::default();
+        let options = Options::default();
+        let caller = users(0..1);
         for first in [0, 1, 0, 1] {
             let acl = readable_by(users(first..first + 100));
             assert_eq!(

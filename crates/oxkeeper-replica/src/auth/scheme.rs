@@ -125,7 +125,10 @@ fn is_valid_distinguished_name(name: &str) -> bool {
 
 /// Splits at unquoted, unescaped separators. Returns `None` for an unterminated quote or escape.
 fn split_unquoted(name: &str) -> Option<Vec<&str>> {
-    let (mut parts, mut start, mut quoted, mut escaped) = (Vec::new(), 0, false, false);
+    let mut parts = Vec::new();
+    let mut start = 0;
+    let mut quoted = false;
+    let mut escaped = false;
     for (at, c) in name.char_indices() {
         match c {
             _ if escaped => escaped = false,

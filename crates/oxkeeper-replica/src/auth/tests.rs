@@ -611,7 +611,8 @@ fn passwords_match_zookeeper() {
 
 #[test]
 fn the_identities_of_a_connection_are_bounded() {
-    let (options, mut ids) = (crate::Options::default().auth, Vec::new());
+    let options = crate::Options::default().auth;
+    let mut ids = Vec::new();
     let mut add = |user: &str| {
         let credentials = format!("{user}:secret");
         authenticate(

@@ -101,14 +101,12 @@ impl Clients {
         handshake: Handshake,
         upstream: Option<Upstream>,
     ) -> Option<OwnWrite> {
-        let (
-            Handshake {
-                conn,
-                timeout,
-                read_only,
-            },
-            session,
-        ) = (handshake, self.ids.take());
+        let Handshake {
+            conn,
+            timeout,
+            read_only,
+        } = handshake;
+        let session = self.ids.take();
         self.counters.sessions_created += 1;
         if self.mode == Mode::ReadOnly {
             // No other server learns of this session, and it ends with its connection.

@@ -71,7 +71,8 @@ impl Held {
             .inputs
             .drain(..)
             .partition(|input| matches!(input, Input::Peer(_)));
-        (self.inputs, self.learner_bytes) = (own, 0);
+        self.inputs = own;
+        self.learner_bytes = 0;
         packets
     }
 }

@@ -248,8 +248,9 @@ impl Clients {
             _ => Mode::Looking,
         };
         if role == RoleChange::Looking {
-            (self.relay, self.sessions.long_leases, self.has_long_lease) =
-                (Relay::default(), LongLeases::default(), true);
+            self.relay = Relay::default();
+            self.sessions.long_leases = LongLeases::default();
+            self.has_long_lease = true;
             self.sessions.holders = None;
             self.held.take_learner_packets();
         } else if self.is_primary() {

@@ -71,7 +71,8 @@ impl Relay {
                 .get(&request.session)
                 .is_some_and(|owner| *owner != sender) =>
             {
-                (request.op, request.body) = (OpCode::Delete.number(), Bytes::from_static(MOVED));
+                request.op = OpCode::Delete.number();
+                request.body = Bytes::from_static(MOVED);
                 if let Sender::Observer(link) = sender {
                     self.replaced
                         .push_back((request.session, request.xid, link));
@@ -241,7 +242,8 @@ mod tests {
 
     #[test]
     fn a_revalidation_elsewhere_fences_a_global_session_but_not_a_local_one() {
-        let (session, home) = (SessionId(7), Sender::Observer(LinkId(1)));
+        let session = SessionId(7);
+        let home = Sender::Observer(LinkId(1));
         let request = |op: OpCode| Packet::Request {
             request: Forwarded {
                 session,

@@ -85,7 +85,8 @@ impl Clients {
         if let Some(probe) = self.local.probe(upstream.link) {
             return probe.accepted;
         }
-        let (session, mut body) = (self.ids.take(), Vec::new());
+        let session = self.ids.take();
+        let mut body = Vec::new();
         SetDataRequest {
             path: "".into(),
             data: None,
@@ -364,7 +365,8 @@ impl Clients {
         applied: &Applied,
         out: &mut Outputs,
     ) {
-        let (session, mut reason) = (entry.header.session, CloseReason::SessionExpired);
+        let session = entry.header.session;
+        let mut reason = CloseReason::SessionExpired;
         match origin {
             Origin::Elsewhere | Origin::Learner(_) => {}
             Origin::Handshake { .. } if is_move_record(entry) => {

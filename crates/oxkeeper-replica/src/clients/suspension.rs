@@ -87,7 +87,8 @@ impl Clients {
             (now + Millis(timeout.0 / TIMEOUT_DIVISOR), conn, false)
         };
         let deadlines = self.sessions.timeouts().map(deadline).collect();
-        let (visible, bytes) = (cx.tree.last_processed(), self.sessions.unanswered_bytes());
+        let visible = cx.tree.last_processed();
+        let bytes = self.sessions.unanswered_bytes();
         self.suspension = Some(Suspension {
             visible,
             deferred: Vec::new(),
@@ -247,7 +248,8 @@ impl Clients {
             self.sessions.disconnected(conn);
             cx.out.close(conn, CloseReason::NotServing);
         }
-        let (forwarded, mut inputs) = (std::mem::take(&mut self.forwarded), Vec::new());
+        let forwarded = std::mem::take(&mut self.forwarded);
+        let mut inputs = Vec::new();
         for (
             session,
             Handshake {

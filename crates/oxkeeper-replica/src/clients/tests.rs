@@ -33,7 +33,8 @@ struct Follower {
 impl Follower {
     /// Serves `SESSION` on connection 1.
     fn new() -> Follower {
-        let (tree, now) = (Tree::new(TreeOptions::default()), Now::default());
+        let tree = Tree::new(TreeOptions::default());
+        let now = Now::default();
         let mut clients = Clients::new(
             &Options::default(),
             SessionPasswords::default(),
@@ -190,10 +191,8 @@ impl Follower {
 }
 
 fn resume() -> ConnectRequest {
-    let (last_zxid_seen, password) = (
-        Zxid::ZERO,
-        SessionPasswords::default().issue(SESSION).to_vec(),
-    );
+    let last_zxid_seen = Zxid::ZERO;
+    let password = SessionPasswords::default().issue(SESSION).to_vec();
     ConnectRequest {
         protocol_version: 0,
         last_zxid_seen,
@@ -205,7 +204,8 @@ fn resume() -> ConnectRequest {
 }
 
 fn write(conn: u64, xid: i32) -> Submitted {
-    let (conn, xid) = (ConnId(conn), Xid(xid));
+    let conn = ConnId(conn);
+    let xid = Xid(xid);
     Submitted {
         conn,
         session: SESSION,

@@ -57,10 +57,8 @@ impl Ensemble {
         } else if self.consensus.supports(link, LEASES) {
             // An observer does not know which of the session's writes are proposed, and a later
             // leader may have some.
-            let (round, last) = (
-                self.confirm_leadership(cx, service),
-                service.flight.last_prepared(),
-            );
+            let round = self.confirm_leadership(cx, service);
+            let last = service.flight.last_prepared();
             round.inspect(|round| {
                 self.note_waiting_handshake(cx.now.monotonic, session, last, *round)
             })
@@ -112,7 +110,8 @@ impl Ensemble {
 
     /// While the disks stall, resuming clients must neither time out nor lose their sessions.
     pub(super) fn respond_to_waiting_handshakes(&mut self, cx: &mut Step, service: &mut Service) {
-        let (now, clients) = (cx.now.monotonic, &mut service.clients);
+        let now = cx.now.monotonic;
+        let clients = &mut service.clients;
         let mut done = BTreeSet::new();
         while let Some(&WaitingHandshake {
             session,
@@ -165,7 +164,8 @@ impl Ensemble {
         link: LinkId,
         message: Message,
     ) -> bool {
-        let (zab, clients) = (self.consensus.zab(), &mut service.clients);
+        let zab = self.consensus.zab();
+        let clients = &mut service.clients;
         let from_leader = zab.leader_link() == Some(link);
         match message {
             Message::Renew { sent, reported }

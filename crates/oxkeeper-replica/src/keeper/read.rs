@@ -66,7 +66,8 @@ impl KeeperRead {
         let reading = Reading::new(state, state.tree.current_view(), context, splices);
         reading.respond(request, out, |w| {
             reading.require_room(PATH_WORK * request.body.len())?;
-            let (mut job, mut completed) = (Job::new(self), Vec::new());
+            let mut job = Job::new(self);
+            let mut completed = Vec::new();
             if !job.run(&reading, request.body, w, &mut completed)? {
                 return Err(Refusal::TooLarge);
             }

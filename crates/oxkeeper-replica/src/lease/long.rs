@@ -110,7 +110,8 @@ impl LongLease {
 
     /// Sees each role change after the clients, and before the I/O layer does.
     pub fn on_role(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
-        let (zab, now) = (consensus.zab(), cx.now.monotonic);
+        let zab = consensus.zab();
+        let now = cx.now.monotonic;
         (
             self.end,
             self.clock_offset,
@@ -210,7 +211,8 @@ impl LongLease {
     }
 
     fn other_members(&self, consensus: &Consensus) -> BTreeSet<ServerId> {
-        let (zab, report) = (consensus.zab(), consensus.zab().report());
+        let zab = consensus.zab();
+        let report = consensus.zab().report();
         let memberships = [zab.ensemble()].into_iter().chain(zab.proposed_ensemble());
         let has_transferred = |id| {
             report
@@ -232,7 +234,8 @@ impl LongLease {
 
     /// Runs on each tick, and before a lease is granted.
     pub fn review(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
-        let (zab, now) = (consensus.zab(), cx.now.monotonic);
+        let zab = consensus.zab();
+        let now = cx.now.monotonic;
         if let Some((link, since)) = self.joining.filter(|_| now >= self.next_renewal) {
             self.next_renewal = now + Millis((self.tick.0 / 2).max(1));
             Message::StillFollowing(at_least(now - since)).send(link, cx.out);

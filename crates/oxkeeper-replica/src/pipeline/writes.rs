@@ -116,7 +116,8 @@ impl Writes {
         is_watched: impl Fn(&str) -> bool,
         out: &mut Outputs,
     ) -> Applied {
-        let (header, ttl_before) = (prepared.entry.header, tree.ttl_turnover());
+        let header = prepared.entry.header;
+        let ttl_before = tree.ttl_turnover();
         self.changes.clear();
         self.change_count = 0;
         let applied = tree.apply_with(

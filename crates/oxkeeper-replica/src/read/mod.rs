@@ -228,7 +228,9 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
             reads,
             work_max,
         } = context;
-        let (reads, acl_memo, work) = (RefCell::new(reads), AclMemo::default(), Cell::new(0));
+        let reads = RefCell::new(reads);
+        let acl_memo = AclMemo::default();
+        let work = Cell::new(0);
         let splices = splices.map(RefCell::new);
         let spliced_bytes = Cell::new(0);
         Reading {
@@ -255,7 +257,9 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
         out: &mut Vec<u8>,
         answer: impl FnOnce(&mut Writer) -> Result<(), Refusal>,
     ) -> Option<(ReadDone, usize)> {
-        let (start, zxid, mut answered) = (out.len(), self.state.tree.last_processed(), Ok(()));
+        let start = out.len();
+        let zxid = self.state.tree.last_processed();
+        let mut answered = Ok(());
         frame::append(out, |out| {
             let mut w = Writer::new(out);
             ReplyHeader {

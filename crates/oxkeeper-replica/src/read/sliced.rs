@@ -63,10 +63,8 @@ impl SlicedRead {
         context: ReadContext<impl WatchAccess>,
         request: ReadRequest,
     ) -> SlicedRead {
-        let (reading, mut first) = (
-            Reading::new(state, state.tree.current_view(), context, None),
-            Vec::new(),
-        );
+        let reading = Reading::new(state, state.tree.current_view(), context, None);
+        let mut first = Vec::new();
         let job = Job::begin(&reading, request, &mut Writer::new(&mut first));
         SlicedRead::new(state, request, job, first)
     }
@@ -94,7 +92,9 @@ impl SlicedRead {
         first: Vec<u8>,
     ) -> SlicedRead {
         let ReadRequest { xid, op, body } = request;
-        let (view, zxid, body) = (tree.view_id(), tree.last_processed(), body.to_vec());
+        let view = tree.view_id();
+        let zxid = tree.last_processed();
+        let body = body.to_vec();
         let splices = vec![Splices::default()];
         SlicedRead {
             view,
@@ -195,7 +195,8 @@ impl SlicedRead {
     }
 
     fn finish(&mut self, mut length: i32) -> Slice {
-        let (mut chunks, mut header_at) = (std::mem::take(&mut self.chunks), 0);
+        let mut chunks = std::mem::take(&mut self.chunks);
+        let mut header_at = 0;
         match &self.job {
             Ok(Job::Ephemerals(list)) => list.write_count(&mut chunks[0]),
             // Its output consists of event frames, which precede an empty response.

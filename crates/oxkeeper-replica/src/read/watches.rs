@@ -64,7 +64,8 @@ impl Restore {
             }
             let mut r = Reader::unbounded(&body[self.offset..]);
             lists(&mut part)[self.list].push(r.required_string()?);
-            (*left, self.offset) = (*left - 1, self.offset + r.position());
+            *left = *left - 1;
+            self.offset = self.offset + r.position();
             if !reading.spend(RESTORE_WORK * r.position()) {
                 break;
             }

@@ -31,7 +31,8 @@ pub(super) fn can_start(proposed: &Ensemble, active: &Ensemble, options: &Option
         }
     }
     proposed.members().values().all(|member| {
-        let (before, line) = (active.member(member.id), member.to_string());
+        let before = active.member(member.id);
+        let line = member.to_string();
         if before.is_some_and(|before| before.to_string() == line) {
             return true;
         }

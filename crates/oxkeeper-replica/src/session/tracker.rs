@@ -159,7 +159,8 @@ impl Tracker {
     /// Gives a session to a learner without renewing it.
     pub(crate) fn set_owner(&mut self, session: SessionId, link: LinkId) {
         if let Some(live) = self.sessions.get_mut(&session) {
-            (live.former, live.speaker) = (live.conn(), Some(Speaker::Learner(link)));
+            live.former = live.conn();
+            live.speaker = Some(Speaker::Learner(link));
         }
     }
 
@@ -230,10 +231,8 @@ impl Tracker {
             .next_bucket()
             .filter(|deadline| *deadline + Millis(TOUCH_DELAY_MS_MAX) <= now)
         {
-            let (start, bucket) = (
-                due.len(),
-                self.buckets.get_mut(&deadline).expect("found above"),
-            );
+            let start = due.len();
+            let bucket = self.buckets.get_mut(&deadline).expect("found above");
             due.extend(
                 bucket.extract_if(|session| !is_protected(*session, &self.sessions[session])),
             );
@@ -355,7 +354,8 @@ mod tests {
     #[test]
     fn unowned_session_goes_to_the_first_learner() {
         let mut t = Tracker::new(Millis(1000), [(S, Millis(3000))].into_iter(), Millis(0));
-        let (first, second) = (Speaker::Learner(LinkId(1)), Speaker::Learner(LinkId(2)));
+        let first = Speaker::Learner(LinkId(1));
+        let second = Speaker::Learner(LinkId(2));
         assert_eq!(
             t.check(S, CONN),
             Err(ErrorCode::SessionMoved),

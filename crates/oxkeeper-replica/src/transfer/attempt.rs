@@ -151,7 +151,8 @@ impl Attempt {
             .get_mut(&link)
             .filter(|_| self.number == number)
         {
-            (progress.is_alive, progress.drained) = (true, drained);
+            progress.is_alive = true;
+            progress.drained = drained;
         }
     }
 
@@ -198,8 +199,8 @@ impl Attempt {
         if now < self.deadline && (target.is_err() || !late.is_empty()) {
             return Ok(None);
         }
-        let (target, ready): (_, Vec<_>) =
-            (target?, ready.iter().map(|learner| learner.link).collect());
+        let target = target?;
+        let ready: Vec<_> = ready.iter().map(|learner| learner.link).collect();
         self.learners.retain(|link, _| ready.contains(link));
         Ok(Some((target, ready)))
     }
@@ -218,7 +219,8 @@ impl Attempt {
             }
             .send(*link, out)
         });
-        (self.target, self.deadline) = (Some(target), deadline);
+        self.target = Some(target);
+        self.deadline = deadline;
     }
 
     pub fn resume(&self, out: &mut Outputs) {

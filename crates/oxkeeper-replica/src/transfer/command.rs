@@ -48,10 +48,12 @@ pub(crate) fn set_result(
     result: TransferResult,
     signals: &mut Signals,
 ) {
-    let (mut body, result) = (Vec::new(), result.map(drop));
+    let mut body = Vec::new();
+    let result = result.map(drop);
     Writer::new(&mut body).string(&MoveLeader::result_text(result));
     command.body = body.into();
-    let (session, auth) = (command.session, command.auth.clone());
+    let session = command.session;
+    let auth = command.auth.clone();
     signals.finished_commands.push(FinishedCommand {
         session,
         auth,

@@ -204,10 +204,8 @@ impl Transfer {
             (TransferGoal::Shutdown, Some(_)) => Err(TransferError::Interrupted),
         };
         if started.is_ok() {
-            let (deadline, requests) = (
-                now.monotonic + WAIT_MAX,
-                command.into_iter().cloned().collect(),
-            );
+            let deadline = now.monotonic + WAIT_MAX;
+            let requests = command.into_iter().cloned().collect();
             self.waiter = Some(Waiter {
                 goal,
                 deadline,
@@ -303,10 +301,8 @@ impl Transfer {
         message: Message,
     ) -> Result<Option<Action>, Unexpected> {
         let zab = consensus.zab();
-        let (from_learner, from_leader) = (
-            consensus.serves_learner(link),
-            zab.leader_link() == Some(link),
-        );
+        let from_learner = consensus.serves_learner(link);
+        let from_leader = zab.leader_link() == Some(link);
         // The link is closed already, or a new membership is about to end this role.
         if !zab.has_link(link) || (from_leader && !consensus.is_synced()) {
             return Ok(None);
@@ -489,10 +485,8 @@ impl Transfer {
         flight: &Flight,
         leader: ServerId,
     ) -> Action {
-        let (abandon_at, outcome) = (
-            Some(cx.now.monotonic + self.phase_time),
-            TransferEvent::Completed,
-        );
+        let abandon_at = Some(cx.now.monotonic + self.phase_time);
+        let outcome = TransferEvent::Completed;
         self.set_phase(
             Phase::Switching {
                 abandon_at,

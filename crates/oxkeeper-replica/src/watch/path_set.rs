@@ -80,7 +80,8 @@ mod tests {
 
     #[test]
     fn agrees_with_a_plain_set() {
-        let (mut set, mut model) = (PathSet::default(), BTreeSet::new());
+        let mut set = PathSet::default();
+        let mut model = BTreeSet::new();
         for step in 0..20_000u32 {
             let id = step.wrapping_mul(2_654_435_761) % 5000;
             if model.insert(id) {

@@ -187,7 +187,8 @@ impl Paths {
             } else {
                 self.entries.clear();
                 self.bytes.clear();
-                (self.first_free, self.hole_bytes) = (FREE, 0);
+                self.first_free = FREE;
+                self.hole_bytes = 0;
             }
             return;
         }
@@ -207,7 +208,8 @@ impl Paths {
                 );
                 entry.start = start;
             }
-            (self.bytes, self.hole_bytes) = (bytes, 0);
+            self.bytes = bytes;
+            self.hole_bytes = 0;
         }
     }
 }

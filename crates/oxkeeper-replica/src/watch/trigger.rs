@@ -252,7 +252,8 @@ impl<'a> Event<'a> {
         round: u64,
         out: &'a mut Outputs,
     ) -> Event<'a> {
-        let (frame, verdict) = (None, None);
+        let frame = None;
+        let verdict = None;
         Event {
             may_read,
             change,

@@ -196,7 +196,8 @@ impl Cluster {
         let last_logged = if is_wounded { Zxid::NONE } else { Zxid::ZERO };
         state.tree.set_last_processed(last_logged);
         let mut zab = ZabOptions::new(ServerId(id), self.ensemble.clone());
-        (zab.tick, zab.reconfig_enabled) = (options.tick, options.reconfig_enabled);
+        zab.tick = options.tick;
+        zab.reconfig_enabled = options.reconfig_enabled;
         zab.sync_limit = self.sync_limit;
         let durable = Durable {
             accepted_epoch: Epoch(0),
@@ -208,10 +209,8 @@ impl Cluster {
         };
         let mut setup = Setup::new(options);
         setup.ensemble = Some((zab, durable));
-        (setup.local_sessions, setup.local_session_upgrading) = (
-            self.local_sessions.is_some(),
-            self.local_sessions == Some(true),
-        );
+        setup.local_sessions = self.local_sessions.is_some();
+        setup.local_session_upgrading = self.local_sessions == Some(true);
         setup.keep_connections = self.keep_connections;
         setup.zab_features.observer_master_bytes = self.observer_masters.then_some(0);
         let mut server = Server {
@@ -570,7 +569,8 @@ impl Cluster {
             PeerOutput::DialLeader { leader }
                 if self.servers.get(&leader.0).is_some_and(|s| s.up) =>
             {
-                let (here, there) = (LinkId(self.next_id), LinkId(self.next_id + 1));
+                let here = LinkId(self.next_id);
+                let there = LinkId(self.next_id + 1);
                 self.next_id += 2;
                 self.links.insert(here, (leader.0, there));
                 self.links.insert(there, (id, here));
@@ -738,7 +738,8 @@ impl Cluster {
                 self.input(id, Input::Submit(request));
             }
             Route::Read(op) => {
-                let (ids, mut out) = (auth(), Vec::new());
+                let ids = auth();
+                let mut out = Vec::new();
                 let caller = Caller {
                     conn,
                     session,
@@ -811,7 +812,8 @@ impl Cluster {
 }
 
 fn serialize(tree: &Tree, image: ImageId) -> Vec<u8> {
-    let (mut cursor, mut bytes) = (tree.image_cursor(image), Vec::new());
+    let mut cursor = tree.image_cursor(image);
+    let mut bytes = Vec::new();
     while tree.image_next(&mut cursor, &mut bytes, 1 << 16) != ImageProgress::Done {}
     bytes
 }

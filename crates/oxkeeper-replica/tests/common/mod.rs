@@ -150,7 +150,8 @@ impl Server {
                         .conns
                         .get_mut(&conn)
                         .expect("an established connection is known");
-                    (c.session, c.established) = (session, true);
+                    c.session = session;
+                    c.established = true;
                     self.watches
                         .borrow_mut()
                         .open(conn, session, c.auth.clone());
@@ -241,7 +242,8 @@ impl Server {
         let c = &self.conns[&conn];
         match route(op) {
             Route::Submit(op) => {
-                let (session, auth) = (c.session, c.auth.clone());
+                let session = c.session;
+                let auth = c.auth.clone();
                 let body = Bytes::from(bytes);
                 self.input(Input::Submit(Submitted {
                     conn,

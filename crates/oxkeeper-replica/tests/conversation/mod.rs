@@ -401,7 +401,8 @@ impl World {
             } else {
                 (Zxid::ZERO, Epoch(1))
             };
-            let (round, version) = (zab.election_round, 2);
+            let round = zab.election_round;
+            let version = 2;
             let notification = Notification {
                 state,
                 leader,
@@ -589,7 +590,8 @@ impl World {
     }
 
     fn any_packet(&mut self, script: &mut Script) -> Packet {
-        let (zab, epoch) = (self.zab(), self.next_epoch());
+        let zab = self.zab();
+        let epoch = self.next_epoch();
         let last = zab.last_logged;
         let next = if last.epoch() == epoch {
             Zxid(last.0 + 1)

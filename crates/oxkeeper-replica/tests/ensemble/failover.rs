@@ -91,7 +91,8 @@ fn each_write_happens_once_wherever_the_crash_falls() {
                 write(&mut c, id, conn, 1);
                 c.send(id, conn, 2, SYNC, |w| w.string("/"));
                 write(&mut c, id, conn, 3);
-                let (path, acl) = (format!("/{id}").into(), Some(open_acl()));
+                let path = format!("/{id}").into();
+                let acl = Some(open_acl());
                 c.send(id, conn, 4, CREATE, |w| {
                     CreateRequest {
                         path,
@@ -127,10 +128,8 @@ fn handshakes_and_closes_in_flight_complete() {
             let (mut c, leader) = keeping(3, 0, |c, _| c.local_sessions = local_sessions);
             let id = followers(&c, leader)[events % 2];
             let ((_, session, password), closing) = (c.session(id), c.client(id));
-            let (resumed, new) = (
-                c.open(id, session, password),
-                c.open(id, SessionId::NONE, [0; 16]),
-            );
+            let resumed = c.open(id, session, password);
+            let new = c.open(id, SessionId::NONE, [0; 16]);
             write(&mut c, id, closing, 1);
             c.send(id, closing, 2, CLOSE, |_| {});
             deliver(&mut c, events / 2);
@@ -246,7 +245,8 @@ fn write_that_the_same_leader_has_yet_to_commit_is_not_replayed() {
     write(&mut c, 1, conn, 1);
     c.isolated = Some(1);
     c.run_until("the proposal", Cluster::is_idle);
-    (c.frozen, c.isolated) = (None, None);
+    c.frozen = None;
+    c.isolated = None;
     c.cut(1, leader);
     assert_eq!(xids(&mut c, 1, conn, 1), [1]);
     assert_eq!(writes(&mut c, 1), 1);
@@ -256,7 +256,8 @@ fn write_that_the_same_leader_has_yet_to_commit_is_not_replayed() {
 fn follower_resumes_under_the_same_leader_but_an_observer_does_not() {
     for events in 0..8 {
         let (mut c, leader) = keeping(3, 1, |_, _| {});
-        let (conn, observed) = (c.client(1), c.client(4));
+        let conn = c.client(1);
+        let observed = c.client(4);
         write(&mut c, 1, conn, 1);
         deliver(&mut c, events);
         c.cut(1, leader);
@@ -344,7 +345,9 @@ fn membership_that_changes_without_a_transaction_closes_connections() {
     // Server 2 learns of a membership whose transaction no log has.
     let mut next = cluster::ensemble(3, 1);
     next.set_version(Zxid(c.servers[&2].state.tree.last_processed().0 + 1));
-    let (zxid, peer_epoch, config) = (Zxid::NONE, oxkeeper_types::Epoch(1), Some(next.to_string()));
+    let zxid = Zxid::NONE;
+    let peer_epoch = oxkeeper_types::Epoch(1);
+    let config = Some(next.to_string());
     let from = oxkeeper_types::ServerId(leader);
     let notification = Notification {
         state: PeerState::Looking,
@@ -410,7 +413,8 @@ fn server_that_is_cut_off_lets_its_clients_go_within_sync_limit() {
 #[test]
 fn late_observer_gets_a_diff_beyond_commit_log_count() {
     let (mut c, leader) = keeping(3, 1, |_, _| {});
-    let (conn, observed) = (c.client(1), c.client(4));
+    let conn = c.client(1);
+    let observed = c.client(4);
     c.run_until("delivery", Cluster::is_idle);
     c.kill(leader);
     c.run_until("the hold", |c| c.mode(4) == Mode::Looking);
@@ -543,7 +547,8 @@ fn a_keeper_write_passes_only_between_servers_with_the_capability() {
 #[test]
 fn a_leader_that_is_elected_again_has_forgotten_its_truncated_writes() {
     let (mut c, leader) = serving(3, 0);
-    let ((conn, session, password), others) = (c.session(leader), followers(&c, leader));
+    let (conn, session, password) = c.session(leader);
+    let others = followers(&c, leader);
     c.checkpoint(leader);
     // Applying the write would also retire its prepared change.
     c.behind = Some(leader);

@@ -33,8 +33,8 @@ fn previous_release(voters: i64, observers: i64, timeout: i64) -> Cluster {
 fn ensemble_with(voters: i64, observers: i64, timeout: i64, previous_release: &[i64]) -> Cluster {
     let (c, leader) = keeping(voters, observers, |c, _| {
         c.previous_release = previous_release.to_vec();
-        (c.options.session_timeout_min, c.options.session_timeout_max) =
-            (Millis(timeout), Millis(timeout));
+        c.options.session_timeout_min = Millis(timeout);
+        c.options.session_timeout_max = Millis(timeout);
         c.observer_masters = observers > 0;
     });
     assert_eq!(leader, voters);
@@ -170,7 +170,8 @@ fn leader_keeps_its_lease_while_the_follower_that_it_needs_synchronises() {
         let conn = c.client(3);
         c.kill(1);
         // It cannot install its snapshot.
-        (c.legacy, c.behind) = (legacy, Some(1));
+        c.legacy = legacy;
+        c.behind = Some(1);
         c.start(1);
         wait(&mut c, TICK);
         c.kill(2);
@@ -222,14 +223,12 @@ fn new_leader_waits_for_earlier_leases_until_every_member_has_joined() {
         if returns {
             c.start(3);
         }
-        let (left, least) = (
-            time_to_expiry(&mut c, 1, session),
-            if returns {
-                4 * TICK
-            } else {
-                LEASE_WAIT + 4 * TICK
-            },
-        );
+        let left = time_to_expiry(&mut c, 1, session);
+        let least = if returns {
+            4 * TICK
+        } else {
+            LEASE_WAIT + 4 * TICK
+        };
         assert!(
             (least..=least + ROUNDING + TICK).contains(&left),
             "{left} ms"
@@ -263,7 +262,8 @@ fn no_voter_leaves_early_for_an_election_with_zookeeper() {
     c.partition(&[1], &[2, 3]);
     wait(&mut c, 2 * TICK);
     // Server 2 votes, and has never sent a probe.
-    let (from, peer_epoch) = (ServerId(2), Epoch(1));
+    let from = ServerId(2);
+    let peer_epoch = Epoch(1);
     let vote = Notification {
         state: PeerState::Looking,
         leader: from,
@@ -317,7 +317,9 @@ fn followers_leave_together_although_the_probes_of_one_were_lost() {
     wait(&mut c, 3 * TICK / 2);
     // Only the first probes are lost. Then server 2 probes alone.
     c.partitioned.truncate(4);
-    let (from, state, zxid) = (ServerId(2), PeerState::Looking, Zxid::NONE);
+    let from = ServerId(2);
+    let state = PeerState::Looking;
+    let zxid = Zxid::NONE;
     let probe = Notification {
         state,
         leader: ServerId(i64::MIN),

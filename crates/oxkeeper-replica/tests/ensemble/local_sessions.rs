@@ -209,7 +209,8 @@ fn an_election_ends_local_sessions() {
 fn local_sessions_survive_a_leader_transfer_at_any_point() {
     for packets in 0..40 {
         let mut c = cluster(Some(true), Some(true));
-        let (operator, clients) = (c.client(2), [1, 2, 3, 4].map(|id| (id, c.session(id))));
+        let operator = c.client(2);
+        let clients = [1, 2, 3, 4].map(|id| (id, c.session(id)));
         c.sent.clear();
         c.send(2, operator, 1, SYNC, |w| w.string("move-leader 1"));
         c.run_until("part of the transfer", |c| c.sent.len() >= packets);

@@ -16,7 +16,8 @@ const RECONFIG: i32 = 16;
 /// observer, unknown to the others.
 fn with_newcomer(voters: i64) -> (Cluster, i64) {
     let mut c = Cluster::new(voters, 0);
-    (c.options.reconfig_enabled, c.options.skip_acl) = (true, true);
+    c.options.reconfig_enabled = true;
+    c.options.skip_acl = true;
     (1..=voters).for_each(|id| c.start(id));
     let newcomer = voters + 1;
     c.ensemble = cluster::ensemble(voters, 1);
@@ -49,7 +50,9 @@ fn reconfig(
     version: i64,
 ) -> (i32, Vec<u8>) {
     let some = |text: &str| (!text.is_empty()).then(|| text.to_owned().into());
-    let (joining, leaving, new_members) = (some(joining), some(leaving), some(all));
+    let joining = some(joining);
+    let leaving = some(leaving);
+    let new_members = some(all);
     let request = ReconfigRequest {
         joining,
         leaving,
@@ -203,7 +206,8 @@ fn roles_change_both_ways() {
 #[test]
 fn removing_an_unknown_server_changes_only_the_version() {
     let (mut c, leader) = with_newcomer(3);
-    let (conn, mut expected) = (c.client(leader), list_of(&c, leader));
+    let conn = c.client(leader);
+    let mut expected = list_of(&c, leader);
     assert_eq!(reconfig(&mut c, leader, conn, ["", "77", ""], -1).0, 0);
     let changed = list_of(&c, leader);
     assert!(changed.version() > expected.version());
@@ -217,10 +221,8 @@ fn invalid_reconfig_is_refused_in_zookeeper_order() {
     let conn = c.client(leader);
     let version = list_of(&c, leader).version();
     assert!(version > Zxid::ZERO);
-    let (one, three) = (
-        line(1, "participant"),
-        [1, 2, 3].map(|id| line(id, "participant")).join(","),
-    );
+    let one = line(1, "participant");
+    let three = [1, 2, 3].map(|id| line(id, "participant")).join(",");
     let with = |more: &str| format!("{three},{more}");
     let rows: [([&str; 3], i64, ErrorCode); 13] = [
         (["", "x", ""], 5, ErrorCode::BadVersion),

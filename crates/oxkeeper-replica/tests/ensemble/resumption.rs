@@ -7,11 +7,9 @@ use super::*;
 fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
     // Whether moves are logged, local sessions, a ZooKeeper leader, and the pairs of old and new
     // server. Server 3 leads.
-    let (any, voters, same) = (
-        [(1, 1), (3, 3), (1, 2), (1, 3), (3, 4)],
-        [(1, 1), (1, 2)],
-        [(1, 1), (3, 3), (4, 4)],
-    );
+    let any = [(1, 1), (3, 3), (1, 2), (1, 3), (3, 4)];
+    let voters = [(1, 1), (1, 2)];
+    let same = [(1, 1), (3, 3), (4, 4)];
     let modes = [
         (true, None, false, &any[..]),
         (false, None, false, &any),
@@ -22,11 +20,9 @@ fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
         for &(from, to) in moves {
             let case = format!("{logs_moves} {local_sessions:?} {is_zookeeper}, {from} to {to}");
             let (mut c, _) = keeping(3, 1, |c, _| {
-                (
-                    c.keep_connections,
-                    c.local_sessions,
-                    c.options.session_timeout_max,
-                ) = (logs_moves, local_sessions, Millis(2000));
+                c.keep_connections = logs_moves;
+                c.local_sessions = local_sessions;
+                c.options.session_timeout_max = Millis(2000);
                 c.legacy = if is_zookeeper { vec![3] } else { Vec::new() };
             });
             let (old, session, password) = c.session(from);
@@ -35,7 +31,8 @@ fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
             c.stall_disks();
             write(&mut c, from, old, 1);
             c.run_until("the proposal", Cluster::is_idle);
-            let (new, start) = (c.open(to, session, password), c.now.monotonic);
+            let new = c.open(to, session, password);
+            let start = c.now.monotonic;
             c.run_until("the response", |c| !c.got(to, new).is_empty());
             assert!(c.now.monotonic - start <= Millis(200), "{case}");
             c.run_until("two session timeouts", |c| {

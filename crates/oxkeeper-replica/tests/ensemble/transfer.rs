@@ -72,7 +72,8 @@ fn responses(c: &mut Cluster, id: i64, conn: ConnId, count: usize) -> Vec<(i32, 
 fn connections_watches_and_order_survive_on_every_server() {
     for via in 1..=4 {
         let (mut c, leader) = serving(3, 1);
-        let (target, operator) = (followers(&c, leader)[0], c.client(via));
+        let target = followers(&c, leader)[0];
+        let operator = c.client(via);
         let clients = [1, 2, 3, 4].map(|id| (id, c.client(id)));
         for (id, conn) in clients {
             assert_eq!(exists(&mut c, id, conn, "/later", true), NO_NODE);
@@ -120,7 +121,8 @@ fn a_connection_that_lost_its_session_cannot_write_under_the_new_leader() {
         let (stale, session, password) = c.session(old);
         let current = c.open(new, session, password);
         c.run_until("the handshake", |c| !c.got(new, current).is_empty());
-        let (target, operator) = (followers(&c, leader)[0], c.client(leader));
+        let target = followers(&c, leader)[0];
+        let operator = c.client(leader);
         transfer_until(&mut c, leader, operator, target, SWITCH);
         write(&mut c, old, stale, 1);
         responses(&mut c, leader, operator, 1);
@@ -161,8 +163,9 @@ fn refusals_change_nothing() {
 fn losing_the_target_resumes_writes_before_the_switch_and_starts_an_election_after_it() {
     for kind in [PAUSE, SWITCH] {
         let (mut c, leader) = serving(3, 0);
-        let (target, operator, conn) =
-            (followers(&c, leader)[0], c.client(leader), c.client(leader));
+        let target = followers(&c, leader)[0];
+        let operator = c.client(leader);
+        let conn = c.client(leader);
         transfer_until(&mut c, leader, operator, target, kind);
         write(&mut c, leader, conn, 1);
         c.kill(target);
@@ -179,7 +182,8 @@ fn a_peer_without_the_feature_gets_no_transfer_message_and_rejoins_by_election()
     c.legacy = vec![1];
     (1..=3).for_each(|id| c.start(id));
     all_serve(&mut c);
-    let (old, conn) = (c.client(1), c.client(3));
+    let old = c.client(1);
+    let conn = c.client(3);
     assert_eq!(c.leader(), Some(3));
     assert!(move_leader(&mut c, 3, conn, 1).contains("must support transfers"));
     assert_eq!(move_leader(&mut c, 3, conn, 2), "ok");
@@ -210,13 +214,11 @@ fn malformed_or_misplaced_messages_close_only_the_link() {
                 op: 0x4f58_0001,
                 body,
             };
-            let (packet, closed) = (
-                Packet::Request {
-                    request,
-                    auth: Arc::new([]),
-                },
-                c.links_closed,
-            );
+            let packet = Packet::Request {
+                request,
+                auth: Arc::new([]),
+            };
+            let closed = c.links_closed;
             c.input(
                 at,
                 Input::Peer(ZabInput::Packet {
@@ -236,7 +238,8 @@ fn malformed_or_misplaced_messages_close_only_the_link() {
 #[test]
 fn a_target_that_hangs_at_the_switch_is_replaced_within_sync_limit() {
     let (mut c, leader) = serving(3, 0);
-    let (target, operator) = (followers(&c, leader)[0], c.client(leader));
+    let target = followers(&c, leader)[0];
+    let operator = c.client(leader);
     transfer_until(&mut c, leader, operator, target, SWITCH);
     c.frozen = Some(target);
     let start = c.now.monotonic;
@@ -289,7 +292,8 @@ fn result(c: &mut Cluster, via: i64, operator: ConnId) -> Result<(), TransferErr
 #[test]
 fn continuous_writes_through_an_observer_master_do_not_cancel_a_transfer() {
     let (mut c, master, _) = with_observer_master();
-    let (operator, writer) = (c.client(3), c.client(4));
+    let operator = c.client(3);
+    let writer = c.client(4);
     transfer_until(&mut c, 3, operator, master, PAUSE);
     // At each tick, the master has yet to apply the last write that it relayed.
     c.behind = Some(master);
@@ -346,7 +350,8 @@ fn too_many_held_requests_of_learners_cancel_the_transfer_and_are_all_committed(
     let legacy = configured(1, |c| c.legacy = vec![1]);
     let (relaying, master, other) = with_observer_master();
     for (mut c, writes_to, via, target) in [(legacy, 1, 4, 2), (relaying, 4, master, other)] {
-        let (operator, writer) = (c.client(via), c.client(writes_to));
+        let operator = c.client(via);
+        let writer = c.client(writes_to);
         transfer_until(&mut c, via, operator, target, PAUSE);
         c.frozen = Some(target);
         c.run_until("the drain", |c| senders(c, DRAINED).any(|from| from == via));
@@ -398,7 +403,8 @@ fn a_transfer_is_refused_until_a_pending_reconfiguration_is_committed() {
         let mut c = configured(1, |c| {
             (c.options.reconfig_enabled, c.options.skip_acl) = (true, true)
         });
-        let (admin, operator) = (c.client(3), c.client(via));
+        let admin = c.client(3);
+        let operator = c.client(via);
         let request = ReconfigRequest {
             joining: None,
             leaving: Some("4".into()),
@@ -406,10 +412,8 @@ fn a_transfer_is_refused_until_a_pending_reconfiguration_is_committed() {
             config_version: -1,
         };
         c.send(3, admin, 1, OpCode::Reconfig.number(), |w| request.write(w));
-        let (leader, mut effects) = (
-            c.servers.get_mut(&3).unwrap(),
-            oxkeeper_replica::Effects::default(),
-        );
+        let leader = c.servers.get_mut(&3).unwrap();
+        let mut effects = oxkeeper_replica::Effects::default();
         let stop = oxkeeper_replica::Event::TransferLeadership(TransferGoal::Shutdown);
         leader
             .replica
@@ -433,9 +437,11 @@ fn a_transfer_is_refused_until_a_pending_reconfiguration_is_committed() {
 #[test]
 fn a_paused_leader_refuses_the_request_of_a_peer_that_has_not_joined() {
     let (mut c, leader) = serving(3, 0);
-    let (target, operator) = (followers(&c, leader)[0], c.client(leader));
+    let target = followers(&c, leader)[0];
+    let operator = c.client(leader);
     transfer_until(&mut c, leader, operator, target, PAUSE);
-    let (link, closed) = (LinkId(9999), c.links_closed);
+    let link = LinkId(9999);
+    let closed = c.links_closed;
     c.input(leader, Input::Peer(ZabInput::LearnerConnected { link }));
     let request = Forwarded {
         session: SessionId(1),

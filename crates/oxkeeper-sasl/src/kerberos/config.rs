@@ -95,7 +95,8 @@ impl Krb5Config {
         let mut lines = lines
             .filter(|(_, line, _)| !line.is_empty() && !line.starts_with(['#', ';']))
             .peekable();
-        let (mut section, mut depth) = (None, 0usize);
+        let mut section = None;
+        let mut depth = 0usize;
         while let Some((raw, line, number)) = lines.next() {
             let place = || format!("{} line {number}", path.display());
             let mut problem = None;
@@ -120,7 +121,8 @@ impl Krb5Config {
                          mark before [",
                     );
                 }
-                (section, depth) = (header.split(']').next().map(str::trim), 0);
+                section = header.split(']').next().map(str::trim);
+                depth = 0;
             } else if line.starts_with('}') {
                 depth = depth.saturating_sub(1);
             } else if let (Some(section), Some((key, value))) = (section, line.split_once('=')) {
@@ -133,10 +135,9 @@ impl Krb5Config {
                 {
                     depth += 1;
                 } else if value.starts_with('{') && value[1..].trim_start().starts_with('#') {
-                    (depth, problem) = (
-                        depth + 1,
-                        Some("MIT Kerberos rejects a comment after {; move it to its own line"),
-                    );
+                    depth = depth + 1;
+                    problem =
+                        Some("MIT Kerberos rejects a comment after {; move it to its own line");
                 } else if value.is_empty() {
                     problem = Some(
                         "MIT Kerberos rejects a key without a value; remove the line, or write \

@@ -49,7 +49,8 @@ pub(super) fn c_string(bytes: impl Into<Vec<u8>>) -> Result<CString, Error> {
 
 /// Calls a GSSAPI function, and fails unless its major status is `expected`.
 fn call(expected: u32, function: impl FnOnce(&Library, *mut u32) -> u32) -> Result<(), Error> {
-    let (lib, mut minor) = (library()?, 0);
+    let lib = library()?;
+    let mut minor = 0;
     let major = function(lib, &mut minor);
     if major == expected {
         return Ok(());
@@ -92,7 +93,8 @@ pub(super) struct Name(Raw);
 
 impl Name {
     pub fn import(principal: &str) -> Result<Name, Error> {
-        let (text, mut name) = (c_string(principal)?, Name(NULL));
+        let text = c_string(principal)?;
+        let mut name = Name(NULL);
         // SAFETY: the calling convention.
         call(COMPLETE, |lib, minor| unsafe {
             (lib.gss_import_name)(
@@ -155,7 +157,8 @@ impl Credential {
             count: 1,
             elements: &mechanism,
         };
-        let (usage, mut new) = (usage as c_int, Credential(NULL));
+        let usage = usage as c_int;
+        let mut new = Credential(NULL);
         // SAFETY: the calling convention.
         call(COMPLETE, |lib, minor| unsafe {
             (lib.gss_acquire_cred_from)(
@@ -226,7 +229,9 @@ impl Context {
         credential: &Credential,
         token: &[u8],
     ) -> Result<(Context, String, Vec<u8>), Error> {
-        let (mut context, mut client, mut reply) = (Context::new(), Name(NULL), Output::new());
+        let mut context = Context::new();
+        let mut client = Name(NULL);
+        let mut reply = Output::new();
         // SAFETY: the calling convention.
         call(COMPLETE, |lib, minor| unsafe {
             (lib.gss_accept_sec_context)(
@@ -277,7 +282,8 @@ impl Context {
 
     pub fn unwrap(&mut self, token: &[u8]) -> Result<Vec<u8>, Error> {
         // Some releases rotate the token in place, so they get a copy.
-        let (mut copy, mut out) = (token.to_vec(), Output::new());
+        let mut copy = token.to_vec();
+        let mut out = Output::new();
         let token = Buffer {
             length: copy.len(),
             value: copy.as_mut_ptr(),
@@ -295,7 +301,8 @@ pub(super) struct Krb5(&'static Library, Raw);
 
 impl Krb5 {
     pub fn new() -> Result<Krb5, Error> {
-        let (lib, mut context) = (library()?, NULL);
+        let lib = library()?;
+        let mut context = NULL;
         // SAFETY: the calling convention.
         match unsafe { (lib.krb5_init_context)(&mut context) } {
             0 => Ok(Krb5(lib, context)),
@@ -306,7 +313,8 @@ impl Krb5 {
     }
 
     pub fn default_realm(&self) -> Option<String> {
-        let (Krb5(lib, context), mut realm) = (self, null_mut());
+        let Krb5(lib, context) = self;
+        let mut realm = null_mut();
         // SAFETY: on success `realm` is a C string, which is copied before it is freed.
         unsafe {
             if (lib.krb5_get_default_realm)(*context, &mut realm) != 0 {
@@ -320,7 +328,8 @@ impl Krb5 {
 
     /// The host's entry in `[domain_realm]`.
     pub fn host_realm(&self, host: &CStr) -> Option<String> {
-        let (Krb5(lib, context), mut realms) = (self, null_mut());
+        let Krb5(lib, context) = self;
+        let mut realms = null_mut();
         // SAFETY: on success `realms` is a null-terminated list of C strings; the first is copied
         // before it is freed.
         unsafe {
@@ -334,7 +343,8 @@ impl Krb5 {
     }
 
     pub fn destroy_cache(&self, name: &CStr) {
-        let (Krb5(lib, context), mut cache) = (self, NULL);
+        let Krb5(lib, context) = self;
+        let mut cache = NULL;
         // SAFETY: the calling convention; destroying the cache also releases its handle.
         unsafe {
             if (lib.krb5_cc_resolve)(*context, name.as_ptr(), &mut cache) == 0 {

@@ -90,7 +90,8 @@ fn default_path(config: &Krb5Config) -> PathBuf {
 
 /// Each entry starts with its length, which is negative for a deleted one and 0 at the end.
 fn principals(bytes: &[u8]) -> Option<Vec<String>> {
-    let (mut rest, mut principals) = (bytes.strip_prefix(&VERSION)?, Vec::new());
+    let mut rest = bytes.strip_prefix(&VERSION)?;
+    let mut principals = Vec::new();
     while let Some((length, tail)) = rest
         .split_first_chunk()
         .filter(|(length, _)| **length != [0; 4])

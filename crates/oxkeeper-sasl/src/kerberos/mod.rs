@@ -278,7 +278,8 @@ impl Tickets {
             _ => server.into(),
         };
         self.with_credential(|credential| {
-            let (mut context, target) = (Context::new(), Name::import(&server)?);
+            let mut context = Context::new();
+            let target = Name::import(&server)?;
             let token = context
                 .initiate(&credential, &target, &[])
                 .map_err(|error| {

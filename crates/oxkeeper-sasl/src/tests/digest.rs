@@ -14,10 +14,8 @@ fn acceptor(service: Service) -> Acceptor {
 
 /// Both sides just before the server sees bob's valid response, and that response.
 fn halfway(service: Service) -> (ServerExchange, ClientExchange, String) {
-    let (mut server, mut client) = (
-        acceptor(service).start(),
-        Initiator::digest("bob", "hunter2", service).start(""),
-    );
+    let mut server = acceptor(service).start();
+    let mut client = Initiator::digest("bob", "hunter2", service).start("");
     let ServerStep::Challenge(challenge) = server.step(&client.initial().unwrap()).unwrap() else {
         panic!()
     };

@@ -72,7 +72,8 @@ fn scenario(dir: &str) {
         acceptor(SERVER, "alice"),
         "cannot use zookeeper/localhost from the keytab",
     );
-    let (server, alice) = (acceptor(SERVER, "server").unwrap(), client("alice"));
+    let server = acceptor(SERVER, "server").unwrap();
+    let alice = client("alice");
     assert_eq!(alice.login().unwrap(), "alice@EXAMPLE.COM");
     std::thread::scope(|scope| {
         for _ in 0..4 {

@@ -27,7 +27,8 @@ fn section(body: &str) -> Section {
 
 /// Runs an exchange to its end and returns the identity that the server saw.
 fn run(mut client: ClientExchange, acceptor: &Acceptor) -> Result<String, Error> {
-    let (mut server, mut token) = (acceptor.start(), client.initial()?);
+    let mut server = acceptor.start();
+    let mut token = client.initial()?;
     loop {
         match server.step(&token)? {
             ServerStep::Challenge(challenge) => token = client.step(&challenge)?.unwrap(),

@@ -123,7 +123,8 @@ impl Reader<'_> {
                     .map(String::from),
             )
         };
-        let (names, secrets) = (split(self.value(users)?), split(self.value(passwords)?));
+        let names = split(self.value(users)?);
+        let secrets = split(self.value(passwords)?);
         if names.is_empty() || names.len() != secrets.len() {
             return Err(format!(
                 "{users} has {} entries and {passwords} has {}; give each user one password \

@@ -23,7 +23,8 @@ pub fn write(text: &str, conf_dir: &Path, spare: &Path) -> Result<PathBuf, Strin
     }
     write_into(conf_dir, text).or_else(|error| {
         write_into(spare, text).map_err(|other| {
-            let (path, spare) = (path.display(), spare.display());
+            let path = path.display();
+            let spare = spare.display();
             format!(
                 "{path}: write failed: {error}; the fallback {spare} failed too: {other}; mount a \
                  writable directory"

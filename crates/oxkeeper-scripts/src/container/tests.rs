@@ -303,7 +303,8 @@ fn values_can_come_from_files() {
 fn a_role_is_set_in_a_configuration_that_was_there_and_an_id_only_in_an_empty_directory() {
     let scratch = Scratch::new();
     let mut plan = bitnami(&[("ZOO_PEER_TYPE", "observer")]).unwrap();
-    (plan.conf_dir, plan.data_dir) = (scratch.0.path().to_owned(), scratch.0.path().join("data"));
+    plan.conf_dir = scratch.0.path().to_owned();
+    plan.data_dir = scratch.0.path().join("data");
     std::fs::write(
         scratch.0.path().join("zoo.cfg"),
         "peerType = participant\nclientPort=1",

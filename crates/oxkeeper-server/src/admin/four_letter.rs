@@ -215,7 +215,9 @@ fn ports(directory: &Directory, port: fn(&MemberAddress) -> u16) -> String {
 /// session.
 fn connection(conn: &Connection, brief: bool, out: &mut String) -> std::fmt::Result {
     let interest = i32::from(conn.session != 0);
-    let (queued, received, sent) = (conn.outstanding, conn.received, conn.sent);
+    let queued = conn.outstanding;
+    let received = conn.received;
+    let sent = conn.sent;
     write!(
         out,
         " /{}[{interest}](queued={queued},recved={received},sent={sent}",

@@ -21,10 +21,8 @@ const LABEL_VALUES_MAX: usize = 500;
 /// during shutdown.
 pub(crate) fn render(reporter: &Reporter, info: &ServerInfo, names: &[String]) -> Option<String> {
     let scrape = Scrape::gather(reporter, info, Format::Prometheus)?;
-    let (windows, now) = (
-        &reporter.metrics.windows,
-        reporter.serving.clock.monotonic(),
-    );
+    let windows = &reporter.metrics.windows;
+    let now = reporter.serving.clock.monotonic();
     let mut out = String::new();
     for metric in scrape
         .reported()

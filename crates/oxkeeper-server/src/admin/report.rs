@@ -179,7 +179,8 @@ impl Reporter {
 
     pub fn status(&self) -> Status {
         let mode = self.mode();
-        let (latency, metrics) = (self.metrics.latency(), &self.metrics);
+        let latency = self.metrics.latency();
+        let metrics = &self.metrics;
         // A leader reports its epoch's first zxid, which no transaction has
         // (`Leader.startZkServer`), as do learners that get its snapshot. ZooKeeper also sets it on
         // the tree and sends it in responses, so other followers refuse a client that has seen it
@@ -241,17 +242,17 @@ impl Reporter {
     /// not be listed.
     pub(crate) fn watches_by_path(&self) -> Vec<(String, Vec<SessionId>)> {
         let slots = self.watches().path_slot_count();
-        let (mut all, mut slot) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut slot = 0;
         while slot < slots {
             self.serving.yield_to_waiters();
             all.reserve(SLICE_ITEMS);
-            let (table, mut items) = (self.watches(), 0);
+            let table = self.watches();
+            let mut items = 0;
             while slot < slots && items < SLICE_ITEMS {
                 let entry = table.data_watchers_in_slot(slot);
-                (slot, items) = (
-                    slot + 1,
-                    items + entry.as_ref().map_or(1, |(_, sessions)| sessions.len()),
-                );
+                slot = slot + 1;
+                items = items + entry.as_ref().map_or(1, |(_, sessions)| sessions.len());
                 all.extend(entry.map(|(path, sessions)| (path.to_owned(), sessions)));
             }
         }
@@ -279,7 +280,8 @@ impl Reporter {
     /// `None` during shutdown.
     pub fn figures(&self) -> Option<MetricsSnapshot> {
         let core = self.core()?;
-        let (status, now) = (self.status(), self.serving.clock.monotonic());
+        let status = self.status();
+        let now = self.serving.clock.monotonic();
         // One lock at a time: a reading connection takes the state lock, its thread's statistics,
         // then the watches.
         let tree = tree_stats(&self.serving.handover.read().tree);

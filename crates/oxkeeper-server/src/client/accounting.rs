@@ -86,7 +86,8 @@ impl Connection {
         if tally.taken == 0 {
             return;
         }
-        let (metrics, stats) = (&port.metrics.io[self.link.thread], &self.link.figures);
+        let metrics = &port.metrics.io[self.link.thread];
+        let stats = &self.link.figures;
         bump(&metrics.packets_received, tally.taken);
         bump(&metrics.bytes_received, bytes as u64);
         bump(&stats.received, tally.taken);
@@ -156,16 +157,12 @@ impl Connection {
         let Some((op, xid, body)) = tally.first_read else {
             return;
         };
-        let (metrics, stats, reads) = (
-            &port.metrics.io[self.link.thread],
-            &self.link.figures,
-            tally.reads,
-        );
+        let metrics = &port.metrics.io[self.link.thread];
+        let stats = &self.link.figures;
+        let reads = tally.reads;
         let end = port.serving.clock.moment();
-        let (total, latency) = (
-            end.micros.saturating_sub(arrived),
-            millis_between(arrived, end.micros),
-        );
+        let total = end.micros.saturating_sub(arrived);
+        let latency = millis_between(arrived, end.micros);
         bump(&metrics.packets_sent, reads);
         bump(&stats.sent, reads);
         metrics.read_latency.add_many(latency, reads);

@@ -48,7 +48,8 @@ impl Activity {
     /// Under TLS the size of a read does not tell how much has left the socket, so the count starts
     /// again.
     pub fn on_read(&mut self) {
-        (self.is_active, self.unread_bytes) = (true, 0);
+        self.is_active = true;
+        self.unread_bytes = 0;
     }
 
     pub fn on_late_response(&mut self) {

@@ -64,7 +64,8 @@ mod tests {
 
     #[test]
     fn limits_apply_per_address_and_in_total() {
-        let (a, b) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
+        let a = IpAddr::from([10, 0, 0, 1]);
+        let b = IpAddr::from([10, 0, 0, 2]);
         let mut admission = Admission::default();
         assert!(admission.enter(a, 3, 2).is_ok() && admission.enter(a, 3, 2).is_ok());
         assert_eq!(admission.enter(a, 3, 2), Err("max is 2".into()));

@@ -146,7 +146,8 @@ impl ClientPort {
     /// Nothing is added afterwards.
     pub(super) fn discard_outbox(&self, link: &ConnectionHandle) {
         link.outbox.put(|waiting| {
-            (waiting.bytes, waiting.overflowed) = (Vec::new(), true);
+            waiting.bytes = Vec::new();
+            waiting.overflowed = true;
             link.buffered.set_outbox(&self.core.memory, 0, || 0);
         });
     }
@@ -193,7 +194,8 @@ impl Connection {
         scratch: &mut Buffers,
         op: OpCode,
     ) -> bool {
-        let (memory, now) = (&port.core.memory, port.serving.clock.micros());
+        let memory = &port.core.memory;
+        let now = port.serving.clock.micros();
         // Restoring watches twice would lose the events that the first time found.
         if !memory.are_buffers_above(2) || matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
             return false;
@@ -248,9 +250,9 @@ impl Connection {
     /// Call this after each turn. Returns whether the connection holds more than before.
     #[inline]
     pub(super) fn count_buffers(&mut self, port: &ClientPort, input_bytes: usize) -> bool {
-        let (buffered, memory, now) = (&self.link.buffered, &port.core.memory, || {
-            port.serving.clock.micros()
-        });
+        let buffered = &self.link.buffered;
+        let memory = &port.core.memory;
+        let now = || port.serving.clock.micros();
         if buffered.has_outbox() {
             self.link.outbox.inspect(|waiting| {
                 let bytes = if waiting.bytes.is_empty() {

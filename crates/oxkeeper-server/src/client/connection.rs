@@ -308,7 +308,8 @@ impl Connection {
             .link
             .outbox
             .drain_spliced(&mut out, &mut self.sender.splices);
-        (self.work, self.interrupted) = (0, false);
+        self.work = 0;
+        self.interrupted = false;
         let done = self
             .absorb(port, drained)
             .and_then(|()| self.check_handshake())

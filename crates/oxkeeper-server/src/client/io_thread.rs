@@ -138,7 +138,8 @@ impl IoThread {
             write: Vec::with_capacity(READ_BYTES),
             ..Buffers::default()
         };
-        let (now, connections) = (port.serving.clock.monotonic(), Slab::new());
+        let now = port.serving.clock.monotonic();
+        let connections = Slab::new();
         Ok(IoThread {
             port,
             index,
@@ -188,7 +189,8 @@ impl IoThread {
 
     /// Runs until the server stops.
     pub fn run(self) {
-        let (port, index) = (self.port.clone(), self.index);
+        let port = self.port.clone();
+        let index = self.index;
         let thread = Arc::new(Mutex::new(self));
         let mut host = (index == 0).then(|| Host::open(&port));
         let mut meter = LoadMeter::new();
@@ -511,7 +513,8 @@ impl IoThread {
     /// Wraps the socket in TLS if `mode` requires it. `None` refuses the connection before the cost
     /// of a handshake.
     fn wrap_tls(&self, socket: TcpStream, mode: TlsMode) -> Option<TcpStream> {
-        let (options, metrics) = (&self.port.options, &self.port.metrics);
+        let options = &self.port.options;
+        let metrics = &self.port.metrics;
         if mode == TlsMode::None {
             return Some(socket);
         }

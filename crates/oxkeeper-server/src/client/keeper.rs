@@ -171,17 +171,16 @@ impl Dialect {
             return None;
         }
         let r = &mut Reader::unbounded(input);
-        let (bytes, header) = (
-            usize::try_from(r.int().ok()?).ok()?,
-            RequestHeader::read(r).ok()?,
-        );
+        let bytes = usize::try_from(r.int().ok()?).ok()?;
+        let header = RequestHeader::read(r).ok()?;
         let is_multi_read = header.op == OpCode::MultiRead.number();
         let bytes_max = frame_bytes_max.max(if is_multi_read {
             self.multi_read_bytes_max
         } else {
             0
         });
-        let (first_part, received) = (r.int().ok()?, input.len().min(4 + bytes));
+        let first_part = r.int().ok()?;
+        let received = input.len().min(4 + bytes);
         (bytes > bytes_max).then_some(Oversized {
             header,
             first_part,

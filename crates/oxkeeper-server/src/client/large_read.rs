@@ -71,7 +71,8 @@ impl Connection {
             session: self.protocol.session(),
             auth: self.protocol.ids(),
         };
-        let (options, watches) = (&port.serving.options, &LockedWatches(&port.serving.watches));
+        let options = &port.serving.options;
+        let watches = &LockedWatches(&port.serving.watches);
         read(ReadContext {
             options,
             caller,

@@ -179,7 +179,8 @@ impl Connection {
         port: &ClientPort,
         session: SessionId,
     ) -> Result<(), End> {
-        let (table, pacing) = (&port.core.incidents.limits, &mut self.pacing);
+        let table = &port.core.incidents.limits;
+        let pacing = &mut self.pacing;
         let generation = table.generation();
         if std::mem::replace(&mut pacing.generation, generation) != generation {
             pacing.limits = table.matching(&Target::all_of(

@@ -37,7 +37,8 @@ impl Connection {
     #[cold]
     pub(super) fn open_sessionless(&mut self, request: &ConnectRequest, out: &mut Vec<u8>) {
         let (session, password) = IncidentQuery::SESSIONLESS;
-        let (timeout_ms, read_only) = (request.timeout_ms.max(1), request.read_only.map(|_| false));
+        let timeout_ms = request.timeout_ms.max(1);
+        let read_only = request.read_only.map(|_| false);
         let response = ConnectResponse {
             protocol_version: 0,
             timeout_ms,
@@ -111,14 +112,13 @@ impl Connection {
                     session: Some(self.protocol.session()),
                     ids: self.protocol.ids().clone(),
                 };
-                let (query, pending) = (
-                    String::from_utf8_lossy(query).into_owned(),
-                    PendingQuery::default(),
-                );
+                let query = String::from_utf8_lossy(query).into_owned();
+                let pending = PendingQuery::default();
                 if let Some(refusal) = service.refusal(&caller, &query) {
                     break 'start Some(refusal);
                 }
-                let (result, link) = (pending.clone(), self.link.clone());
+                let result = pending.clone();
+                let link = self.link.clone();
                 let work = move || {
                     let json = service.respond_to_client(&caller, &query);
                     *lock(&result) = Some(json);

@@ -314,7 +314,8 @@ impl Connection {
                 if op == OpCode::Sync
                     && let Some(query) = IncidentQuery::parse(request.body)
                 {
-                    (reading.state, reading.namespaces) = (None, None);
+                    reading.state = None;
+                    reading.namespaces = None;
                     if let Some(is_complete) = self.take_query(port, &request, query, out) {
                         return Ok(is_complete);
                     }
@@ -442,7 +443,8 @@ impl Connection {
         let namespaces = reading
             .namespaces
             .get_or_insert_with(|| lock(&port.metrics.io[self.link.thread].reads));
-        let (request, start) = (ReadRequest { xid, op, body }, out.len());
+        let request = ReadRequest { xid, op, body };
+        let start = out.len();
         let keeper = self.protocol.keeper.read(op_number, body);
         let mut splices = std::mem::take(&mut self.sender.splices);
         let spliced_before = splices.bytes();

@@ -27,7 +27,8 @@ impl Sender {
         if replies == 0 {
             return;
         }
-        let (now, bytes_before) = (port.serving.clock.now(), self.order.bytes());
+        let now = port.serving.clock.now();
+        let bytes_before = self.order.bytes();
         let writes_before = self.order.writes();
         for _ in 0..replies {
             let request = self.order.answered();

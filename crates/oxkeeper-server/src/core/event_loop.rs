@@ -124,7 +124,8 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     /// Runs the core thread until a stop event, and dispatches everything queued before it.
     /// Submitting threads may run rounds in between ([`crate::shared::combiner`]).
     pub fn run(mut self) {
-        let (serving, queue) = (self.share.serving.clone(), self.share.queue.clone());
+        let serving = self.share.serving.clone();
+        let queue = self.share.queue.clone();
         if self.peers.is_some() {
             self.replica.handle(
                 &serving.handover.read(),

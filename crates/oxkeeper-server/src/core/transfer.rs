@@ -56,7 +56,8 @@ impl Transfers {
         signals: &mut Signals,
         now: Now,
     ) {
-        let (mailbox, metrics) = (&share.queue.transfer, &share.metrics.quorum.transfers);
+        let mailbox = &share.queue.transfer;
+        let metrics = &share.metrics.quorum.transfers;
         for FinishedCommand {
             session,
             auth,
@@ -67,12 +68,10 @@ impl Transfers {
         {
             metrics.count_request(result);
             if let Some(audit) = &share.audit {
-                let (session, operation) = (
-                    Some(session),
-                    AdminOperation::MoveLeader {
-                        target: Some(target),
-                    },
-                );
+                let session = Some(session);
+                let operation = AdminOperation::MoveLeader {
+                    target: Some(target),
+                };
                 audit.put_admin(
                     now.wall,
                     AdminRequest {
@@ -99,7 +98,8 @@ impl Transfers {
             }
             match event {
                 TransferEvent::Paused { target } => {
-                    (self.paused_at, self.target) = (now.monotonic, Some(target));
+                    self.paused_at = now.monotonic;
+                    self.target = Some(target);
                     self.held_bytes.get_or_insert(0);
                     mailbox
                         .is_target

@@ -339,7 +339,8 @@ impl ServerBuilder {
             .is_none()
             .then(|| startup::lock_resources(&settings))
             .transpose()?;
-        let (start, has_timed_out) = (Instant::now(), Cell::new(false));
+        let start = Instant::now();
+        let has_timed_out = Cell::new(false);
         let is_interrupted = || {
             has_timed_out.set(start.elapsed() >= TIMEOUT);
             has_timed_out.get()

@@ -71,7 +71,8 @@ impl<'a> EnsembleBuilder<'a> {
         if self.voters == 0 {
             return Err(Error::Config("an ensemble needs at least one voter".into()));
         }
-        let (mut membership, mut ports) = (String::new(), Vec::new());
+        let mut membership = String::new();
+        let mut ports = Vec::new();
         for index in 0..self.voters.saturating_add(self.observers) {
             let reserve = || ReservedPort::new().map_err(StartError::Io);
             let own = [reserve()?, reserve()?, reserve()?];

@@ -223,9 +223,10 @@ impl Server {
         }: Launched,
     ) {
         self.warnings = warnings;
-        (self.client_address, self.secure_client_address) =
-            (instance.client_address, instance.secure_client_address);
-        (self.running, self.failure) = (Some((instance, lock)), None);
+        self.client_address = instance.client_address;
+        self.secure_client_address = instance.secure_client_address;
+        self.running = Some((instance, lock));
+        self.failure = None;
     }
 
     fn end(&mut self, stop: fn(Instance) -> Option<Failure>) {

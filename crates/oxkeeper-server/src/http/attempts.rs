@@ -99,7 +99,8 @@ mod tests {
 
     #[test]
     fn failures_are_limited_per_address_and_in_total_until_they_expire() {
-        let (failures, start) = (Failures::default(), Instant::now());
+        let failures = Failures::default();
+        let start = Instant::now();
         let attempt = |host: usize, now, result: Result<(), ()>| {
             failures.limit(Ipv4Addr::from(host as u32).into(), now, || result)
         };

@@ -155,7 +155,8 @@ fn authenticate(
     scheme: &str,
     data: Option<&str>,
 ) -> Result<Identity, String> {
-    let (port, caller) = (&app.backend.reporter.port, Caller::of(request));
+    let port = &app.backend.reporter.port;
+    let caller = Caller::of(request);
     let options = &port.serving.options.auth;
     if data.is_some_and(|data| data.contains(' ')) {
         return Err("the Authorization header has more than two words".into());
@@ -190,7 +191,8 @@ fn authenticate(
 }
 
 fn require_admin(app: &App, acl: Option<&[Acl]>, ids: &[Id]) -> Result<(), Refusal> {
-    let (options, commands) = (&app.backend.reporter.serving.options, &app.options.commands);
+    let options = &app.backend.reporter.serving.options;
+    let commands = &app.options.commands;
     let forbidden = |text: &str, cause: &str| Refusal {
         response: Failure::new(StatusCode::FORBIDDEN, text),
         cause: cause.into(),

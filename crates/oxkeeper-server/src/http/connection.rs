@@ -97,10 +97,8 @@ pub(super) async fn serve(
     peer: SocketAddr,
     activity: Arc<Activity>,
 ) {
-    let (idle, metrics) = (
-        app.options.idle_timeout,
-        &app.backend.reporter.metrics.admin,
-    );
+    let idle = app.options.idle_timeout;
+    let metrics = &app.backend.reporter.metrics.admin;
     let mut first = [0];
     // An idle connection holds no buffers until its first byte arrives.
     if !matches!(timeout(idle, socket.peek(&mut first)).await, Ok(Ok(1)))
@@ -157,17 +155,13 @@ async fn serve_requests(
     router: Router,
     caller: Caller,
 ) {
-    let (router, activity, address) = (
-        TowerToHyperService::new(router),
-        caller.activity.clone(),
-        caller.address,
-    );
+    let router = TowerToHyperService::new(router);
+    let activity = caller.activity.clone();
+    let address = caller.address;
     let service = service_fn(move |mut request: Request<Incoming>| {
-        let (busy, is_tls, activity) = (
-            caller.activity.begin(),
-            caller.is_tls,
-            caller.activity.clone(),
-        );
+        let busy = caller.activity.begin();
+        let is_tls = caller.is_tls;
+        let activity = caller.activity.clone();
         request.extensions_mut().insert(caller.clone());
         let response = router.call(request);
         Box::pin(async move {

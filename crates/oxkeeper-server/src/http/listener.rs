@@ -134,7 +134,8 @@ async fn accept(app: Arc<App>, endpoint: Arc<Endpoint>, listener: TcpListener, r
 
 /// tokio would swallow a panic of the task.
 async fn supervised(app: Arc<App>, task: impl Future<Output = ()>) {
-    let (supervisor, mut task) = (&app.backend.reporter.core.supervisor, std::pin::pin!(task));
+    let supervisor = &app.backend.reporter.core.supervisor;
+    let mut task = std::pin::pin!(task);
     poll_fn(|context| {
         supervisor
             .catch_panic(|| task.as_mut().poll(context))

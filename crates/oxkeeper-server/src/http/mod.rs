@@ -137,7 +137,8 @@ impl HttpServer {
                         .get_or_init(|| (if endpoint.plaintext { "http" } else { "https" }, port));
                 }
                 // ZooKeeper's text, which scripts wait for.
-                let (host, url) = (endpoint.address.host(), &app.options.commands.command_url);
+                let host = endpoint.address.host();
+                let url = &app.options.commands.command_url;
                 tracing::info!(
                     "Started AdminServer on address {host}, port {port} and command URL {url}"
                 );
@@ -147,7 +148,8 @@ impl HttpServer {
             }
         }
         let (stop, mut stopped) = mpsc::unbounded_channel();
-        let (supervisor, stop) = (&app.backend.reporter.core.supervisor, Arc::new(stop));
+        let supervisor = &app.backend.reporter.core.supervisor;
+        let stop = Arc::new(stop);
         // The thread holds the sender too, so that it outlives a dropped handle as the server's
         // other threads do.
         let sender = stop.clone();

@@ -46,7 +46,8 @@ impl Unsent {
         let bytes = to_bytes(body, usize::MAX)
             .await
             .expect("a body with an exact size is in memory");
-        let (mut unsent, response) = (lock(&self.0), Arc::new(Response { bytes, connection }));
+        let mut unsent = lock(&self.0);
+        let response = Arc::new(Response { bytes, connection });
         unsent.retain(|response| response.strong_count() > 0);
         unsent.push_back(Arc::downgrade(&response));
         let mut total: usize = unsent

@@ -216,7 +216,8 @@ impl AuditLog {
     pub fn run(mut self, queue: &AuditQueue) {
         let mut text = String::new();
         while let Some(entries) = queue.take() {
-            let (mut count, all) = (0, entries.len());
+            let mut count = 0;
+            let all = entries.len();
             for (at, (time, entry)) in entries.iter().enumerate() {
                 self.lines.write(*time, entry, &mut text);
                 count += 1;
@@ -231,7 +232,8 @@ impl AuditLog {
 
     /// Records a failed start directly, since no `audit` thread runs then.
     pub fn tell_of_failed_start(options: AuditOptions, at: Millis) {
-        let (mut log, mut text) = (AuditLog::new(options), String::new());
+        let mut log = AuditLog::new(options);
+        let mut text = String::new();
         log.lines
             .write(at, &Entry::Server(ServerEvent::StartFailed), &mut text);
         log.write(&text, 1, &Metrics::default());

@@ -41,8 +41,9 @@ impl PathStats {
             requests: AtomicU64::new(0),
             current: Mutex::default(),
         });
-        let (weak, mut slots, mut elapsed) =
-            (Arc::downgrade(&stats), VecDeque::new(), Duration::ZERO);
+        let weak = Arc::downgrade(&stats);
+        let mut slots = VecDeque::new();
+        let mut elapsed = Duration::ZERO;
         let sleeper = supervisor.clone();
         supervisor.spawn("path-stats", move || {
             while let Some(stats) = weak.upgrade()

@@ -38,7 +38,8 @@ impl PauseMonitor {
 
     /// Runs until the metrics are dropped.
     pub(crate) fn monitor(&self, metrics: &Weak<Metrics>, supervisor: &Supervisor) {
-        let (mut told, mut warned) = (0_u64, 0_u64);
+        let mut told = 0_u64;
+        let mut warned = 0_u64;
         loop {
             let before = Instant::now();
             if !supervisor.sleep(self.sleep) {

@@ -36,7 +36,8 @@ impl Budget {
         self.total += requests;
         self.suppressed += requests;
         if second > self.second {
-            (self.second, self.lines) = (second, 0);
+            self.second = second;
+            self.lines = 0;
         }
         (self.lines < LINES_PER_SECOND).then(|| {
             self.lines += 1;
@@ -87,7 +88,8 @@ impl RequestLabel {
     /// `body` is the request after its header, and may be malformed.
     pub fn new(session: SessionId, xid: Xid, op: OpCode, body: &[u8]) -> RequestLabel {
         let full = path_of(op, body).unwrap_or_default();
-        let (mut path, kept) = ([0; PATH_BYTES_MAX], full.len().min(PATH_BYTES_MAX));
+        let mut path = [0; PATH_BYTES_MAX];
+        let kept = full.len().min(PATH_BYTES_MAX);
         path[..kept].copy_from_slice(&full[..kept]);
         RequestLabel {
             op,
@@ -182,10 +184,8 @@ mod tests {
     #[test]
     fn an_envelope_has_the_path_of_its_request() {
         use oxkeeper_proto::client::keeper::envelope;
-        let (lone, multi) = (
-            envelope(502, b"\0\0\0\x02/a"),
-            envelope(14, b"\0\0\x01\xf6\0\xff\xff\xff\xff\0\0\0\x02/a"),
-        );
+        let lone = envelope(502, b"\0\0\0\x02/a");
+        let multi = envelope(14, b"\0\0\x01\xf6\0\xff\xff\xff\xff\0\0\0\x02/a");
         assert_eq!(
             [&lone, &multi].map(|body| path_of(OpCode::Multi, body)),
             [Some(&b"/a"[..]); 2]

@@ -73,7 +73,8 @@ struct Window {
 
 impl Traffic {
     pub fn add(&self, sample: Sample) {
-        let (mut window, expired) = (lock(&self.0), sample.at.saturating_sub(WINDOW_MICROS));
+        let mut window = lock(&self.0);
+        let expired = sample.at.saturating_sub(WINDOW_MICROS);
         while let Some(oldest) = window.samples.front().map(|oldest| oldest.at)
             && (oldest < expired || window.samples.len() >= SAMPLES_MAX)
         {
@@ -201,15 +202,15 @@ mod tests {
     /// Ten seconds of cheap requests at `rate`, and one expensive request per second. Returns the
     /// samples and both estimates.
     fn run(rate: u64) -> (usize, f64, f64) {
-        let (mut sampler, mut samples, mut cheap, mut expensive) =
-            (Sampler::default(), 0, 0.0, 0.0);
+        let mut sampler = Sampler::default();
+        let mut samples = 0;
+        let mut cheap = 0.0;
+        let mut expensive = 0.0;
         for at in 0..10 * rate {
             sampler.advance(at * SECOND / rate);
             let weight = sampler.weigh(300);
-            (samples, cheap) = (
-                samples + usize::from(weight.is_some()),
-                cheap + weight.unwrap_or(0.0),
-            );
+            samples = samples + usize::from(weight.is_some());
+            cheap = cheap + weight.unwrap_or(0.0);
             if at % rate == rate / 2 {
                 expensive += sampler.weigh(5_000_000).unwrap_or(0.0);
             }
@@ -237,10 +238,8 @@ mod tests {
             address: ([127, 0, 0, 1], 1).into(),
             identity: None,
         });
-        let (traffic, path) = (
-            Traffic::default(),
-            sample_path(format!("/a/{}", "x".repeat(300)).as_bytes()),
-        );
+        let traffic = Traffic::default();
+        let path = sample_path(format!("/a/{}", "x".repeat(300)).as_bytes());
         assert_eq!(&*path, b"/a");
         let sample = Sample {
             at: 0,

@@ -57,7 +57,8 @@ impl Peers {
 
     /// The server has no leader, so nothing replaces its files meanwhile.
     fn resume(&self, last: Zxid) {
-        let (server, supervisor) = (&self.shared.server, &self.shared.core.supervisor);
+        let server = &self.shared.server;
+        let supervisor = &self.shared.core.supervisor;
         match approve(&*server.disk, &server.files.dirs, last) {
             Ok(()) => supervisor.fail(
                 FailureKind::RestartRequired,

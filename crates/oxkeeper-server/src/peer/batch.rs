@@ -52,7 +52,8 @@ impl Batch {
     }
 
     fn parts(&self) -> Vec<IoSlice<'_>> {
-        let (mut parts, mut start) = (Vec::with_capacity(2 * self.payloads.len() + 1), 0);
+        let mut parts = Vec::with_capacity(2 * self.payloads.len() + 1);
+        let mut start = 0;
         for (position, payload) in &self.payloads {
             parts.extend([
                 IoSlice::new(&self.encoded[start..*position]),
@@ -67,7 +68,8 @@ impl Batch {
     /// Writes until done or until the socket or the window is full, and returns the number of
     /// bytes.
     pub fn send_now(&self, socket: &TcpStream, window: &mut SendWindow) -> io::Result<usize> {
-        let (mut left, mut sent) = (&mut self.parts()[..], 0);
+        let mut left = &mut self.parts()[..];
+        let mut sent = 0;
         while !left.is_empty() {
             let wanted = self.len() - sent;
             let result = match window.reserve(socket, wanted) {
@@ -92,7 +94,8 @@ impl Batch {
 
     /// Empties the batch, and returns what follows its first `sent` bytes.
     pub fn take_after(&mut self, sent: usize) -> Vec<u8> {
-        let (mut left, mut rest) = (&mut self.parts()[..], Vec::with_capacity(self.len() - sent));
+        let mut left = &mut self.parts()[..];
+        let mut rest = Vec::with_capacity(self.len() - sent);
         IoSlice::advance_slices(&mut left, sent);
         left.iter().for_each(|part| rest.extend_from_slice(part));
         self.clear();
@@ -107,10 +110,8 @@ mod tests {
 
     #[test]
     fn any_remainder_equals_the_plain_encoding() {
-        let (zxid, large) = (
-            Zxid(7),
-            Bytes::from_iter((0..REFERENCED_BYTES_MIN).map(|n| n as u8)),
-        );
+        let zxid = Zxid(7);
+        let large = Bytes::from_iter((0..REFERENCED_BYTES_MIN).map(|n| n as u8));
         let packets = [
             Packet::Proposal {
                 zxid,

@@ -57,7 +57,8 @@ impl Exchanges {
         mut link: ElectionLink,
         purpose: Purpose,
     ) -> io::Result<()> {
-        let (input, link) = (std::mem::take(&mut link.input), Arc::new(link));
+        let input = std::mem::take(&mut link.input);
+        let link = Arc::new(link);
         if matches!(purpose, Purpose::Accepted(_)) {
             if self.incoming() >= INCOMING_MAX
                 && let Some(oldest) = self.incoming.pop_front().and_then(|link| link.upgrade())
@@ -72,7 +73,8 @@ impl Exchanges {
             self.incoming.push_back(Arc::downgrade(&link));
         }
         let supervisor = &shared.core.supervisor;
-        let (shared, finished) = (shared.clone(), self.finished.clone());
+        let shared = shared.clone();
+        let finished = self.finished.clone();
         let work = move || {
             let address = link.address;
             let outcome = exchange(&shared, &link, input, &purpose).map(|rest| (link, rest));
@@ -105,7 +107,8 @@ fn exchange(
     input: Vec<u8>,
     purpose: &Purpose,
 ) -> io::Result<Vec<u8>> {
-    let (socket, directory) = (&link.socket, shared.directory.get());
+    let socket = &link.socket;
+    let directory = shared.directory.get();
     socket.set_nonblocking(false)?;
     socket.set_nodelay(true)?;
     let mut handshake = Handshake::new(socket, link.since + shared.options.greeting_timeout);

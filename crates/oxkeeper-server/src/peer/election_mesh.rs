@@ -280,7 +280,8 @@ impl Mesh {
     /// Makes this the peer's connection for notifications.
     fn open(&mut self, registry: &Registry, slot: usize, server: ServerId) {
         let link = &mut self.links[slot];
-        (link.stage, link.deadline) = (Stage::Open(server), None);
+        link.stage = Stage::Open(server);
+        link.deadline = None;
         tracing::debug!(
             "election connection with server {} at {}",
             server.0,
@@ -290,12 +291,10 @@ impl Mesh {
         let peer = self.peers.entry(server).or_default();
         let old = peer.link.replace(slot);
         let dial = peer.dial.take();
-        (
-            peer.failures,
-            peer.redial_at,
-            peer.dial_back_by,
-            peer.was_connected,
-        ) = (0, None, None, true);
+        peer.failures = 0;
+        peer.redial_at = None;
+        peer.dial_back_by = None;
+        peer.was_connected = true;
         if peer.queued.is_none() {
             peer.queued = peer.sent.clone();
         }
@@ -385,7 +384,8 @@ impl Mesh {
 
     /// Resolves on a new thread, because lookups block.
     fn look_up(&self, server: ServerId, dial: u64, place: Place) {
-        let (shared, host) = (self.shared.clone(), place.host.clone());
+        let shared = self.shared.clone();
+        let host = place.host.clone();
         let work = move || {
             let found = place.look_up().map_err(|error| format!("{place}: {error}"));
             shared.tell(|inbox| {

@@ -63,7 +63,9 @@ fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, Txn
     let through = Zxid(server.history.synced.load(Acquire));
     let mut log = LogReader::open(server.disk.clone(), &server.files.dirs.logs, after)?
         .with_snapshots(&snapshots);
-    let (mut txns, mut bytes, mut first) = (Vec::new(), 0, true);
+    let mut txns = Vec::new();
+    let mut bytes = 0;
+    let mut first = true;
     while let Some(record) = log.read_next()? {
         if record.zxid > through {
             break;

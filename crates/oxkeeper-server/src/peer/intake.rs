@@ -58,7 +58,8 @@ pub struct Intake {
 
 impl Intake {
     pub fn new(shared: &Arc<PeerShared>, link: &Arc<PeerLink>) -> Intake {
-        let (shared, link) = (shared.clone(), link.clone());
+        let shared = shared.clone();
+        let link = link.clone();
         Intake {
             shared,
             link,

@@ -52,10 +52,8 @@ pub(super) fn begin_at(
     let limit = master.map_or(Duration::MAX, |master| {
         MASTER_CONNECT_LIMIT_MIN * (1 << master.failures.min(16))
     });
-    let (observer_port, limit) = (
-        master.map(|master| master.port),
-        limit.min(shared.options.leader_connect_limit),
-    );
+    let observer_port = master.map(|master| master.port);
+    let limit = limit.min(shared.options.leader_connect_limit);
     let dial = Dial {
         shared: shared.clone(),
         leader,
@@ -108,7 +106,9 @@ impl Dial {
         // All addresses are dialled in parallel and the first connection wins, because one of them
         // may drop packets.
         for place in &places {
-            let (dial, place, found) = (self.clone(), place.clone(), found.clone());
+            let dial = self.clone();
+            let place = place.clone();
+            let found = found.clone();
             let work = move || dial.try_address(&place, &found);
             if let Err(error) = self
                 .shared

@@ -190,7 +190,8 @@ impl PeerLink {
     /// Does what [`PeerLink::put`] does for any number of packets, under one lock. A handshake
     /// packet carries `status`.
     pub(super) fn sender(&self, status: Option<&MemberStatus>) -> impl FnMut(&Packet) {
-        let (mut queue, peer) = (lock(&self.queue), self.server());
+        let mut queue = lock(&self.queue);
+        let peer = self.server();
         move |packet| {
             self.stats.on_send(packet);
             match packet {
@@ -289,7 +290,8 @@ impl PeerLink {
             }
         }
         queue.defer_fresh(sent);
-        let (waiting, max) = (queue.unsent_bytes(), queue.limit(self.side));
+        let waiting = queue.unsent_bytes();
+        let max = queue.limit(self.side);
         let lag = queue.catching_up.map_or(waiting as u64, |(_, held)| held);
         let lacks_memory = self.side == Side::Leader && queue.lacks_memory(memory);
         drop(queue);

@@ -57,13 +57,15 @@ pub fn start(
     }
     announce();
     let writer = {
-        let (shared, link) = (shared.clone(), link.clone());
+        let shared = shared.clone();
+        let link = link.clone();
         supervisor.spawn(format!("link-{}-out", id.0), move || {
             write_all(&shared, &link)
         })
     };
     let reader = {
-        let (shared, link) = (shared.clone(), link.clone());
+        let shared = shared.clone();
+        let link = link.clone();
         let read = move || finish(&shared, &link, &intake.read_or_visit());
         supervisor.spawn(format!("link-{}-in", id.0), read)
     };
@@ -166,8 +168,9 @@ fn write_image(
         state.tree.image_cursor(image)
     };
     let piece_bytes = server.files.image_piece_bytes;
-    let (mut piece, mut progress, mut sent) =
-        (Vec::with_capacity(2 * piece_bytes), ImageProgress::More, 0);
+    let mut piece = Vec::with_capacity(2 * piece_bytes);
+    let mut progress = ImageProgress::More;
+    let mut sent = 0;
     while progress != ImageProgress::Done {
         piece.clear();
         server.handover.raw_lock().yield_to_waiters();

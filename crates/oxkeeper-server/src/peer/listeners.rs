@@ -98,7 +98,8 @@ impl Listeners {
     /// moved, and the failures. The old ones stay open until every name has a listener, because DNS
     /// can be wrong or unavailable.
     pub(super) fn follow(&mut self, addresses: &[OwnAddress]) -> (bool, Vec<io::Error>) {
-        let (mut has_moved, mut failed) = (false, Vec::new());
+        let mut has_moved = false;
+        let mut failed = Vec::new();
         for OwnAddress { port, place, found } in addresses {
             if place.literal().is_some() || found.iter().any(|address| self.has(&(*port, *address)))
             {

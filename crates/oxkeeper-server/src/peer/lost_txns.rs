@@ -52,7 +52,8 @@ pub fn fetch(shared: &Weak<PeerShared>, hole: &Hole) {
                     member.0
                 ),
                 Ok(Ok(true)) => {
-                    let (after, before) = (hole.after, hole.before);
+                    let after = hole.after;
+                    let before = hole.before;
                     let message = format!(
                         "the transactions between {after} and {before} are back in the log, \
                          recovered from server {}. Restarting",
@@ -108,7 +109,9 @@ fn query_at(shared: &PeerShared, place: &Place, hole: &Hole) -> io::Result<Vec<b
         Instant::now() + TIMEOUT,
     )?;
     socket.set_read_timeout(Some(TIMEOUT))?;
-    let (mut response, mut txns, mut bytes) = (BufReader::new(&socket), Vec::new(), 0);
+    let mut response = BufReader::new(&socket);
+    let mut txns = Vec::new();
+    let mut bytes = 0;
     loop {
         let mut length = [0; 4];
         response.read_exact(&mut length)?;
@@ -189,7 +192,8 @@ fn send(
         .set_nonblocking(false)
         .and_then(|()| socket.set_write_timeout(Some(TIMEOUT)))
         .map_err(describe)?;
-    let (mut out, mut sent) = (BufWriter::new(socket), Ok(()));
+    let mut out = BufWriter::new(socket);
+    let mut sent = Ok(());
     let generation = server.history.generation();
     let reaches_end = txns_between(
         &*server.disk,

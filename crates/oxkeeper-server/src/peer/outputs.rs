@@ -145,10 +145,8 @@ impl Peers {
             .member(self.shared.options.me)
             .filter(|me| !me.client_from_static);
         let client = me.and_then(|me| me.client.clone());
-        let (before, now) = (
-            self.shared.directory.get(),
-            self.shared.directory.get().with(&members),
-        );
+        let before = self.shared.directory.get();
+        let now = self.shared.directory.get().with(&members);
         let moved = now.own != before.own;
         self.shared.directory.set(now);
         if moved {
@@ -224,7 +222,8 @@ impl Peers {
 
     /// Locks each link once for a run of packets.
     fn send(&mut self, run: &[PeerOutput]) {
-        let (links, mut senders) = (lock(&self.shared.links), Vec::new());
+        let links = lock(&self.shared.links);
+        let mut senders = Vec::new();
         for output in run {
             let PeerOutput::Send { link, packet } = output else {
                 unreachable!("a run has only packets")
@@ -378,10 +377,8 @@ impl Peers {
         );
         self.shared
             .tell(|inbox| inbox.stage = Some(Stage::of(role)));
-        let (took, metrics) = (
-            self.looking_since.elapsed().as_millis(),
-            &self.shared.metrics.peers,
-        );
+        let took = self.looking_since.elapsed().as_millis();
+        let metrics = &self.shared.metrics.peers;
         if std::mem::replace(&mut self.looking, role == RoleChange::Looking)
             && role != RoleChange::Looking
         {

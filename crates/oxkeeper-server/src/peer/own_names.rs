@@ -64,7 +64,8 @@ impl OwnNames {
         {
             return false;
         }
-        let (woken, finished) = (shared.clone(), self.finished.clone());
+        let woken = shared.clone();
+        let finished = self.finished.clone();
         let work = move || {
             let resolve = |(port, place): (Port, Place)| OwnAddress {
                 port,

@@ -55,8 +55,11 @@ impl PollThread {
     ) -> io::Result<PollThread> {
         let mesh = Mesh::new(shared.clone());
         let learners = Learners::new(shared.clone());
-        let (tokens, accept_again, bind_again) = (Vec::new(), None, None);
-        let (observer_port, own_names) = (ObserverPort::default(), OwnNames::new(&shared));
+        let tokens = Vec::new();
+        let accept_again = None;
+        let bind_again = None;
+        let observer_port = ObserverPort::default();
+        let own_names = OwnNames::new(&shared);
         let mut thread = PollThread {
             shared,
             poll,

@@ -42,7 +42,8 @@ pub(crate) fn query(shared: &PeerShared, member: ServerId, query: &[u8]) -> io::
 fn query_at(shared: &PeerShared, place: &Place, query: &[u8]) -> io::Result<Vec<u8>> {
     let deadline = Instant::now() + TIMEOUT;
     let (socket, _) = connect(shared.options.tls.as_ref(), place, deadline)?;
-    let (mut greeting, mut ready) = (Vec::new(), [0; READY.len()]);
+    let mut greeting = Vec::new();
+    let mut ready = [0; READY.len()];
     write_lost(shared.options.me, RANGE.0, RANGE.1, &mut greeting);
     shared.auth.initiate(
         &socket,
@@ -102,7 +103,8 @@ pub(super) fn write_frame(mut socket: &TcpStream, body: &[u8]) -> io::Result<()>
 }
 
 pub(super) fn read_frame(mut socket: &TcpStream, bytes_max: usize) -> io::Result<Vec<u8>> {
-    let (mut length, mut body) = ([0; 4], Vec::new());
+    let mut length = [0; 4];
+    let mut body = Vec::new();
     socket.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
     if length > bytes_max {

@@ -128,10 +128,8 @@ impl RoleEvents {
                     .filter(|id| !voters.contains(id))
                     .map(|id| id.0),
             );
-            let (version, voters) = (
-                active.version(),
-                Vec::from_iter(voters.iter().map(|id| id.0)),
-            );
+            let version = active.version();
+            let voters = Vec::from_iter(voters.iter().map(|id| id.0));
             let text = format!(
                 "the membership changed at {version}: voters {voters:?}, observers {observers:?}"
             );

@@ -257,7 +257,8 @@ mod tests {
 
     #[test]
     fn batch_without_delay_takes_the_queue_up_to_its_limit() {
-        let (queue, at_once) = (queue_of(5), batching(3, Duration::ZERO, Duration::ZERO));
+        let queue = queue_of(5);
+        let at_once = batching(3, Duration::ZERO, Duration::ZERO);
         assert_eq!(
             [0; 2].map(|_| taken(&queue, &at_once, Instant::now())),
             [3, 2]
@@ -266,7 +267,8 @@ mod tests {
 
     #[test]
     fn full_batch_or_stop_ends_the_delay() {
-        let (queue, delayed) = (queue_of(5), batching(3, LONG, LONG));
+        let queue = queue_of(5);
+        let delayed = batching(3, LONG, LONG);
         assert_eq!(taken(&queue, &delayed, Instant::now()), 3);
         std::thread::scope(|scope| {
             let rest = scope.spawn(|| taken(&queue, &delayed, Instant::now()));
@@ -294,7 +296,8 @@ mod tests {
 
     #[test]
     fn delay_counts_from_the_last_sync() {
-        let (synced, delay) = (Instant::now(), Duration::from_millis(30));
+        let synced = Instant::now();
+        let delay = Duration::from_millis(30);
         assert_eq!(taken(&queue_of(1), &batching(3, delay, LONG), synced), 1);
         assert!(synced.elapsed() >= delay, "{:?}", synced.elapsed());
         // The delay has passed, so the next batch does not wait.

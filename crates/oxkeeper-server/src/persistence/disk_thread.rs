@@ -540,11 +540,9 @@ mod tests {
 
     #[test]
     fn slow_sync_is_counted_and_logged_with_zookeepers_text() {
-        let (lines, metrics, log) = (
-            Lines::default(),
-            Arc::new(Metrics::new(1)),
-            Path::new("log.1"),
-        );
+        let lines = Lines::default();
+        let metrics = Arc::new(Metrics::new(1));
+        let log = Path::new("log.1");
         let thread = "SyncThread:3".to_owned();
         let mut syncs = SlowSyncs {
             core: Arc::default(),

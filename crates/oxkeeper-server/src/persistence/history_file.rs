@@ -12,11 +12,15 @@ use oxkeeper_types::Zxid;
 
 pub(super) fn record_of(stored: &HistoryRecord) -> Record {
     let mut record = Record::default();
-    (record.directory, record.directories) = (stored.directory, stored.peers.clone());
-    (record.identity, record.terms, record.epoch) =
-        (stored.identity, stored.terms.clone(), stored.epoch);
-    (record.committed, record.unverified_after) = (stored.committed, stored.unverified_after);
-    (record.is_trusted, record.is_chosen) = (stored.is_trusted, stored.is_chosen);
+    record.directory = stored.directory;
+    record.directories = stored.peers.clone();
+    record.identity = stored.identity;
+    record.terms = stored.terms.clone();
+    record.epoch = stored.epoch;
+    record.committed = stored.committed;
+    record.unverified_after = stored.unverified_after;
+    record.is_trusted = stored.is_trusted;
+    record.is_chosen = stored.is_chosen;
     record.chosen_at = stored.chosen_at;
     record
 }
@@ -35,11 +39,15 @@ pub(super) fn store(
         let Some(Store { record, .. }) = stores.into_iter().next_back() else {
             return;
         };
-        (stored.directory, stored.peers) = (record.directory, record.directories);
-        (stored.identity, stored.terms, stored.epoch) =
-            (record.identity, record.terms, record.epoch);
-        (stored.committed, stored.unverified_after) = (record.committed, record.unverified_after);
-        (stored.is_trusted, stored.is_chosen) = (record.is_trusted, record.is_chosen);
+        stored.directory = record.directory;
+        stored.peers = record.directories;
+        stored.identity = record.identity;
+        stored.terms = record.terms;
+        stored.epoch = record.epoch;
+        stored.committed = record.committed;
+        stored.unverified_after = record.unverified_after;
+        stored.is_trusted = record.is_trusted;
+        stored.is_chosen = record.is_chosen;
     })
 }
 
@@ -62,10 +70,8 @@ pub(super) fn before_snapshot(server: &StorageContext, zxid: Zxid) -> StorageRes
 }
 
 fn change(server: &StorageContext, change: impl FnOnce(&mut HistoryRecord)) -> StorageResult<()> {
-    let (stored, _storing) = (
-        &server.history.member.stored,
-        lock(&server.history.member.storing),
-    );
+    let stored = &server.history.member.stored;
+    let _storing = lock(&server.history.member.storing);
     let Some(before) = lock(stored).clone() else {
         return Ok(());
     };
@@ -112,10 +118,8 @@ mod tests {
             &mut |_| Ok(None),
         )
         .unwrap();
-        let (mut files, disk) = (
-            crate::settings::files(&config, 7),
-            Arc::new(FaultDisk::new()),
-        );
+        let mut files = crate::settings::files(&config, 7);
+        let disk = Arc::new(FaultDisk::new());
         files.recover.epochs = true;
         let (
             Loaded {
@@ -133,14 +137,12 @@ mod tests {
                 zxid: zxid(counter),
                 time: 0,
             };
-            let (entry, mut txn) = (
-                TxnEntry {
-                    header,
-                    txn: Txn::Error { code: -1 },
-                    digest: None,
-                },
-                Vec::new(),
-            );
+            let entry = TxnEntry {
+                header,
+                txn: Txn::Error { code: -1 },
+                digest: None,
+            };
+            let mut txn = Vec::new();
             entry.write(&mut txn);
             state.tree.apply(&entry, &mut Vec::new());
             if counter == 1 {
@@ -153,10 +155,8 @@ mod tests {
             }
         }
         write_frozen(disk.clone(), &files.dirs, &mut state.tree, &files.snapshot).unwrap();
-        let (handover, history) = (
-            Arc::new(SharedState::new(state)),
-            Arc::new(DataFiles::default()),
-        );
+        let handover = Arc::new(SharedState::new(state));
+        let history = Arc::new(DataFiles::default());
         *lock(&history.member.stored) = Some(first.history.clone());
         history.synced.store(zxid(1).0, SeqCst);
         let server = StorageContext {

@@ -58,11 +58,10 @@ pub(crate) fn load_and_classify(
     let (recovered, data_state) = recover_and_classify(disk.clone(), &files.dirs, &files.recover)?;
     let history = load_history(&*disk, files, &recovered, me)?;
     let mut admission = AdmissionSetup::default();
-    (admission.record, admission.seed) = (record_of(&history), random::from_system());
-    (admission.has_no_files, admission.can_abstain) = (
-        !identity::has_data(&*disk, &files.dirs)?,
-        files.recover.heals,
-    );
+    admission.record = record_of(&history);
+    admission.seed = random::from_system();
+    admission.has_no_files = !identity::has_data(&*disk, &files.dirs)?;
+    admission.can_abstain = files.recover.heals;
     if let DataState::RolledBack(last) = data_state {
         admission.rolled_back_to = Some(last);
         admission.may_resume =
@@ -80,7 +79,8 @@ pub(crate) fn load_and_classify(
     if report.wound.is_some() {
         log_manual_recovery(&disk, files, data_state);
     }
-    let (replayed, snapshot_wanted) = (report.log.transactions, report.snapshot_wanted);
+    let replayed = report.log.transactions;
+    let snapshot_wanted = report.snapshot_wanted;
     let took = start.elapsed();
     tracing::info!(
         "recovered {} nodes, {} sessions at zxid {last} in {} ms, replaying {replayed} \
@@ -163,7 +163,8 @@ fn load_history(
         .as_mut()
         .filter(|record| record.server.zip(me).is_some_and(|(user, me)| user != me))
     {
-        (copy.directory, copy.is_trusted) = (0, false);
+        copy.directory = 0;
+        copy.is_trusted = false;
     }
     let mut record = identity::reconcile(matching, recovered, dirs, &mut || {
         random::from_system().max(1)
@@ -173,7 +174,8 @@ fn load_history(
     // Release 0.1.1 would take an outdated list for a membership override.
     record.voters.clear();
     if !is_degraded {
-        (record.anchor, record.snapshot_ahead) = (Anchor::of_files(disk, dirs)?, None);
+        record.anchor = Anchor::of_files(disk, dirs)?;
+        record.snapshot_ahead = None;
     }
     if stored.as_ref() != Some(&record)
         || (!dirs.are_one() && !disk.exists(&dirs.logs.join(PAIRING_FILE)))

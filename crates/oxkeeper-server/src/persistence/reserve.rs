@@ -109,10 +109,8 @@ impl Reserves {
 
     pub fn measure(&self, dir: &Path) -> Option<Measurement> {
         let mut all = lock(&self.held);
-        let (mut space, held) = (
-            self.disk.space(dir)?,
-            all.entry(dir.to_owned()).or_default(),
-        );
+        let mut space = self.disk.space(dir)?;
+        let held = all.entry(dir.to_owned()).or_default();
         let mut lack = held.create_failure;
         if let Some(quota) = held.quota {
             let free = quota.saturating_sub(self.used(dir, held));
@@ -123,7 +121,8 @@ impl Reserves {
                 ..space
             };
         }
-        let (can_create, lack) = (held.create_failure.is_none(), lack.unwrap_or(Lack::Blocks));
+        let can_create = held.create_failure.is_none();
+        let lack = lack.unwrap_or(Lack::Blocks);
         Some(Measurement {
             space,
             held: held.bytes,
@@ -181,7 +180,8 @@ impl Reserves {
             .allocate(bytes - held.bytes, true)
             .is_err_and(|error| error.kind() == ErrorKind::QuotaExceeded)
         {
-            (held.quota, held.probed_at) = (Some(self.used(dir, held)), None);
+            held.quota = Some(self.used(dir, held));
+            held.probed_at = None;
             self.probe(dir, held);
         }
     }
@@ -201,7 +201,8 @@ impl Reserves {
         let Some(quota) = held.quota.filter(|_| is_due) else {
             return;
         };
-        let (used, mut step) = (self.used(dir, held), *PROBE_STEPS.start());
+        let used = self.used(dir, held);
+        let mut step = *PROBE_STEPS.start();
         let free = quota.saturating_sub(used);
         while PROBE_STEPS.contains(&step) {
             match held.allocate(free + step, false) {
@@ -252,7 +253,8 @@ impl Reserves {
             return false;
         }
         if error.kind() == ErrorKind::QuotaExceeded {
-            (held.quota, held.probed_at) = (Some(self.used(dir, held)), Some(Instant::now()));
+            held.quota = Some(self.used(dir, held));
+            held.probed_at = Some(Instant::now());
         }
         let floor = if is_log {
             0

@@ -53,7 +53,9 @@ impl ReserveDisk {
         bytes: u64,
         operation: impl Fn() -> io::Result<T>,
     ) -> io::Result<T> {
-        let (state, mut stalled, mut failures) = (&self.reserves.state, None, 0);
+        let state = &self.reserves.state;
+        let mut stalled = None;
+        let mut failures = 0;
         loop {
             let error = match operation() {
                 Err(error) if is_out_of_space(&error) => error,
@@ -255,7 +257,8 @@ mod tests {
 
     #[test]
     fn a_sync_that_lacks_space_is_retried_only_with_all_of_its_data() {
-        let (inner, path) = (FaultDisk::new(), Path::new("/data/log.1"));
+        let inner = FaultDisk::new();
+        let path = Path::new("/data/log.1");
         inner.create_dir_all(Path::new("/data")).unwrap();
         // The real disk reports free space, which enables retries.
         let reserves = Reserves::new(

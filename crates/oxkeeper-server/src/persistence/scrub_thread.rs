@@ -34,7 +34,8 @@ pub fn run(
         return;
     };
     let pace = pace(supervisor.clone(), metrics.clone(), bytes_per_second);
-    let (mut next, mut known) = (Instant::now() + FIRST_DELAY, BTreeSet::new());
+    let mut next = Instant::now() + FIRST_DELAY;
+    let mut known = BTreeSet::new();
     while sleep_until(next, &supervisor, &metrics) {
         next = Instant::now() + ROUND_MIN;
         let found = scrub(disk.clone(), dirs, pace.clone());

@@ -213,7 +213,8 @@ fn write_image(
     )?;
     let mut piece = Vec::with_capacity(2 * files.image_piece_bytes);
     let mut progress = ImageProgress::More;
-    let (mut synced, mut synced_at) = (history.synced.load(SeqCst), None);
+    let mut synced = history.synced.load(SeqCst);
+    let mut synced_at = None;
     while progress != ImageProgress::Done {
         let began = Instant::now();
         piece.clear();
@@ -223,7 +224,8 @@ fn write_image(
         writer.write(&piece)?;
         let latest = history.synced.load(SeqCst);
         if latest != synced {
-            (synced, synced_at) = (latest, Some(began));
+            synced = latest;
+            synced_at = Some(began);
         }
         let may_pause = progress == ImageProgress::More && !core.memory.should_free_saved();
         if may_pause && synced_at.is_some_and(|at| began - at < LOG_ACTIVITY) {
@@ -261,7 +263,8 @@ mod tests {
 
     /// Advances simulated time as the thread would, and returns the hours at which purges were due.
     fn purges(timer: &mut PurgeTimer, hours: u32) -> Vec<u32> {
-        let (mut now, mut due) = (Duration::ZERO, Vec::new());
+        let mut now = Duration::ZERO;
+        let mut due = Vec::new();
         while now <= HOUR * hours {
             if timer.is_due(now) {
                 due.push((now.as_secs() / 3600) as u32);

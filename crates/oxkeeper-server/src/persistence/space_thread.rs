@@ -124,7 +124,8 @@ impl Volume {
 
     /// Only a guess, because project quotas share a file system but not their free space.
     fn is_shared_with(&self, other: &Volume) -> bool {
-        let (a, b) = (self.space, other.space);
+        let a = self.space;
+        let b = other.space;
         (a.volume, a.total) == (b.volume, b.total) && a.free.abs_diff(b.free) <= self.margin / 8
     }
 }
@@ -197,7 +198,8 @@ impl Monitor {
     }
 
     fn volume(&self, dir: &Path) -> Option<Volume> {
-        let (disk, dirs) = (&*self.reserves.disk, &self.storage.files.dirs);
+        let disk = &*self.reserves.disk;
+        let dirs = &self.storage.files.dirs;
         let Measurement {
             space,
             held,
@@ -209,7 +211,8 @@ impl Monitor {
         } else {
             0
         };
-        let (available, margin) = (space.free + held, self.margin.unwrap_or(space.margin()));
+        let available = space.free + held;
+        let margin = self.margin.unwrap_or(space.margin());
         let mut volume = Volume {
             space,
             available,
@@ -227,10 +230,8 @@ impl Monitor {
             let used = disk
                 .used_bytes(dir)
                 .map_or(space, |used| space.for_data(used + snapshot));
-            (volume.set_aside, volume.margin) = (
-                volume.set_aside - written.min(snapshot),
-                self.margin.unwrap_or(used.margin()),
-            );
+            volume.set_aside = volume.set_aside - written.min(snapshot);
+            volume.margin = self.margin.unwrap_or(used.margin());
         }
         Some(volume)
     }
@@ -251,8 +252,10 @@ impl Monitor {
 
     /// Returns whether the disk has become full, or has room again.
     fn publish(&mut self) -> bool {
-        let (state, dirs) = (&self.core.space, &self.storage.files.dirs);
-        let (written, was_full) = (state.written(), state.is_full());
+        let state = &self.core.space;
+        let dirs = &self.storage.files.dirs;
+        let written = state.written();
+        let was_full = state.is_full();
         let Some([log, data]) = self.measure() else {
             return false;
         };
@@ -362,10 +365,8 @@ impl Monitor {
         let Some([log, data]) = self.measure() else {
             return Ok(false);
         };
-        let (newest, applied) = (
-            self.newest_snapshot(),
-            self.storage.handover.read().tree.last_processed(),
-        );
+        let newest = self.newest_snapshot();
+        let applied = self.storage.handover.read().tree.last_processed();
         let (newest_zxid, newest_bytes) =
             newest.map_or((Zxid::NONE, 0), |file| (file.zxid, file.length));
         if applied <= newest_zxid || data.available < self.snapshot_bytes + data.space.reserve() / 2
@@ -404,10 +405,8 @@ impl Monitor {
 }
 
 fn log_full(dir: &Path, volume: Volume) {
-    let (left, needed) = (
-        volume.available >> 10,
-        (volume.set_aside + volume.margin) >> 10,
-    );
+    let left = volume.available >> 10;
+    let needed = (volume.set_aside + volume.margin) >> 10;
     let detail = match volume.can_create {
         true => format!(
             "{left} KiB are left, and {needed} KiB are needed for the next snapshot, deletes and \
@@ -420,7 +419,8 @@ fn log_full(dir: &Path, volume: Volume) {
     } else {
         "grow the volume"
     };
-    let (dir, cause) = (dir.display(), volume.lack.suffix());
+    let dir = dir.display();
+    let cause = volume.lack.suffix();
     tracing::error!(
         "the disk of {dir} is full{cause}: {detail}. Run `oxkeeper cleanup`, remove other files \
          or {remedy}"

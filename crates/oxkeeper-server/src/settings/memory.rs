@@ -123,7 +123,8 @@ fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
         .split(' ')
         .skip(3)
         .map(|field| field.replace("\\040", " ").replace("\\134", "\\"));
-    let (root, point) = (fields.next()?, PathBuf::from(fields.next()?));
+    let root = fields.next()?;
+    let point = PathBuf::from(fields.next()?);
     // A container may see only its own part of the hierarchy.
     let below = Path::new(group).strip_prefix(root).unwrap_or(Path::new(""));
     let dirs = below.ancestors().map(|dir| point.join(dir));
@@ -174,10 +175,8 @@ mod tests {
 
     #[test]
     fn version_1_is_read_at_the_root_of_a_container() {
-        let (groups, file) = (
-            "5:cpu:/x\n4:memory:/docker/1\n0::/\n",
-            "/sys/fs/cgroup/memory/memory.limit_in_bytes",
-        );
+        let groups = "5:cpu:/x\n4:memory:/docker/1\n0::/\n";
+        let file = "/sys/fs/cgroup/memory/memory.limit_in_bytes";
         assert_eq!(limit(V1, groups, &[(file, "1000\n")]), (1000, "the cgroup"));
         assert_eq!(
             limit(V1, groups, &[(file, "9223372036854771712\n")]),

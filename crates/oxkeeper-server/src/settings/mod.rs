@@ -175,7 +175,9 @@ fn owner_rules(config: &Config) -> OwnerRules {
 }
 
 fn replica(config: &Config, seed: u64) -> Options {
-    let (sessions, storage, tree) = (&config.sessions, &config.storage, &config.tree);
+    let sessions = &config.sessions;
+    let storage = &config.storage;
+    let tree = &config.tree;
     let keeps_files = keeps_files(config);
     Options {
         // A standalone server is server 1 regardless of myid (ZooKeeper's
@@ -257,7 +259,8 @@ fn digest_algorithm(name: &str) -> DigestAlgorithm {
 }
 
 fn client_ports(config: &ServerConfig) -> io::Result<ClientPortOptions> {
-    let (client, limits) = (&config.client, &config.limits);
+    let client = &config.client;
+    let limits = &config.limits;
     let defaults = ClientPortOptions::default();
     let words = FourLetterWord::ALL
         .iter()

@@ -42,8 +42,8 @@ impl OptionalFeatures {
         setup.keep_connections = self.keep_connections;
         setup.proportional_snapshots = self.proportional_snapshots;
         setup.session_passwords = self.session_passwords.clone();
-        (setup.local_sessions, setup.local_session_upgrading) =
-            (self.local_sessions, self.session_upgrading);
+        setup.local_sessions = self.local_sessions;
+        setup.local_session_upgrading = self.session_upgrading;
     }
 
     /// Must run before the ports accept connections.

@@ -112,7 +112,8 @@ pub(super) fn endpoints(config: &Config) -> io::Result<Vec<Endpoint>> {
         tls: None,
         plaintext: true,
     };
-    let (mut keys, http) = (Keys::of(config), config.metrics.prometheus_address.clone());
+    let mut keys = Keys::of(config);
+    let http = config.metrics.prometheus_address.clone();
     keys.0
         .retain(|key, value| key != "httpsPort" || value != "-1");
     let Some(port) = keys.take("httpsPort", "a port or -1", parsed)? else {

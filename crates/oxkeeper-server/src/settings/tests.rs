@@ -206,10 +206,8 @@ fn only_an_observer_can_skip_log_and_snapshots() {
             replica.snap_size_limit_bytes,
         )
     };
-    let (observer, all) = (
-        MEMBERS.replace("1:2;0", "1:2:observer;0"),
-        (true, 100_000, Some(4 << 30)),
-    );
+    let observer = MEMBERS.replace("1:2;0", "1:2:observer;0");
+    let all = (true, 100_000, Some(4 << 30));
     assert_eq!(
         kept("syncEnabled=false", &observer),
         (false, u64::MAX, None)

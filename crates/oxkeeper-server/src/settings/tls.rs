@@ -14,7 +14,8 @@ const X509_PROVIDER: &str = "X509AuthenticationProvider";
 
 /// For the client ports; `None` if none of them accepts TLS.
 pub fn of_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
-    let (client, security) = (&config.client, &config.security);
+    let client = &config.client;
+    let security = &config.security;
     if client.secure_client_address.is_none() && !client.port_unification {
         return Ok(None);
     }
@@ -58,7 +59,8 @@ pub fn of_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
 
 /// For the AdminServer, which uses the quorum's stores as in ZooKeeper. `None` without HTTPS.
 pub fn of_admin(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
-    let (admin, tls) = (&config.admin, &config.security.quorum_tls);
+    let admin = &config.admin;
+    let tls = &config.security.quorum_tls;
     let setting = match (
         admin.force_https,
         admin.port_unification,
@@ -105,11 +107,9 @@ pub fn of_admin(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
 /// The client trust store alone, for `x509` logins over HTTPS when no client port has loaded it.
 /// ZooKeeper's provider does the same.
 pub fn of_admin_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
-    let (client, security, tls) = (
-        &config.client,
-        &config.security,
-        &config.security.client_tls,
-    );
+    let client = &config.client;
+    let security = &config.security;
+    let tls = &config.security.client_tls;
     let has_tls_port = client.secure_client_address.is_some() || client.port_unification;
     let has_logins =
         config.admin.enabled && config.admin.need_client_auth && security.knows_scheme("x509");
@@ -135,10 +135,8 @@ pub fn of_admin_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>
 /// A client's identity is always its certificate's subject, so only the built-in provider is
 /// accepted.
 fn check_scheme(setting: &str, config: &ServerConfig) -> io::Result<()> {
-    let (scheme, providers) = (
-        &config.security.tls_auth_scheme,
-        &config.security.auth_providers,
-    );
+    let scheme = &config.security.tls_auth_scheme;
+    let providers = &config.security.auth_providers;
     match providers.get(scheme) {
         Some(class) if class.rsplit('.').next() != Some(X509_PROVIDER) => Err(refused(format!(
             "{setting}: ssl.authProvider={scheme}: its class {class} cannot be loaded; only \

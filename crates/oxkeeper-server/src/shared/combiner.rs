@@ -68,7 +68,8 @@ impl<E> Queue<E> {
 
 impl<E> Default for Combiner<E> {
     fn default() -> Combiner<E> {
-        let (events, deadline) = (Vec::new(), Millis(0));
+        let events = Vec::new();
+        let deadline = Millis(0);
         let queue = Queue {
             events,
             state: State::Free,

@@ -260,7 +260,8 @@ mod tests {
                 zxid: Zxid(zxid),
                 time: 0,
             };
-            let (txn, digest) = (oxkeeper_proto::txn::Txn::Error { code: -1 }, None);
+            let txn = oxkeeper_proto::txn::Txn::Error { code: -1 };
+            let digest = None;
             let entry = oxkeeper_proto::txn::TxnEntry {
                 header,
                 txn,
@@ -322,12 +323,11 @@ mod tests {
         let (server, persister, disk) = server();
         let unfinished = server.files.dirs.snapshots.join(".snapshot.9.77.tmp");
         disk.create(&unfinished).unwrap();
-        let (core, metrics, queue) = (
-            Arc::new(CoreQueue::default()),
-            Arc::new(Metrics::new(1)),
-            Arc::default(),
-        );
-        let (dirs, history) = (server.files.dirs.clone(), server.history.clone());
+        let core = Arc::new(CoreQueue::default());
+        let metrics = Arc::new(Metrics::new(1));
+        let queue = Arc::default();
+        let dirs = server.files.dirs.clone();
+        let history = server.history.clone();
         // The persister uses the unguarded disk; the recovery after the truncation uses the guarded
         // one.
         let waiting: Arc<DiskQueue> = queue;

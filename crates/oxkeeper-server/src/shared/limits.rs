@@ -161,8 +161,8 @@ impl Limit {
 
     fn at(&self, now: Millis) -> Entry {
         let left = |millis: i64| (millis - (now - self.received).0.max(0)).max(0);
-        let (remaining_ms, retained_ms) =
-            (left(self.entry.remaining_ms), left(self.entry.retained_ms));
+        let remaining_ms = left(self.entry.remaining_ms);
+        let retained_ms = left(self.entry.retained_ms);
         Entry {
             remaining_ms,
             retained_ms,
@@ -223,7 +223,8 @@ impl Limits {
     /// Adopts the newer entries, and ends those whose time is over. Returns whether the limits in
     /// force have changed.
     pub fn update(&self, entries: Vec<Entry>, now: Millis) -> bool {
-        let (mut table, mut has_changed) = (lock(&self.table), false);
+        let mut table = lock(&self.table);
+        let mut has_changed = false;
         let new = |entry| {
             Arc::new(Limit {
                 entry,
@@ -254,7 +255,8 @@ impl Limits {
             if limit.entry.remaining_ms > 0
                 && now - limit.received >= Millis(limit.entry.remaining_ms)
             {
-                (*limit, has_changed) = (new(limit.at(now)), true);
+                *limit = new(limit.at(now));
+                has_changed = true;
             }
             now - limit.received < Millis(limit.entry.retained_ms)
         });
@@ -290,7 +292,8 @@ mod tests {
 
     #[test]
     fn a_removed_limit_does_not_return_from_a_member_that_missed_it() {
-        let (limits, stale) = (Limits::default(), Limits::default());
+        let limits = Limits::default();
+        let stale = Limits::default();
         assert!(
             limits.update(entry(1, 1000), Millis(0))
                 && stale.update(limits.entries(Millis(100)), Millis(5000))

@@ -180,7 +180,8 @@ impl MemoryState {
 
     /// What counts against [`MemoryLimit::budget`], by use.
     pub fn uses(&self) -> [(&'static str, u64); 3] {
-        let (tree, watches) = (self.needed.load(Relaxed), self.watches.load(Relaxed));
+        let tree = self.needed.load(Relaxed);
+        let watches = self.watches.load(Relaxed);
         [
             ("tree", tree),
             ("watches", watches),

@@ -113,7 +113,8 @@ impl Context {
         }
         lock(&self.server.watches).limits_mut().paths_max = features.budgets.session_watches_max;
         let Some(limit) = features.memory else { return };
-        let (mib, budget) = (limit.bytes >> 20, limit.budget() >> 20);
+        let mib = limit.bytes >> 20;
+        let budget = limit.budget() >> 20;
         tracing::info!(
             "the memory limit is {mib} MiB, set by {}; the budget for data is {budget} MiB",
             limit.source
@@ -182,7 +183,8 @@ impl Context {
 
     pub fn start_audit_log(&self, options: AuditOptions) -> io::Result<Arc<AuditQueue>> {
         let queue = Arc::new(AuditQueue::new(self.metrics.clone()));
-        let (log, entries) = (AuditLog::new(options), queue.clone());
+        let log = AuditLog::new(options);
+        let entries = queue.clone();
         self.supervisor()
             .spawn("audit", move || log.run(&entries))?;
         self.supervisor().on_halt(&queue, AuditQueue::end);
@@ -221,7 +223,8 @@ impl Context {
         let Some(monitor) = monitor else {
             return Ok(());
         };
-        let (metrics, supervisor) = (Arc::downgrade(&self.metrics), self.supervisor().clone());
+        let metrics = Arc::downgrade(&self.metrics);
+        let supervisor = self.supervisor().clone();
         self.supervisor()
             .spawn("stall-watch", move || {
                 monitor.monitor(&metrics, &supervisor)
@@ -234,7 +237,8 @@ impl Context {
         let Some(rate) = files.scrub_rate.filter(|_| files.keeps_log) else {
             return Ok(());
         };
-        let (core, metrics) = (Arc::downgrade(&self.core), Arc::downgrade(&self.metrics));
+        let core = Arc::downgrade(&self.core);
+        let metrics = Arc::downgrade(&self.metrics);
         self.supervisor()
             .spawn("scrub", move || {
                 scrub_thread::run(disk, &files.dirs, core, metrics, rate)
@@ -278,11 +282,9 @@ impl Context {
         peers: Option<&Arc<PeerShared>>,
         audit: Option<&Arc<AuditQueue>>,
     ) -> Backend {
-        let (reporter, info, incidents) = (
-            incidents.reporter.clone(),
-            incidents.info.clone(),
-            incidents.clone(),
-        );
+        let reporter = incidents.reporter.clone();
+        let info = incidents.info.clone();
+        let incidents = incidents.clone();
         Backend {
             reporter,
             info,
@@ -338,11 +340,9 @@ pub(super) fn server_info(
     ensemble: Option<(&EnsembleSettings, &Arc<PeerShared>)>,
     audited: bool,
 ) -> ServerInfo {
-    let (options, client_options, dirs) = (
-        &context.server.options,
-        &clients.port.options,
-        &context.storage.files.dirs,
-    );
+    let options = &context.server.options;
+    let client_options = &clients.port.options;
+    let dirs = &context.storage.files.dirs;
     let absolute = |dir: &Path| std::path::absolute(dir).unwrap_or_else(|_| dir.to_path_buf());
     ServerInfo {
         secure_client_port: clients

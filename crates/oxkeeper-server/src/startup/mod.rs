@@ -112,7 +112,8 @@ fn start_components<R: CoreReplica + 'static>(
         .map(|ensemble| ensemble.zab.clone())
         .zip(durable);
     setup.admission = Some(admission);
-    (setup.replayed, setup.snapshot_wanted) = (replayed, snapshot_wanted);
+    setup.replayed = replayed;
+    setup.snapshot_wanted = snapshot_wanted;
     features.configure_replica(&mut setup);
     let replica = build(setup, &state, clock.now());
     let ensemble = ensemble.as_ref();

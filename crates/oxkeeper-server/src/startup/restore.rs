@@ -20,11 +20,9 @@ pub(super) fn finish(
     disk: &Arc<dyn Disk>,
     is_interrupted: &dyn Fn() -> bool,
 ) -> Result<Option<Duration>, StartError> {
-    let (start, dirs, options) = (
-        Instant::now(),
-        &settings.files.dirs,
-        &settings.files.recover,
-    );
+    let start = Instant::now();
+    let dirs = &settings.files.dirs;
+    let options = &settings.files.recover;
     let mut installed = install(&**disk, dirs, options.epochs)?;
     let pending = Pending::find(&**disk, dirs, options.tree).inspect_err(|_| {
         let path = dirs.snapshots.join(PENDING);
@@ -67,7 +65,8 @@ fn wait_for_voters(
         pending,
     )
     .map_err(StartError::PeerPort)?;
-    let (path, mut logged) = (settings.files.dirs.snapshots.join(PENDING), String::new());
+    let path = settings.files.dirs.snapshots.join(PENDING);
+    let mut logged = String::new();
     while disk.exists(&path) {
         match barrier.poll() {
             Ok(highest) => {

@@ -6,13 +6,12 @@ use std::fmt::{Result, Write};
 /// As logback's `%d{ISO8601}`: `2026-12-18 01:28:57,659`.
 pub fn write_time(at: Timestamp, zone: &TimeZone, out: &mut impl Write) -> Result {
     let time = at.to_zoned(zone.clone()).datetime();
-    let (date, time) = (time.date(), time.time());
-    let (h, m, s, ms) = (
-        time.hour(),
-        time.minute(),
-        time.second(),
-        time.millisecond(),
-    );
+    let date = time.date();
+    let time = time.time();
+    let h = time.hour();
+    let m = time.minute();
+    let s = time.second();
+    let ms = time.millisecond();
     write!(out, "{date} {h:02}:{m:02}:{s:02},{ms:03}")
 }
 

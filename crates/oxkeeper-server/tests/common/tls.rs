@@ -24,7 +24,8 @@ pub fn port_lines() -> String {
 }
 
 pub fn store_lines() -> String {
-    let (own, others) = (store("member.pem"), store("ca.pem"));
+    let own = store("member.pem");
+    let others = store("ca.pem");
     format!(
         "ssl.keyStore.location={}\nssl.trustStore.location={}\n",
         own.display(),
@@ -53,8 +54,10 @@ pub fn relayed(socket: TcpStream, context: &Arc<Context>) -> TcpStream {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let plain = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     let (near, _) = listener.accept().unwrap();
-    let (secured, near) = (Arc::new(secured), Arc::new(near));
-    let (from, to) = (near.clone(), secured.clone());
+    let secured = Arc::new(secured);
+    let near = Arc::new(near);
+    let from = near.clone();
+    let to = secured.clone();
     thread::spawn(move || {
         copy(&*from, &*to);
         let _ = to.shutdown(Shutdown::Write);

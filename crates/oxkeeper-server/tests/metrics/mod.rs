@@ -315,7 +315,8 @@ fn members(count: usize) -> Vec<String> {
 }
 
 fn ensemble(moved: &mut Moved) {
-    let (members, gates) = (members(5), [(); 5].map(|()| Gate::default()));
+    let members = members(5);
+    let gates = [(); 5].map(|()| Gate::default());
     let lines = format!(
         "{PATIENT}{}enforceQuota=true\nslowRequestThresholdMs=5\n",
         members[..4].concat()
@@ -385,7 +386,8 @@ fn ensemble(moved: &mut Moved) {
     // More than the leader keeps in memory, so that the next learners need a snapshot.
     remote.send(&set(1, "/", b"").repeat(600));
     (0..600).for_each(|_| assert_eq!(remote.receive().error, 0));
-    let (observer, non_voter) = (start(4, "peerType=observer"), start(5, &members[4]));
+    let observer = start(4, "peerType=observer");
+    let non_voter = start(5, &members[4]);
     observer.wait_for("observer_sync_time_count", 1);
     leader.wait_for("synced_non_voting_followers", 1);
     for (name, value) in [

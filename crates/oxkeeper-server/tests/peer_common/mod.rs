@@ -107,8 +107,8 @@ pub fn options(me: i64, members: &[(i64, MemberAddress)]) -> PeerOptions {
 
 impl Member {
     pub fn start(options: PeerOptions) -> Member {
-        let (core, disk): (Arc<CoreQueue>, Arc<dyn Disk>) =
-            (Arc::default(), Arc::new(FaultDisk::new()));
+        let core: Arc<CoreQueue> = Arc::default();
+        let disk: Arc<dyn Disk> = Arc::new(FaultDisk::new());
         let handover = Arc::new(SharedState::new(State {
             tree: Tree::new(TreeOptions::default()),
         }));

@@ -258,7 +258,9 @@ impl Checks {
         op: &Operation,
         reply: &Reply,
     ) -> Option<(String, String)> {
-        let (zxid, error, no_node) = (reply.zxid, reply.error, ErrorCode::NoNode.number());
+        let zxid = reply.zxid;
+        let error = reply.error;
+        let no_node = ErrorCode::NoNode.number();
         let mut r = Reader::unbounded(&reply.body);
         Some(match op {
             Operation::GetAcl { path } => {

@@ -177,10 +177,8 @@ impl Checks {
         bytes: usize,
     ) {
         self.check_progress(connection);
-        let (round, leaderless_since) = (
-            self.ledger.rounds[connection.server],
-            self.leaderless_since(connection.server),
-        );
+        let round = self.ledger.rounds[connection.server];
+        let leaderless_since = self.leaderless_since(connection.server);
         let request = Request {
             xid,
             op,
@@ -240,8 +238,8 @@ impl Checks {
         let Some(request) = connection.pending.pop_front() else {
             return;
         };
-        (connection.waits_since, connection.answered) =
-            (self.ledger.rounds[connection.server], request.arrived_at);
+        connection.waits_since = self.ledger.rounds[connection.server];
+        connection.answered = request.arrived_at;
         // A refusal does not show whether the server is read-only.
         connection.is_read_only =
             response.read_only == Some(true) || self.is_read_only(connection.server);
@@ -424,7 +422,9 @@ impl Checks {
 
     /// A transaction is committed, which was first proposed at `proposed_at`.
     pub(super) fn check_write(&mut self, entry: &TxnEntry, proposed_at: u64) {
-        let (session, xid, zxid) = (entry.header.session, entry.header.cxid, entry.header.zxid);
+        let session = entry.header.session;
+        let xid = entry.header.cxid;
+        let zxid = entry.header.zxid;
         let describe = || {
             format!(
                 "request {} of session {session} is committed at {zxid}",
@@ -457,7 +457,8 @@ impl Checks {
         else {
             return;
         };
-        let (server, connection) = (write.server, write.connection);
+        let server = write.server;
+        let connection = write.connection;
         // As in ZooKeeper, a closeSession succeeds on a connection that no longer owns the session.
         let is_close = matches!(entry.txn, Txn::CloseSession { .. });
         let was_executed = |xid: &i32| {
@@ -501,10 +502,8 @@ impl Checks {
 }
 
 fn label(connection: &Connection, request: &Request) -> String {
-    let (session, at) = (
-        connection.session.unwrap_or(SessionId::NONE),
-        request.arrived_at,
-    );
+    let session = connection.session.unwrap_or(SessionId::NONE);
+    let at = request.arrived_at;
     format!(
         "request {} ({}) of session {session}, which reached server {} at {}.{:06},",
         request.xid,

@@ -117,7 +117,8 @@ impl Checks {
     }
 
     fn undelivered_of(&self, history: &Database, last: Zxid) -> Option<Vec<Zxid>> {
-        let (before, base) = (self.model.last, history.base.zxid);
+        let before = self.model.last;
+        let base = history.base.zxid;
         let mut zxids = self.undelivered_within(base)?;
         let logged = history.log.iter().map(|(zxid, _)| *zxid);
         zxids.extend(logged.filter(|zxid| *zxid > before.max(base) && *zxid <= last));

@@ -111,7 +111,8 @@ impl Checks {
             RoleChange::Leading { .. }
             | RoleChange::Following { serving: true, .. }
             | RoleChange::Observing { serving: true, .. } => {
-                (view.leaderless, view.epoch) = (None, Some(running.durable.current));
+                view.leaderless = None;
+                view.epoch = Some(running.durable.current);
             }
             _ => view
                 .hold
@@ -143,7 +144,8 @@ impl Checks {
 
     /// The server stops serving in `mode`. A hold begins if it still has connections.
     pub fn on_role_left(&mut self, h: usize, mode: Mode) {
-        let (since, view) = (self.millis(h), &mut self.holds[h]);
+        let since = self.millis(h);
+        let view = &mut self.holds[h];
         let has_served = matches!(mode, Mode::Leader | Mode::Follower | Mode::Observer);
         if !has_served || view.hold.is_some() || view.connections.is_empty() {
             return;

@@ -46,7 +46,8 @@ fn is_lock_node(path: &str) -> bool {
 impl Checks {
     /// A transaction was committed.
     pub(super) fn on_lock_txn(&mut self, entry: &TxnEntry) {
-        let (zxid, session) = (entry.header.zxid, entry.header.session);
+        let zxid = entry.header.zxid;
+        let session = entry.header.session;
         match &entry.txn {
             Txn::Create { path, .. } if is_lock_node(path) => {
                 self.locks.queue.insert(zxid, path.to_string());
@@ -65,7 +66,8 @@ impl Checks {
                 self.locks.queue.retain(|_, node| *node != **path)
             }
             Txn::CloseSession { .. } => {
-                let (queue, model) = (&mut self.locks.queue, &self.model);
+                let queue = &mut self.locks.queue;
+                let model = &self.model;
                 queue.retain(|_, node| model.node(node, zxid).is_some());
             }
             Txn::Multi(txns) => {

@@ -52,7 +52,8 @@ impl Checks {
     /// A server sends a packet, or serves, with this durable state.
     pub(super) fn record_durable(&mut self, h: usize, durable: DurableNow) {
         let (log, current) = &mut self.majority.durable[h];
-        (*log, *current) = (durable.log.max(*log), durable.current.max(*current));
+        *log = durable.log.max(*log);
+        *current = durable.current.max(*current);
     }
 
     /// A reconfiguration needs a majority of both the old and the new membership.
@@ -165,7 +166,8 @@ impl Checks {
             .filter(|voter| holds(self.majority.durable[*voter]))
             .collect();
         if 2 * holders.len() <= voters.len() {
-            let (voters, holders) = (names(voters), names(&holders));
+            let voters = names(voters);
+            let holders = names(&holders);
             let text = format!(
                 "{}, which of the voters {voters} only these have on disk: {holders}",
                 what()

@@ -130,7 +130,8 @@ impl Checks {
     /// A server starts or stops tracking expiry. Every global session gets a full timeout from now.
     /// The rules still apply to the connections that it keeps.
     pub(super) fn set_tracks_sessions(&mut self, h: usize, keeps: bool) {
-        let (now, connections) = (self.millis(h), &self.holds[h].connections);
+        let now = self.millis(h);
+        let connections = &self.holds[h].connections;
         let SessionView {
             mut local,
             mut heard,
@@ -202,7 +203,8 @@ impl Checks {
     /// FIFO client order: a session's writes are committed in the order of submission, across
     /// servers.
     pub(super) fn check_session_order(&mut self, entry: &TxnEntry) {
-        let (session, xid) = (entry.header.session, entry.header.cxid);
+        let session = entry.header.session;
+        let xid = entry.header.cxid;
         if xid <= 0 || is_refused(&entry.txn) {
             return;
         }
@@ -304,7 +306,8 @@ impl Checks {
         let Ok(TxnEntry { header, txn, .. }) = TxnEntry::read(txn) else {
             return;
         };
-        let (session, now) = (header.session, self.millis(h));
+        let session = header.session;
+        let now = self.millis(h);
         self.session_views[h].leases.is_exhausted = Some(header.zxid.counter()) == self.counter_max;
 
         match txn {
@@ -362,7 +365,8 @@ impl Checks {
         }
         self.check_hold_time(h);
         self.check_local_expiry(h);
-        let (now, tick) = (self.millis(h), self.tick);
+        let now = self.millis(h);
+        let tick = self.tick;
         // A deposed leader does not know its successor's sessions.
         let leads = !self.is_ensemble || self.last_leader() == Some(h);
         let grace = self.grace();
@@ -400,7 +404,8 @@ impl Checks {
             .iter()
             .filter(|(session, _)| applied(session))
         {
-            let (session, timeout) = (*session, *timeout);
+            let session = *session;
+            let timeout = *timeout;
             let heard = *view
                 .heard
                 .entry(session)

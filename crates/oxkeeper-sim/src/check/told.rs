@@ -50,7 +50,8 @@ impl Contact {
                 *left -= bytes;
                 break;
             }
-            (bytes, self.answered) = (bytes - *left, Some(*answered));
+            bytes = bytes - *left;
+            self.answered = Some(*answered);
             self.in_flight.pop_front();
         }
         let Some(answered) = self.answered else {

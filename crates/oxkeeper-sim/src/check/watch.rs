@@ -107,7 +107,8 @@ impl ClientWatches {
         {
             self.cursor += 1;
             if fire(&mut self.armed, change) {
-                let (kind, path) = (event_of(change.kind), change.path.clone());
+                let kind = event_of(change.kind);
+                let path = change.path.clone();
                 self.expected.push_back(Expected {
                     kind,
                     path,

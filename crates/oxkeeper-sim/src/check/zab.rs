@@ -323,14 +323,12 @@ impl Checks {
         // The disk thread also writes `.history`. The limit counts from the first request that
         // waits for it.
         let is_awaited = running.disk_requests > 0 || running.shadow.last() > running.durable.log;
-        let (now, since) = (
-            self.millis(h),
-            if is_awaited {
-                pace.since.load(Relaxed)
-            } else {
-                0
-            },
-        );
+        let now = self.millis(h);
+        let since = if is_awaited {
+            pace.since.load(Relaxed)
+        } else {
+            0
+        };
         if self.jobs[h].0 != since {
             self.jobs[h] = (since, now);
         }
@@ -598,7 +596,8 @@ impl Checks {
     /// whole history in a snapshot and fail before it is established; another server then delivers
     /// them.
     fn undelivered(&self, running: &Running, last: Zxid) -> Option<Vec<Zxid>> {
-        let (before, base) = (self.model.last, running.shadow.base);
+        let before = self.model.last;
+        let base = running.shadow.base;
         let mut zxids = self.undelivered_within(base)?;
         zxids.extend_from_slice(running.shadow.range(before.max(base), last));
         Some(zxids)

@@ -291,7 +291,8 @@ impl World {
     }
 
     fn drill_failover(&mut self, r: &mut Random, drill: Drill) {
-        let (leader, voters) = (self.find(Target::Leader), self.options.voters);
+        let leader = self.find(Target::Leader);
+        let voters = self.options.voters;
         if self.hosts.len() > voters && r.chance(80) {
             self.client_goes_to(0, voters + r.index(self.hosts.len() - voters));
         }
@@ -434,10 +435,8 @@ impl World {
             .iter()
             .map(|c| self.clients[*c].session.id())
             .collect();
-        let (is_staggered, directions) = (
-            r.chance(40),
-            *r.pick(&[[true, true], [true, true], [true, false], [false, true]]),
-        );
+        let is_staggered = r.chance(40);
+        let directions = *r.pick(&[[true, true], [true, true], [true, false], [false, true]]);
         for other in (0..servers).filter(|other| *other != server) {
             for node in clients.iter().map(|c| servers + c) {
                 self.net.set_cut(node, other, true);
@@ -467,11 +466,10 @@ impl World {
         else {
             return;
         };
-        let (session, timeout_us) = (
-            self.clients[c].session.id(),
-            self.options.session_timeout_ms * 1000,
-        );
-        let (leaders, died_at) = (self.check.counts.leaders, self.now);
+        let session = self.clients[c].session.id();
+        let timeout_us = self.options.session_timeout_ms * 1000;
+        let leaders = self.check.counts.leaders;
+        let died_at = self.now;
         let limit = died_at + timeout_us * 7 / 6 + 2000 * self.options.tick_ms + POLL_US;
         self.client_vanishes(c, false);
         while self.run_for(timeout_us * 2 / 5)
@@ -524,7 +522,8 @@ impl World {
 
     /// The reader shares the first client's machine, but only its own connection is slow.
     fn drill_slow_reader(&mut self, r: &mut Random) {
-        let (server, leaders) = (r.index(self.hosts.len()), self.check.counts.leaders);
+        let server = r.index(self.hosts.len());
+        let leaders = self.check.counts.leaders;
         let timeout_us = self.options.session_timeout_ms.clamp(2000, 4000) * 1000;
         let Some(key) = self.accept_client(server, 0, slow_reader::GENERATION) else {
             return;

@@ -34,7 +34,8 @@ fn is_enabled(options: &RunOptions) -> bool {
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let r = &mut Random::new(options.seed, "failovers");
-    let (span, target) = (options.duration_ms * 1000, Target::Leader);
+    let span = options.duration_ms * 1000;
+    let target = Target::Leader;
     let mut faults = Vec::new();
     for _ in 0..if is_enabled(options) {
         r.between(2, 8)
@@ -86,7 +87,8 @@ pub(crate) fn steps_before(options: &RunOptions, at: u64, fault: &Fault) -> Vec<
     {
         return Vec::new();
     }
-    let (delay, sync) = (options.network_delay_us, options.disk_sync_us);
+    let delay = options.network_delay_us;
+    let sync = options.disk_sync_us;
     let mut steps = match is_isolation && r.chance(70) {
         // The others elect at once, so the leader can return with its lost proposals before its
         // hold ends.
@@ -156,7 +158,8 @@ impl World {
     /// The client then resumes its session elsewhere, syncs and reads. It does not write, as a
     /// later write would expose a stale one to the server itself.
     fn abandon_connection(&mut self, r: &mut Random, leader: usize, stuck_us: u64) {
-        let (c, servers) = (r.index(self.clients.len()), self.hosts.len());
+        let c = r.index(self.clients.len());
+        let servers = self.hosts.len();
         let Some((key, previous)) = self.clients[c].conn else {
             return;
         };
@@ -186,10 +189,8 @@ impl World {
             return;
         }
         let r = &mut Random::new(self.options.seed ^ self.now, "disturbed holds");
-        let (scale, servers) = (
-            self.options.network_delay_us << r.between(1, 8),
-            self.options.servers() as u64,
-        );
+        let scale = self.options.network_delay_us << r.between(1, 8);
+        let servers = self.options.servers() as u64;
         let step = match r.below(5 * servers) {
             0 if self.options.crashes => Step::KillSuccessor,
             1 if self.options.network_faults => Step::ResetLinks,

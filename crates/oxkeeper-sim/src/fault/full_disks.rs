@@ -58,10 +58,8 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let Some(capacity) = capacity(options) else {
         return Vec::new();
     };
-    let (r, span) = (
-        &mut Random::new(options.seed, "full disks"),
-        options.duration_ms * 1000,
-    );
+    let r = &mut Random::new(options.seed, "full disks");
+    let span = options.duration_ms * 1000;
     let mut faults = Vec::new();
     for _ in 0..r.between(1, 4) {
         let servers = if r.chance(30) { u64::MAX } else { r.draw() };
@@ -70,14 +68,12 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         } else {
             r.below(capacity / 4)
         });
-        let (at, fill) = (
-            r.between(span / 20, span * 3 / 4),
-            Fill {
-                servers,
-                is_log_volume: r.chance(60),
-                leaves,
-            },
-        );
+        let at = r.between(span / 20, span * 3 / 4);
+        let fill = Fill {
+            servers,
+            is_log_volume: r.chance(60),
+            leaves,
+        };
         let freed = Fill {
             servers: servers & (r.draw() | r.draw()),
             leaves: None,
@@ -277,7 +273,8 @@ impl Disk for LimitedDisk {
     }
 
     fn space(&self, dir: &Path) -> Option<Space> {
-        let (volume, total) = (self.volume(dir), self.volumes.total.load(Relaxed));
+        let volume = self.volume(dir);
+        let total = self.volumes.total.load(Relaxed);
         let space = Space {
             volume: volume as u64,
             total,

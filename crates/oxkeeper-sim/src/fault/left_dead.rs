@@ -136,12 +136,10 @@ impl World {
             return false;
         };
         self.crash(h, Crash::Killed);
-        let (host, options) = (
-            &self.hosts[h],
-            settings::of_host(&self.options, &self.hosts[h])
-                .files
-                .recover,
-        );
+        let host = &self.hosts[h];
+        let options = settings::of_host(&self.options, &self.hosts[h])
+            .files
+            .recover;
         let accepted = accept_loss_after(
             Arc::new(host.disk.clone()),
             &host.dirs,

@@ -29,11 +29,10 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         }
     }
     if options.disk_faults && r.chance(40) {
-        let (target, kind) = (
-            target(r, options),
-            r.between(1, KINDS.len() as u64 - 1) as usize,
-        );
-        let (times, us) = (r.between(5, 200), r.between(300_000, 8_000_000));
+        let target = target(r, options);
+        let kind = r.between(1, KINDS.len() as u64 - 1) as usize;
+        let times = r.between(5, 200);
+        let us = r.between(300_000, 8_000_000);
         at(
             r,
             Fault::FilesSlow {
@@ -49,7 +48,8 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     if options.wide && options.crashes && r.chance(40) {
         for _ in 0..r.between(1, 2 * options.servers() as u64) {
             let target = Target::Server(r.index(options.servers()));
-            let (point, nth) = (*r.pick(&points::REPLACING), r.between(1, 2) as u32);
+            let point = *r.pick(&points::REPLACING);
+            let nth = r.between(1, 2) as u32;
             at(r, Fault::Failpoint { target, point, nth });
         }
     }

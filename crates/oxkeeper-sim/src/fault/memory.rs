@@ -58,16 +58,13 @@ pub(crate) struct Budget {
 impl Budget {
     /// `None` if this machine has no limit.
     pub fn of(options: &RunOptions, machine: usize) -> Option<Budget> {
-        let (r, span) = (
-            &mut Random::new(options.seed, "memory budgets"),
-            options.duration_ms * 1000,
-        );
+        let r = &mut Random::new(options.seed, "memory budgets");
+        let span = options.duration_ms * 1000;
         let machines = if r.chance(50) { u64::MAX } else { r.draw() };
-        let (start, growth) = (r.between(span / 20, span / 2), r.below(1000));
-        let (period, is_ignored) = (
-            start..start + r.between(span / 20, span / 4),
-            options.planted.is_some(),
-        );
+        let start = r.between(span / 20, span / 2);
+        let growth = r.below(1000);
+        let period = start..start + r.between(span / 20, span / 4);
+        let is_ignored = options.planted.is_some();
         let reserve = if is_ignored {
             0
         } else {

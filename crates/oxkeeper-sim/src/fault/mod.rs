@@ -382,7 +382,8 @@ impl World {
 
     fn swizzle(&mut self, h: usize, seed: u64) {
         let r = &mut Random::new(seed, "swizzle");
-        let (mut from, mut until) = (0, 4_000_000);
+        let mut from = 0;
+        let mut until = 4_000_000;
         let mut others: Vec<usize> = (0..self.hosts.len()).filter(|other| *other != h).collect();
         while !others.is_empty() {
             let other = others.swap_remove(r.index(others.len()));

@@ -227,7 +227,8 @@ impl World {
     /// observers and some clients.
     fn sides(&self, seed: u64, leader: usize) -> Vec<bool> {
         let r = &mut Random::new(seed, "sides");
-        let (servers, voters) = (self.hosts.len(), self.options.voters);
+        let servers = self.hosts.len();
+        let voters = self.options.voters;
         let mut sides = vec![false; servers + self.clients.len()];
         for _ in 0..r.index((voters - 1) / 2) {
             sides[r.index(voters)] = true;

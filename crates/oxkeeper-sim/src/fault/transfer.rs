@@ -19,7 +19,8 @@ const MOVE_TIME: Duration = Duration::from_millis(100);
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let r = &mut Random::new(options.seed, "transfers");
-    let (span, servers) = (options.duration_ms * 1000, options.servers());
+    let span = options.duration_ms * 1000;
+    let servers = options.servers();
     let mut faults = Vec::new();
     if !options.wide || servers == 1 || !r.chance(60) {
         return faults;
@@ -27,8 +28,10 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     // Hops slow down links, which rules out the checks that depend on real time.
     let hops = options.network_faults && options.faults > 0 && r.chance(30);
     for _ in 0..r.between(2, 8) {
-        let (at, to) = (r.between(span / 10, span * 9 / 10), r.index(servers));
-        let (via, stops) = (target(r, options), options.crashes && r.chance(10));
+        let at = r.between(span / 10, span * 9 / 10);
+        let to = r.index(servers);
+        let via = target(r, options);
+        let stops = options.crashes && r.chance(10);
         faults.push((
             at,
             if stops {
@@ -49,7 +52,8 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         }
         // Latencies differ by orders of magnitude between runs.
         let scale = 500 << r.below(9);
-        let (during, us) = (at + r.below(scale), r.between(100_000, 3_000_000));
+        let during = at + r.below(scale);
+        let us = r.between(100_000, 3_000_000);
         let target = if r.chance(40) {
             Target::Server(to)
         } else {
@@ -98,7 +102,8 @@ impl World {
     /// after the transfer.
     fn leave_stale_writes(&mut self) {
         let r = &mut Random::new(self.options.seed ^ self.now, "stale connection");
-        let (c, servers) = (r.index(self.clients.len()), self.hosts.len());
+        let c = r.index(self.clients.len());
+        let servers = self.hosts.len();
         let Some((_, previous)) = self.clients[c].conn else {
             return;
         };

@@ -66,7 +66,8 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
 }
 
 fn draw(r: &mut Random, options: &RunOptions) -> Option<Transport> {
-    let (seed, others) = (r.draw(), Others::of(options));
+    let seed = r.draw();
+    let others = Others::of(options);
     let sync_us = options.capped_sync_us();
     let us = r.between(sync_us / 2, 2 * sync_us + options.session_timeout_ms * 1500);
     let is_ensemble = options.servers() > 1;
@@ -101,7 +102,8 @@ impl World {
         if self.healed {
             return;
         }
-        let (servers, leader) = (self.options.servers(), self.find(Target::Leader));
+        let servers = self.options.servers();
+        let leader = self.find(Target::Leader);
         let nodes = self.hosts.len() + self.clients.len();
         let choose = |seed: u64, length: usize| Random::new(seed, "target").index(length);
         match fault {
@@ -204,7 +206,8 @@ impl World {
     fn cut_from_peers(&mut self, seed: u64, us: u64) {
         self.check.count("staggered cuts");
         let r = &mut Random::new(seed, "staggered cut");
-        let (servers, voters) = (self.hosts.len(), self.options.voters);
+        let servers = self.hosts.len();
+        let voters = self.options.voters;
         let first = if r.chance(70) {
             self.find(Target::Leader)
         } else {
@@ -226,7 +229,8 @@ impl World {
                     self.now + if r.chance(80) { GATHER_US + us } else { 0 };
             }
         }
-        let (late, late_us) = (r.index(servers), r.below(STAGGER_US_MAX).min(us / 2));
+        let late = r.index(servers);
+        let late_us = r.below(STAGGER_US_MAX).min(us / 2);
         for (a, b) in inside
             .iter()
             .flat_map(|a| outside.iter().map(move |b| (*a, *b)))

@@ -111,7 +111,8 @@ impl FaultyPeer {
         id: Option<ServerId>,
         observes: bool,
     ) -> FaultyPeer {
-        let (epoch, last) = (Epoch(0), Zxid::ZERO);
+        let epoch = Epoch(0);
+        let last = Zxid::ZERO;
         FaultyPeer {
             random,
             until,
@@ -278,12 +279,14 @@ impl FaultyPeer {
                 ]);
             }
         };
-        (self.is_done, self.expects_close) = (true, true);
+        self.is_done = true;
+        self.expects_close = true;
         vec![WireOutput::Packet(wrong)]
     }
 
     fn send_bad_epoch(&mut self, accepted: Epoch) -> Vec<WireOutput> {
-        (self.is_done, self.expects_close) = (true, true);
+        self.is_done = true;
+        self.expects_close = true;
         let bad_epochs = [accepted.0 - 1, i64::from(i32::MAX), -1, i64::from(i32::MIN)];
         let epoch = Epoch(*self.random.pick(&bad_epochs));
         if self.random.chance(30) {
@@ -303,7 +306,8 @@ impl FaultyPeer {
 
     /// A history that the learner can recognise as invalid.
     fn send_bad_history(&mut self, last: Zxid) -> Vec<WireOutput> {
-        (self.is_done, self.expects_close) = (true, true);
+        self.is_done = true;
+        self.expects_close = true;
         let diff = Packet::Diff { zxid: last };
         let after = |packet| vec![WireOutput::Packet(diff.clone()), WireOutput::Packet(packet)];
         let next = Zxid(last.0.max(0) + 1);
@@ -342,7 +346,8 @@ impl FaultyPeer {
 
     /// One packet that is invalid in the link's current phase.
     fn violate(&mut self, kinds: &[Kind]) -> Vec<WireOutput> {
-        (self.is_done, self.expects_close) = (true, true);
+        self.is_done = true;
+        self.expects_close = true;
         let session = SessionId(self.random.draw() as i64);
         let packet = match self.random.pick(kinds) {
             Kind::Ack => Packet::Ack {
@@ -517,7 +522,9 @@ pub fn forged_vote(r: &mut Random, members: &[ServerId]) -> Notification {
     let config = r
         .chance(30)
         .then(|| "server.1=nowhere\nversion=ffffffff".to_string());
-    let (zxid, round, peer_epoch) = (Zxid(wild(r)), wild(r), Epoch(wild(r)));
+    let zxid = Zxid(wild(r));
+    let round = wild(r);
+    let peer_epoch = Epoch(wild(r));
     Notification {
         state,
         leader,

@@ -51,7 +51,8 @@ impl Database {
         committed: Zxid,
         seed: u64,
     ) -> StorageResult<()> {
-        let (shared, dirs): (Arc<dyn Disk>, &Dirs) = (Arc::new(disk.clone()), &files.dirs);
+        let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+        let dirs: &Dirs = &files.dirs;
         for dir in [&dirs.snapshots, &dirs.logs] {
             disk.create_dir_all(dir)
                 .expect("an empty disk takes a directory");
@@ -76,10 +77,8 @@ impl Database {
         ]);
         Persister::new(writer).persist(&batch)?;
         // ZooKeeper writes a snapshot even of an empty tree, at its first start (ZOOKEEPER-2325).
-        let (tree, r) = (
-            self.base_tree(files.recover.tree),
-            &mut Random::new(seed, "fuzzy snapshot"),
-        );
+        let tree = self.base_tree(files.recover.tree);
+        let r = &mut Random::new(seed, "fuzzy snapshot");
         self.write_snapshot(shared, dirs, tree, committed, r)
     }
 
@@ -137,7 +136,8 @@ impl Database {
         let recovered = recover(shared, dirs, options)?;
         let epochs = recovered.epochs.expect("a member has epochs");
         let mut history = Database::default();
-        (history.accepted, history.current) = (epochs.accepted, epochs.current);
+        history.accepted = epochs.accepted;
+        history.current = epochs.current;
         let last = recovered.tree.last_processed();
         let mut snapshots = list_snapshots(disk, &dirs.snapshots)?;
         snapshots.sort_by_key(|file| file.zxid);

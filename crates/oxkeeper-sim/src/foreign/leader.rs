@@ -266,7 +266,9 @@ impl Leader {
     ) {
         let handler = self.handlers.get_mut(&link).expect("it has sent a packet");
         let id = info.server.unwrap_or(ServerId(-1));
-        (handler.id, handler.observer, handler.stage) = (id, observer, Stage::Introduced);
+        handler.id = id;
+        handler.observer = observer;
+        handler.stage = Stage::Introduced;
         self.on_promise_before(core, id, accepted);
         self.send_leader_info(core);
     }
@@ -659,7 +661,8 @@ impl Leader {
             return Ok(());
         }
         self.next_half_tick = now + Millis(core.settings.tick.0 / 2);
-        let (init, sync) = (core.settings.init_time(), core.settings.sync_time());
+        let init = core.settings.init_time();
+        let sync = core.settings.sync_time();
         // `SyncLimitCheck`: drops a follower whose ACK is overdue.
         let oldest = self
             .outstanding

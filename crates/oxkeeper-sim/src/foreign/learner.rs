@@ -620,7 +620,8 @@ impl Learner {
         }
         if self.queued.session == SessionId::NONE {
             // No Oxkeeper server issues this ID: the first byte is the server's ID.
-            let (time, me) = (core.now.wall.0 & 0xff_ffff_ffff, core.settings.me.0);
+            let time = core.now.wall.0 & 0xff_ffff_ffff;
+            let me = core.settings.me.0;
             self.queued.session =
                 SessionId((0x40 + me) << 56 | time << 8 | core.random.below(256) as i64);
             self.forward(

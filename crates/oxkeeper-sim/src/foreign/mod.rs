@@ -220,7 +220,8 @@ impl Core {
 
     /// Syncs the log in the background.
     pub fn sync_log(&mut self) {
-        let (through, generation) = (self.history.last_logged(), self.generation);
+        let through = self.history.last_logged();
+        let generation = self.generation;
         // The first job is in progress and cannot be extended.
         let waits = self.jobs.len() > 1;
         match self.jobs.back_mut() {
@@ -433,7 +434,8 @@ impl Peer {
     fn look(&mut self) {
         self.role = Role::Looking;
         self.core.generation += 1;
-        let (last, epoch) = (self.core.history.last_shown(), self.core.history.current);
+        let last = self.core.history.last_shown();
+        let epoch = self.core.history.current;
         let mut sent = Sent::new();
         self.core
             .votes

@@ -194,7 +194,8 @@ impl World {
     }
 
     fn foreign_settings(&self, h: usize) -> Settings {
-        let (options, host) = (&self.options, &self.hosts[h]);
+        let options = &self.options;
+        let host = &self.hosts[h];
         let ours = settings::of_host(options, host);
         Settings {
             me: host.id,
@@ -610,7 +611,8 @@ impl World {
             .ends
             .get_mut(&name)
             .expect("looked up by the caller");
-        let (h, link) = (end.h, LinkId(name));
+        let h = end.h;
+        let link = LinkId(name);
         match (&mut end.received, message) {
             (Stream::Link(received), Message::Bytes(bytes)) => match received.take(bytes) {
                 Ok(received) => {
@@ -726,11 +728,9 @@ impl World {
 
     /// Sends the handshake. The lower ID then closes the connection and waits to be connected to.
     fn on_elections_dialled(&mut self, h: usize, peer: ServerId) {
-        let (to, me, release) = (
-            peer.0 as usize - 1,
-            self.hosts[h].id,
-            self.foreign_peers.hosts[&h].release,
-        );
+        let to = peer.0 as usize - 1;
+        let me = self.hosts[h].id;
+        let release = self.foreign_peers.hosts[&h].release;
         if !self.reachable(h, to) {
             return;
         }

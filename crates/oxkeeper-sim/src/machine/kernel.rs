@@ -195,10 +195,15 @@ pub fn spawn(machine: usize, name: String, work: Box<dyn FnOnce()>) {
         work();
     });
     with(|kernel| {
-        let (thread, yielder) = (Some(thread), std::ptr::null());
+        let thread = Some(thread);
+        let yielder = std::ptr::null();
         let reads_link = name.starts_with("link-") && name.ends_with("-in");
-        let (number, parked, waking, token) = (1, true, false, false);
-        let (deadline, timer) = (u64::MAX, u64::MAX);
+        let number = 1;
+        let parked = true;
+        let waking = false;
+        let token = false;
+        let deadline = u64::MAX;
+        let timer = u64::MAX;
         let task = Task {
             machine,
             name,
@@ -269,7 +274,8 @@ pub fn kill(machine: usize) -> Vec<(ConnKey, Side)> {
     }
     with(|kernel| {
         kernel.sockets.forget(machine);
-        (kernel.orders, kernel.seen) = (orders, seen);
+        kernel.orders = orders;
+        kernel.seen = seen;
     });
     conns
 }
@@ -368,7 +374,8 @@ impl Kernel {
 
     fn begin(&mut self, thread: u64) -> Option<Thread> {
         let task = self.tasks.get_mut(&thread)?;
-        (task.parked, task.waking) = (false, false);
+        task.parked = false;
+        task.waking = false;
         self.current = Some(thread);
         task.thread.take()
     }

@@ -136,7 +136,8 @@ impl Kernel {
     /// Binds a socket to its network connection. `other` is the peer's socket.
     pub fn joined(&mut self, socket: u64, conn: (ConnKey, Side), other: Option<u64>) {
         if let Some(socket) = self.sockets.all.get_mut(&socket) {
-            (socket.conn, socket.other) = (Some(conn), other);
+            socket.conn = Some(conn);
+            socket.other = other;
         }
     }
 

@@ -118,12 +118,14 @@ impl Watched {
         readable: bool,
     ) -> Watched {
         if let Some(upgrading) = options.local_sessions {
-            (setup.local_sessions, setup.local_session_upgrading) = (true, upgrading);
+            setup.local_sessions = true;
+            setup.local_session_upgrading = upgrading;
         }
         let replica = Replica::with_setup(setup, state, now);
         let zab = replica.zab_report();
         let epochs = zab.map(|zab| (zab.accepted_epoch, zab.current_epoch));
-        let (last, digest) = (state.tree.last_processed(), state.tree.digest());
+        let last = state.tree.last_processed();
+        let digest = state.tree.digest();
         observe(
             machine,
             Observation::Started {
@@ -199,7 +201,8 @@ impl Watched {
         let asked = LearnerRequest::of(&input);
         let acked = ack_of(&input).map(|acked| (acked, self.committed()));
         let [persists, peers, controls] = lengths(&effects.io);
-        let (held, session) = (self.replica.held_inputs(), session_of(&input));
+        let held = self.replica.held_inputs();
+        let session = session_of(&input);
         self.replica.handle(state, now, input, effects);
         self.observe_replay(held, session);
         self.observe_denials(effects);

@@ -114,7 +114,8 @@ pub(super) fn foreign_tree(last: Zxid, time: i64) -> Tree {
             zxid: Zxid::new(last.epoch(), 2),
             time,
         };
-        let (path, acl) = ("/foreign".to_owned(), open_acl());
+        let path = "/foreign".to_owned();
+        let acl = open_acl();
         let txn = Txn::Create {
             op: OpCode::Create,
             path,
@@ -136,7 +137,8 @@ pub(super) fn foreign_tree(last: Zxid, time: i64) -> Tree {
 /// A new volume with this tree as its only snapshot.
 pub(super) fn install(host: &mut Host, tree: &mut Tree, id: Option<HistoryId>) {
     host.replace_disk(FaultDisk::new());
-    let (disk, dir) = (&host.disk, &host.dirs.snapshots);
+    let disk = &host.disk;
+    let dir = &host.dirs.snapshots;
     let origin = Position {
         zxid: tree.last_processed(),
         digest: tree.digest(),
@@ -189,10 +191,8 @@ impl World {
             format!("{mistake:?} on hosts {subset:?}")
         });
         self.check_writes_on_disk();
-        let (foreign_zxid, foreign_id) = (
-            Zxid::new(Epoch(r.between(1, 60) as i64), 7),
-            HistoryId::new(r.draw()),
-        );
+        let foreign_zxid = Zxid::new(Epoch(r.between(1, 60) as i64), 7);
+        let foreign_id = HistoryId::new(r.draw());
         for &h in subset {
             match mistake {
                 Mistake::Stop => {}
@@ -211,11 +211,10 @@ impl World {
                 }
                 Mistake::Unmount => self.start_unmounted(h, r),
                 Mistake::Swap => {
-                    let (own, first) = (
-                        self.hosts[h].disk.clone(),
-                        self.hosts[subset[0]].disk.clone(),
-                    );
-                    (self.hosts[h].disk, self.hosts[subset[0]].disk) = (first, own);
+                    let own = self.hosts[h].disk.clone();
+                    let first = self.hosts[subset[0]].disk.clone();
+                    self.hosts[h].disk = first;
+                    self.hosts[subset[0]].disk = own;
                 }
                 Mistake::RollBack { with_hidden_files } => {
                     let Some(backup) = self.draw_backup(h, r) else {
@@ -252,7 +251,8 @@ impl World {
     }
 
     pub(super) fn configure(&mut self, h: usize, members: Ensemble) {
-        (self.hosts[h].list, self.hosts[h].settings) = (members, None);
+        self.hosts[h].list = members;
+        self.hosts[h].settings = None;
     }
 
     fn draw_backup(&mut self, h: usize, r: &mut Random) -> Option<FaultDisk> {
@@ -273,13 +273,11 @@ impl World {
         let Some(backup) = self.draw_backup(source, r) else {
             return;
         };
-        let (dirs, options) = (
-            self.hosts[h].dirs.clone(),
-            RecoverOptions {
-                heals: false,
-                ..self.recover_options(h)
-            },
-        );
+        let dirs = self.hosts[h].dirs.clone();
+        let options = RecoverOptions {
+            heals: false,
+            ..self.recover_options(h)
+        };
         let parent = identity::read_id(&backup, &dirs.snapshots).expect("the disk is healthy");
         let Ok(recovered) = recover(
             Arc::new(OverlayDisk::new(Arc::new(backup))),
@@ -309,7 +307,8 @@ impl World {
 
     fn start_unmounted(&mut self, h: usize, r: &mut Random) {
         let Host { disk, dirs, .. } = &self.hosts[h];
-        let (volume, logs) = (disk.copy(), dirs.logs.clone());
+        let volume = disk.copy();
+        let logs = dirs.logs.clone();
         let is_paired = disk.exists(&logs.join(identity::PAIRING_FILE))
             && identity::has_data(disk, dirs).unwrap_or(false);
         if !is_paired || !disk.exists(&dirs.snapshots.join(HISTORY_FILE)) {
@@ -350,7 +349,8 @@ impl World {
     }
 
     pub(super) fn run_standalone(&mut self, h: usize, by_zookeeper: bool, r: &mut Random) {
-        let (members, before) = (self.hosts[h].list.clone(), self.hosts[h].disk.copy());
+        let members = self.hosts[h].list.clone();
+        let before = self.hosts[h].disk.copy();
         self.configure(
             h,
             Ensemble::of_majority(members.member(self.hosts[h].id).cloned(), Zxid::ZERO),
@@ -369,7 +369,8 @@ impl World {
     /// Keeps one server's data, and gives up the others' where they do not join by themselves.
     pub(super) fn repair_as_documented(&mut self, r: &mut Random) {
         let everyone: Vec<usize> = (0..self.hosts.len()).collect();
-        let (keeper, resolves) = (r.index(self.options.voters), r.chance(70));
+        let keeper = r.index(self.options.voters);
+        let resolves = r.chance(70);
         for is_forced in [false, true] {
             everyone.iter().for_each(|h| self.shut_down(*h, r));
             let has_data = |h: &usize| {
@@ -386,11 +387,9 @@ impl World {
                 .find(has_data);
             for &h in &everyone {
                 self.configure(h, self.options.ensemble());
-                let (disk, dirs, options) = (
-                    self.hosts[h].disk.clone(),
-                    self.hosts[h].dirs.clone(),
-                    self.recover_options(h),
-                );
+                let disk = self.hosts[h].disk.clone();
+                let dirs = self.hosts[h].dirs.clone();
+                let options = self.recover_options(h);
                 if is_forced && Some(h) == keeper {
                     let last = last_recoverable(Arc::new(disk.clone()), &dirs, &options)
                         .expect("it has data");

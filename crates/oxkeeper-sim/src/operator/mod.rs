@@ -123,7 +123,8 @@ impl World {
     /// Only an emptied voter and lagging ones run, and they would be a quorum. Random subsets
     /// almost never get here. Returns whether all rules hold.
     fn replace_disk_while_others_lag(&mut self, r: &mut Random) -> bool {
-        let (voters, first) = (self.options.voters, r.index(self.options.voters));
+        let voters = self.options.voters;
+        let first = r.index(self.options.voters);
         let order: Vec<usize> = (0..voters).map(|n| (first + n) % voters).collect();
         let (lagging, current) = order.split_at(voters / 2);
         self.write_everywhere(r);

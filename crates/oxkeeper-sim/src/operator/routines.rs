@@ -39,7 +39,8 @@ const ROUTINES: [Routine; 7] = [
 impl World {
     /// Performs one routine on a healthy ensemble. Returns whether all rules hold.
     pub(super) fn perform_routine(&mut self, r: &mut Random) -> bool {
-        let (routine, voters) = (*r.pick(&ROUTINES), self.options.voters);
+        let routine = *r.pick(&ROUTINES);
+        let voters = self.options.voters;
         let one = r.index(voters);
         let others: Vec<usize> = (0..voters).filter(|h| *h != one).collect();
         let earlier: Vec<FaultDisk> = self.hosts.iter().map(|host| host.disk.copy()).collect();

@@ -22,7 +22,9 @@ fn ensemble(voters: usize) -> World {
 #[test]
 fn rolled_back_voters_are_repaired_although_the_first_attempts_are_interrupted() {
     for restarts in [false, true] {
-        let (mut world, r, rolled_back) = (ensemble(4), &mut Random::new(1, "script"), [1, 3]);
+        let mut world = ensemble(4);
+        let r = &mut Random::new(1, "script");
+        let rolled_back = [1, 3];
         let earlier = rolled_back.map(|h| world.hosts[h].disk.copy());
         // The loss shows because a new epoch begins a new log.
         (0..4).for_each(|h| world.shut_down(h, r));

@@ -27,7 +27,8 @@ impl World {
         }
         self.operator().written += 1;
         let number = self.operator().written;
-        let (path, name) = (format!("/operator-{number}-"), u64::MAX - number);
+        let path = format!("/operator-{number}-");
+        let name = u64::MAX - number;
         let Some(key) = self.accept_client(h, 0, name) else {
             return;
         };

@@ -82,8 +82,10 @@ pub const SETTINGS: &[Setting] = &[
         |o| (o.voters != 3).then(|| format!("{} voters", o.voters)),
         |o| {
             if o.voters > 3 {
-                (o.voters, o.weighted, o.members, o.left_dead) =
-                    (3, false, Members::Same, LeftDead::Nobody);
+                o.voters = 3;
+                o.weighted = false;
+                o.members = Members::Same;
+                o.left_dead = LeftDead::Nobody;
                 o.weights.clear();
             }
         },
@@ -226,7 +228,8 @@ pub fn simplify(options: RunOptions, words: &[String]) -> Result<RunOptions, Str
 /// Retargets a fault whose server or client was removed. `None` if no target remains.
 fn fitted(fault: &Fault, options: &RunOptions) -> Option<Fault> {
     use Fault::*;
-    let (servers, clients) = (options.servers(), options.clients);
+    let servers = options.servers();
+    let clients = options.clients;
     let mut fault = fault.clone();
     match &mut fault {
         Kill { target, .. }

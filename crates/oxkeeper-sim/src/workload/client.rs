@@ -153,7 +153,8 @@ impl Client {
         self.contender
             .iter_mut()
             .for_each(Contender::session_is_over);
-        (self.seen, self.synced) = (Zxid::ZERO, Zxid::ZERO);
+        self.seen = Zxid::ZERO;
+        self.synced = Zxid::ZERO;
     }
 
     /// Chooses the server for the next connection.
@@ -344,7 +345,8 @@ impl World {
 
     /// Submits a request, and returns its ticket number.
     pub(super) fn submit(&mut self, c: usize, asked: Operation, request: Request) -> u64 {
-        let (now, number) = (self.client_millis(c), self.record_pending(c, asked));
+        let now = self.client_millis(c);
+        let number = self.record_pending(c, asked);
         let client = &mut self.clients[c];
         if client.session.submit(Ticket(number), request, now).is_err() {
             client.pending.remove(&number);
@@ -366,8 +368,8 @@ impl World {
             .is_some_and(|(_, server)| self.check.is_deposed(server));
         self.check.counts.deposed_syncs +=
             u64::from(at_deposed && matches!(asked, Operation::Sync { .. }));
-        let (acked_before, synced_before) =
-            (self.check.acked_max.max(self.check.read_max), client.synced);
+        let acked_before = self.check.acked_max.max(self.check.read_max);
+        let synced_before = client.synced;
         let pending = Pending {
             asked,
             acked_before,
@@ -542,7 +544,9 @@ impl World {
         let Some(pending) = client.pending.remove(&number) else {
             return;
         };
-        let (session, zxid, error) = (client.session.id(), reply.zxid, reply.error);
+        let session = client.session.id();
+        let zxid = reply.zxid;
+        let error = reply.error;
         self.trace.note(
             self.now,
             Actor::Client(c),
@@ -553,7 +557,8 @@ impl World {
         if client.is_read_only {
             return self.check.on_read_only_reply(c, session, &pending, reply);
         }
-        let (seen, keeper) = (client.seen, client.keeper_requests.remove(&number));
+        let seen = client.seen;
+        let keeper = client.keeper_requests.remove(&number);
         self.check
             .session_is_alive(session, client.session.timeout_ms(), pending.asked_at);
         let is_refused = [ErrorCode::NotReadOnly, ErrorCode::ConnectionLoss]

@@ -134,7 +134,9 @@ impl Contender {
 
     fn rest(&mut self, until: u64) {
         self.phase = Phase::Resting;
-        (self.next, self.ask, self.writing) = (Next::Nothing, None, None);
+        self.next = Next::Nothing;
+        self.ask = None;
+        self.writing = None;
         self.until = until;
     }
 
@@ -186,13 +188,15 @@ impl Contender {
             Phase::Holding { vigil, .. } => vigil.step(input).map(|step| step.map(|()| None)),
             Phase::Leaving(leave) => leave.step(input).map(|step| step.map(|()| None)),
         };
-        (self.next, self.ask) = (Next::Nothing, None);
+        self.next = Next::Nothing;
+        self.ask = None;
         match step {
             Ok(Step::Ask(ask)) => {
                 if let Ask::Exists { path, watch: true } = &ask {
                     self.watched.clone_from(path);
                 }
-                (self.next, self.ask) = (Next::Ask, Some(ask));
+                self.next = Next::Ask;
+                self.ask = Some(ask);
                 None
             }
             Ok(Step::Wait) => {
@@ -287,7 +291,9 @@ impl World {
     }
 
     fn contender_decides(&mut self, c: usize) {
-        let (now, healed, certain) = (self.now, self.healed, self.is_certain(c));
+        let now = self.now;
+        let healed = self.healed;
+        let certain = self.is_certain(c);
         let contender = self.clients[c].contender.as_mut().expect("there is one");
         let due = now >= contender.until;
         let writes = contender.writing.is_none();
@@ -398,7 +404,8 @@ impl World {
                 call::multi_failure(&results) == Some((1, ErrorCode::NoNode))
             };
             if result.is_ok_and(missing) && !client.session.is_closing() {
-                let (path, data) = (STORE.to_string(), b"0".to_vec());
+                let path = STORE.to_string();
+                let data = b"0".to_vec();
                 let request =
                     call::create2(&path, Some(&data), &acl::open_acl(), CreateMode::Persistent)
                         .request;
@@ -456,7 +463,8 @@ impl World {
     }
 
     fn lock_steps(&mut self, c: usize, input: Input) {
-        let (now, healed) = (self.now, self.healed);
+        let now = self.now;
+        let healed = self.healed;
         let client = &mut self.clients[c];
         let contender = client.contender.as_mut().expect("there is one");
         let Some(outcome) = contender.advance(input) else {
@@ -493,8 +501,8 @@ impl World {
                 };
             }
             (Ok(None), Phase::Leaving(_)) => {
-                let (prefix, session) =
-                    (format!("{}{KIND}", contender.prefix), client.session.id());
+                let prefix = format!("{}{KIND}", contender.prefix);
+                let session = client.session.id();
                 contender.rest(rest);
                 if !client.session.state().is_final() {
                     self.check.on_lock_left(session, &prefix);

@@ -33,7 +33,8 @@ impl World {
                 .max(2 * self.options.tick_ms),
         );
         for n in 0..sessions {
-            let (server, client) = (r.index(self.hosts.len()), r.index(self.clients.len()));
+            let server = r.index(self.hosts.len());
+            let client = r.index(self.clients.len());
             let bytes = initial_bytes(r, timeout_ms as i32);
             let Some(key) = self.accept_client(server, client, CROWD_GENERATION + n) else {
                 continue;

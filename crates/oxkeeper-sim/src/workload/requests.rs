@@ -201,7 +201,8 @@ pub fn draw(
             (Operation::Children { path, watch }, request)
         }
         96..=97 => {
-            let (path, recursive) = (top(r), r.chance(50));
+            let path = top(r);
+            let recursive = r.chance(50);
             let request = call::add_watch(&path, recursive).request;
             (Operation::AddWatch { path, recursive }, request)
         }

@@ -215,7 +215,8 @@ pub fn should_resume(
     voters: &BTreeMap<ServerId, DataState>,
     is_quorum: impl Fn(&BTreeSet<ServerId>) -> bool,
 ) -> bool {
-    let (mut voting, mut candidates) = (BTreeSet::new(), BTreeSet::new());
+    let mut voting = BTreeSet::new();
+    let mut candidates = BTreeSet::new();
     for (id, state) in voters {
         match state {
             DataState::NotRolledBack => return false,

@@ -89,7 +89,8 @@ impl BlockBuffer {
         let start = memory.as_ptr().align_offset(BLOCK_BYTES as usize);
         memory.resize(start, 0);
         memory.extend_from_slice(self.content());
-        (self.memory, self.start) = (memory, start);
+        self.memory = memory;
+        self.start = start;
     }
 }
 

@@ -132,7 +132,8 @@ impl LogFileReader {
             .read_at(0, &mut header)
             .map_err(|e| StorageError::io("read", path, e))?;
         if header[..4] == format::MAGIC && n == HEADER_BYTES {
-            let (path, offset) = (path.to_path_buf(), HEADER_BYTES as u64);
+            let path = path.to_path_buf();
+            let offset = HEADER_BYTES as u64;
             return Ok(Opened::Log(LogFileReader {
                 file,
                 path,
@@ -149,10 +150,8 @@ impl LogFileReader {
         if header[..written] == format::header()[..written] {
             return Ok(Opened::NoHeader);
         }
-        let (expected, got) = (
-            format!("{:02x?} (ZKLG)", format::MAGIC),
-            format!("{:02x?}", &header[..4]),
-        );
+        let expected = format!("{:02x?} (ZKLG)", format::MAGIC);
+        let got = format!("{:02x?}", &header[..4]);
         Err(StorageError::damaged(
             path,
             0,
@@ -210,10 +209,8 @@ impl LogFileReader {
             return Ok(Next::Stop(Stop::Clean { offset }));
         }
         if length < format::BODY_BYTES_MIN as i32 {
-            let (expected, got) = (
-                format!("a length of at least {}", format::BODY_BYTES_MIN),
-                length.to_string(),
-            );
+            let expected = format!("a length of at least {}", format::BODY_BYTES_MIN);
+            let got = length.to_string();
             return Ok(Next::Stop(match has_unwritten_sector(offset, &head) {
                 true => Stop::Torn {
                     offset,
@@ -269,7 +266,8 @@ impl LogFileReader {
     }
 
     fn discard_read_ahead(&mut self) {
-        (self.chunk, self.at) = (Bytes::new(), 0);
+        self.chunk = Bytes::new();
+        self.at = 0;
     }
 
     /// Makes at least `wanted` bytes from `offset` on available, fewer only at the end of the file.
@@ -287,7 +285,8 @@ impl LogFileReader {
             .read_at(self.offset + kept as u64, &mut chunk[kept..])
             .map_err(|e| StorageError::io("read", &self.path, e))?;
         chunk.truncate(kept + n);
-        (self.chunk, self.at) = (Bytes::from(chunk), 0);
+        self.chunk = Bytes::from(chunk);
+        self.at = 0;
         Ok(kept + n)
     }
 
@@ -333,10 +332,8 @@ pub(crate) fn record_at(bytes: &[u8]) -> Option<(Zxid, usize)> {
 
 /// Validates a complete record. Returns `None` if it is valid.
 fn validate(offset: u64, record: &[u8]) -> Option<Stop> {
-    let (end, body) = (
-        record[record.len() - 1],
-        &record[RECORD_HEAD_BYTES..record.len() - 1],
-    );
+    let end = record[record.len() - 1];
+    let body = &record[RECORD_HEAD_BYTES..record.len() - 1];
     let (expected, got) = mismatch(record, body.len(), format::adler32(body), end)?;
     Some(corrupt(
         offset,
@@ -354,15 +351,15 @@ fn validate_in_file(
     head: &[u8],
     total: usize,
 ) -> io::Result<Option<Stop>> {
-    let (mut window, end) = (Window::new(file, WINDOW_BYTES), offset + total as u64);
-    let (actual, end_byte) = (
-        window.body_checksum(offset..end)?,
-        window.get(end - 1..end)?[0],
-    );
+    let mut window = Window::new(file, WINDOW_BYTES);
+    let end = offset + total as u64;
+    let actual = window.body_checksum(offset..end)?;
+    let end_byte = window.get(end - 1..end)?[0];
     let Some((expected, got)) = mismatch(head, total - record_bytes(0), actual, end_byte) else {
         return Ok(None);
     };
-    let (mut is_torn, first) = (end_byte == 0, offset + 4);
+    let mut is_torn = end_byte == 0;
+    let first = offset + 4;
     for piece in window.pieces(first - first % SECTOR_BYTES..end) {
         let start = piece.start.max(first);
         is_torn = is_torn || has_zero_sector(start, window.get(start..piece.end)?);
@@ -501,7 +498,8 @@ impl LogReader {
                         !comes_next(last, record.zxid) || is_hidden
                     };
                     if let Some(last) = self.last.filter(|last| is_hole(*last)) {
-                        let (path, offset) = (reader.path().to_path_buf(), record.offset);
+                        let path = reader.path().to_path_buf();
+                        let offset = record.offset;
                         return Err(StorageError::Gap {
                             path,
                             offset,

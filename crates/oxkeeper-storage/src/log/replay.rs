@@ -114,8 +114,9 @@ pub fn replay_log(
     let from = Zxid(after.0.saturating_add(1));
     let all = remove_without_records(disk, dir, list_logs(disk, dir)?, range, &mut report)?;
     let files = logs_from(&all, from);
-    let (mut last, mut saw_after, mut duplicates) =
-        (after, after == Zxid::ZERO, DuplicateFinder::default());
+    let mut last = after;
+    let mut saw_after = after == Zxid::ZERO;
+    let mut duplicates = DuplicateFinder::default();
     for (index, file) in files.iter().enumerate() {
         let Opened::Log(mut reader) = LogFileReader::open(disk, &file.path)? else {
             continue;
@@ -144,7 +145,8 @@ pub fn replay_log(
             let is_sure = is_next_number(last, record.zxid)
                 || (proven && !hides_hole(last, record.zxid, snapshots));
             if !comes_next(last, record.zxid) || !is_sure {
-                let (path, offset) = (file.path.clone(), record.offset);
+                let path = file.path.clone();
+                let offset = record.offset;
                 if report.transactions > 0 || refuse_gap {
                     return Err(StorageError::Gap {
                         path,
@@ -257,7 +259,9 @@ fn is_repeated(after: Zxid, record: &RawRecord, report: &LogReport) -> bool {
 }
 
 fn count_skipped(skipped: &mut Option<Repeated>, path: &Path, record: &RawRecord) {
-    let (path, offset, zxid) = (path.to_path_buf(), record.offset, record.zxid);
+    let path = path.to_path_buf();
+    let offset = record.offset;
+    let zxid = record.zxid;
     skipped
         .get_or_insert(Repeated {
             path,
@@ -272,10 +276,8 @@ fn count_skipped(skipped: &mut Option<Repeated>, path: &Path, record: &RawRecord
 /// on replay.
 fn check_order(path: &Path, record: &RawRecord, report: &mut LogReport) -> StorageResult<()> {
     if let Some(last) = report.last_logged.filter(|last| record.zxid <= *last) {
-        let (expected, got) = (
-            format!("a transaction after {last}"),
-            record.zxid.to_string(),
-        );
+        let expected = format!("a transaction after {last}");
+        let got = record.zxid.to_string();
         return Err(StorageError::damaged(
             path,
             record.offset,

@@ -42,7 +42,8 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Fixture {
-        let (disk, dirs) = (FaultDisk::new(), Dirs::new(Path::new("/data"), None));
+        let disk = FaultDisk::new();
+        let dirs = Dirs::new(Path::new("/data"), None);
         disk.create_dir_all(&dirs.logs).unwrap();
         Fixture { disk, dirs }
     }
@@ -610,7 +611,8 @@ fn truncation_keeps_the_zxid_and_nothing_after_it() {
 
 #[test]
 fn truncation_to_a_missing_zxid_keeps_all_earlier_ones() {
-    let (old, new) = (0x1_0000_0000, 0x2_0000_0000);
+    let old = 0x1_0000_0000;
+    let new = 0x2_0000_0000;
     let fixture = Fixture::with_files(&[&[old + 1, old + 2, new + 1]]);
     truncate_history(&fixture.disk, &fixture.dirs, Zxid(old + 7)).unwrap();
     assert_eq!(fixture.replay(old).0, [old + 1, old + 2]);
@@ -635,7 +637,8 @@ fn observer_sees_each_sync_and_its_file() {
                 .push(format!("end {} {file_bytes}", path.display()));
         }
     }
-    let (fixture, seen) = (Fixture::new(), Seen::default());
+    let fixture = Fixture::new();
+    let seen = Seen::default();
     let mut writer = fixture.writer(SMALL, 0);
     writer.set_observer(Box::new(seen.clone()));
     for zxid in 1..=3 {
@@ -745,7 +748,8 @@ fn a_record_that_could_not_be_read_back_is_not_written() {
     writer.append(Zxid(1), &body(1)).unwrap();
     let mut long = body(2);
     long.push(0);
-    let (bytes, max) = (long.len(), body(1).len());
+    let bytes = long.len();
+    let max = body(1).len();
     let error = writer.append(Zxid(2), &long).unwrap_err();
     assert!(
         matches!(error, StorageError::RecordTooLongToWrite { zxid: Zxid(2), bytes: b, max: m, .. } if (b, m) == (bytes, max)),
@@ -776,7 +780,8 @@ fn power_loss_drops_acknowledged_writes_without_force_sync() {
 #[test]
 fn record_larger_than_the_window_is_validated() {
     let fixture = Fixture::new();
-    let (mut long, mut writer) = (body(1), fixture.writer(SMALL, 0));
+    let mut long = body(1);
+    let mut writer = fixture.writer(SMALL, 0);
     long.resize(5 << 20, 7);
     writer.append(Zxid(1), &long).unwrap();
     writer.sync().unwrap();

@@ -37,7 +37,8 @@ impl<'a> Window<'a> {
         if !self.bytes.as_ref().is_some_and(covers) {
             let mut bytes = vec![0; (range.end - range.start) as usize];
             self.file.read_at(range.start, &mut bytes)?;
-            (self.start, self.bytes) = (range.start, Some(bytes));
+            self.start = range.start;
+            self.bytes = Some(bytes);
         }
         let bytes = self.bytes.as_deref().unwrap_or_default();
         Ok(&bytes[(range.start - self.start) as usize..(range.end - self.start) as usize])
@@ -45,7 +46,8 @@ impl<'a> Window<'a> {
 
     /// Splits `range` into parts that fit the window. An empty range is one part.
     pub fn pieces(&self, range: Range<u64>) -> impl DoubleEndedIterator<Item = Range<u64>> + use<> {
-        let (Range { start, end }, size) = (range, self.size);
+        let Range { start, end } = range;
+        let size = self.size;
         (0..(end - start).div_ceil(size).max(1))
             .map(move |n| start + n * size..end.min(start + (n + 1) * size))
     }
@@ -89,10 +91,12 @@ impl<'a> Window<'a> {
     /// The first or last valid record that starts after the first byte of `range`, and ends within
     /// it.
     fn find_record(&mut self, range: Range<u64>, last: bool) -> io::Result<Option<u64>> {
-        let (file, size) = (self.file, self.size);
+        let file = self.file;
+        let size = self.size;
         let mut pieces = self.pieces(range.end.min(range.start + 1)..range.end);
         while let Some(mut piece) = next(&mut pieces, last) {
-            let (start, end) = (piece.start, range.end.min(piece.end + HEAD));
+            let start = piece.start;
+            let end = range.end.min(piece.end + HEAD);
             let bytes = self.get(start..end)?;
             while let Some(at) = next(&mut piece, last) {
                 let rest = &bytes[(at - start) as usize..];
@@ -142,7 +146,9 @@ mod tests {
 
     #[test]
     fn the_size_of_the_window_does_not_change_the_result() {
-        let (disk, mut log, mut starts) = (FaultDisk::new(), Vec::new(), Vec::new());
+        let disk = FaultDisk::new();
+        let mut log = Vec::new();
+        let mut starts = Vec::new();
         for length in [40, 100, 33, 64] {
             starts.push(log.len() as u64);
             format::write_record(&mut log, &vec![7; length]);
@@ -162,8 +168,9 @@ mod tests {
             };
             let expected = look(WINDOW_BYTES);
             if at < starts[1] as usize {
-                let (next_record, last_record, is_whole) =
-                    (Some(starts[1]), Some(starts[3]), (8..12).contains(&at));
+                let next_record = Some(starts[1]);
+                let last_record = Some(starts[3]);
+                let is_whole = (8..12).contains(&at);
                 assert_eq!(
                     expected,
                     Beyond {

@@ -133,7 +133,8 @@ impl LogWriter {
     /// `last` is the last transaction in the log (or of the snapshot, if that is newer): appends
     /// must come after it.
     pub fn new(disk: Arc<dyn Disk>, dirs: Dirs, options: LogOptions, last: Zxid) -> LogWriter {
-        let (ahead, unsynced) = (options.zero_ahead_bytes, options.unsynced_bytes_max);
+        let ahead = options.zero_ahead_bytes;
+        let unsynced = options.unsynced_bytes_max;
         assert!(
             ahead > 0 && ahead % BLOCK_BYTES == 0,
             "{ahead} bytes of zeros ahead are not whole blocks"
@@ -210,7 +211,8 @@ impl LogWriter {
                 got: zxid,
             });
         }
-        let (bytes, max) = (body.len(), self.options.record_bytes_max);
+        let bytes = body.len();
+        let max = self.options.record_bytes_max;
         if bytes > max {
             let path = self
                 .current
@@ -368,10 +370,8 @@ impl LogWriter {
         } else {
             (current.written - buffer.offset()) as usize
         };
-        let (from, bytes) = (
-            buffer.offset() + skipped as u64,
-            &buffer.content()[skipped..],
-        );
+        let from = buffer.offset() + skipped as u64;
+        let bytes = &buffer.content()[skipped..];
         let Current {
             path,
             file,

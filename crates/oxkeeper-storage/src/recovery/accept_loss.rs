@@ -36,7 +36,8 @@ pub struct Moved {
 
 impl fmt::Display for Moved {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (from, to) = (self.from.display(), self.to.display());
+        let from = self.from.display();
+        let to = self.to.display();
         match self.kept_bytes {
             None => write!(f, "moved {from} to {to}"),
             Some(bytes) => write!(
@@ -135,13 +136,11 @@ pub fn accept_loss_after(
         recover(Arc::new(OverlayDisk::new(disk.clone())), dirs, options)
             .map(|found| (found.last, found.epochs))
     };
-    let (as_member, options) = (
-        options,
-        &RecoverOptions {
-            heals: false,
-            ..options.clone()
-        },
-    );
+    let as_member = options;
+    let options = &RecoverOptions {
+        heals: false,
+        ..options.clone()
+    };
     let refusal = match dry_run(options) {
         Ok((kept, epochs)) => {
             let is_unpaired = identity::check_pairing(&*disk, dirs, options).is_err();

@@ -78,10 +78,8 @@ impl Hole {
             }
             None => Vec::new(),
         };
-        let (parts, of_damaged) = (
-            Parts::of(&damaged),
-            self.damaged.as_ref().map(|log| log.first),
-        );
+        let parts = Parts::of(&damaged);
+        let of_damaged = self.damaged.as_ref().map(|log| log.first);
         // A file is named after its first transaction. Recreate the files that `.lastSynced` lists.
         let mut files: Vec<(Zxid, Vec<u8>)> = Vec::new();
         if let (Some(first), Some(_)) = (of_damaged, parts.last) {
@@ -226,11 +224,13 @@ impl Parts<'_> {
         let Some(records) = bytes[..written].get(HEADER_BYTES..) else {
             return Parts::default();
         };
-        let (mut at, mut last) = (0, None);
+        let mut at = 0;
+        let mut last = None;
         while let Some((zxid, length)) =
             record_at(&records[at..]).filter(|(zxid, _)| last.is_none_or(|l| l < *zxid))
         {
-            (at, last) = (at + length, Some(zxid));
+            at = at + length;
+            last = Some(zxid);
         }
         let is_next = |at: &usize| {
             record_at(&records[*at..]).is_some_and(|(zxid, _)| last.is_none_or(|l| l < zxid))

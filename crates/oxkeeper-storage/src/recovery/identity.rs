@@ -313,13 +313,11 @@ pub fn write_restored(
         origin,
         confirmed: true,
     });
-    let (anchor, epoch) = (
-        Some(Anchor {
-            zxid: origin.zxid,
-            checksum: None,
-        }),
-        origin.zxid.epoch(),
-    );
+    let anchor = Some(Anchor {
+        zxid: origin.zxid,
+        checksum: None,
+    });
+    let epoch = origin.zxid.epoch();
     let record = HistoryRecord {
         identity,
         anchor,
@@ -468,11 +466,9 @@ pub(crate) fn accept(disk: &dyn Disk, dirs: &Dirs, epochs: Option<Epochs>) -> St
             ..Default::default()
         }
     };
-    let (anchor, has_log_dir, peers) = (
-        Anchor::of_files(disk, dirs)?,
-        !dirs.are_one(),
-        BTreeMap::new(),
-    );
+    let anchor = Anchor::of_files(disk, dirs)?;
+    let has_log_dir = !dirs.are_one();
+    let peers = BTreeMap::new();
     HistoryRecord {
         is_trusted: true,
         server: None,

@@ -150,7 +150,8 @@ mod tests {
 
     #[test]
     fn a_marker_keeps_its_kind_until_an_earlier_release_rewrites_it() {
-        let (disk, dirs) = (FaultDisk::new(), Dirs::new("/data".as_ref(), None));
+        let disk = FaultDisk::new();
+        let dirs = Dirs::new("/data".as_ref(), None);
         disk.create_dir_all(&dirs.snapshots).unwrap();
         for ((kind, _), rolled_back_to) in
             NAMES

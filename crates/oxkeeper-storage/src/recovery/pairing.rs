@@ -59,7 +59,8 @@ impl Mismatch {
     }
 
     pub fn describe(self, dirs: &Dirs) -> String {
-        let (snapshots, logs) = (dirs.snapshots.display(), dirs.logs.display());
+        let snapshots = dirs.snapshots.display();
+        let logs = dirs.logs.display();
         match self {
             Mismatch::NoLogs => format!(
                 "this server kept its transaction logs in a separate dataLogDir, but {logs} is \

@@ -189,11 +189,9 @@ fn short_tail(disk: &Arc<dyn Disk>, dirs: &Dirs, shared: Zxid) -> Option<Vec<byt
     if shared == Zxid::NONE || snapshots.iter().any(|snapshot| snapshot.zxid > shared) {
         return None;
     }
-    let (mut reader, mut tail, mut bytes) = (
-        LogReader::open(disk.clone(), &dirs.logs, Zxid(shared.0 + 1)).ok()?,
-        Vec::new(),
-        0,
-    );
+    let mut reader = LogReader::open(disk.clone(), &dirs.logs, Zxid(shared.0 + 1)).ok()?;
+    let mut tail = Vec::new();
+    let mut bytes = 0;
     while let Some(record) = reader.read_next().ok()? {
         bytes += record.body.len();
         if bytes > TAIL_BYTES_MAX {
@@ -273,7 +271,8 @@ fn salvage(disk: &dyn Disk, from: &Path, to: &Path, length: u64) -> StorageResul
         .open_read(from)
         .map_err(|e| StorageError::io("open", from, e))?;
     let write_readable = || {
-        let (target, mut sector) = (disk.create(to)?, [0; SECTOR_BYTES]);
+        let target = disk.create(to)?;
+        let mut sector = [0; SECTOR_BYTES];
         for offset in (0..length).step_by(SECTOR_BYTES) {
             if let Ok(count) = source.read_at(offset, &mut sector) {
                 target.write_at(offset, &sector[..count])?;

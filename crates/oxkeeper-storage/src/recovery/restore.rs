@@ -110,7 +110,8 @@ impl Upload {
         epoch: Epoch,
         history: Option<HistoryId>,
     ) -> StorageResult<()> {
-        let (disk, dir) = (&*self.disk, &dirs.snapshots);
+        let disk = &*self.disk;
+        let dir = &dirs.snapshots;
         if let Some(id) = history.filter(|_| !disk.exists(&dir.join(HISTORY_FILE))) {
             write_restored(
                 disk,
@@ -415,8 +416,10 @@ fn load(disk: &dyn Disk, path: &Path, loader: ImageLoader) -> StorageResult<Tree
 }
 
 fn checksum(disk: &dyn Disk, path: &Path) -> io::Result<(u64, u32)> {
-    let (file, mut buffer) = (disk.open_read(path)?, vec![0; 64 << 10]);
-    let (mut length, mut checksum) = (0, Checksum::default());
+    let file = disk.open_read(path)?;
+    let mut buffer = vec![0; 64 << 10];
+    let mut length = 0;
+    let mut checksum = Checksum::default();
     while let count @ 1.. = file.read_at(length, &mut buffer)? {
         checksum.update(&buffer[..count]);
         length += count as u64;

@@ -476,7 +476,9 @@ fn replay(
         if synced != Zxid::NONE
             || (!comes_next(*after, *found) && replayer.continues_another_tree())
         {
-            let (path, last, got) = (path.clone(), *after, *found);
+            let path = path.clone();
+            let last = *after;
+            let got = *found;
             return Err(StorageError::Gap {
                 path,
                 offset: 0,
@@ -595,9 +597,12 @@ impl Replayer {
     }
 
     fn replay(&mut self, path: &Path, record: &RawRecord) -> StorageResult<()> {
-        let (bytes, max) = (record.body.len(), self.record_bytes_max);
+        let bytes = record.body.len();
+        let max = self.record_bytes_max;
         if bytes > max {
-            let (path, offset, zxid) = (path.to_path_buf(), record.offset, record.zxid);
+            let path = path.to_path_buf();
+            let offset = record.offset;
+            let zxid = record.zxid;
             return Err(StorageError::RecordTooLong {
                 path,
                 offset,
@@ -672,7 +677,8 @@ fn without_snapshot(
         .into_iter()
         .find(|p| disk.exists(p));
     if let Some(path) = epoch_file.filter(|_| options.heals && !marked) {
-        let (snapshots, logs) = (dirs.snapshots.clone(), dirs.logs.clone());
+        let snapshots = dirs.snapshots.clone();
+        let logs = dirs.logs.clone();
         return Err(StorageError::LostHistory {
             path,
             snapshots,
@@ -799,13 +805,11 @@ mod tests {
 
     #[test]
     fn the_recent_transactions_are_bounded_by_bytes() {
-        let (mut tail, body) = (
-            Tail {
-                max: 500,
-                ..Tail::default()
-            },
-            Bytes::from(vec![0; 1 << 20]),
-        );
+        let mut tail = Tail {
+            max: 500,
+            ..Tail::default()
+        };
+        let body = Bytes::from(vec![0; 1 << 20]);
         (1..=100).for_each(|zxid| {
             tail.push(RawRecord {
                 zxid: Zxid(zxid),

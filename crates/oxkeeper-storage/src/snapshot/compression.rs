@@ -143,7 +143,8 @@ impl SnappyWriter {
         sink.buffer.extend_from_slice(&SNAPPY_MAGIC);
         sink.buffer.extend_from_slice(&1i32.to_be_bytes());
         sink.buffer.extend_from_slice(&1i32.to_be_bytes());
-        let (block, packed) = (Vec::with_capacity(SNAPPY_BLOCK_BYTES), Vec::new());
+        let block = Vec::with_capacity(SNAPPY_BLOCK_BYTES);
+        let packed = Vec::new();
         SnappyWriter {
             sink,
             block,
@@ -240,7 +241,8 @@ impl SnappyReader {
                 "expected a snappy stream of version 1, got {header:02x?}"
             )));
         }
-        let (packed, block) = (Vec::new(), Vec::new());
+        let packed = Vec::new();
+        let block = Vec::new();
         Ok(SnappyReader {
             source,
             packed,

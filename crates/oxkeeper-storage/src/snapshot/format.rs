@@ -145,7 +145,8 @@ fn check_seal(
     at: usize,
 ) -> Result<usize, BadTail> {
     checksum.update(&tail[from..at]);
-    let (stored, actual) = (long(tail, at), i64::from(checksum.value()));
+    let stored = long(tail, at);
+    let actual = i64::from(checksum.value());
     if stored != actual {
         return Err(BadTail {
             at,

@@ -101,7 +101,8 @@ impl<'v> ItemScanner<'v> {
             Phase::AclCount => Phase::Acls(r.int()?),
             Phase::Acls(n) if n <= 0 => Phase::Nodes,
             Phase::Acls(n) => {
-                let (id, acl) = (r.long()?, read_acl_list(r)?.unwrap_or_default());
+                let id = r.long()?;
+                let acl = read_acl_list(r)?.unwrap_or_default();
                 (self.visit)(Item::AclList { id, acl });
                 Phase::Acls(n - 1)
             }
@@ -110,7 +111,9 @@ impl<'v> ItemScanner<'v> {
                 if path == "/" {
                     Phase::Done
                 } else {
-                    let (data, acl, stat) = (r.buffer()?, r.long()?, read_stat_persisted(r)?);
+                    let data = r.buffer()?;
+                    let acl = r.long()?;
+                    let stat = read_stat_persisted(r)?;
                     (self.visit)(Item::Node {
                         path,
                         data,

@@ -158,7 +158,8 @@ fn read_body(
     checksum.update(&header);
     offset += HEADER_BYTES as u64;
 
-    let (mut chunk, mut is_verified) = (vec![0; CHUNK_BYTES], false);
+    let mut chunk = vec![0; CHUNK_BYTES];
+    let mut is_verified = false;
     loop {
         // A compressed stream may fail at its very end, after the body is complete.
         let (n, failure) = read_part(&mut *source, &mut chunk);
@@ -220,7 +221,8 @@ fn read_body(
 /// The last seal covers everything before it, so it can be checked without parsing a length.
 fn last_seal_matches(disk: &dyn Disk, file: &SnapshotFile) -> io::Result<bool> {
     let mut source = unpack(disk.open_read(&file.path)?, file.compression)?;
-    let (mut checksum, mut held) = (Checksum::default(), Vec::new());
+    let mut checksum = Checksum::default();
+    let mut held = Vec::new();
     while source
         .by_ref()
         .take(CHUNK_BYTES as u64)

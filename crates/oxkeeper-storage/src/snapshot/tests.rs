@@ -19,7 +19,8 @@ use std::sync::Arc;
 const ALL: [Compression; 3] = [Compression::None, Compression::Gzip, Compression::Snappy];
 
 fn fixture() -> (FaultDisk, Dirs) {
-    let (disk, dirs) = (FaultDisk::new(), Dirs::new(Path::new("/data"), None));
+    let disk = FaultDisk::new();
+    let dirs = Dirs::new(Path::new("/data"), None);
     disk.create_dir_all(&dirs.snapshots).unwrap();
     (disk, dirs)
 }
@@ -159,7 +160,9 @@ fn items_and_tree_agree() {
         },
     );
     let tree = tree();
-    let (mut sessions, mut lists, mut nodes) = (0, 0, 0);
+    let mut sessions = 0;
+    let mut lists = 0;
+    let mut nodes = 0;
     read_items(&disk, &file, &mut |item| match item {
         Item::Session { id, timeout } => {
             sessions += 1;
@@ -278,7 +281,8 @@ fn compressed_streams_of_any_size_round_trip() {
     let mut random = Random(5);
     for compression in ALL {
         for size in [0, 1, 1000, 32767, 32768, 32769, 300_000] {
-            let (disk, path) = (FaultDisk::new(), Path::new("/f"));
+            let disk = FaultDisk::new();
+            let path = Path::new("/f");
             disk.create_dir_all(Path::new("/")).unwrap();
             let content: Vec<u8> = (0..size)
                 .map(|i| if i % 3 == 0 { random.draw() as u8 } else { 7 })
@@ -337,7 +341,8 @@ fn concurrent_writers_at_one_zxid_use_separate_files() {
     let mut body = Vec::new();
     tree.image_next(&mut tree.image_cursor(image), &mut body, usize::MAX);
     // One transfer is abandoned while the next is in progress.
-    let (mut first, mut second) = (begin(), begin());
+    let mut first = begin();
+    let mut second = begin();
     first.write(&body[..10]).unwrap();
     second.write(&body).unwrap();
     drop(first);

@@ -192,7 +192,8 @@ impl SnapshotWriter {
     /// That is why the log is truncated first, while the old snapshots still match it. If the old
     /// history is corrupt, the [degraded](crate::recovery::degraded) marker already invalidates it.
     pub fn install(self, trailers: &Trailers, dirs: &Dirs) -> StorageResult<SnapshotFile> {
-        let (disk, zxid) = (self.disk.clone(), self.zxid);
+        let disk = self.disk.clone();
+        let zxid = self.zxid;
         if !is_degraded(&*disk, dirs) {
             truncate_log(&*disk, &dirs.logs, zxid)?;
         }
@@ -252,7 +253,8 @@ pub fn write_frozen(
     options: &SnapshotOptions,
 ) -> StorageResult<SnapshotFile> {
     let image = tree.freeze();
-    let (zxid, digest) = (tree.image_zxid(image), tree.image_digest(image));
+    let zxid = tree.image_zxid(image);
+    let digest = tree.image_digest(image);
     let mut cursor = tree.image_cursor(image);
     let written = write_snapshot(disk, dirs, zxid, options, digest, &mut |out, wanted| {
         tree.image_next(&mut cursor, out, wanted)

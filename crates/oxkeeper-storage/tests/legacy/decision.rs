@@ -74,10 +74,8 @@ fn member(id: Option<HistoryId>, last: Zxid) -> MemberStatus {
         },
         confirmed: true,
     });
-    (status.is_empty, status.terms) = (
-        last == Zxid::ZERO,
-        vec![term(1, Zxid::ZERO, TermKind::Restart)],
-    );
+    status.is_empty = last == Zxid::ZERO;
+    status.terms = vec![term(1, Zxid::ZERO, TermKind::Restart)];
     status
 }
 
@@ -150,7 +148,8 @@ fn both_sides_see_the_same_relation() {
 
 #[test]
 fn a_clone_is_foreign_once_it_lacks_known_commits_and_has_writes_of_its_own() {
-    let (mut original, mut clone) = (member(OURS, zxid(1, 9)), member(OURS, zxid(1, 5)));
+    let mut original = member(OURS, zxid(1, 9));
+    let mut clone = member(OURS, zxid(1, 5));
     clone.terms.push(term(2, zxid(1, 5), TermKind::Restart));
     original.committed = zxid(1, 9);
     assert_eq!(relation(&original, &clone), Relation::Same);
@@ -163,7 +162,8 @@ fn a_clone_is_foreign_once_it_lacks_known_commits_and_has_writes_of_its_own() {
 
 #[test]
 fn an_empty_member_is_distrusted_only_if_it_had_another_directory() {
-    let (mut empty, mut witness) = (member(None, Zxid::ZERO), member(OURS, zxid(1, 9)));
+    let mut empty = member(None, Zxid::ZERO);
+    let mut witness = member(OURS, zxid(1, 9));
     for (remembered, expected) in [
         (None, None),
         (Some(1), None),
@@ -184,8 +184,10 @@ fn an_empty_member_is_distrusted_only_if_it_had_another_directory() {
 
 #[test]
 fn a_member_that_ran_zookeeper_cannot_win_with_other_nodes() {
-    let (mut upgraded, mut witness) = (member(None, zxid(6, 1)), member(OURS, zxid(1, 9)));
-    (witness.remembered, witness.oldest_node) = (Some(0), Some((zxid(1, 2), 10)));
+    let mut upgraded = member(None, zxid(6, 1));
+    let mut witness = member(OURS, zxid(1, 9));
+    witness.remembered = Some(0);
+    witness.oldest_node = Some((zxid(1, 2), 10));
     upgraded.oldest_node = witness.oldest_node;
     assert_eq!(distrust(&upgraded, &witness), None);
     upgraded.oldest_node = Some((zxid(1, 2), 11));
@@ -200,7 +202,8 @@ fn a_member_that_ran_zookeeper_cannot_win_with_other_nodes() {
 
 #[test]
 fn exact_copy_is_suspect_only_if_it_replaced_a_directory() {
-    let (copy, mut witness) = (member(None, zxid(1, 9)), member(OURS, zxid(1, 9)));
+    let copy = member(None, zxid(1, 9));
+    let mut witness = member(OURS, zxid(1, 9));
     for (remembered, expected) in [
         (None, false),
         (Some(0), false),
@@ -228,7 +231,8 @@ fn a_later_epoch_without_a_status_needs_an_explanation() {
         (3, 0, true, true),
         (3, STRAY_DIRECTORY, false, true),
     ] {
-        (witness.remembered, witness.is_serving) = (Some(remembered), is_serving);
+        witness.remembered = Some(remembered);
+        witness.is_serving = is_serving;
         assert_eq!(
             is_unexplained(Epoch(epoch), &witness),
             expected,
@@ -250,7 +254,8 @@ fn standalone_writes_conflict_only_with_ensemble_writes_after_the_same_point() {
 
 #[test]
 fn a_tail_is_expendable_only_after_a_failover_of_running_processes() {
-    let (first, fork) = (term(1, Zxid::ZERO, TermKind::Restart), zxid(1, 5));
+    let first = term(1, Zxid::ZERO, TermKind::Restart);
+    let fork = zxid(1, 5);
     let standalone = term(1, fork, TermKind::Standalone);
     for (own, last, next, expected) in [
         (
@@ -414,11 +419,9 @@ fn tree(transactions: &[(Zxid, &str, i64)]) -> Tree {
 
 #[test]
 fn a_snapshot_proves_only_what_its_nodes_show() {
-    let (a, b, later) = (
-        (zxid(1, 1), "/a", 10),
-        (zxid(1, 2), "/b", 20),
-        (zxid(2, 1), "/z", 90),
-    );
+    let a = (zxid(1, 1), "/a", 10);
+    let b = (zxid(1, 2), "/b", 20);
+    let later = (zxid(2, 1), "/z", 90);
     for (new, expected) in [
         (&[a, b, later][..], None),
         (

@@ -61,7 +61,8 @@ fn rolled_back_member_keeps_its_files_and_stays_degraded() {
 #[test]
 fn an_interrupted_repair_still_counts_as_a_rollback() {
     for call in 1.. {
-        let (server, mut leader_tree) = (restored(), start(&member()).unwrap().tree);
+        let server = restored();
+        let mut leader_tree = start(&member()).unwrap().tree;
         let mut persister = persister(&server, &start(&server).unwrap());
         server.disk.fail_call(call, Fault::Stop);
         let finished = server.install(&mut persister, &mut leader_tree).is_ok();

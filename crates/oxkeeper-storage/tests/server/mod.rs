@@ -93,7 +93,8 @@ impl Server {
         persister: &mut Persister,
         tree: &mut Tree,
     ) -> StorageResult<SnapshotFile> {
-        let (image, zxid) = (tree.freeze(), tree.last_processed());
+        let image = tree.freeze();
+        let zxid = tree.last_processed();
         let mut body = Vec::new();
         tree.image_next(&mut tree.image_cursor(image), &mut body, usize::MAX);
         tree.thaw(image);

@@ -119,8 +119,10 @@ struct Fields<'a> {
 impl<'a> Fields<'a> {
     fn split(der: &'a [u8]) -> Option<Fields<'a>> {
         let mut signed = Elements(der).take(SEQUENCE)?.fields();
-        let (mut fields, algorithm) = (signed.take(SEQUENCE)?.fields(), signed.take(SEQUENCE)?);
-        let (_signature, _version) = (signed.take(BIT_STRING)?, fields.take(INTEGER));
+        let mut fields = signed.take(SEQUENCE)?.fields();
+        let algorithm = signed.take(SEQUENCE)?;
+        let _signature = signed.take(BIT_STRING)?;
+        let _version = fields.take(INTEGER);
         fields
             .take(SEQUENCE)
             .filter(|inner| inner.der == algorithm.der)?;
@@ -146,7 +148,8 @@ impl<'a> Fields<'a> {
 /// Returns the next entry's serial number and extensions.
 fn take_entry<'a>(entries: &mut Elements<'a>) -> Option<(&'a [u8], Elements<'a>)> {
     let mut fields = entries.take(SEQUENCE)?.fields();
-    let (serial, _date) = (fields.take(INTEGER)?, take_time(&mut fields)?);
+    let serial = fields.take(INTEGER)?;
+    let _date = take_time(&mut fields)?;
     let extensions = optional_list(&mut fields);
     fields
         .is_empty()

@@ -90,7 +90,8 @@ async fn follow(
 ) -> Result<Vec<u8>, Error> {
     for _ in 0..=REDIRECTS_MAX {
         let response = send(&url, ocsp_request, step_max).await?;
-        let (status, location) = (response.status(), response.headers().get(header::LOCATION));
+        let status = response.status();
+        let location = response.headers().get(header::LOCATION);
         if status == StatusCode::OK {
             return read(response.into_body(), bytes_max, step_max).await;
         }

@@ -138,7 +138,9 @@ impl Revocation {
                 format!("has an unknown revocation status: {problems}"),
             )
         };
-        let (mut problems, mut is_good, mut needs_points) = (Vec::new(), false, true);
+        let mut problems = Vec::new();
+        let mut is_good = false;
+        let mut needs_points = true;
         if let Some(responder) = self.responder(certificate) {
             let query = Query::new(certificate, issuer, algorithms)
                 .map_err(|error| unknown(&error.to_string()))?;
@@ -270,7 +272,8 @@ impl Revocation {
     }
 
     fn responder(&self, certificate: &X509Certificate<'_>) -> Option<Arc<Responder>> {
-        let (responders, url) = (self.responders.as_ref()?, ocsp::responder_url(certificate)?);
+        let responders = self.responders.as_ref()?;
+        let url = ocsp::responder_url(certificate)?;
         Some(find_or_add(
             responders,
             RESPONDERS_MAX,

@@ -30,10 +30,8 @@ impl NewestLists {
     /// Remembers `lists`, and replaces those that an earlier delivery supersedes. Returns whether
     /// there were any.
     pub fn apply(&self, lists: &mut [Arc<Crl>]) -> bool {
-        let (ca, now) = (
-            rules::parse(&self.ca).expect("it was parsed before"),
-            UnixTime::now(),
-        );
+        let ca = rules::parse(&self.ca).expect("it was parsed before");
+        let now = UnixTime::now();
         let is_authentic =
             |list: &Crl| list.is_from(&ca) && list.check_issued(&ca, &self.algorithms, now).is_ok();
         let mut authentic: Vec<_> = lists.iter_mut().filter(|list| is_authentic(list)).collect();
@@ -50,7 +48,8 @@ impl NewestLists {
                 continue;
             }
             for list in authentic.iter_mut().filter(|list| known.supersedes(list)) {
-                (**list, is_rollback) = (known.clone(), true);
+                **list = known.clone();
+                is_rollback = true;
             }
         }
         is_rollback

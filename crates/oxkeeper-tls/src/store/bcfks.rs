@@ -221,7 +221,8 @@ impl Keys<'_> {
             )));
         }
         let Pbes2Parameters { kdf, cipher } = encrypted.algorithm.parameters().decode_as()?;
-        let (key, content) = (self.derive(&kdf, purpose)?, encrypted.content.as_bytes());
+        let key = self.derive(&kdf, purpose)?;
+        let content = encrypted.content.as_bytes();
         let plain = match cipher.oid {
             AES256_CCM => {
                 let CcmParameters { nonce, tag_bytes } = cipher.parameters().decode_as()?;
@@ -284,7 +285,8 @@ impl Keys<'_> {
     }
 
     fn scrypt(&mut self, secret: &[u8], parameters: &ScryptParameters) -> Result<Vec<u8>, Error> {
-        let (n, r) = (u64::from(parameters.cost), u64::from(parameters.block_size));
+        let n = u64::from(parameters.cost);
+        let r = u64::from(parameters.block_size);
         // Bouncy Castle stores the parallelism, but derives with the block size in its place.
         if 128 * r * (n + r) > SCRYPT_BYTES_MAX {
             return Err(Error::Cost);
@@ -320,7 +322,8 @@ fn mac_matches<M: Mac + KeyInit>(key: &[u8], data: &[u8], expected: &[u8]) -> bo
 
 fn open<C: AeadInOut + KeyInit>(key: &[u8], nonce: &[u8], content: &[u8]) -> Option<Vec<u8>> {
     let (text, tag) = content.split_at(content.len().checked_sub(size_of::<ccm::aead::Tag<C>>())?);
-    let (cipher, mut text) = (C::new_from_slice(key).ok()?, text.to_vec());
+    let cipher = C::new_from_slice(key).ok()?;
+    let mut text = text.to_vec();
     cipher
         .decrypt_inout_detached(
             nonce.try_into().ok()?,

@@ -136,10 +136,8 @@ fn decrypt_triple_des(info: &EncryptedPrivateKeyInfo, password: &str) -> Option<
     let derive = |kind, length| {
         derive_key_utf8::<sha1::Sha1>(password, salt.as_bytes(), kind, iterations, length).ok()
     };
-    let (key, iv) = (
-        derive(Pkcs12KeyType::EncryptionKey, 24)?,
-        derive(Pkcs12KeyType::Iv, 8)?,
-    );
+    let key = derive(Pkcs12KeyType::EncryptionKey, 24)?;
+    let iv = derive(Pkcs12KeyType::Iv, 8)?;
     let cipher = cbc::Decryptor::<des::TdesEde3>::new_from_slices(&key, &iv).ok()?;
     cipher
         .decrypt_padded_vec::<Pkcs7>(info.encrypted_data.as_bytes())

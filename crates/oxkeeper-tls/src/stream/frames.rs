@@ -39,13 +39,16 @@ mod tests {
             .map(|n| [n.to_be_bytes().to_vec(), vec![7; n as usize]].concat())
             .concat();
         for size in 1..=bytes.len() {
-            let (mut frames, mut offset) = (Frames::default(), 0);
-            let (mut ends, mut expected) = (BTreeSet::new(), BTreeSet::from([7, 11, 315, 320]));
+            let mut frames = Frames::default();
+            let mut offset = 0;
+            let mut ends = BTreeSet::new();
+            let mut expected = BTreeSet::from([7, 11, 315, 320]);
             for mut write in bytes.chunks(size) {
                 expected.insert(offset + write.len());
                 while !write.is_empty() {
                     let length = frames.advance(write);
-                    (write, offset) = (&write[length..], offset + length);
+                    write = &write[length..];
+                    offset = offset + length;
                     assert!(ends.insert(offset), "no progress at {offset}");
                 }
             }

@@ -88,7 +88,8 @@ fn bytes_arrive_as_they_were_sent_in_both_directions_at_once() {
                 let mut stream = stream;
                 stream.write_all(&sent).unwrap();
             });
-            let (mut heard, mut reader) = (vec![0; sent.len()], stream);
+            let mut heard = vec![0; sent.len()];
+            let mut reader = stream;
             reader.read_exact(&mut heard).unwrap();
             assert!(heard == sent, "other bytes than were sent");
         });
@@ -121,7 +122,8 @@ fn a_pinned_leaf_cannot_vouch_for_another_certificate() {
     let trust = file("trust.pem", pinned.pem());
     let with = |key_store: StoreFile| {
         let mut options = Options::new("ssl.");
-        (options.key_store, options.trust_store) = (Some(key_store), Some(trust.clone()));
+        options.key_store = Some(key_store);
+        options.trust_store = Some(trust.clone());
         context(options)
     };
     let own = with(file(
@@ -164,7 +166,8 @@ fn partial_writes_are_retried_and_arrive_once() {
             }
         }
     });
-    let (mut at, mut waits) = (0, 0);
+    let mut at = 0;
+    let mut waits = 0;
     let end = Instant::now() + TIMEOUT;
     while at < sent.len() {
         match client.send_now(&sent[at..]) {
@@ -195,7 +198,8 @@ fn a_large_read_leaves_no_buffered_plaintext() {
                 .for_each(|piece| client.write_all(piece).unwrap());
             client.shutdown(Shutdown::Write).unwrap();
         });
-        let (mut heard, mut chunk) = (Vec::new(), vec![0; 2 * RECORD_BYTES_MAX]);
+        let mut heard = Vec::new();
+        let mut chunk = vec![0; 2 * RECORD_BYTES_MAX];
         loop {
             // It must not sleep while something is decrypted here.
             server.wait_readable().unwrap();
@@ -287,7 +291,8 @@ fn a_name_that_resolves_to_the_peer_is_confirmed_for_that_address_and_certificat
 
 #[test]
 fn untrusted_or_misnamed_peers_are_rejected() {
-    let (issuer, other) = (Issuer::new("one"), Issuer::new("other"));
+    let issuer = Issuer::new("one");
+    let other = Issuer::new("other");
     let member = || issuer.member("a", &["localhost"]);
     let refused = |done: [Result<(), String>; 2], side: usize, why: &str| {
         assert!(
@@ -363,7 +368,8 @@ fn untrusted_or_misnamed_peers_are_rejected() {
 
 #[test]
 fn a_certificate_in_the_trust_store_needs_no_issuer() {
-    let (issuer, other) = (Issuer::new("pinned"), Issuer::new("unknown"));
+    let issuer = Issuer::new("pinned");
+    let other = Issuer::new("unknown");
     let pinned = other.member("b", &["localhost"]);
     let mut server = issuer.member("a", &["localhost"]);
     server.trust_store = pinned.key_store.clone();

@@ -64,10 +64,8 @@ impl<'a> Constraints<'a> {
     fn parse(der: &'a [u8]) -> Option<Constraints<'a>> {
         let mut fields = Elements(der).take(SEQUENCE)?.fields();
         let mut bases = |tag| {
-            let (mut subtrees, mut bases) = (
-                fields.take(tag).map_or(Elements(&[]), |list| list.fields()),
-                Vec::new(),
-            );
+            let mut subtrees = fields.take(tag).map_or(Elements(&[]), |list| list.fields());
+            let mut bases = Vec::new();
             while !subtrees.is_empty() {
                 match GeneralName::from_der(subtrees.take(SEQUENCE)?.content).ok()? {
                     (_, GeneralName::Invalid(..)) => return None,
@@ -169,7 +167,8 @@ fn has_same_type(a: &GeneralName<'_>, b: &GeneralName<'_>) -> bool {
 fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>, partly: bool) -> Option<bool> {
     use GeneralName::{DNSName, DirectoryName, IPAddress, RFC822Name, URI};
     let is_at = |host: &str, base: &str| {
-        let (host, base) = (host.trim_end_matches('.'), base.trim_end_matches('.'));
+        let host = host.trim_end_matches('.');
+        let base = base.trim_end_matches('.');
         (base.is_empty() || base.starts_with('.') || host.len() == base.len())
             && is_in_domain(host, base, partly)
     };
@@ -208,10 +207,8 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>, partly: bool) -> Op
 
 /// A domain with a leading dot covers only its subdomains.
 fn is_in_domain(host: &str, domain: &str, partly: bool) -> bool {
-    let (mut labels, domain) = (
-        host.trim_end_matches('.').rsplit('.'),
-        domain.trim_end_matches('.'),
-    );
+    let mut labels = host.trim_end_matches('.').rsplit('.');
+    let domain = domain.trim_end_matches('.');
     domain.is_empty()
         || domain.rsplit('.').all(|expected| {
             labels.next().is_some_and(|label| {

@@ -41,10 +41,8 @@ pub(crate) fn unix_time(time: ASN1Time) -> UnixTime {
 
 pub(crate) fn check_dates(certificate: &X509Certificate<'_>, time: UnixTime) -> Result<(), Error> {
     let validity = certificate.validity();
-    let (not_before, not_after) = (
-        unix_time(validity.not_before),
-        unix_time(validity.not_after),
-    );
+    let not_before = unix_time(validity.not_before);
+    let not_after = unix_time(validity.not_after);
     if time > not_after {
         return Err(CertificateError::ExpiredContext { time, not_after }.into());
     }

@@ -160,9 +160,10 @@ impl Responder {
 
     /// A good response from a delegated responder.
     fn delegated(&self, issuer: &Ca, usage: ExtendedKeyUsagePurpose, last_year: i32) -> Vec<u8> {
-        let (mut params, key) = (params("responder", 9, None), key());
-        (params.extended_key_usages, params.not_after) =
-            (vec![usage], date_time_ymd(last_year, 1, 1));
+        let mut params = params("responder", 9, None);
+        let key = key();
+        params.extended_key_usages = vec![usage];
+        params.not_after = date_time_ymd(last_year, 1, 1);
         self.pki.write(
             "signer",
             key.serialize_pem() + &params.signed_by(&key, issuer).unwrap().pem(),
@@ -272,11 +273,9 @@ fn a_responder_that_is_down_means_rejection_unless_a_crl_clears() {
     let Some(responder) = Responder::new("down") else {
         return;
     };
-    let (without, with, client) = (
-        responder.server(None),
-        responder.server(Some(&[])),
-        responder.params("ocsp"),
-    );
+    let without = responder.server(None);
+    let with = responder.server(Some(&[]));
+    let client = responder.params("ocsp");
     drop(responder.listener);
     eventually("cannot query the OCSP responder", || {
         verdict(&responder.pki, client.clone(), &without)

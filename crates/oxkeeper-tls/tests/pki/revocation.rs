@@ -47,7 +47,8 @@ fn key() -> KeyPair {
 }
 
 fn ca(name: &str, parent: Option<&Ca>) -> Ca {
-    let (mut params, key) = (params(name, INTERMEDIATE, None), key());
+    let mut params = params(name, INTERMEDIATE, None);
+    let key = key();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     match parent {
         Some(parent) => Ca::signed_by(params, key, parent).unwrap(),
@@ -234,7 +235,8 @@ fn only_a_current_and_authentic_crl_clears_a_certificate() {
             root,
         )
     };
-    let (clean, revoked) = (pem(revoking(&[7]), root), pem(revoking(&[7, CLIENT]), root));
+    let clean = pem(revoking(&[7]), root);
+    let revoked = pem(revoking(&[7, CLIENT]), root);
     for (lists, expected) in [
         (clean.clone(), None),
         (revoked.clone(), Some("\"CN=client\" is revoked")),
@@ -310,10 +312,8 @@ fn intermediates_are_checked_too() {
 #[test]
 fn a_changed_file_applies_without_a_restart_unless_it_is_corrupt() {
     let pki = Pki::new("reload");
-    let (server, uri) = (
-        pki.server(None),
-        format!("file://{}/point", pki.dir.path().display()),
-    );
+    let server = pki.server(None);
+    let uri = format!("file://{}/point", pki.dir.path().display());
     let verdict = || pki.verdict(&server, &pki.root, Some(&uri));
     pki.write("point", pem(revoking(&[]), &pki.root));
     assert_eq!(verdict(), "ok");
@@ -331,7 +331,8 @@ fn a_changed_file_applies_without_a_restart_unless_it_is_corrupt() {
 fn an_older_crl_never_replaces_a_newer_one() {
     let pki = Pki::new("rollback");
     let list = |year, number: u64, serials: &[u64], ca| {
-        let (this_update, crl_number) = (date_time_ymd(year, 1, 1), number.into());
+        let this_update = date_time_ymd(year, 1, 1);
+        let crl_number = number.into();
         pem(
             CertificateRevocationListParams {
                 this_update,
@@ -380,7 +381,8 @@ fn a_corrupt_file_is_an_error_at_start_up() {
 
 #[test]
 fn downloads_never_block_a_handshake_and_need_a_trusted_certificate() {
-    let (pki, http) = (Pki::new("http"), TcpListener::bind("127.0.0.1:0").unwrap());
+    let pki = Pki::new("http");
+    let http = TcpListener::bind("127.0.0.1:0").unwrap();
     let server = pki.server(None);
     let verdict = |issuer, path| {
         pki.verdict(
@@ -412,7 +414,8 @@ fn downloads_follow_relative_redirects_also_over_ipv6() {
         .into_iter()
         .chain(TcpListener::bind("[::1]:0"))
     {
-        let (server, host) = (pki.server(None), http.local_addr().unwrap());
+        let server = pki.server(None);
+        let host = http.local_addr().unwrap();
         let verdict = || {
             pki.verdict(
                 &server,
@@ -449,7 +452,8 @@ fn bad_responses_are_reported() {
         ),
         ("302 Found\r\nLocation: ca.crl", 6, "more than 5 redirects"),
     ] {
-        let (server, http) = (pki.server(None), TcpListener::bind("127.0.0.1:0").unwrap());
+        let server = pki.server(None);
+        let http = TcpListener::bind("127.0.0.1:0").unwrap();
         let verdict = || {
             pki.verdict(
                 &server,
@@ -466,18 +470,14 @@ fn bad_responses_are_reported() {
 #[test]
 fn the_file_does_not_hide_a_revocation_at_the_distribution_point() {
     let pki = Pki::new("both");
-    let (clean, revoked) = (
-        pem(revoking(&[]), &pki.root),
-        pem(revoking(&[CLIENT]), &pki.root),
-    );
+    let clean = pem(revoking(&[]), &pki.root);
+    let revoked = pem(revoking(&[CLIENT]), &pki.root);
     for (status, expected) in [
         ("200 OK", "is revoked according to http://"),
         ("503 Unavailable", "ok"),
     ] {
-        let (server, http) = (
-            pki.server(Some(&clean)),
-            TcpListener::bind("127.0.0.1:0").unwrap(),
-        );
+        let server = pki.server(Some(&clean));
+        let http = TcpListener::bind("127.0.0.1:0").unwrap();
         let verdict = || {
             pki.verdict(
                 &server,
@@ -563,13 +563,15 @@ fn a_client_rejects_a_revoked_server() {
 #[test]
 fn the_notice_before_expiry_scales_with_the_lifetime() {
     let pki = Pki::new("expiry");
-    let (end, day) = (date_time_ymd(2200, 1, 1), Duration::from_secs(86_400));
+    let end = date_time_ymd(2200, 1, 1);
+    let day = Duration::from_secs(86_400);
     let before = |days| {
         UnixTime::since_unix_epoch(Duration::from_secs(end.unix_timestamp() as u64) - day * days)
     };
     for (lifetime, notice) in [(365, 30), (8, 2)] {
         let mut params = params("server", SERVER, None);
-        (params.not_before, params.not_after) = (end - day * lifetime, end);
+        params.not_before = end - day * lifetime;
+        params.not_after = end;
         let context = pki.context(params, &pki.root);
         assert_eq!(context.expiry_warnings(before(notice + 1)), [""; 0]);
         let expected = "ssl.keyStore: certificate \"CN=server\" expires on Jan  1 00:00:00 2200 \

@@ -172,7 +172,8 @@ fn write(
         path.display()
     ));
     if !is_linked && let Err(error) = make_room_and_link(dirs, &file.path, &path, report) {
-        let (source, path) = (file.path.display(), path.display());
+        let source = file.path.display();
+        let path = path.display();
         return Err(format!(
             "{error}. The data is now only in {source}. Free space, and copy it to {path}"
         )
@@ -259,7 +260,8 @@ fn move_in(dirs: &Dirs, link: &SnapshotFile, report: Report<'_>) -> Outcome {
     };
     if let Err(error) = copy() {
         let _ = fs::remove_file(&tmp);
-        let (source, link) = (source.display(), link.path.display());
+        let source = source.display();
+        let link = link.path.display();
         return Err(format!(
             "cannot move {source} to {link}: {error}. Keep it, free space and run this command \
              again"

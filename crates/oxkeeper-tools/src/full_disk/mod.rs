@@ -99,10 +99,8 @@ impl Volumes<'_> {
         [(logs, 0), (snapshots, newest)]
             .into_iter()
             .find_map(|(dir, snapshot)| {
-                let (space, used) = (
-                    RealDisk.space(dir)?,
-                    RealDisk.used_bytes(dir).unwrap_or(0) + snapshot,
-                );
+                let space = RealDisk.space(dir)?;
+                let used = RealDisk.used_bytes(dir).unwrap_or(0) + snapshot;
                 let needed = |space: Space| {
                     margins * space.margin()
                         + if self.is_served {
@@ -129,7 +127,8 @@ impl Volumes<'_> {
     /// Only the server can write a snapshot without racing its own truncations. It does when its
     /// disk is full.
     fn free_served(&self, report: Report<'_>) -> Outcome {
-        let (start, mut last_active) = (Instant::now(), Instant::now());
+        let start = Instant::now();
+        let mut last_active = Instant::now();
         loop {
             self.purge(report)?;
             let pinned = pinned_log_bytes(&RealDisk, self.dirs)?;

@@ -17,7 +17,8 @@ pub fn write(tree: &Tree, now_ms: u128, out: &mut dyn Write) -> io::Result<()> {
     for step in walk(tree.node("/").expect("every tree has a root")) {
         match step {
             Step::Enter(node, depth) => {
-                let (open, name) = (if node.num_children() > 0 { "[" } else { "" }, node.name());
+                let open = if node.num_children() > 0 { "[" } else { "" };
+                let name = node.name();
                 let name = escaped(if depth == 0 { "/" } else { name });
                 let size = node.data().map_or(0, <[u8]>::len);
                 write!(

@@ -89,7 +89,8 @@ fn check_file(name: &str) -> Outcome {
 /// Prints every node, and returns the latest zxid that changed any of them.
 fn write_nodes(tree: &Tree, with_data: bool, out: &mut dyn Write) -> io::Result<Zxid> {
     writeln!(out, "ZNode Details (count={}):", tree.node_count())?;
-    let (dates, mut latest) = (Dates::here(), Zxid(i64::MIN));
+    let dates = Dates::here();
+    let mut latest = Zxid(i64::MIN);
     for step in walk(tree.node("/").expect("every tree has a root")) {
         let Step::Enter(node, _) = step else { continue };
         writeln!(out, "----\n{}", node.path())?;

@@ -69,7 +69,8 @@ fn copy(
         writeln!(console.err, "Invalid magic number in txn log file")?;
         return Ok(false);
     }
-    let (dbid, version) = (header.dbid, header.version);
+    let dbid = header.dbid;
+    let version = header.version;
     writeln!(
         console.out,
         "ZooKeeper Transactional Log File with dbid {dbid} txnlog format version {version}"
@@ -79,7 +80,8 @@ fn copy(
             .map_err(|e| ChopError::Log(e.to_string()))
     };
     write(sink, &header.bytes)?;
-    let (mut count, mut previous) = (0, None);
+    let mut count = 0;
+    let mut previous = None;
     while let Some(Frame { checksum, body }) = frames.next_frame()? {
         let actual = i64::from(format::adler32(&body));
         if checksum != actual {
@@ -114,7 +116,8 @@ fn copy(
         write(sink, &(body.len() as i32).to_be_bytes())?;
         write(sink, &body)?;
         write(sink, &[RECORD_END])?;
-        (previous, count) = (Some(found), count + 1);
+        previous = Some(found);
+        count = count + 1;
     }
     writeln!(console.out, "EOF reached after {count} txns.")?;
     if previous != Some(zxid) {

@@ -40,7 +40,8 @@ pub fn dump(path: &Path, mode: &Mode, console: &mut Console<'_>) -> Outcome {
     let Some(repaired) = repaired else {
         return outcome;
     };
-    let (name, fixed) = (repaired.path.clone(), repaired.fixed);
+    let name = repaired.path.clone();
+    let fixed = repaired.fixed;
     let written = repaired.finish().map_err(Stopped::uncaught);
     outcome.and(written)?;
     writeln!(
@@ -65,7 +66,8 @@ fn dump_records(
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         return Err(Stopped::new(2, format!("Invalid magic number for {name}")));
     }
-    let (dbid, version) = (header.dbid, header.version);
+    let dbid = header.dbid;
+    let version = header.version;
     writeln!(
         console.out,
         "ZooKeeper Transactional Log File with dbid {dbid} txnlog format version {version}"
@@ -73,7 +75,8 @@ fn dump_records(
     if let Some(repaired) = &mut repaired {
         repaired.write(&header.bytes)?;
     }
-    let (dates, mut answers) = (Dates::here(), Answers::default());
+    let dates = Dates::here();
+    let mut answers = Answers::default();
     let mut count = 0;
     while let Some(Frame { checksum, body }) = frames
         .next_frame()
@@ -89,12 +92,14 @@ fn dump_records(
             match &mut repaired {
                 Some(repaired) if mode.yes => {
                     show("CRC FIXED - ", &body, console)?;
-                    (kept, repaired.fixed) = (actual, repaired.fixed + 1);
+                    kept = actual;
+                    repaired.fixed = repaired.fixed + 1;
                 }
                 Some(repaired) => {
                     show("CRC ERROR - ", &body, console)?;
                     if answers.confirm_fix(console)? {
-                        (kept, repaired.fixed) = (actual, repaired.fixed + 1);
+                        kept = actual;
+                        repaired.fixed = repaired.fixed + 1;
                     }
                 }
                 None => show("CRC ERROR - ", &body, console)?,
@@ -224,7 +229,9 @@ impl RepairedLog {
     }
 
     fn finish(self) -> Result<(), StorageError> {
-        let (path, length, written) = (self.path, self.length, self.written);
+        let path = self.path;
+        let length = self.length;
+        let written = self.written;
         self.sink
             .finish()
             .map_err(|e| StorageError::io("write", &path, e))?;

@@ -13,19 +13,18 @@ const HEADER_BYTES: usize = 32;
 /// The line for a transaction, including its newline.
 pub fn line(body: &Bytes, dates: &Dates) -> Result<String, DecodeError> {
     let mut r = Reader::unbounded(body);
-    let (session, cxid, zxid, time, number) = (
-        r.long()?,
-        i64::from(r.int()?),
-        r.long()?,
-        r.long()?,
-        r.int()?,
-    );
+    let session = r.long()?;
+    let cxid = i64::from(r.int()?);
+    let zxid = r.long()?;
+    let time = r.long()?;
+    let number = r.int()?;
     let fields = if number == OpCode::Multi.number() {
         multi(&body[HEADER_BYTES..])?
     } else {
         fields(body)?
     };
-    let (when, name) = (dates.short_with_zone(time), op_name(number));
+    let when = dates.short_with_zone(time);
+    let name = op_name(number);
     let mut line =
         format!("{when} session 0x{session:x} cxid 0x{cxid:x} zxid 0x{zxid:x} {name} {fields}");
     if !line.ends_with('\n') {
@@ -125,15 +124,13 @@ mod tests {
 
     #[test]
     fn negative_cxid_is_printed_as_a_long() {
-        let (header, mut body) = (
-            TxnHeader {
-                session: SessionId(7),
-                cxid: -1,
-                zxid: Zxid(9),
-                time: 0,
-            },
-            Vec::new(),
-        );
+        let header = TxnHeader {
+            session: SessionId(7),
+            cxid: -1,
+            zxid: Zxid(9),
+            time: 0,
+        };
+        let mut body = Vec::new();
         TxnEntry {
             header,
             txn: Txn::Error { code: -118 },

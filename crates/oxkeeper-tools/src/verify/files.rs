@@ -53,10 +53,8 @@ impl FileReport {
 pub fn check_all(dirs: &Dirs) -> StorageResult<Vec<FileReport>> {
     let (bar, disk) = progress::track(progress::FILES);
     let disk = &freeze(disk, dirs)?;
-    let (snapshots, logs) = (
-        list_snapshots(disk, &dirs.snapshots)?,
-        super::logs(disk, dirs)?,
-    );
+    let snapshots = list_snapshots(disk, &dirs.snapshots)?;
+    let logs = super::logs(disk, dirs)?;
     bar.set_length(
         snapshots
             .iter()
@@ -64,7 +62,8 @@ pub fn check_all(dirs: &Dirs) -> StorageResult<Vec<FileReport>> {
             .chain(logs.iter().map(|file| file.length))
             .sum(),
     );
-    let (mut found, mut done) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut done = 0;
     let snapshots = snapshots
         .iter()
         .map(|file| (check_snapshot(disk, file), file.length));
@@ -144,7 +143,8 @@ fn check_log(disk: &dyn Disk, file: &LogFile) -> StorageResult<FileReport> {
         }
         Err(error) => return Err(error),
     };
-    let (mut count, mut span) = (0u64, None);
+    let mut count = 0u64;
+    let mut span = None;
     let stop = loop {
         match reader.read_next()? {
             Next::Record(record) => {

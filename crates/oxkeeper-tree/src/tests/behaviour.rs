@@ -348,7 +348,8 @@ fn quota_usage_follows_without_touching_the_stat() {
     assert_eq!(story.text(stats), "count=2,bytes=1");
     assert_eq!(story.tree.node(stats).unwrap().stat_persisted(), stat);
     let quota = story.tree.quota_for("/a/b/any/where").unwrap();
-    let (limits, usage) = (quota.limits.unwrap(), quota.usage.unwrap());
+    let limits = quota.limits.unwrap();
+    let usage = quota.usage.unwrap();
     assert_eq!(
         (
             quota.prefix.as_str(),
@@ -382,7 +383,8 @@ fn reaper_finds_used_containers_and_overdue_ttl_nodes() {
     story.apply(container("/used"));
     story.apply(container("/unused"));
     story.create("/used/x", None);
-    let (path, acl) = ("/ttl".to_owned(), open_acl());
+    let path = "/ttl".to_owned();
+    let acl = open_acl();
     story.apply(Txn::CreateTtl {
         path,
         data: None,
@@ -466,7 +468,8 @@ fn the_digest_is_logged_every_128_zxids_and_mismatches_are_counted() {
         zxid: Zxid(301),
         time: 0,
     };
-    let (txn, right) = (Txn::Error { code: -101 }, story.tree.digest());
+    let txn = Txn::Error { code: -101 };
+    let right = story.tree.digest();
     let mut with = |version, tree_digest| {
         let entry = TxnEntry {
             header,

@@ -91,7 +91,8 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
 /// Serializes as ZooKeeper does: depth first, each node with the children that it has when its turn
 /// comes, while the transactions go on (`moments` says how many pass before each node).
 fn fuzzy_snapshot(states: &[Model], moments: &[usize]) -> Vec<u8> {
-    let (mut out, mut moments) = (Vec::new(), moments.iter().cycle());
+    let mut out = Vec::new();
+    let mut moments = moments.iter().cycle();
     let mut w = Writer::new(&mut out);
     w.count(states[0].sessions.len());
     for (session, timeout) in &states[0].sessions {
@@ -118,7 +119,8 @@ fn fuzzy_snapshot(states: &[Model], moments: &[usize]) -> Vec<u8> {
         w.long(*id);
         w.acl_list(acl);
     }
-    let (mut stack, mut now) = (vec![String::new()], 0);
+    let mut stack = vec![String::new()];
+    let mut now = 0;
     while let Some(path) = stack.pop() {
         now = (now + moments.next().unwrap()).min(states.len() - 1);
         let state = &states[now];
@@ -138,7 +140,8 @@ fn fuzzy_snapshot(states: &[Model], moments: &[usize]) -> Vec<u8> {
 
 #[test]
 fn a_node_whose_parent_is_missing_cannot_be_loaded() {
-    let (model, mut bytes) = (Model::new(), Vec::new());
+    let model = Model::new();
+    let mut bytes = Vec::new();
     let mut w = Writer::new(&mut bytes);
     w.count(0);
     w.count(0);

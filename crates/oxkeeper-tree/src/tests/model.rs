@@ -226,7 +226,9 @@ impl Model {
                     return ErrorCode::NoNode;
                 };
                 node.data = data.as_deref().map(<[u8]>::to_vec);
-                (node.stat.mzxid, node.stat.mtime, node.stat.version) = (h.zxid, h.time, *version);
+                node.stat.mzxid = h.zxid;
+                node.stat.mtime = h.time;
+                node.stat.version = *version;
                 self.changes.push((ChangeKind::DataChanged, path.clone()));
                 ErrorCode::Ok
             }
@@ -393,7 +395,10 @@ impl Model {
     }
 
     fn check_owners(&self, tree: &Tree) {
-        let (mut sessions, mut ephemerals, mut containers, mut ttls) = (vec![], 0, vec![], vec![]);
+        let mut sessions = vec![];
+        let mut ephemerals = 0;
+        let mut containers = vec![];
+        let mut ttls = vec![];
         for (path, node) in &self.nodes {
             match Owner::from_raw(node.stat.ephemeral_owner, options().owner_rules).unwrap() {
                 Owner::None => {}

@@ -138,7 +138,9 @@ fn prepare(model: &Model, op: &Op, raw: bool) -> Txn {
             // parts of one.
             let kind = if is_quota { &1 } else { kind };
             let parent_cversion = parent.map_or(1, |p| p.stat.cversion + 1);
-            let (path, data, acl) = (path.clone(), data.clone().map(Bytes::from), acl_list(*acl));
+            let path = path.clone();
+            let data = data.clone().map(Bytes::from);
+            let acl = acl_list(*acl);
             match kind {
                 0 if raw => Txn::Create {
                     op: OpCode::Create,
@@ -293,7 +295,8 @@ fn quota_nodes(target: &str) -> [String; 3] {
 /// Each part is prepared on the state that the parts before it leave; one refusal makes all of them
 /// errors.
 fn prepare_multi(model: &Model, header: &TxnHeader, ops: &[Op], raw: bool) -> Txn {
-    let (mut model, mut txns) = (model.clone(), Vec::new());
+    let mut model = model.clone();
+    let mut txns = Vec::new();
     for op in ops {
         let txn = prepare(&model, op, raw);
         if let Txn::Error { .. } = txn {
@@ -350,7 +353,8 @@ pub fn step(
         version: DIGEST_VERSION,
         tree_digest: model.digest(),
     });
-    let (mut changes, mut crcs) = (Vec::new(), Vec::new());
+    let mut changes = Vec::new();
+    let mut crcs = Vec::new();
     if n % 2 == 0 {
         hints(&entry.txn, &mut crcs);
     }

@@ -51,7 +51,8 @@ pub fn audit(digests: &Digests, is_quorum: impl Fn(&BTreeSet<ServerId>) -> bool)
             .map(|(id, _)| *id)
             .collect()
     };
-    let (mut allies, dissenters) = (compared_with(own, true), compared_with(own, false));
+    let mut allies = compared_with(own, true);
+    let dissenters = compared_with(own, false);
     let side_of = |id: &ServerId| {
         reports[id].map(|report| &compared_with(&positions(report), true) & &dissenters)
     };
@@ -62,10 +63,8 @@ pub fn audit(digests: &Digests, is_quorum: impl Fn(&BTreeSet<ServerId>) -> bool)
     {
         return Audit::Outvoted;
     }
-    let (is_alone, is_complete) = (
-        allies.is_empty(),
-        allies.len() + dissenters.len() == reports.len(),
-    );
+    let is_alone = allies.is_empty();
+    let is_complete = allies.len() + dissenters.len() == reports.len();
     allies.insert(*me);
     match leader {
         _ if is_quorum(&allies) => Audit::Passed,

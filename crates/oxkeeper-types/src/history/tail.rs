@@ -30,7 +30,8 @@ pub fn tail(own: &[Term], last: Zxid, leader: &[Term]) -> Tail {
     let Some((in_own, in_leader)) = last_common(own, leader) else {
         return Tail::Unknown;
     };
-    let (own_next, next) = (own.get(in_own + 1), leader.get(in_leader + 1));
+    let own_next = own.get(in_own + 1);
+    let next = leader.get(in_leader + 1);
     // A standalone server continues with the zxids of the last epoch, on either side.
     let mut later = own[in_own + 1..].iter().chain(&leader[in_leader + 1..]);
     let standalone = later.find(|term| term.kind == TermKind::Standalone && term.after < last);

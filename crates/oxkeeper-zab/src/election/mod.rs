@@ -252,7 +252,8 @@ impl Election {
                     settled.supporters.remove(&from);
                 }
                 if n.state == PeerState::Looking && self.electorate.is_heard(&n) {
-                    let (state, vote) = (settled.state, settled.vote);
+                    let state = settled.state;
+                    let vote = settled.vote;
                     self.send(from, state, vote, out);
                 }
                 None

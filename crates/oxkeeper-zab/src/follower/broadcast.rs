@@ -97,7 +97,8 @@ impl Broadcast {
     }
 
     pub fn invariants(&self, core: &Core) {
-        let (first, last) = (self.pending.front(), self.pending.back());
+        let first = self.pending.front();
+        let last = self.pending.back();
         assert!(
             last.is_none_or(|last| *last == core.history.last_logged()),
             "the last proposal is {last:?}, the log ends at {}",

@@ -119,7 +119,8 @@ impl Discovery {
         if !core.epochs.has_accepted(response.epoch) {
             return None;
         }
-        let (last_zxid, kept) = (core.usable_last(), core.unusable_last());
+        let last_zxid = core.usable_last();
+        let kept = core.unusable_last();
         send(
             self.link,
             Packet::AckEpoch(AckEpoch {

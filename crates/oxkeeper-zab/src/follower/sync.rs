@@ -160,7 +160,8 @@ impl Sync {
                         out,
                     );
                     let backlog = receiving.backlog.clone();
-                    let (link, epoch) = (self.link, self.epoch);
+                    let link = self.link;
+                    let epoch = self.epoch;
                     return Ok(Some(Synced {
                         link,
                         epoch,

@@ -657,12 +657,10 @@ fn follower_leaves_leader_that_quorum_suspects() {
         notify(&mut f, 2, PeerState::Looking, 2).is_empty(),
         "server 2 may run ZooKeeper"
     );
-    let (state, leader, zxid, peer_epoch) = (
-        PeerState::Looking,
-        ServerId(i64::MIN),
-        oxkeeper_types::Zxid::NONE,
-        Epoch(i64::MIN),
-    );
+    let state = PeerState::Looking;
+    let leader = ServerId(i64::MIN);
+    let zxid = oxkeeper_types::Zxid::NONE;
+    let peer_epoch = Epoch(i64::MIN);
     let notification = Notification {
         state,
         leader,
@@ -716,7 +714,9 @@ fn a_probe_is_repeated_on_a_new_election_connection() {
 fn a_voter_in_an_election_probes_a_follower_whose_probe_precedes_its_state() {
     let mut f = Bench::new(1, crate::testing::durable(3));
     let mut probes = |state, leader, zxid| {
-        let (from, leader, peer_epoch) = (ServerId(2), ServerId(leader), Epoch(1));
+        let from = ServerId(2);
+        let leader = ServerId(leader);
+        let peer_epoch = Epoch(1);
         let notification = Notification {
             state,
             leader,
@@ -745,7 +745,9 @@ fn a_learner_leaves_a_candidate_that_has_joined_a_later_round() {
     f.elect(3);
     let round = f.zab.report().election_round;
     let mut vote = |from, round| {
-        let (from, state, peer_epoch) = (ServerId(from), PeerState::Looking, Epoch(1));
+        let from = ServerId(from);
+        let state = PeerState::Looking;
+        let peer_epoch = Epoch(1);
         let notification = Notification {
             state,
             leader: from,

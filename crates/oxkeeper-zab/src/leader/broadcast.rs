@@ -65,12 +65,10 @@ impl Leader {
         epoch: Epoch,
         out: &mut Vec<Output>,
     ) {
-        let (own_acked, confirm, scratch, pacing) = (
-            Zxid::ZERO,
-            Confirm::default(),
-            Vec::new(),
-            PingPacing::default(),
-        );
+        let own_acked = Zxid::ZERO;
+        let confirm = Confirm::default();
+        let scratch = Vec::new();
+        let pacing = PingPacing::default();
         self.phase = Phase::Broadcast(Broadcast {
             epoch,
             own_acked,
@@ -343,12 +341,11 @@ impl Leader {
     /// at the same address, otherwise the voter that has acknowledged most (ZooKeeper's
     /// `Leader.getDesignatedLeader`).
     fn next_leader(&self, core: &Core, settled: Zxid) -> Option<ServerId> {
-        let (me, list) = (
-            core.me(),
-            core.election
-                .proposed()
-                .filter(|list| list.version() <= settled)?,
-        );
+        let me = core.me();
+        let list = core
+            .election
+            .proposed()
+            .filter(|list| list.version() <= settled)?;
         let is_voter = |server: ServerId| {
             list.member(server)
                 .is_some_and(|member| member.role == Role::Participant)

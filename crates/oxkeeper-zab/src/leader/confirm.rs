@@ -77,7 +77,8 @@ impl Confirm {
         };
         match self.waiting {
             Some(waiting) if is_implied(&waiting) => {
-                (self.open, self.waiting) = (None, None);
+                self.open = None;
+                self.waiting = None;
                 (Some(waiting.number), Next::Wait)
             }
             _ => (Some(open.number), self.confirmed()),

@@ -40,7 +40,8 @@ impl Leader {
             return Verdict::Succeeded(leader);
         }
         self.is_half_tick = !self.is_half_tick;
-        let (init, sync) = (core.init_time(), core.sync_time());
+        let init = core.init_time();
+        let sync = core.sync_time();
         let unidentified = self
             .unidentified
             .iter()

@@ -433,7 +433,8 @@ impl Leader {
             now,
         );
         learner.followed_at = learner.followed_at.or(Some(learner.offered_at));
-        let (id, observer) = (learner.id, learner.observer);
+        let id = learner.id;
+        let observer = learner.observer;
         if let Phase::Discovery(discovery) = &mut self.phase
             && let Some(current) = ack
                 .current_epoch
@@ -473,7 +474,8 @@ impl Leader {
         }
         let learner = self.learners.get_mut(&link).expect("a learner");
         learner.enter(State::Synced, now);
-        let (id, observer) = (learner.id, learner.observer);
+        let id = learner.id;
+        let observer = learner.observer;
         match &mut self.phase {
             Phase::Discovery(_) => unreachable!("NEWLEADER is sent in synchronisation"),
             Phase::Sync(establishing) => {

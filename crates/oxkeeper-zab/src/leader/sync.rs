@@ -59,10 +59,8 @@ impl Leader {
             })
             .collect();
         for (link, last) in waiting {
-            let (force_snapshot, log) = (
-                core.options.force_snapshot_sync,
-                core.options.sync_from_disk,
-            );
+            let force_snapshot = core.options.force_snapshot_sync;
+            let log = core.options.sync_from_disk;
             let means = Means {
                 force_snapshot,
                 log,
@@ -135,7 +133,8 @@ impl Leader {
         ) {
             return;
         }
-        let (after, offered) = (core.history.after(), core.history.offered());
+        let after = core.history.after();
+        let offered = core.history.offered();
         assert!(
             after <= zxid && zxid <= offered,
             "the tree is frozen at {zxid}; {after} to {offered} is in memory"

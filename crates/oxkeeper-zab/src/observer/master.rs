@@ -75,7 +75,8 @@ impl State {
 
 impl Master {
     pub fn new(core: &Core, now: Millis, epoch: Epoch) -> Master {
-        let (observers, relayed) = (BTreeMap::new(), core.committed);
+        let observers = BTreeMap::new();
+        let relayed = core.committed;
         Master {
             epoch,
             observers,
@@ -93,10 +94,8 @@ impl Master {
 
     pub fn report(&self) -> Vec<LearnerReport> {
         let report = |(&link, observer): (&LinkId, &Observer)| {
-            let (server, synced) = (
-                observer.id.unwrap_or(ServerId(-1)),
-                observer.state == State::Synced,
-            );
+            let server = observer.id.unwrap_or(ServerId(-1));
+            let synced = observer.state == State::Synced;
             LearnerReport {
                 server,
                 link,

@@ -72,7 +72,9 @@ impl Rotation {
     /// An immediate refusal counts as half a tick, which bounds the number of attempts.
     pub fn on_end(&mut self, core: &Core, now: Millis, leader: ServerId, has_served: bool) {
         if has_served {
-            (self.attempts, self.wasted, self.served_under) = (0, Millis(0), Some(leader));
+            self.attempts = 0;
+            self.wasted = Millis(0);
+            self.served_under = Some(leader);
         } else {
             self.wasted = self.wasted + (now - self.attempt_began).max(core.half_tick());
         }

@@ -178,7 +178,9 @@ fn refused_dial(o: &mut Bench, leader: i64, follower: i64) -> i64 {
         (leader, PeerState::Leading),
         (follower, PeerState::Following),
     ] {
-        let (leader, zxid, peer_epoch) = (ServerId(leader), z(1, 1), Epoch(2));
+        let leader = ServerId(leader);
+        let zxid = z(1, 1);
+        let peer_epoch = Epoch(2);
         let notification = Notification {
             state,
             leader,
@@ -211,7 +213,8 @@ fn refused_dial(o: &mut Bench, leader: i64, follower: i64) -> i64 {
 #[test]
 fn an_observer_rotates_through_the_followers_before_it_tries_the_leader() {
     let all = dials(0, 24);
-    let (a, b) = (all[0], 3 - all[0]);
+    let a = all[0];
+    let b = 3 - all[0];
     assert_eq!(all[..20], [a, b].repeat(10));
     assert_eq!(all[20..], [3, a, b, 3]);
     let first_choices = (0..100).filter(|seed| dials(*seed, 1) == [1]).count();
@@ -257,7 +260,8 @@ fn a_burst_of_commits_contains_pings() {
         };
         outputs.iter().filter(is_ping).count()
     };
-    let (mut leader, mut master) = (Bench::established(3), master());
+    let mut leader = Bench::established(3);
+    let mut master = master();
     for bench in [&mut leader, &mut master] {
         bench.sync(4, 4, z(1, 3));
         bench.ack(4, z(2, 0));

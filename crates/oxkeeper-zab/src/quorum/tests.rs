@@ -59,9 +59,11 @@ impl Plan {
             let (yes, no): (Vec<usize>, Vec<usize>) = self.voters().into_iter().partition(agrees);
             return yes.len() > no.len();
         };
-        let (mut agreeing, mut others) = (0, 0);
+        let mut agreeing = 0;
+        let mut others = 0;
         for group in 0..=u8::MAX {
-            let (mut yes, mut no) = (0, 0);
+            let mut yes = 0;
+            let mut no = 0;
             for id in self
                 .voters()
                 .into_iter()

@@ -86,10 +86,8 @@ impl Zab {
             zxid,
             ..
         } = notification;
-        let (is_looking, is_voter) = (
-            state == PeerState::Looking,
-            self.core.quorums().is_voter(from),
-        );
+        let is_looking = state == PeerState::Looking;
+        let is_voter = self.core.quorums().is_voter(from);
         let is_probe = is_voter && is_looking && zxid == Zxid::NONE;
         if is_probe {
             self.core.probers.insert(from);

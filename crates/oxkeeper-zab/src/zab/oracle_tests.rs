@@ -74,8 +74,10 @@ fn a_returning_voter_and_an_observer_join_a_lone_leader() {
     for me in [1, 4] {
         let mut b = Bench::with_features(options(me), ORACLE, durable(3));
         b.oracle(true);
-        let (state, leader, zxid, peer_epoch) =
-            (PeerState::Leading, ServerId(2), z(1, 3), Epoch(2));
+        let state = PeerState::Leading;
+        let leader = ServerId(2);
+        let zxid = z(1, 3);
+        let peer_epoch = Epoch(2);
         let notification = Notification {
             state,
             leader,

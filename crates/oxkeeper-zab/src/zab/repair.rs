@@ -17,7 +17,8 @@ impl Zab {
         self.core.participation = participation;
         match &mut self.role {
             Role::Looking(looking) if self.core.election.is_looking() => {
-                (looking.begins, looking.exclusion_ends) = (Some(now), None);
+                looking.begins = Some(now);
+                looking.exclusion_ends = None;
                 self.begin_election(now, out);
             }
             Role::Leading(leader)
@@ -35,7 +36,8 @@ impl Zab {
         };
         if follower.epoch().is_none() {
             // The leader's history need not contain what was committed in this one.
-            (self.core.committed, self.core.committed_txn) = (Zxid::ZERO, Zxid::ZERO);
+            self.core.committed = Zxid::ZERO;
+            self.core.committed_txn = Zxid::ZERO;
             self.core.expected_snapshot = Some(disown);
         }
     }
@@ -51,11 +53,9 @@ impl Zab {
             return false;
         }
         // The leader's history need not contain what was committed in this one.
-        (
-            self.core.committed,
-            self.core.committed_txn,
-            self.core.needs_snapshot,
-        ) = (Zxid::ZERO, Zxid::ZERO, true);
+        self.core.committed = Zxid::ZERO;
+        self.core.committed_txn = Zxid::ZERO;
+        self.core.needs_snapshot = true;
         if abstain {
             self.core.health = Health::Degraded;
         }

@@ -198,7 +198,8 @@ impl Changing {
                     .leaders()
                     .into_iter()
                     .for_each(|leader| self.world.propose(leader));
-                let (a, b) = (self.pick(next), self.pick(next));
+                let a = self.pick(next);
+                let b = self.pick(next);
                 match self.world.rng.below(4) {
                     0 => self.world.crash(a),
                     1 => self.world.break_some_link(),

@@ -259,7 +259,8 @@ impl World {
         if self.nodes[at].zab.is_none() {
             return;
         }
-        let (survives, list_survives) = (self.rng.below(4) as usize, self.rng.one_in(2));
+        let survives = self.rng.below(4) as usize;
+        let list_survives = self.rng.one_in(2);
         self.nodes[at].crash(survives, list_survives);
         self.last_notified.retain(|(from, _), _| *from != at);
         let links: Vec<LinkId> = self.links_of(|link| link.learner == at || link.leader == at);
@@ -294,10 +295,8 @@ impl World {
             return;
         }
         self.crash(at);
-        let (log_left, accepted) = (
-            self.rng.below(40) as usize,
-            Epoch(self.rng.below(100) as i64),
-        );
+        let log_left = self.rng.below(40) as usize;
+        let accepted = Epoch(self.rng.below(100) as i64);
         self.nodes[at].corrupt(log_left, accepted);
         *self.ways.entry("degraded").or_default() += 1;
     }
@@ -736,7 +735,8 @@ impl World {
         let time = self.now + 1 + self.rng.below(4) as i64;
         let busy = self.notify_busy.entry((from, to)).or_default();
         *busy = (*busy).max(time);
-        let (time, from) = (*busy, self.nodes[from].id);
+        let time = *busy;
+        let from = self.nodes[from].id;
         self.at(
             time,
             Event::Notify {
@@ -761,10 +761,8 @@ impl World {
             return;
         };
         let side = usize::from(link.learner == from);
-        let (to, is_open) = (
-            if side == 1 { link.leader } else { link.learner },
-            link.open[side],
-        );
+        let to = if side == 1 { link.leader } else { link.learner };
+        let is_open = link.open[side];
         if !is_open || self.is_cut(link.learner, link.leader) {
             return;
         }

@@ -43,7 +43,8 @@ pub fn check(configured: &Ensemble, serving: &[(&Member, ClientAddress)], out: &
         .first()
         .filter(|_| running.iter().all(|theirs| ids(theirs) != ids(configured)))
     {
-        let (own, theirs) = (ids(configured), ids(theirs));
+        let own = ids(configured);
+        let theirs = ids(theirs);
         let text =
             format!("the server IDs are {own:?} here, but {theirs:?} on the running servers");
         // Adding or removing servers leaves one list a subset of the other.

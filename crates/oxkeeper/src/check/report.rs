@@ -66,7 +66,8 @@ impl Report {
              }| { format!("{:<6}{check:<13}{}\n", status.label(), printable(message)) },
         );
         let verdict = if self.has_passed() { "GO" } else { "NO-GO" };
-        let (failures, warnings) = (self.count(Status::Fail), self.count(Status::Warn));
+        let failures = self.count(Status::Fail);
+        let warnings = self.count(Status::Warn);
         format!(
             "{}\n{verdict} (failures: {failures}, warnings: {warnings})",
             rows.collect::<String>()

@@ -84,7 +84,8 @@ fn check_keys(config: &Config, out: &mut Section) {
 
 /// ZooKeeper 3.8 has no `snapshot` and `restore`, so a migration can expose them unnoticed.
 fn check_admin_exposure(config: &Config, out: &mut Section) {
-    let (admin, host) = (&config.admin, config.admin.address.host());
+    let admin = &config.admin;
+    let host = config.admin.address.host();
     let is_local = host == "localhost"
         || host
             .parse::<IpAddr>()
@@ -112,7 +113,8 @@ fn check_certificate(context: &Context, untrusted: Status, out: &mut Section) {
     let Some(own) = context.own_certificate() else {
         return;
     };
-    let (prefix, subject) = (context.options.prefix, &own.subject);
+    let prefix = context.options.prefix;
+    let subject = &own.subject;
     let Some(days) = own.time_left.map(|left| left.as_secs() / SECONDS_PER_DAY) else {
         // A pinned certificate is accepted regardless of its dates.
         let is_pinned = context.options.trust_store.is_some() && own.rejection.is_none();

@@ -108,7 +108,8 @@ where
     ) -> fmt::Result {
         let mut message = String::new();
         context.format_fields(Writer::new(&mut message), event)?;
-        let (metadata, thread) = (event.metadata(), std::thread::current());
+        let metadata = event.metadata();
+        let thread = std::thread::current();
         let place = Place {
             level: *metadata.level(),
             thread: thread.name().unwrap_or_default(),

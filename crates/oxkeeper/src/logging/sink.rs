@@ -112,10 +112,8 @@ impl<'a> MakeWriter<'a> for Sink {
 impl Write for Line<'_> {
     /// The formatter passes a whole line at once.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let (to_console, to_file) = (
-            self.level <= self.sink.console,
-            self.level <= self.sink.file,
-        );
+        let to_console = self.level <= self.sink.console;
+        let to_file = self.level <= self.sink.file;
         if !to_console && !to_file {
             return Ok(bytes.len());
         }
@@ -179,7 +177,8 @@ impl Writer {
         let Some(file) = self.file.as_mut().filter(|_| to_file) else {
             return;
         };
-        let (failed, path) = (file.append(bytes), file.path().to_owned());
+        let failed = file.append(bytes);
+        let path = file.path().to_owned();
         if let (Err(error), false) = (&failed, self.failing) {
             let advice = "logging to the console only; make room on the disk, or set \
                           zookeeper.log.dir to a directory that this user may write to";

@@ -42,7 +42,8 @@ impl Layout {
         let dir =
             std::path::absolute(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
         let members = (1..=servers).map(|id| {
-            let (client_port, server) = (base_port + id - 1, dir.join(format!("server{id}")));
+            let client_port = base_port + id - 1;
+            let server = dir.join(format!("server{id}"));
             Member {
                 id,
                 client_port,

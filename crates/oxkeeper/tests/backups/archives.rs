@@ -245,10 +245,8 @@ fn a_foreign_archive_is_refused() {
         assert_not_restored(&archive.0, "", reason);
     }
     fs::remove_file(manifest).unwrap();
-    let (trio, before) = (
-        Trio::new("archive-foreign", |_, text, _| text),
-        files(&archive.0),
-    );
+    let trio = Trio::new("archive-foreign", |_, text, _| text);
+    let before = files(&archive.0);
     assert_refused(
         run("backup", &[&trio.config(1), &archive.0]),
         "is not an archive and not empty",
@@ -280,10 +278,8 @@ fn a_point_outside_the_archive_is_refused() {
 #[test]
 fn incident_records_do_not_count_as_data() {
     let scratch = Scratch::new("archive-incidents");
-    let (target, records) = (
-        scratch.0.join("emptied"),
-        scratch.0.join("emptied/.incidents"),
-    );
+    let target = scratch.0.join("emptied");
+    let records = scratch.0.join("emptied/.incidents");
     std::fs::create_dir_all(&records).unwrap();
     std::fs::write(records.join("events.jsonl"), "{}\n").unwrap();
     run("restore", &[&golden("archive"), &target]).ok();

@@ -29,7 +29,9 @@ fn an_ensemble_that_restarted_empty_is_refused_until_it_is_restored() {
     trio.wait_for_leader(3);
     // The emptied ensemble will be in a lower epoch.
     restart(&mut trio, |_, _| {});
-    let (config, archive, client) = (trio.config(1), trio.dir().join("archive"), trio.client(1));
+    let config = trio.config(1);
+    let archive = trio.dir().join("archive");
+    let client = trio.client(1);
     write(&client, "/real", 0);
     let mut follower = Follower::start(&config, &archive, "--keep 1ms");
     follower.wait_for(client.last_zxid().0);
@@ -85,11 +87,10 @@ fn an_ensemble_that_restarted_empty_is_refused_until_it_is_restored() {
 
 #[test]
 fn the_same_nodes_under_another_identity_are_refused() {
-    let (scratch, source) = (Scratch::new("backup-identity"), archives::golden("archive"));
-    let (config, archive) = (
-        scratch.config("extendedTypesEnabled=true"),
-        scratch.0.join("archive"),
-    );
+    let scratch = Scratch::new("backup-identity");
+    let source = archives::golden("archive");
+    let config = scratch.config("extendedTypesEnabled=true");
+    let archive = scratch.0.join("archive");
     let restore_and_back_up = |options: &str, from: &Path| {
         run(&format!("restore --replace {options}"), &[&from, &config]).ok();
         let _server = Single::start(&config);
@@ -119,7 +120,8 @@ fn the_same_nodes_under_another_identity_are_refused() {
 fn a_server_that_lost_its_snapshots_and_logs_is_refused() {
     for lines in ["", "digest.enabled=false"] {
         let scratch = Scratch::new("backup-wiped");
-        let (config, archive) = (scratch.config(lines), scratch.0.join("archive"));
+        let config = scratch.config(lines);
+        let archive = scratch.0.join("archive");
         let server = Single::start(&config);
         let follower = Follower::start(&config, &archive, "");
         follower.wait_for(0);
@@ -155,16 +157,12 @@ fn a_server_that_lost_its_snapshots_and_logs_is_refused() {
 #[test]
 fn the_metrics_file_shows_how_far_the_archive_is_complete() {
     let (scratch, _server) = single("backup-metrics", "");
-    let (config, archive, file) = (
-        scratch.0.join("zoo.cfg"),
-        scratch.0.join("archive"),
-        scratch.0.join("lag.prom"),
-    );
+    let config = scratch.0.join("zoo.cfg");
+    let archive = scratch.0.join("archive");
+    let file = scratch.0.join("lag.prom");
     let metric = |name: &str| -> f64 {
-        let (text, series) = (
-            fs::read_to_string(&file).unwrap(),
-            format!("{name}{{archive={archive:?}}} "),
-        );
+        let text = fs::read_to_string(&file).unwrap();
+        let series = format!("{name}{{archive={archive:?}}} ");
         text.lines()
             .find_map(|line| line.strip_prefix(&series))
             .expect(&text)

@@ -109,7 +109,9 @@ fn kill_at_random(config: &Path, client: Client) {
         }
         zxids
     });
-    let (mut random, mut safe, mut restored) = (Random(33), None, Vec::new());
+    let mut random = Random(33);
+    let mut safe = None;
+    let mut restored = Vec::new();
     for round in 0..rounds {
         let keep = if round % 4 == 3 { "--keep 100ms" } else { "" };
         let mut follower =
@@ -172,7 +174,8 @@ fn a_killed_backup_of_a_standalone_server_restores_what_it_reported() {
 #[test]
 fn a_rebuilt_server_cannot_add_to_the_old_archive() {
     let scratch = Scratch::new("backup-rebuilt");
-    let (config, archive) = (scratch.config(""), scratch.0.join("archive"));
+    let config = scratch.config("");
+    let archive = scratch.0.join("archive");
     let fill = |text: &str| {
         let server = Single::start(&config);
         server.client().create("/app", text, Persistent).unwrap();
@@ -195,7 +198,8 @@ fn a_rebuilt_server_cannot_add_to_the_old_archive() {
 #[test]
 fn a_full_disk_ends_the_backup_and_keeps_the_archive_intact() {
     let scratch = Scratch::new("backup-full");
-    let (config, archive) = (scratch.config(""), scratch.0.join("archive"));
+    let config = scratch.config("");
+    let archive = scratch.0.join("archive");
     let server = Single::start(&config);
     let client = server.client();
     run("backup", &[&config, &archive]).ok();
@@ -246,7 +250,8 @@ fn a_backup_follows_reconfigurations_and_leader_transfers_without_a_gap() {
     });
     (1..=2).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(2);
-    let (client, archive) = (trio.client(1), trio.dir().join("archive"));
+    let client = trio.client(1);
+    let archive = trio.dir().join("archive");
     client.create("/app", "", Persistent).unwrap();
     let follower = Follower::start(&trio.config(1), &archive, "");
     let mut written = Vec::new();
@@ -298,7 +303,8 @@ fn a_backup_follows_reconfigurations_and_leader_transfers_without_a_gap() {
 #[test]
 fn long_steps_report_progress_on_stderr() {
     let down = Trio::new("backup-progress", |_, text, _| text);
-    let (archive, reports) = (down.dir().join("archive"), down.dir().join("stderr"));
+    let archive = down.dir().join("archive");
+    let reports = down.dir().join("stderr");
     let mut command_line = command(
         "backup --timeout 60s",
         &[&down.config(1), &down.dir().join("unused")],

@@ -46,7 +46,8 @@ fn relay(listener: &TcpListener, leader_port: u16, state: &Mutex<Relay>) {
 #[test]
 fn learners_offer_writes_only_while_their_leader_accepts_them() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (relay_port, master_port) = (listener.local_addr().unwrap().port(), free_ports(1)[0]);
+    let relay_port = listener.local_addr().unwrap().port();
+    let master_port = free_ports(1)[0];
     let mut trio = Trio::new("keeper-ensemble", |id, mut text, trio| {
         if id == 1 {
             text = text.replace(
@@ -66,10 +67,8 @@ fn learners_offer_writes_only_while_their_leader_accepts_them() {
              {key}\n"
         )
     });
-    let (state, leader_port) = (
-        Arc::new(Mutex::new(Relay::default())),
-        trio.peer_port(2, false),
-    );
+    let state = Arc::new(Mutex::new(Relay::default()));
+    let leader_port = trio.peer_port(2, false);
     let shared = state.clone();
     std::thread::spawn(move || relay(&listener, leader_port, &shared));
     (1..=2).for_each(|id| trio.start_again(id));

@@ -31,7 +31,8 @@ impl Scratch {
 
     /// The configuration of a standalone server, on a port that the system picks.
     pub fn config(&self, lines: &str) -> PathBuf {
-        let (path, data) = (self.0.join("zoo.cfg"), self.0.join("data"));
+        let path = self.0.join("zoo.cfg");
+        let data = self.0.join("data");
         let text = base_config(&data, ([127, 0, 0, 1], 0).into()) + lines + "\n";
         std::fs::write(&path, text).unwrap();
         path
@@ -208,7 +209,8 @@ impl Trio {
     /// Starts nothing yet. `edit` gets a server's ID and configuration, and returns the
     /// configuration to write.
     pub fn new(name: &str, edit: impl Fn(usize, String, &Trio) -> String) -> Trio {
-        let (scratch, ports) = (Scratch::new(name), free_ports(9));
+        let scratch = Scratch::new(name);
+        let ports = free_ports(9);
         let trio = Trio {
             scratch,
             ports,
@@ -325,7 +327,8 @@ impl Trio {
                     .map(|(id, _)| *id)
                     .collect::<Vec<_>>()
             };
-            let (leaders, followers) = (of("leader"), of("follower"));
+            let leaders = of("leader");
+            let followers = of("follower");
             let there = leaders.len() == 1 && followers.len() + 1 == serving;
             found = there.then(|| (leaders[0], followers));
             there
@@ -351,7 +354,8 @@ impl Drop for Trio {
 
 /// Every path with its data, except the server's own subtree.
 pub fn tree(client: &Client) -> BTreeMap<String, Vec<u8>> {
-    let (mut all, mut open) = (BTreeMap::new(), vec!["/".to_owned()]);
+    let mut all = BTreeMap::new();
+    let mut open = vec!["/".to_owned()];
     while let Some(path) = open.pop() {
         let (data, _) = client.get(&path, false).unwrap();
         for child in client.children(&path, false).unwrap().0 {

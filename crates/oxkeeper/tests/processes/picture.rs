@@ -38,7 +38,8 @@ pub fn svg(screen: &Screen, title: &str) -> String {
         .iter()
         .rposition(|row| !row.trim().is_empty())
         .map_or(0, |last| last as u16 + 1);
-    let (width, height) = (columns * WIDTH + 2 * MARGIN, rows * HEIGHT + 2 * MARGIN);
+    let width = columns * WIDTH + 2 * MARGIN;
+    let height = rows * HEIGHT + 2 * MARGIN;
     let mut svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" \
          width=\"{width}\" height=\"{height}\">\n\
@@ -50,7 +51,8 @@ pub fn svg(screen: &Screen, title: &str) -> String {
     );
     if !screen.hide_cursor() {
         let (row, column) = screen.cursor_position();
-        let (x, y) = (MARGIN + column * WIDTH, MARGIN + row * HEIGHT);
+        let x = MARGIN + column * WIDTH;
+        let y = MARGIN + row * HEIGHT;
         writeln!(
             svg,
             "<rect x=\"{x}\" y=\"{y}\" width=\"2\" height=\"{HEIGHT}\" fill=\"{TEXT}\"/>"
@@ -63,8 +65,11 @@ pub fn svg(screen: &Screen, title: &str) -> String {
             let text = piece(screen, row, column);
             let count = text.chars().count() as u16;
             if count > 0 {
-                let (x, y) = (MARGIN + column * WIDTH, MARGIN + row * HEIGHT + 13);
-                let (length, colour, text) = (count * WIDTH, colour(first), escaped(&text));
+                let x = MARGIN + column * WIDTH;
+                let y = MARGIN + row * HEIGHT + 13;
+                let length = count * WIDTH;
+                let colour = colour(first);
+                let text = escaped(&text);
                 writeln!(
                     svg,
                     "<text x=\"{x}\" y=\"{y}\" textLength=\"{length}\" \
@@ -90,7 +95,8 @@ fn piece(screen: &Screen, row: u16, from: u16) -> String {
     let first = letter(from).map(colour);
     let mut column = from;
     while first.is_some() {
-        let (here, next) = (letter(column), letter(column + 1));
+        let here = letter(column);
+        let next = letter(column + 1);
         match (here, next) {
             (Some(cell), _) if Some(colour(cell)) == first => text += cell.contents(),
             (None, Some(next)) if Some(colour(next)) == first => text.push(' '),

@@ -41,7 +41,8 @@ impl Window {
             number(columns),
             0,
         )));
-        let (mut output, parser) = (process.get_file_handle().unwrap(), shown.clone());
+        let mut output = process.get_file_handle().unwrap();
+        let parser = shown.clone();
         // The read fails when the program exits.
         std::thread::spawn(move || {
             let mut bytes = [0; 4096];

@@ -243,12 +243,11 @@ impl Candidate {
     }
 
     pub fn with(quorum_port: TcpListener, election_port: u16) -> Candidate {
-        let (votes, stop) = (
-            Arc::new(Mutex::new(Vec::new())),
-            Arc::new(AtomicBool::new(false)),
-        );
+        let votes = Arc::new(Mutex::new(Vec::new()));
+        let stop = Arc::new(AtomicBool::new(false));
         let thread = {
-            let (votes, stop) = (votes.clone(), stop.clone());
+            let votes = votes.clone();
+            let stop = stop.clone();
             std::thread::spawn(move || {
                 while !stop.load(Ordering::Relaxed) {
                     if let Ok(socket) = TcpStream::connect(("127.0.0.1", election_port)) {
@@ -307,7 +306,8 @@ fn be_elected(mut socket: TcpStream) -> io::Result<()> {
         } else {
             Epoch(heard.peer_epoch.0 + 1)
         };
-        let (zxid, state) = (Zxid::new(peer_epoch, 0), PeerState::Looking);
+        let zxid = Zxid::new(peer_epoch, 0);
+        let state = PeerState::Looking;
         bytes.clear();
         Notification {
             state,

@@ -89,10 +89,8 @@ fn an_export_without_counters_gets_them_from_the_names() {
 
 #[test]
 fn a_copied_or_moved_queue_continues_its_numbers() {
-    let (stage, other) = (
-        Stage::new("sequence-copy"),
-        Stage::new("sequence-copy-other"),
-    );
+    let stage = Stage::new("sequence-copy");
+    let other = Stage::new("sequence-copy-other");
     queue(&stage, "/queue", 7, 2..5);
     stage.ok(&["cp", "-r", "/queue", "/copied"]);
     stage.ok(&["mv", "/queue", "/moved"]);

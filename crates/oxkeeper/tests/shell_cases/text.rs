@@ -130,7 +130,8 @@ fn piped_json_contains_only_json() {
 #[test]
 fn control_characters_in_data_are_escaped() {
     let stage = Stage::new("shell-escapes");
-    let (raw, shown) = ("a\x1b[2J\u{9b}\x07b", r"a\x1b[2J\x9b\x07b");
+    let raw = "a\x1b[2J\u{9b}\x07b";
+    let shown = r"a\x1b[2J\x9b\x07b";
     stage.ok(&["create", "/raw", raw]);
     for words in [
         &["grep", "a", "/raw"][..],

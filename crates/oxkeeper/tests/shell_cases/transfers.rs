@@ -24,7 +24,8 @@ fn export(root: &str, children: &[&str]) -> String {
 
 #[test]
 fn a_destination_inside_the_source_is_refused_under_any_address() {
-    let (stage, other) = (Stage::new("shell-within"), Stage::new("shell-within-other"));
+    let stage = Stage::new("shell-within");
+    let other = Stage::new("shell-within-other");
     for host in ["127.0.0.1", "localhost"] {
         let inside = format!("{host}:{}/app/old", stage.server.port);
         assert!(
@@ -84,7 +85,9 @@ fn a_move_keeps_every_acknowledged_write() {
         let [from, to, later] = ["from", "to", "later"].map(|name| format!("/{name}{size}"));
         stage.save("tree.json", export(OPEN, &vec![OPEN; size]));
         stage.ok(&["import", "-R", &from, "tree.json"]);
-        let (client, node, is_over) = (stage.client(), format!("{from}/0"), AtomicBool::new(false));
+        let client = stage.client();
+        let node = format!("{from}/0");
+        let is_over = AtomicBool::new(false);
         let (moved, last) = std::thread::scope(|scope| {
             let writer = scope.spawn(|| {
                 (1..)
@@ -216,7 +219,8 @@ fn import_does_not_replace_data_by_accident() {
 #[test]
 fn deleteall_handles_paths_that_exceed_one_request() {
     let stage = Stage::new("shell-deep");
-    let (client, name) = (stage.client(), format!("/{}", "d".repeat(1000)));
+    let client = stage.client();
+    let name = format!("/{}", "d".repeat(1000));
     for depth in 1..=60 {
         client
             .create(&name.repeat(depth), "", CreateMode::Persistent)

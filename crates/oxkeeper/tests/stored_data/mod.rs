@@ -130,7 +130,8 @@ fn the_history_record_incidents_and_archive_identity_of_release_0_1_1_are_read()
     assert!(cli(&["events"]).contains("2026-12-26T20:47:57.387Z"));
     trio.stop();
 
-    let (archive, target) = (fixture.join("archive"), trio.dir().join("restored"));
+    let archive = fixture.join("archive");
+    let target = trio.dir().join("restored");
     let restore = Command::new(env!("CARGO_BIN_EXE_oxkeeper"))
         .arg("restore")
         .arg(archive)

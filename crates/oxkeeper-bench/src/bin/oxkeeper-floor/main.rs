@@ -79,7 +79,8 @@ fn main() -> io::Result<()> {
             } else if let (PROGRESS, Some(leader)) = (token, &mut leader) {
                 leader.read_acknowledgements()?;
             } else if let Some((client, greeted)) = &mut clients[token.0] {
-                let (before, mut position) = (client.output.len(), None);
+                let before = client.output.len();
+                let mut position = None;
                 let received = client.receive(|input, output| {
                     let Frame::Whole { body, consumed } = frame::next(input, FRAME_BYTES_MAX)
                     else {

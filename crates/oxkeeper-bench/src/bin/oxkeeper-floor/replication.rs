@@ -35,7 +35,8 @@ impl Leader {
             Writer::Inline(log)
         } else {
             let (sender, batches) = mpsc::channel::<Vec<u8>>();
-            let (waker, synced) = (Waker::new(registry, PROGRESS)?, synced.clone());
+            let waker = Waker::new(registry, PROGRESS)?;
+            let synced = synced.clone();
             std::thread::spawn(move || {
                 while let Ok(mut batch) = batches.recv() {
                     batches
@@ -118,7 +119,8 @@ impl Leader {
 pub fn follow(mut log: Log, port: u16) -> io::Result<()> {
     let mut buffer = vec![0; 4 << 20];
     for leader in TcpListener::bind(("127.0.0.1", port))?.incoming() {
-        let (mut leader, mut position) = (leader?, 0u64);
+        let mut leader = leader?;
+        let mut position = 0u64;
         leader.set_nodelay(true)?;
         while let Ok(length @ 1..) = leader.read(&mut buffer) {
             log.append(&buffer[..length])?;

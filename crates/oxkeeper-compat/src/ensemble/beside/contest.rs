@@ -109,10 +109,8 @@ async fn read(client: &Client, path: &str, kind: &str, log: &mut Log) -> Result<
 
 /// Opens a loopback proxy to `server` over `line`.
 async fn proxy(line: &Line, server: SocketAddr) -> std::io::Result<SocketAddr> {
-    let (listener, line) = (
-        TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?,
-        line.clone(),
-    );
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+    let line = line.clone();
     let address = listener.local_addr()?;
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
@@ -131,7 +129,8 @@ async fn proxy(line: &Line, server: SocketAddr) -> std::io::Result<SocketAddr> {
 
 impl Contender {
     async fn start(ensemble: &Ensemble, name: &str) -> Result<Contender, Failure> {
-        let (line, mut hosts) = (Line::new(), Vec::new());
+        let line = Line::new();
+        let mut hosts = Vec::new();
         for server in ensemble.addresses() {
             let proxy = proxy(&line, server)
                 .await
@@ -156,10 +155,8 @@ struct Contest {
 
 impl Contest {
     async fn start(ensemble: &Ensemble, name: &str) -> Result<Contest, Failure> {
-        let (client, top) = (
-            connect(&ensemble.hosts()).await?,
-            format!("/contest-{name}"),
-        );
+        let client = connect(&ensemble.hosts()).await?;
+        let top = format!("/contest-{name}");
         client.create(&top, "", CreateMode::Persistent).await?;
         let (kinds, number) = if name == "kazoo" {
             (KAZOOS, "count")
@@ -293,11 +290,9 @@ impl Contest {
 pub async fn run(ensemble: &mut Ensemble, name: &str, time: Duration, seed: u64) -> Verdict {
     let mut contest = Contest::start(ensemble, name).await?;
     contest.everybody_has_a_turn().await?;
-    let (end, mut rng, mut faults) = (
-        Instant::now() + time,
-        Rng::fork(seed, 7),
-        BTreeMap::<&str, usize>::new(),
-    );
+    let end = Instant::now() + time;
+    let mut rng = Rng::fork(seed, 7);
+    let mut faults = BTreeMap::<&str, usize>::new();
     while Instant::now() < end {
         let fault = contest
             .strike(ensemble, faults.values().sum(), &mut rng)

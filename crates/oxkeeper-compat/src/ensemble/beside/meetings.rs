@@ -45,10 +45,8 @@ impl From<DiscoveryError> for Failure {
 
 /// Tests every recipe whose znode layout this client shares with ours.
 pub async fn all(theirs: &mut Companion, hosts: &str, report: Report<'_>) {
-    let (name, top) = (
-        theirs.name().to_string(),
-        format!("/beside-{}", theirs.name()),
-    );
+    let name = theirs.name().to_string();
+    let top = format!("/beside-{}", theirs.name());
     let client = match connect(hosts).await {
         Ok(client) => client,
         Err(Failure(why)) => return report(&name, Some(Err(why))),
@@ -254,7 +252,8 @@ async fn value(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
 }
 
 async fn barriers(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
-    let (single, double) = (&format!("{path}/single"), &format!("{path}/double"));
+    let single = &format!("{path}/single");
+    let double = &format!("{path}/double");
     let barrier = Barrier::new(client, single);
     barrier.set().await?;
     let passed = theirs
@@ -446,14 +445,12 @@ async fn queues(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
         ("delay", [now + 300, now + 1]),
     ];
     for (kind, more) in kinds {
-        let (path, due) = (
-            &format!("{path}/{kind}"),
-            if more[1] < more[0] {
-                ["b", "a"]
-            } else {
-                ["a", "b"]
-            },
-        );
+        let path = &format!("{path}/{kind}");
+        let due = if more[1] < more[0] {
+            ["b", "a"]
+        } else {
+            ["a", "b"]
+        };
         let their_kind = if kind == "leased" { "queue" } else { kind };
         for (item, more) in ["a", "b"].iter().zip(more) {
             theirs

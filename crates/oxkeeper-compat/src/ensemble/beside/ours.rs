@@ -42,10 +42,8 @@ pub(super) async fn sit(client: &Client, kind: &str, path: &str) -> Result<Seat,
 async fn turn(client: &Client, kind: &str, path: &str, name: &str) -> Result<(), ClientError> {
     let seat = sit(client, kind, path).await?;
     for step in ["in", "out"] {
-        let (entry, text) = (
-            format!("{path}-log/w-"),
-            format!("{} {name} {step}", seat.fence()),
-        );
+        let entry = format!("{path}-log/w-");
+        let text = format!("{} {name} {step}", seat.fence());
         seat.transaction()
             .create(&entry, text, CreateMode::PersistentSequential)
             .commit()
@@ -75,7 +73,8 @@ async fn again(
     over: Arc<AtomicBool>,
     work: impl AsyncFn(&Client) -> Result<(), ClientError>,
 ) -> usize {
-    let (mut client, mut done) = (None::<Client>, 0);
+    let mut client = None::<Client>;
+    let mut done = 0;
     while !over.load(Ordering::SeqCst) {
         let usable = client
             .take()
@@ -118,14 +117,18 @@ fn finish(work: JoinHandle<usize>) -> usize {
 pub fn run(hosts: &str) {
     let runtime = Runtime::new().expect("the system can start threads");
     let over = Arc::new(AtomicBool::new(false));
-    let (mut turning, mut adding) = (Vec::new(), Vec::new());
+    let mut turning = Vec::new();
+    let mut adding = Vec::new();
     println!("ready");
     for line in std::io::stdin().lock().lines().map_while(Result::ok) {
         let words: Vec<String> = line.split(' ').map(String::from).collect();
-        let (hosts, over) = (hosts.to_string(), over.clone());
+        let hosts = hosts.to_string();
+        let over = over.clone();
         match &words[..] {
             [verb, kind, path, name] if verb == "turns" => {
-                let (kind, path, name) = (kind.clone(), path.clone(), name.clone());
+                let kind = kind.clone();
+                let path = path.clone();
+                let name = name.clone();
                 let work = async move |client: &Client| turn(client, &kind, &path, &name).await;
                 turning.push(start(&runtime, again(hosts, over, work)));
                 println!("= ");

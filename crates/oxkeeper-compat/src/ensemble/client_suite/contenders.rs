@@ -60,8 +60,10 @@ async fn contend(client: Client, board: Arc<Board>) -> Result<(), Failure> {
 }
 
 pub async fn lock(world: &mut World) -> Verdict {
-    let (board, lines) = (Arc::new(Board::default()), [Line::new(), Line::new()]);
-    let (mut clients, mut contending) = (Vec::new(), Vec::new());
+    let board = Arc::new(Board::default());
+    let lines = [Line::new(), Line::new()];
+    let mut clients = Vec::new();
+    let mut contending = Vec::new();
     for n in 0..CONTENDERS {
         let client = builder(&lines[n % lines.len()], super::SESSION)
             .connect(&world.hosts)

@@ -12,7 +12,8 @@ use std::time::Duration;
 const REQUESTS: i32 = 500;
 
 pub async fn all_of_them(world: &mut World) -> Verdict {
-    let (line, other) = (Line::new(), world.client(&Line::new()).await?);
+    let line = Line::new();
+    let other = world.client(&Line::new()).await?;
     let root = world.client(&line).await?;
     root.create("/operations", "", CreateMode::Persistent)
         .await?;

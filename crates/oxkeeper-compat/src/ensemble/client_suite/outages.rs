@@ -58,27 +58,28 @@ async fn write(
 
 /// Reads the child version repeatedly, and checks that it never decreases.
 async fn read(client: Client, end: Arc<AtomicBool>) -> Result<usize, Failure> {
-    let (mut reads, mut most) = (0, 0);
+    let mut reads = 0;
+    let mut most = 0;
     while !end.load(Ordering::SeqCst) {
         let (_, stat) = retry(|| client.children("/moves")).await?;
         expect(
             stat.cversion >= most,
             format_args!("a read of version {} behind one of {most}", stat.cversion),
         )?;
-        (reads, most) = (reads + 1, stat.cversion);
+        reads = reads + 1;
+        most = stat.cversion;
     }
     Ok(reads)
 }
 
 pub async fn moves(world: &mut World) -> Verdict {
     let line = Line::new();
-    let (writer, reader) = (world.client(&line).await?, world.client(&line).await?);
+    let writer = world.client(&line).await?;
+    let reader = world.client(&line).await?;
     writer.create("/moves", "", CreateMode::Persistent).await?;
     reader.sync("/").await?;
-    let (sessions, end) = (
-        (writer.session(), reader.session()),
-        Arc::new(AtomicBool::new(false)),
-    );
+    let sessions = (writer.session(), reader.session());
+    let end = Arc::new(AtomicBool::new(false));
     let progress = Arc::new(std::sync::atomic::AtomicUsize::new(0));
     let writing = tokio::spawn(write(writer.clone(), end.clone(), progress.clone()));
     let reading = tokio::spawn(read(reader.clone(), end.clone()));
@@ -133,7 +134,8 @@ pub async fn moves(world: &mut World) -> Verdict {
     reader.delete_all("/moves").await?;
     writer.close().await?;
     reader.close().await?;
-    let (done, open) = (written.done.len(), written.open.len());
+    let done = written.done.len();
+    let open = written.open.len();
     Ok(format!(
         "{faults} kills, pauses and cuts: {done} writes answered and there, {open} open, {reads} \
          reads, none backwards"
@@ -141,7 +143,8 @@ pub async fn moves(world: &mut World) -> Verdict {
 }
 
 pub async fn expiry(world: &mut World) -> Verdict {
-    let (line, other) = (Line::new(), world.client(&Line::new()).await?);
+    let line = Line::new();
+    let other = world.client(&Line::new()).await?;
     let client = builder(&line, SHORT_SESSION).connect(&world.hosts).await?;
     let (path, _) = client
         .create("/expiry-", "", CreateMode::EphemeralSequential)
@@ -182,12 +185,14 @@ pub async fn expiry(world: &mut World) -> Verdict {
 }
 
 pub async fn resumption(world: &mut World) -> Verdict {
-    let (line, other) = (Line::new(), Line::new());
+    let line = Line::new();
+    let other = Line::new();
     let first = world.client(&line).await?;
     let (path, _) = first
         .create("/resumption-", "", CreateMode::EphemeralSequential)
         .await?;
-    let (session, password) = (first.session(), first.password());
+    let session = first.session();
+    let password = first.password();
     line.cut();
     let second = builder(&other, SESSION)
         .resume(session, password)

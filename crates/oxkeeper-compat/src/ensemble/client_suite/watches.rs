@@ -19,18 +19,14 @@ const CUTS: usize = 4;
 const NODES: usize = 20;
 
 pub async fn once(world: &mut World) -> Verdict {
-    let (client, other) = (
-        world.client(&Line::new()).await?,
-        world.client(&Line::new()).await?,
-    );
+    let client = world.client(&Line::new()).await?;
+    let other = world.client(&Line::new()).await?;
     client.create("/once", "", CreateMode::Persistent).await?;
     let (_, created) = client.exists_and_watch("/once/a").await?;
     let (_, listed) = client.children_and_watch("/once").await?;
     other.create("/once/a", "", CreateMode::Persistent).await?;
-    let (event, list) = (
-        soon("creation", created).await??,
-        soon("list", listed).await??,
-    );
+    let event = soon("creation", created).await??;
+    let list = soon("list", listed).await??;
     expect_eq(
         "creation",
         (event.kind, event.path.as_str()),
@@ -78,10 +74,8 @@ async fn next_events(
 
 pub async fn streams(world: &mut World) -> Verdict {
     use EventType::*;
-    let (root, other) = (
-        world.client(&Line::new()).await?,
-        world.client(&Line::new()).await?,
-    );
+    let root = world.client(&Line::new()).await?;
+    let other = world.client(&Line::new()).await?;
     root.create("/streams", "", CreateMode::Persistent).await?;
     let client = root.at("/streams")?;
     let mut node = client.watch("/a").await?;
@@ -181,7 +175,8 @@ async fn follow(
 }
 
 pub async fn over_cuts(world: &mut World) -> Verdict {
-    let (line, other) = (Line::new(), world.client(&Line::new()).await?);
+    let line = Line::new();
+    let other = world.client(&Line::new()).await?;
     let client = world.client(&line).await?;
     other.create("/cuts", "", CreateMode::Persistent).await?;
     for n in 0..NODES {
@@ -230,10 +225,8 @@ pub async fn over_cuts(world: &mut World) -> Verdict {
 }
 
 pub async fn many(world: &mut World) -> Verdict {
-    let (client, other) = (
-        world.client(&Line::new()).await?,
-        world.client(&Line::new()).await?,
-    );
+    let client = world.client(&Line::new()).await?;
+    let other = world.client(&Line::new()).await?;
     other.create("/many", "", CreateMode::Persistent).await?;
     let mut watches = BTreeMap::new();
     let names: Vec<usize> = (0..MANY).collect();
@@ -246,7 +239,8 @@ pub async fn many(world: &mut World) -> Verdict {
             watches.insert(n, request.await?.1);
         }
     }
-    let (mut states, holder) = (client.state(), world.find_holder(client.session()).await?);
+    let mut states = client.state();
+    let holder = world.find_holder(client.session()).await?;
     world.ensemble.member(holder).kill();
     until(&mut states, SessionState::Disconnected).await?;
     until(&mut states, SessionState::Connected).await?;

@@ -44,7 +44,8 @@ fn lost() -> Input {
 }
 
 fn refused(code: ErrorCode) -> Input {
-    let (op, path) = (OpCode::Create2, String::new());
+    let op = OpCode::Create2;
+    let path = String::new();
     answer(Err(ClientError::Server {
         code: code.number(),
         op,

@@ -106,7 +106,9 @@ impl Prep {
         cx: &Context<'_>,
         r: CreateTtlRequest<'_>,
     ) -> Result<Txn, ErrorCode> {
-        let (op, data, ttl_ms) = (OpCode::CreateTtl, cx.share(r.data), Some(r.ttl_ms));
+        let op = OpCode::CreateTtl;
+        let data = cx.share(r.data);
+        let ttl_ms = Some(r.ttl_ms);
         self.create_node(
             cx,
             Creation {

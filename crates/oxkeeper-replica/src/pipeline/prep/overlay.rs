@@ -411,7 +411,8 @@ impl Overlay {
     /// Deletes a session's ephemeral nodes. Returns the unchanged ones in tree order, then the
     /// pending ones sorted by path.
     pub fn close_session(&mut self, tree: &Tree, session: SessionId, zxid: Zxid) -> Vec<String> {
-        let (mut paths, mut removed) = (Vec::new(), 0u64);
+        let mut paths = Vec::new();
+        let mut removed = 0u64;
         // An earlier pending close has already deleted the nodes in the tree.
         for (path, node) in tree
             .ephemeral_nodes(session)

@@ -128,7 +128,8 @@ impl Model {
 }
 
 fn check_same(table: &WatchTable, model: &Model) {
-    let (data, child) = (model.data(), model.child());
+    let data = model.data();
+    let child = model.child();
     assert_eq!(table.count(), data.len() + child.len());
     let paths: BTreeSet<_> = data.iter().map(|(_, path)| *path).collect();
     let expected = Summary {

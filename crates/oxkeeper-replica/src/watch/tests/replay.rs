@@ -149,7 +149,8 @@ fn persistent_watches_come_back_without_events() {
 fn last_seen_zxid_is_not_replayed() {
     let mut world = World::with(&["/a"]);
     world.create("/a/b");
-    let (seen, a) = (world.zxid(), || vec!["/a".into()]);
+    let seen = world.zxid();
+    let a = || vec!["/a".into()];
     assert_eq!(
         world.restore(SetWatches2Request {
             data: a(),

@@ -51,7 +51,8 @@ impl<'a> Scrape<'a> {
         info: &'a ServerInfo,
         format: Format,
     ) -> Option<Scrape<'a>> {
-        let (metrics, snapshot) = (&*reporter.metrics, reporter.figures()?);
+        let metrics = &*reporter.metrics;
+        let snapshot = reporter.figures()?;
         let learners = lock(&metrics.quorum.learners)
             .iter()
             .map(|(id, view)| (id.to_string(), view.clone()))

@@ -101,11 +101,10 @@ impl Service {
         if let Some(id) = parameters.text("scan") {
             return self.poll_scan(caller, &id, parameters, notes);
         }
-        let (path, is_recursive) = (parameters.path(None)?, parameters.flag("recursive")?);
-        let (since, limit) = (
-            parameters.since()?,
-            parameters.number("limit", LIMIT_DEFAULT, 1..=LIMIT_MAX)?,
-        );
+        let path = parameters.path(None)?;
+        let is_recursive = parameters.flag("recursive")?;
+        let since = parameters.since()?;
+        let limit = parameters.number("limit", LIMIT_DEFAULT, 1..=LIMIT_MAX)?;
         let request = Request {
             path,
             is_recursive,
@@ -132,11 +131,9 @@ impl Service {
         if let Some(id) = parameters.text("scan") {
             return self.poll_scan(caller, &id, parameters, notes);
         }
-        let (path, is_recursive, before) = (
-            parameters.path(None)?,
-            parameters.flag("recursive")?,
-            parameters.zxid("zxid")?,
-        );
+        let path = parameters.path(None)?;
+        let is_recursive = parameters.flag("recursive")?;
+        let before = parameters.zxid("zxid")?;
         let request = Request {
             path,
             is_recursive,
@@ -175,14 +172,12 @@ impl Service {
             is_partial: found.is_partial,
         };
         if found.is_empty {
-            let (path, below) = (
-                &request.path,
-                if request.is_recursive {
-                    " or below it"
-                } else {
-                    ""
-                },
-            );
+            let path = &request.path;
+            let below = if request.is_recursive {
+                " or below it"
+            } else {
+                ""
+            };
             let absent = match (exists, found.is_whole) {
                 (true, _) => "",
                 (false, true) => ", and it does not exist now; check the path",
@@ -199,7 +194,8 @@ impl Service {
                 "no change of {path}{below} was found {period}{absent}"
             ));
         }
-        let (sessions, mut clients) = (found.sessions(), Clients::default());
+        let sessions = found.sessions();
+        let mut clients = Clients::default();
         if !sessions.is_empty() {
             let query = Query::Clients { sessions };
             let records = self.query_all::<Vec<ClientRecord>>(
@@ -229,10 +225,8 @@ impl Service {
                  member",
             ));
         }
-        let (now, id) = (
-            self.server().clock.micros(),
-            format!("{:016x}", random::from_system()),
-        );
+        let now = self.server().clock.micros();
+        let id = format!("{:016x}", random::from_system());
         let (progress, result, finished) = Default::default();
         let scan = Arc::new(Scan {
             ids: caller.ids.clone(),
@@ -251,10 +245,8 @@ impl Service {
         }
         scans.insert(id.clone(), scan.clone());
         drop(scans);
-        let (service, committed) = (
-            self.this.upgrade().expect("it is in use"),
-            self.state().tree.last_processed(),
-        );
+        let service = self.this.upgrade().expect("it is in use");
+        let committed = self.state().tree.last_processed();
         let run = move || {
             let result = service
                 .read_at_low_priority(scan.clone(), committed, read)
@@ -296,12 +288,15 @@ impl Service {
     }
 
     fn open_files(&self, scan: &Arc<Scan>, committed: Zxid) -> Result<Files> {
-        let (supervisor, start) = (self.reporter.core.supervisor.clone(), Instant::now());
+        let supervisor = self.reporter.core.supervisor.clone();
+        let start = Instant::now();
         while self.storage.history.synced.load(Acquire) < committed.0
             && start.elapsed() < LOG_WAIT
             && supervisor.sleep(Duration::from_millis(2))
         {}
-        let (progress, scan, clock) = (scan.progress.clone(), scan.clone(), self.server().clock);
+        let progress = scan.progress.clone();
+        let scan = scan.clone();
+        let clock = self.server().clock;
         let goes_on =
             move || clock.micros() < scan.deadline.load(Relaxed) && !supervisor.is_halted();
         Files::open(

@@ -33,7 +33,8 @@ pub fn stored_events(
     since: Option<Since>,
     limit: usize,
 ) -> std::result::Result<Value, String> {
-    let (since, path) = (start_time(since)?, file.path().display());
+    let since = start_time(since)?;
+    let path = file.path().display();
     let events: Vec<Event> = file
         .read(|_| true)
         .map_err(|error| format!("cannot read {path}: {error}"))?;

@@ -62,7 +62,8 @@ impl Service {
 
     fn probe_tls(&self) -> Option<Arc<Context>> {
         let server = self.reporter.port.options.tls.as_ref()?;
-        let (expiry, mut loaded) = (server.certificate_expiry(), lock(&self.probe_tls.0));
+        let expiry = server.certificate_expiry();
+        let mut loaded = lock(&self.probe_tls.0);
         if loaded.0 != expiry {
             *loaded = (
                 expiry,

@@ -104,7 +104,8 @@ impl Service {
                 .node(top)
                 .map(|node| rank(node, top.to_owned())),
         );
-        let (mut subtrees, mut visits) = (BTreeMap::new(), 0);
+        let mut subtrees = BTreeMap::new();
+        let mut visits = 0;
         while subtrees.len() < SUBTREES_MAX
             && let Some((_, path, size)) = pending.pop()
         {
@@ -114,7 +115,8 @@ impl Service {
                 let fits =
                     |node: &Node| node.num_children() <= CHILDREN_MAX.min(VISITS_MAX - visits);
                 if let Some(parent) = state.tree.node(&path).filter(fits) {
-                    (is_examined, visits) = (true, visits + parent.num_children());
+                    is_examined = true;
+                    visits = visits + parent.num_children();
                     let children = parent
                         .children()
                         .nodes()

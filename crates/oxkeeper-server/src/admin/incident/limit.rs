@@ -71,7 +71,8 @@ fn parse_target(text: &str) -> Result<Target> {
 /// The rate and the duration in milliseconds, which is 0 for a removal.
 fn parse_action(parameters: &mut Parameters) -> Result<(u32, i64)> {
     let rate = parameters.number("rate", 0, 1..=RATE_MAX)? as u32;
-    let (blocks, removes) = (parameters.flag("block")?, parameters.flag("remove")?);
+    let blocks = parameters.flag("block")?;
+    let removes = parameters.flag("remove")?;
     if [rate > 0, blocks, removes]
         .into_iter()
         .filter(|is_given| *is_given)
@@ -247,11 +248,9 @@ impl Service {
         let change = target
             .zip(parse_action(&mut parameters).ok())
             .map(|(target, action)| describe(&target, action));
-        let (session, auth, operation) = (
-            caller.session,
-            caller.ids.clone(),
-            AdminOperation::Limit { change },
-        );
+        let session = caller.session;
+        let auth = caller.ids.clone();
+        let operation = AdminOperation::Limit { change };
         audit.put_admin(
             Clock::wall(),
             AdminRequest {
@@ -265,9 +264,11 @@ impl Service {
 
     fn set_limit(&self, caller: &Caller, parameters: &mut Parameters) -> Result {
         let target = parse_target(parameters.text("target").unwrap_or_default().trim())?;
-        let (action, is_forced) = (parse_action(parameters)?, parameters.flag("force")?);
+        let action = parse_action(parameters)?;
+        let is_forced = parameters.flag("force")?;
         parameters.finish()?;
-        let ((rate, remaining_ms), entries) = (action, self.limit_entries());
+        let (rate, remaining_ms) = action;
+        let entries = self.limit_entries();
         let known = entries.iter().find(|entry| entry.target == target);
         let own = Target::all_of(
             &self.server().options.auth,
@@ -327,7 +328,8 @@ impl Service {
 }
 
 fn describe(target: &Target, (rate, millis): (u32, i64)) -> String {
-    let (kind, seconds) = (target.kind(), millis as f64 / 1000.0);
+    let kind = target.kind();
+    let seconds = millis as f64 / 1000.0;
     match (rate, millis) {
         (_, 0) => format!("remove the limit of {kind} {target}"),
         (0, _) => format!("block {kind} {target} for {seconds} s"),

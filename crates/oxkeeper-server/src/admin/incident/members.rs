@@ -123,13 +123,12 @@ impl Service {
             .peers
             .iter()
             .flat_map(|peers| Vec::from_iter(peers.directory.get().members.keys().copied()));
-        let (mut responses, (sender, received)) = (BTreeMap::new(), channel());
+        let mut responses = BTreeMap::new();
+        let (sender, received) = channel();
         for member in members.filter(|member| member.0 != self.own_id()) {
-            let (service, query, sender) = (
-                self.this.upgrade().expect("it is in use"),
-                query.clone(),
-                sender.clone(),
-            );
+            let service = self.this.upgrade().expect("it is in use");
+            let query = query.clone();
+            let sender = sender.clone();
             // A thread each, because a name lookup cannot be cancelled.
             let work = move || drop(sender.send((member, service.query_member(member, &query))));
             let started = self.reporter.core.supervisor.spawn("query-peer", work);

@@ -78,7 +78,8 @@ impl Notes {
 
     /// `fields` must be an object.
     fn attach(self, mut fields: Value) -> Value {
-        (fields["notes"], fields["partial"]) = (self.texts.into(), self.is_partial.into());
+        fields["notes"] = self.texts.into();
+        fields["partial"] = self.is_partial.into();
         fields
     }
 }
@@ -300,7 +301,8 @@ impl Service {
         if reads_everything(&self.server().options, &caller.ids) {
             return path.len();
         }
-        let (mut parent, mut length) = (tree.node("/"), 0);
+        let mut parent = tree.node("/");
+        let mut length = 0;
         for name in path.split('/').skip(1) {
             let Some(node) = parent.filter(|node| self.may(caller, Perms::READ, *node)) else {
                 break;

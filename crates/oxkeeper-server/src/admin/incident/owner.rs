@@ -118,7 +118,8 @@ fn judge_lock(contenders: Vec<Contender>) -> Rows {
         .iter()
         .find(|node| node.is_queued())
         .map(|node| (node.sequence, node.stat.ephemeral_owner));
-    let (is_mixed, mut is_open) = (is_mixed(contenders.iter()), true);
+    let is_mixed = is_mixed(contenders.iter());
+    let mut is_open = true;
     let judge = |node: Contender| {
         let state = match node.recipe {
             _ if is_mixed => "owner",
@@ -233,11 +234,15 @@ impl Service {
                 .ok_or_else(missing)?
                 .children())
         };
-        let (mut first, mut total, mut has_ephemeral) = (BTreeMap::new(), 0, false);
+        let mut first = BTreeMap::new();
+        let mut total = 0;
+        let mut has_ephemeral = false;
         self.visit_list(children, |_, child| {
-            let (stat, (recipe, sequence)) = (child.stat(), recognise(child.name()));
+            let stat = child.stat();
+            let (recipe, sequence) = recognise(child.name());
             if stat.ephemeral_owner != 0 || matches!(recipe, Recipe::Exclusive | Recipe::Shared) {
-                (total, has_ephemeral) = (total + 1, has_ephemeral || stat.ephemeral_owner != 0);
+                total = total + 1;
+                has_ephemeral = has_ephemeral || stat.ephemeral_owner != 0;
                 let contender = self.contender(caller, path::join(parent, child.name()), child);
                 first.insert((sequence.is_none(), sequence, stat.czxid, total), contender);
                 if first.len() > limit {
@@ -294,10 +299,8 @@ impl Service {
         parameters: &mut Parameters,
         notes: &mut Notes,
     ) -> Result {
-        let (top, limit) = (
-            parameters.path(None)?,
-            parameters.number("limit", 100, 1..=10_000)?,
-        );
+        let top = parameters.path(None)?;
+        let limit = parameters.number("limit", 100, 1..=10_000)?;
         parameters.finish()?;
         let rows = self.judge(caller, &top, limit, notes)?;
         if rows.is_empty() {
@@ -339,10 +342,9 @@ impl Service {
                 let session = sessions
                     .get(&stat.ephemeral_owner)
                     .map(|session| session.to_json(stat.ephemeral_owner));
-                let (session, mut row) = (
-                    session.unwrap_or_default(),
-                    json!({ "state": state, "path": path, "created_ms": stat.ctime, "data": data }),
-                );
+                let session = session.unwrap_or_default();
+                let mut row =
+                    json!({ "state": state, "path": path, "created_ms": stat.ctime, "data": data });
                 ["session", "server", "address", "identity"]
                     .into_iter()
                     .for_each(|key| row[key] = session[key].clone());
@@ -362,7 +364,8 @@ mod tests {
     fn nodes(list: &[(&str, u32, i64, i64)]) -> Vec<Contender> {
         let node = |&(prefix, number, ephemeral_owner, czxid): &(&str, u32, i64, i64)| {
             let path = format!("{prefix}{number:010}");
-            let ((recipe, sequence), czxid) = (recognise(&path), Zxid(czxid));
+            let (recipe, sequence) = recognise(&path);
+            let czxid = Zxid(czxid);
             Contender {
                 path,
                 recipe,
@@ -405,7 +408,8 @@ mod tests {
     #[test]
     fn readers_hold_a_lock_until_the_first_writer() {
         let judged = |list| states(&judge_lock(nodes(list)));
-        let (read, write) = ("__READ__", "__WRIT__");
+        let read = "__READ__";
+        let write = "__WRIT__";
         let shared = [
             (read, 0, 1, 1),
             (read, 1, 2, 2),

@@ -54,7 +54,8 @@ impl Service {
         if self.server().role() == Mode::Standalone {
             self.record_first_baseline();
         }
-        let (weak, service): (Weak<dyn QueryService>, _) = (self.this.clone(), self.clone());
+        let weak: Weak<dyn QueryService> = self.this.clone();
+        let service = self.clone();
         self.reporter.core.incidents.service.get_or_init(|| weak);
         self.reporter
             .core
@@ -117,12 +118,11 @@ impl Service {
 
     /// What cannot be stored is dropped.
     pub fn store_journal(&self) {
-        let (mut is_failing, journal, dirs) = (
-            lock(&self.storing),
-            self.journal(),
-            &self.storage.files.dirs,
-        );
-        let (events, clients) = (journal.take_unwritten_events(), journal.unwritten_clients());
+        let mut is_failing = lock(&self.storing);
+        let journal = self.journal();
+        let dirs = &self.storage.files.dirs;
+        let events = journal.take_unwritten_events();
+        let clients = journal.unwritten_clients();
         let mut results = Vec::new();
         if !events.is_empty() {
             let file = RecordFile::events(self.disk.clone(), dirs);

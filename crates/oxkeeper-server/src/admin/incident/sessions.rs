@@ -103,7 +103,8 @@ impl Service {
         let links = Vec::from_iter(lock(&self.reporter.port.links).values().cloned());
         let mut open = Vec::new();
         for link in links {
-            let (stats, session) = (&link.figures, link.figures.session.load(Relaxed));
+            let stats = &link.figures;
+            let session = link.figures.session.load(Relaxed);
             if session == 0 || wanted.is_some_and(|wanted| !wanted.contains(&session)) {
                 continue;
             }
@@ -218,10 +219,8 @@ impl Service {
             .unwrap_or_default()
             .trim()
             .to_lowercase();
-        let (offset, limit) = (
-            parameters.number("offset", 0, 0..=u32::MAX as usize)?,
-            parameters.number("limit", 100, 1..=100_000)?,
-        );
+        let offset = parameters.number("offset", 0, 0..=u32::MAX as usize)?;
+        let limit = parameters.number("limit", 100, 1..=100_000)?;
         parameters.finish()?;
         let host = text.parse::<IpAddr>().ok();
         let matches = |(id, session): &(i64, Session)| {
@@ -374,11 +373,9 @@ impl Service {
 
     pub(super) fn audit_kill(&self, caller: &Caller, target: Option<SessionId>, succeeded: bool) {
         if let Some(audit) = &self.audit {
-            let (session, auth, operation) = (
-                caller.session,
-                caller.ids.clone(),
-                AdminOperation::KillSession { target },
-            );
+            let session = caller.session;
+            let auth = caller.ids.clone();
+            let operation = AdminOperation::KillSession { target };
             audit.put_admin(
                 Clock::wall(),
                 AdminRequest {
@@ -426,10 +423,8 @@ impl Service {
                 !self.state().tree.sessions().contains(id) && self.has_leader()
             }),
         };
-        let (verb, victim) = (
-            if is_gone { "ended" } else { "tried to end" },
-            session.address().unwrap_or("an unknown address"),
-        );
+        let verb = if is_gone { "ended" } else { "tried to end" };
+        let victim = session.address().unwrap_or("an unknown address");
         let text = format!(
             "{} {verb} session {id} of {victim}",
             self.caller_text(caller)
@@ -454,7 +449,8 @@ impl Service {
 
     /// Ending a session must not delete what the ACLs protect from the caller.
     fn check_may_delete_ephemerals(&self, caller: &Caller, id: SessionId) -> Result<()> {
-        let (mut parents, mut node) = (BTreeSet::new(), String::new());
+        let mut parents = BTreeSet::new();
+        let mut node = String::new();
         let ephemerals = |tree: &Tree| Ok(tree.ephemerals_cursor(id));
         self.visit_list(ephemerals, |view, ephemeral| {
             view.write_path(ephemeral, &mut node);
@@ -494,7 +490,8 @@ impl Service {
 
     /// The core ignores the request during a change of leader, so it is repeated.
     fn kill_until(&self, id: SessionId, timeout: Duration, is_gone: impl Fn() -> bool) -> bool {
-        let (start, mut attempts) = (Instant::now(), 0);
+        let start = Instant::now();
+        let mut attempts = 0;
         loop {
             if start.elapsed() >= KILL_RETRY * attempts {
                 attempts += 1;

@@ -27,13 +27,13 @@ fn overlap(a: &Event, b: &Event) -> bool {
 /// All events with their servers, oldest first. The members' views of one election, transfer or
 /// membership change become one row.
 pub(super) fn merge(journals: &Journals) -> Vec<(i64, Event)> {
-    let (mut rows, mut memberships) = (Vec::new(), BTreeSet::new());
-    let (mut epochs, mut transfers) = (
-        BTreeMap::<_, Vec<Outage>>::new(),
-        Vec::<(i64, &Event)>::new(),
-    );
+    let mut rows = Vec::new();
+    let mut memberships = BTreeSet::new();
+    let mut epochs = BTreeMap::<_, Vec<Outage>>::new();
+    let mut transfers = Vec::<(i64, &Event)>::new();
     for (&server, events) in journals {
-        let (mut lost, mut is_stopping) = (None::<&Event>, false);
+        let mut lost = None::<&Event>;
+        let mut is_stopping = false;
         for event in events {
             match event.kind {
                 // A clean stop explains it.
@@ -164,7 +164,8 @@ fn election(
         losses().max_by_key(|(server, lost)| (lost.is_rollover, *server == leader, lost.time_ms));
     let cause = match (paused, loss) {
         (Some(millis), _) => {
-            (row.kind, row.duration_ms) = (Kind::Transfer, Some(millis));
+            row.kind = Kind::Transfer;
+            row.duration_ms = Some(millis);
             let previous = loss
                 .and_then(|(_, lost)| lost.leader)
                 .filter(|previous| explain(*previous, &row, journals).is_some());
@@ -188,7 +189,8 @@ fn election(
 /// Extends an election back to when the `previous` leader stopped serving, whatever restarts came
 /// in between.
 fn cover_outage(row: &mut Event, (previous, elected): (&Event, &Event), journals: &Journals) {
-    let (leader, end) = (previous.leader.unwrap_or_default(), row.end_ms());
+    let leader = previous.leader.unwrap_or_default();
+    let end = row.end_ms();
     // How each member's last time in that epoch ended.
     let last_sign = |server: i64| {
         let events = journals.get(&server)?;
@@ -426,18 +428,16 @@ mod tests {
             epoch: Some(2),
             ..at(second, Kind::Election, Some(seconds))
         };
-        let (leader, follower) = (
-            vec![
-                first_election(),
-                change(100, (1, 2), 2)[0].clone(),
-                elected(100, 9),
-            ],
-            vec![
-                first_election(),
-                at(108, Kind::Crash, None),
-                elected(108, 1),
-            ],
-        );
+        let leader = vec![
+            first_election(),
+            change(100, (1, 2), 2)[0].clone(),
+            elected(100, 9),
+        ];
+        let follower = vec![
+            first_election(),
+            at(108, Kind::Crash, None),
+            elected(108, 1),
+        ];
         let (_, row) = merge(&Journals::from([
             (1, leader),
             (2, follower.clone()),
@@ -477,12 +477,10 @@ mod tests {
         let ([lost, _], crash) = (change(100, (1, 2), 2), at(173, Kind::Crash, None));
         let restart = [at(150, Kind::Stop, None), at(173, Kind::Start, None)];
         for restart in [&restart, std::slice::from_ref(&crash)] {
-            let (survivor, dead) = (
-                [std::slice::from_ref(&lost), restart].concat(),
-                std::slice::from_ref(&crash),
-            );
-            let (as_leader, as_follower) =
-                (after_outage(&survivor, dead), after_outage(dead, &survivor));
+            let survivor = [std::slice::from_ref(&lost), restart].concat();
+            let dead = std::slice::from_ref(&crash);
+            let as_leader = after_outage(&survivor, dead);
+            let as_follower = after_outage(dead, &survivor);
             assert_eq!(
                 [as_leader.duration_ms, as_follower.duration_ms],
                 [Some(74_000); 2]

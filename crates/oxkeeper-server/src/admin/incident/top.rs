@@ -108,10 +108,8 @@ fn top_path<'a>(cells: &[&'a Cell], sort: &str) -> Option<&'a str> {
     let weights = cells.iter().flat_map(|cell| {
         subtrees(&cell.path, "/", DEPTH_MAX).map(|path| (path, cell.rates.by(sort)))
     });
-    let (totals, all) = (
-        heaviest(weights),
-        Rates::sum(cells.iter().copied()).by(sort),
-    );
+    let totals = heaviest(weights);
+    let all = Rates::sum(cells.iter().copied()).by(sort);
     let deepest = totals
         .iter()
         .filter(|(_, weight)| *weight > 0.6 * all)
@@ -128,13 +126,15 @@ impl Service {
             .recent(self.server().clock.micros());
         let mut cells = BTreeMap::<_, Rates>::new();
         for sample in &samples {
-            let (client, rate) = (&sample.client, sample.weight / seconds);
+            let client = &sample.client;
+            let rate = sample.weight / seconds;
             let (reads, writes) = if sample.is_write {
                 (0.0, rate)
             } else {
                 (rate, 0.0)
             };
-            let (bytes, millis) = (rate * sample.bytes as f64, rate * sample.micros / 1000.0);
+            let bytes = rate * sample.bytes as f64;
+            let millis = rate * sample.micros / 1000.0;
             let path = str::from_utf8(&sample.path)
                 .ok()
                 .filter(|path| oxkeeper_types::path::validate(path, true).is_ok());
@@ -240,7 +240,8 @@ impl Service {
                     .or(*identity)
                     .into();
                 let path = top_path(cells, sort);
-                (row["servers"], row["top_path"]) = (json!(servers), path.into());
+                row["servers"] = json!(servers);
+                row["top_path"] = path.into();
                 row["node"] = path
                     .map(|path| nearest_node(&self.state().tree, path))
                     .into();
@@ -256,10 +257,8 @@ impl Service {
         parameters: &mut Parameters,
         notes: &mut Notes,
     ) -> Result {
-        let (top, depth) = (
-            parameters.path(Some("/"))?,
-            parameters.number("depth", 3, 1..=DEPTH_MAX)?,
-        );
+        let top = parameters.path(Some("/"))?;
+        let depth = parameters.number("depth", 3, 1..=DEPTH_MAX)?;
         let sort = parameters.choice("sort", &["requests", "bytes", "time", "growth"])?;
         let limit = parameters.number("limit", 20, 1..=10_000)?;
         parameters.finish()?;
@@ -287,7 +286,8 @@ impl Service {
                 && self.visible_length(caller, tree, path, since_ms) == path.len()
             {
                 let group = groups.entry(path).or_default();
-                (group.growth, group.is_estimate) = (*change, *is_estimate);
+                group.growth = *change;
+                group.is_estimate = *is_estimate;
             }
         });
         let mut rows = Vec::new();
@@ -309,22 +309,16 @@ impl Service {
                     ..group.rates
                 }
                 .to_json();
-                (row["path"], row["top_client"]) = (
-                    path.into(),
-                    hosts.first().map(|(host, _)| host.to_string()).into(),
-                );
+                row["path"] = path.into();
+                row["top_client"] = hosts.first().map(|(host, _)| host.to_string()).into();
                 row["node"] = nearest_node(tree, path).into();
-                (row["nodes"], row["data_bytes"]) = (
-                    size.map(|size| size.nodes).into(),
-                    size.map(|size| size.bytes).into(),
-                );
+                row["nodes"] = size.map(|size| size.nodes).into();
+                row["data_bytes"] = size.map(|size| size.bytes).into();
                 let grown = growth
                     .filter(|growth| path != "/" && growth.subtrees.contains_key(path))
                     .map(|_| group.growth);
-                (row["nodes_growth"], row["bytes_growth"]) = (
-                    grown.map(|size| size.nodes).into(),
-                    grown.map(|size| size.bytes).into(),
-                );
+                row["nodes_growth"] = grown.map(|size| size.nodes).into();
+                row["bytes_growth"] = grown.map(|size| size.bytes).into();
                 rows.push(row);
             },
         );
@@ -390,10 +384,8 @@ fn rank_subtrees<'a>(
             .filter(|(path, _)| !omitted.contains(path)),
     );
     ranked.sort_by(|(_, a), (_, b)| {
-        let (rate, growth) = (
-            b.rates.by(sort).total_cmp(&a.rates.by(sort)),
-            b.growth.rank().cmp(&a.growth.rank()),
-        );
+        let rate = b.rates.by(sort).total_cmp(&a.rates.by(sort));
+        let growth = b.growth.rank().cmp(&a.growth.rank());
         if sort == "growth" {
             growth.then(rate)
         } else {

@@ -41,7 +41,8 @@ impl Fixture {
             Clock::default(),
             Mode::Standalone,
         );
-        let (metrics, options) = (Arc::new(Metrics::new(1)), ClientPortOptions::default());
+        let metrics = Arc::new(Metrics::new(1));
+        let options = ClientPortOptions::default();
         let port = ClientPort::new(
             Arc::new(serving),
             Arc::default(),
@@ -53,7 +54,8 @@ impl Fixture {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         client.set_read_timeout(Some(TIMEOUT)).unwrap();
-        let ((socket, peer), poll) = (listener.accept().unwrap(), Poll::new(1).unwrap());
+        let (socket, peer) = listener.accept().unwrap();
+        let poll = Poll::new(1).unwrap();
         socket.set_nonblocking(true).unwrap();
         let connection = Connection::new(
             &port,

@@ -99,7 +99,9 @@ fn auth(scheme: &str) -> Vec<u8> {
 
 #[test]
 fn requests_are_taken_only_between_the_handshake_and_the_close() {
-    let (mut h, hello, ping) = (Harness::fresh(), connect(), request(OpCode::Ping, &[]));
+    let mut h = Harness::fresh();
+    let hello = connect();
+    let ping = request(OpCode::Ping, &[]);
     for cut in 0..hello.len() {
         assert!(h.decode(&hello[..cut]).unwrap().is_none());
     }
@@ -148,7 +150,8 @@ fn a_four_letter_word_is_recognised_only_as_the_first_input() {
 
 #[test]
 fn only_writes_and_reads_may_follow_a_write_in_flight() {
-    let (mut h, write) = (Harness::established(), request(OpCode::SetData, &[]));
+    let mut h = Harness::established();
+    let write = request(OpCode::SetData, &[]);
     h.order.submitted(InCore {
         xid: Xid(6),
         op: OpCode::SetData.number(),
@@ -216,7 +219,8 @@ fn identities_accumulate_and_a_failure_adds_none() {
 
 #[test]
 fn enforcement_admits_only_authentication_until_it_is_met() {
-    let (mut h, ping) = (Harness::established(), request(OpCode::Ping, &[]));
+    let mut h = Harness::established();
+    let ping = request(OpCode::Ping, &[]);
     h.auth.enforced_schemes = vec!["digest".into(), "sasl".into()];
     assert_eq!(
         h.send(&request(OpCode::Sasl, &[Some("token")])).unwrap(),

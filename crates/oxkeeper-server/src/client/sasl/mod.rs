@@ -85,7 +85,8 @@ impl Connection {
         let Some(result) = self.evaluate(port, sasl, token)? else {
             return Ok(false);
         };
-        let (options, session) = (&port.serving.options.auth, self.protocol.session());
+        let options = &port.serving.options.auth;
+        let session = self.protocol.session();
         match result.and_then(|step| sasl.map_name(step)) {
             Ok(step) => {
                 self.protocol.on_sasl_step(request.xid, &step, options, out);

@@ -55,7 +55,8 @@ impl Workers {
             return Ok(());
         };
         for index in 0..port.io.len().min(THREADS_MAX) {
-            let (shared, acceptor) = (port.clone(), sasl.acceptor.clone());
+            let shared = port.clone();
+            let acceptor = sasl.acceptor.clone();
             port.core
                 .supervisor
                 .spawn(format!("sasl-{index}"), move || run(&shared, &acceptor))?;

@@ -59,7 +59,8 @@ impl Probe {
     }
 
     pub fn begin_round(&mut self, at: Moment) {
-        (self.round, self.phase_end) = (at, at.micros);
+        self.round = at;
+        self.phase_end = at.micros;
     }
 
     pub fn input(&mut self, input: &Input, connections: &Connections) {
@@ -164,10 +165,8 @@ impl Probe {
             count,
         );
         bump(&pipeline.committed, count);
-        let (waited, took) = (
-            millis_between(self.round.micros, locked.micros),
-            millis_between(locked.micros, self.phase_end),
-        );
+        let waited = millis_between(self.round.micros, locked.micros);
+        let took = millis_between(locked.micros, self.phase_end);
         pipeline.awaiting_commit.add(waiting);
         pipeline
             .lock_wait_ms

@@ -268,7 +268,8 @@ mod tests {
     #[test]
     fn quit_leading_due_to_disloyal_voter_counts_only_before_the_epoch_is_agreed() {
         for (epoch, expected) in [(None, 1), (Some(Epoch(1)), 0)] {
-            let (metrics, mut quorum) = (Metrics::new(1), Quorum::default());
+            let metrics = Metrics::new(1);
+            let mut quorum = Quorum::default();
             quorum.output(&metrics, &role(RoleChange::Preparing { epoch }), 0);
             quorum.vote_processed(&metrics, &[]);
             quorum.vote_processed(&metrics, &[role(RoleChange::Looking)]);
@@ -278,8 +279,10 @@ mod tests {
 
     #[test]
     fn unavailable_time_spans_failed_elections() {
-        let (metrics, mut quorum) = (Metrics::new(1), Quorum::default());
-        let (looking, elected) = (RoleChange::Looking, RoleChange::Preparing { epoch: None });
+        let metrics = Metrics::new(1);
+        let mut quorum = Quorum::default();
+        let looking = RoleChange::Looking;
+        let elected = RoleChange::Preparing { epoch: None };
         for (ms, change) in (1..).zip([
             looking,
             elected,

@@ -101,7 +101,8 @@ impl Requests {
     ) -> u64 {
         // Pipelined requests have equal times, and are recorded together.
         let mut run: Option<((OpCode, Times), u64)> = None;
-        let (mut writes, mut bytes) = (0, 0);
+        let mut writes = 0;
+        let mut bytes = 0;
         self.sampler.advance(done.answered);
         for reply in deliveries.iter().filter(|delivery| delivery.is_reply) {
             let Some(
@@ -204,10 +205,8 @@ fn sample(
     else {
         return;
     };
-    let (path, micros) = (
-        request.label.path().into(),
-        done.answered.saturating_sub(request.times.taken) as f64,
-    );
+    let path = request.label.path().into();
+    let micros = done.answered.saturating_sub(request.times.taken) as f64;
     let is_write = request.label.op.is_write();
     metrics.traffic.add(Sample {
         at: done.answered,
@@ -227,7 +226,8 @@ fn record(
     done: Completion,
     count: u64,
 ) {
-    let (pipeline, stages) = (&metrics.pipeline, times.stages(done));
+    let pipeline = &metrics.pipeline;
+    let stages = times.stages(done);
     metrics
         .of_core()
         .requests
@@ -260,8 +260,9 @@ mod tests {
 
     #[test]
     fn responses_are_matched_out_of_order_and_abandoned_requests_are_dropped() {
-        let (metrics, mut requests, mut connections) =
-            (Metrics::new(1), Requests::default(), Connections::default());
+        let metrics = Metrics::new(1);
+        let mut requests = Requests::default();
+        let mut connections = Connections::default();
         for (id, op) in [
             (1, OpCode::Sync),
             (2, OpCode::SetData),

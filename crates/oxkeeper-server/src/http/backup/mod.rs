@@ -72,7 +72,8 @@ async fn admit(
     rate_limited: &AtomicU64,
 ) -> Result<Transfer, Failure> {
     auth::authorise(app, request, &limit.command).await.result?;
-    let (caller, command) = (Caller::of(request).clone(), limit.command.name);
+    let caller = Caller::of(request).clone();
+    let command = limit.command.name;
     if !app.backend.storage.files.snapshot.last_processed {
         return Err(Failure::internal(format!(
             "{command} requires serializeLastProcessedZxid.enabled=true"

@@ -24,11 +24,9 @@ pub(in crate::http) async fn resolve(
 ) -> Result<Response, Failure> {
     let (request, _) = request.into_parts();
     let access = auth::authorise_without_leader(app, &request, &app.backups.restore.command).await;
-    let (app, caller, decision) = (
-        app.clone(),
-        Caller::of(&request).clone(),
-        decision(&request.uri),
-    );
+    let app = app.clone();
+    let caller = Caller::of(&request).clone();
+    let decision = decision(&request.uri);
     // In a task of its own: once the request is stored, the restart must follow even if the client
     // has gone.
     let task = tokio::spawn(async move {

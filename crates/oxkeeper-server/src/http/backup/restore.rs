@@ -88,16 +88,14 @@ async fn run(app: Arc<App>, body: Body, transfer: Transfer) -> Result<Zxid, Fail
         );
         return Ok(zxid);
     }
-    let (dirs, epoch) = (
-        storage.files.dirs.clone(),
-        reporter
-            .serving
-            .handover
-            .read()
-            .tree
-            .last_processed()
-            .epoch(),
-    );
+    let dirs = storage.files.dirs.clone();
+    let epoch = reporter
+        .serving
+        .handover
+        .read()
+        .tree
+        .last_processed()
+        .epoch();
     let history = reporter.serving.history.member.id();
     blocking(move || {
         upload
@@ -129,7 +127,8 @@ async fn run(app: Arc<App>, body: Body, transfer: Transfer) -> Result<Zxid, Fail
 async fn receive(app: &App, mut body: Body) -> Result<Upload, Failure> {
     let storage = app.backend.storage.clone();
     let create = move || {
-        let (dirs, dir) = (&storage.files.dirs, &storage.files.dirs.snapshots);
+        let dirs = &storage.files.dirs;
+        let dir = &storage.files.dirs.snapshots;
         let upload = Upload::create(storage.disk, dirs).map_err(Failure::internal)?;
         let unmeasured = |error| {
             Failure::internal(format!(
@@ -179,7 +178,9 @@ fn invalid(error: StorageError) -> Failure {
     let StorageError::Damaged(damage) = error else {
         return Failure::internal(error);
     };
-    let (offset, expected, got) = (damage.offset, &damage.expected, &damage.got);
+    let offset = damage.offset;
+    let expected = &damage.expected;
+    let got = &damage.got;
     let reason = format!(
         "not a valid snapshot, nothing was changed: at byte {offset}, expected {expected}, got \
          {got}"

@@ -113,7 +113,8 @@ pub fn zab_state(app: &App, _: &Uri) -> Fields {
             }
         }
     };
-    let (directory, zxid) = (ensemble.directory.get(), reporter.status().zxid);
+    let directory = ensemble.directory.get();
+    let zxid = reporter.status().zxid;
     Ok(json!({
         "myid": zab.me.0,
         "is_leader": matches!(zab.standing, Standing::Leading(_)),
@@ -162,7 +163,8 @@ fn observer_links(app: &App) -> Result<Vec<(ServerId, Arc<PeerLink>)>, Failure> 
 
 pub fn observers(app: &App, _: &Uri) -> Fields {
     let describe = |(server, link): &(ServerId, Arc<PeerLink>)| {
-        let (stats, (batches, bytes)) = (&link.stats, link.queued());
+        let stats = &link.stats;
+        let (batches, bytes) = link.queued();
         json!({
             "remote_socket_address": format!("/{}", socket_text(link.address)),
             "sid": server.0,

@@ -70,11 +70,9 @@ pub(in crate::http) async fn call(
     })
     .await
     .map_err(failure)?;
-    let (service, reporter, (sender, result)) = (
-        app.backend.incidents.clone(),
-        &app.backend.reporter,
-        oneshot::channel(),
-    );
+    let service = app.backend.incidents.clone();
+    let reporter = &app.backend.reporter;
+    let (sender, result) = oneshot::channel();
     let work = move || drop(sender.send(service.run(&request.0, &request.1, &request.2)));
     reporter
         .core

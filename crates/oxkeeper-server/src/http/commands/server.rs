@@ -122,7 +122,8 @@ pub fn reset(app: &App, _: &Uri) -> Fields {
 
 pub fn stats(app: &App, uri: &Uri) -> Fields {
     let Backend { reporter, info, .. } = &app.backend;
-    let (metrics, status) = (monitor(app, uri)?, reporter.status());
+    let metrics = monitor(app, uri)?;
+    let status = reporter.status();
     let sizes = |kind: &str| -> Value {
         let field = |part| {
             (

@@ -48,10 +48,8 @@ pub(super) async fn run(app: &Arc<App>, request: Request) -> Result<Response, Fa
             r#"the body must be {"percentage": N}, with N from 0 to 100"#,
         )
     })?;
-    let (count, address) = (
-        app.on_worker(move |app| shed(app, percentage)).await,
-        Caller::of(&request).address,
-    );
+    let count = app.on_worker(move |app| shed(app, percentage)).await;
+    let address = Caller::of(&request).address;
     tracing::info!("Shed {count} connections ({percentage}%) at the request of {address}");
     Ok(success(
         "shed_connections",
@@ -69,7 +67,8 @@ fn percentage(body: &[u8]) -> Option<u64> {
 
 /// Picks each connection independently, as ZooKeeper does.
 fn shed(app: &App, percentage: u64) -> usize {
-    let (port, mut rng) = (&app.backend.reporter.port, Rng(random::from_system()));
+    let port = &app.backend.reporter.port;
+    let mut rng = Rng(random::from_system());
     let chosen: Vec<_> = lock(&port.links)
         .values()
         .filter(|_| rng.next_f64() < percentage as f64 / 100.0)

@@ -22,12 +22,10 @@ pub(super) fn to_json(acl: &[Acl]) -> Value {
 pub(super) async fn set(console: &Console, viewer: Viewer, query: Query, body: Body) -> Result {
     let _slot = write::admit(console).await?;
     let is_review = query.text("review") == "true";
-    let (body, user) = (
-        console
-            .read_body(body, write::request_bytes_max(console))
-            .await?,
-        viewer.clone(),
-    );
+    let body = console
+        .read_body(body, write::request_bytes_max(console))
+        .await?;
+    let user = viewer.clone();
     let (request, review) = console
         .on_worker(move |_| prepare(&user, &query, &body))
         .await?;
@@ -40,11 +38,9 @@ pub(super) async fn set(console: &Console, viewer: Viewer, query: Query, body: B
 
 /// The request, and the ACL as it would be stored with the permissions that the user would lose.
 fn prepare(viewer: &Viewer, query: &Query, body: &[u8]) -> Result<(Vec<u8>, Value)> {
-    let (path, version, options) = (
-        query.path()?,
-        write::version(query)?,
-        &viewer.server.options,
-    );
+    let path = query.path()?;
+    let version = write::version(query)?;
+    let options = &viewer.server.options;
     let old = current_acl(viewer, &path, version, &query.text("czxid"))?;
     let entries: Vec<Value> =
         serde_json::from_slice(body).map_err(|_| bad_request("the ACL must be a JSON array"))?;

@@ -54,7 +54,8 @@ fn check_permissions(viewer: &Viewer, node: Node) -> Result<()> {
 
 /// Counts the nodes, and finds a missing permission before anything is deleted.
 pub(super) fn preview(viewer: &Viewer, query: &Query) -> Result {
-    let (top, mut ephemerals) = (deletable_path(query)?, 0);
+    let top = deletable_path(query)?;
+    let mut ephemerals = 0;
     walk::subtree(viewer, &top, |node| {
         ephemerals += usize::from(matches!(node.owner(), Owner::Session(_)));
         check_permissions(viewer, node).map(|()| true)
@@ -88,7 +89,8 @@ impl Target {
                 format!("another client has created {} again", self.path),
             ));
         }
-        let (mut paths, mut bytes) = (Vec::new(), 0);
+        let mut paths = Vec::new();
+        let mut bytes = 0;
         let mut next = Some(self.first_leaf(top));
         while let Some(node) = next.filter(|_| paths.len() < nodes_max) {
             check_permissions(&self.viewer, node)?;
@@ -150,7 +152,8 @@ pub(super) async fn run(console: &Console, viewer: Viewer, query: Query) -> Resu
     let check = target.clone();
     console.on_worker(move |_| check.next_batch(1)).await?;
 
-    let (mut session, mut deleted) = (Session::open(console, &target.viewer).await?, 0);
+    let mut session = Session::open(console, &target.viewer).await?;
+    let mut deleted = 0;
     let error = delete_batches(console, &mut session, &target, &mut deleted)
         .await
         .err();
@@ -167,7 +170,8 @@ async fn delete_batches(
     target: &Target,
     deleted: &mut usize,
 ) -> Result<()> {
-    let (start, mut nodes_max) = (Instant::now(), BATCH_NODES);
+    let start = Instant::now();
+    let mut nodes_max = BATCH_NODES;
     // Even on a slow disk, a request goes on until its batches are small enough to succeed.
     while start.elapsed() < REQUEST_TIME || (*deleted == 0 && nodes_max > 0) {
         let target = target.clone();

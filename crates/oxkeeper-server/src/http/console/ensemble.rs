@@ -195,7 +195,8 @@ fn parse_srvr(text: &str, own_connections: u64) -> Option<Value> {
 
 /// `dirs` reports a shared directory twice.
 fn disk_bytes(dirs: &str) -> Option<u64> {
-    let (data, log) = (number(dirs, "datadir_size")?, number(dirs, "logdir_size")?);
+    let data = number(dirs, "datadir_size")?;
+    let log = number(dirs, "logdir_size")?;
     Some(if data == log {
         data
     } else {
@@ -235,10 +236,8 @@ fn lag(leader: Zxid, member: Zxid) -> u64 {
 }
 
 fn directories(app: &App) -> impl Iterator<Item = &Path> {
-    let (data, log) = (
-        app.backend.info.data_dir.as_path(),
-        app.backend.info.data_log_dir.as_path(),
-    );
+    let data = app.backend.info.data_dir.as_path();
+    let log = app.backend.info.data_log_dir.as_path();
     [data].into_iter().chain((log != data).then_some(log))
 }
 

@@ -24,7 +24,9 @@ pub(super) fn export(viewer: &Viewer, query: &Query) -> Result {
         );
         Failure::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
     };
-    let (mut nodes, mut bytes, mut ephemerals) = (Vec::new(), 0, 0);
+    let mut nodes = Vec::new();
+    let mut bytes = 0;
+    let mut ephemerals = 0;
     walk::subtree(viewer, &top, |node| {
         let path = node.path();
         if top == "/" && path == path::SYSTEM {
@@ -40,7 +42,8 @@ pub(super) fn export(viewer: &Viewer, query: &Query) -> Result {
                 return Ok(false);
             }
         };
-        let (data, acl) = (node.data().unwrap_or_default(), viewer.visible_acl(node));
+        let data = node.data().unwrap_or_default();
+        let acl = viewer.visible_acl(node);
         let path = below(&top, &path).to_owned();
         bytes += path.len()
             + data.len()

@@ -15,7 +15,8 @@ const PAGE: usize = 100;
 /// The page that starts at `from`: a child's name, or the previous page's `next`, which outlives
 /// its child.
 pub(super) fn children(viewer: &Viewer, query: &Query) -> Result {
-    let (path, from) = (query.path()?, query.text("from"));
+    let path = query.path()?;
+    let from = query.text("from");
     let is_newest_first = match query.text("order").as_str() {
         "" | "name" => false,
         "newest" => true,
@@ -84,13 +85,16 @@ pub(super) fn children(viewer: &Viewer, query: &Query) -> Result {
 /// Compares runs of digits as numbers of any length. Names that differ only in leading zeros are
 /// still unequal.
 fn natural_order(a: &str, b: &str) -> Ordering {
-    let (mut left, mut right) = (a.as_bytes(), b.as_bytes());
+    let mut left = a.as_bytes();
+    let mut right = b.as_bytes();
     while let (Some(x), Some(y)) = (left.first(), right.first()) {
         let ordering = if x.is_ascii_digit() && y.is_ascii_digit() {
-            let (x, y) = (take_number(&mut left), take_number(&mut right));
+            let x = take_number(&mut left);
+            let y = take_number(&mut right);
             (x.len(), x).cmp(&(y.len(), y))
         } else {
-            (left, right) = (&left[1..], &right[1..]);
+            left = &left[1..];
+            right = &right[1..];
             x.cmp(y)
         };
         if ordering.is_ne() {

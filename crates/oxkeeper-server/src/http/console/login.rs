@@ -83,7 +83,8 @@ fn connection_viewer(console: &Console, head: &Parts) -> Result<Viewer> {
     let server = console.server().clone();
     let address = client_address(&console.app, head)
         .ok_or_else(|| bad_request("X-Forwarded-For must end with an IP address"))?;
-    let (mut identity, options) = (Identity::new(address), &server.options.auth);
+    let mut identity = Identity::new(address);
+    let options = &server.options.auth;
     // A certificate that only the AdminServer trusts still lets its holder log in with a password.
     let name = certified_subject(&console.app, Caller::of(head))
         .ok()
@@ -226,7 +227,8 @@ mod tests {
 
     #[test]
     fn logins_expire_and_the_oldest_makes_room() {
-        let (logins, start) = (Logins::default(), Instant::now());
+        let logins = Logins::default();
+        let start = Instant::now();
         let add = |n| {
             let expires = start + LIFETIME + Duration::from_millis(n as u64);
             logins

@@ -57,8 +57,9 @@ impl Cached {
             return responses.clone();
         }
         // A silent member must not occupy the HTTP workers.
-        let (app, query, (sender, received)) =
-            (console.app.clone(), self.query.clone(), oneshot::channel());
+        let app = console.app.clone();
+        let query = self.query.clone();
+        let (sender, received) = oneshot::channel();
         let supervisor = &console.app.backend.reporter.core.supervisor;
         let started = supervisor.spawn("query", move || drop(sender.send(run(&app, &query))));
         let responses = Arc::new(if started.is_ok() {

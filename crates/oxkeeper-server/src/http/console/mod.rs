@@ -102,7 +102,8 @@ async fn api(console: &Arc<Console>, name: &str, head: &Parts, body: Body) -> Re
         ("DELETE", "login") => return Ok(login::log_out(console, head)),
         _ => {}
     }
-    let (viewer, query) = (login::identify(console, head)?, Query(head.uri.clone()));
+    let viewer = login::identify(console, head)?;
+    let query = Query(head.uri.clone());
     let read = match route {
         ("GET", "login") => {
             return Ok(json!({ "user": viewer.name, "writable": console.options.writable }));

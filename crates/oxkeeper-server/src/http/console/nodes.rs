@@ -12,7 +12,9 @@ pub(super) fn node(viewer: &Viewer, query: &Query) -> Result {
     let path = query.path()?;
     let state = viewer.state()?;
     let node = viewer.readable(&state.tree, &path)?;
-    let (stat, owner, acl) = (node.stat(), node.owner(), viewer.visible_acl(node));
+    let stat = node.stat();
+    let owner = node.owner();
+    let acl = viewer.visible_acl(node);
     // The server rewrites quota statistics and the membership without a new mzxid.
     let is_known = query.text("known") == stat.mzxid.to_string() && !path.starts_with(path::SYSTEM);
     let data = (!is_known).then(|| node.data().map(<[u8]>::to_vec));
@@ -75,7 +77,8 @@ fn quota(viewer: &Viewer, tree: &Tree, path: &str) -> Option<Value> {
             .readable(tree, &format!("{}{prefix}/{name}", path::QUOTA))
             .ok()?;
     }
-    let (limits, usage) = (limits?, usage?);
+    let limits = limits?;
+    let usage = usage?;
     Some(json!({
         "path": prefix,
         "count": { "used": usage.count(), "soft": limits.count(), "hard": limits.count_hard_limit() },

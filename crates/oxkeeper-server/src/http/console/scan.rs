@@ -19,7 +19,8 @@ pub(super) fn scan(
     limit: Duration,
     mut step: impl FnMut(&Tree) -> bool,
 ) -> Result<Duration> {
-    let (start, mut longest) = (Instant::now(), Duration::ZERO);
+    let start = Instant::now();
+    let mut longest = Duration::ZERO;
     loop {
         let state = viewer.state()?;
         let locked = Instant::now();
@@ -83,7 +84,8 @@ mod tests {
             written.store(true, SeqCst);
         };
         std::thread::scope(|scope| {
-            let (mut writer, mut saw_write) = (None, false);
+            let mut writer = None;
+            let mut saw_write = false;
             let step = |_: &Tree| {
                 writer.get_or_insert_with(|| scope.spawn(write));
                 saw_write = written.load(SeqCst);

@@ -52,7 +52,8 @@ fn visit_slots(
 }
 
 pub(super) fn search(viewer: &Viewer, query: &Query) -> Result {
-    let (top, text) = (query.path()?, query.text("q").to_ascii_lowercase());
+    let top = query.path()?;
+    let text = query.text("q").to_ascii_lowercase();
     if text.is_empty() || text.len() > TEXT_BYTES_MAX {
         return Err(bad_request(format!(
             "the search text must have 1 to {TEXT_BYTES_MAX} bytes"
@@ -66,7 +67,8 @@ pub(super) fn search(viewer: &Viewer, query: &Query) -> Result {
     };
     viewer.readable(&viewer.state()?.tree, &top)?;
     let slots = viewer.state()?.tree.slot_count();
-    let (mut pattern, mut rows) = (Pattern::new(&text), Vec::new());
+    let mut pattern = Pattern::new(&text);
+    let mut rows = Vec::new();
     let mut response = visit_slots(viewer, query, slots, |tree, slot| {
         let Some(node) = tree.node_in_slot(slot) else {
             return true;
@@ -149,10 +151,8 @@ impl<'a> Pattern<'a> {
 }
 
 fn excerpt(data: &[u8], start: usize, end: usize) -> String {
-    let (start, end) = (
-        start.saturating_sub(EXCERPT_MARGIN),
-        data.len().min(end + EXCERPT_MARGIN),
-    );
+    let start = start.saturating_sub(EXCERPT_MARGIN);
+    let end = data.len().min(end + EXCERPT_MARGIN);
     let ellipsis = |is_truncated| if is_truncated { "…" } else { "" };
     let text = String::from_utf8_lossy(&data[start..end]);
     [

@@ -79,7 +79,9 @@ pub(super) fn subtree(
     if !visit(viewer.readable(&viewer.state()?.tree, top)?)? {
         return Ok(());
     }
-    let (mut path, mut cursor, mut pending) = (top.to_owned(), Cursor::default(), Vec::new());
+    let mut path = top.to_owned();
+    let mut cursor = Cursor::default();
+    let mut pending = Vec::new();
     until_done(viewer, |tree| {
         let visit_child = |child: Node| {
             if visit(child)? && child.num_children() > 0 {
@@ -93,7 +95,8 @@ pub(super) fn subtree(
         let Some(next) = pending.pop() else {
             return Ok(false);
         };
-        (path, cursor) = (next, Cursor::default());
+        path = next;
+        cursor = Cursor::default();
         Ok(true)
     })
 }
@@ -129,7 +132,8 @@ mod tests {
     }
 
     fn create(tree: &mut Tree, path: String) {
-        let (op, acl) = (OpCode::Create2, open_acl());
+        let op = OpCode::Create2;
+        let acl = open_acl();
         apply(
             tree,
             Txn::Create {
@@ -148,7 +152,8 @@ mod tests {
         for replaced in [&[2 * STEP_NODES][..], &[STEP_NODES, 2 * STEP_NODES]] {
             let mut tree = Tree::new(TreeOptions::default());
             (0..4 * STEP_NODES).for_each(|n| create(&mut tree, format!("/{n}")));
-            let (mut cursor, mut seen) = (Cursor::default(), BTreeSet::new());
+            let mut cursor = Cursor::default();
+            let mut seen = BTreeSet::new();
             let mut step = |cursor: &mut Cursor, tree: &Tree| {
                 let visit = |child: Node| {
                     seen.insert(child.path());

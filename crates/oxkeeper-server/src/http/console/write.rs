@@ -78,10 +78,8 @@ pub(super) async fn run(
         Method::POST => OpCode::Create,
         _ => OpCode::Delete,
     };
-    let (data, user) = (
-        console.read_body(body, request_bytes_max(console)).await?,
-        viewer.clone(),
-    );
+    let data = console.read_body(body, request_bytes_max(console)).await?;
+    let user = viewer.clone();
     let request = console
         .on_worker(move |_| encode(&user, op, &query, &data))
         .await?;
@@ -108,7 +106,8 @@ pub(super) fn version(query: &Query) -> Result<i32> {
 }
 
 fn encode(viewer: &Viewer, op: OpCode, query: &Query, data: &[u8]) -> Result<Vec<u8>> {
-    let (path, mut request) = (query.path()?, Vec::new());
+    let path = query.path()?;
+    let mut request = Vec::new();
     let mut writer = Writer::new(&mut request);
     writer.string(&path);
     if op != OpCode::Delete {
@@ -253,9 +252,11 @@ impl<'a> Session<'a> {
     /// `None` if the core closed the connection or the time ran out.
     async fn call(&mut self, op: OpCode, body: Vec<u8>) -> Option<ErrorCode> {
         self.viewer.server.history.backlog.grow(body.len());
-        let (conn, auth) = (self.link.conn, self.viewer.ids.as_slice().into());
+        let conn = self.link.conn;
+        let auth = self.viewer.ids.as_slice().into();
         self.xid += 1;
-        let (xid, deadline) = (Xid(self.xid), Instant::now() + TIMEOUT);
+        let xid = Xid(self.xid);
+        let deadline = Instant::now() + TIMEOUT;
         self.send(CoreEvent::Input(Input::Submit(Submitted {
             conn,
             session: self.id,
@@ -264,7 +265,8 @@ impl<'a> Session<'a> {
             body: body.into(),
             auth,
         })));
-        let (mut frame, mut is_open) = (Vec::new(), true);
+        let mut frame = Vec::new();
+        let mut is_open = true;
         while frame.is_empty() && is_open && Instant::now() < deadline {
             sleep(POLL).await;
             is_open = self.link.outbox.drain(&mut frame).notices.is_empty();

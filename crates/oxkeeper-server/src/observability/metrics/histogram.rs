@@ -57,7 +57,8 @@ const OPS: usize = OpCode::ALL.len();
 /// The position of `op` in [`OpCode::ALL`], looked up by the low byte of its number.
 fn slot(op: OpCode) -> usize {
     static SLOTS: [u8; 256] = {
-        let (mut slots, mut index) = ([0; 256], 0);
+        let mut slots = [0; 256];
+        let mut index = 0;
         while index < OPS {
             slots[OpCode::ALL[index].number() as u8 as usize] = index as u8;
             index += 1;
@@ -120,7 +121,8 @@ mod tests {
 
     #[test]
     fn a_batch_counts_each_operation_in_its_own_histogram() {
-        let (histograms, mut batch) = (OpHistograms::default(), OpCounts::default());
+        let histograms = OpHistograms::default();
+        let mut batch = OpCounts::default();
         for (index, op) in OpCode::ALL.iter().enumerate() {
             (0..index).for_each(|_| batch.add(*op));
         }

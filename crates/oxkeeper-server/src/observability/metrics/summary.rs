@@ -92,7 +92,8 @@ impl Summary {
     }
 
     pub fn view(&self) -> SummaryView {
-        let (count, max) = (self.count.load(Relaxed), self.max.load(Relaxed));
+        let count = self.count.load(Relaxed);
+        let max = self.max.load(Relaxed);
         SummaryView {
             count,
             sum: self.sum.load(Relaxed),
@@ -240,7 +241,8 @@ mod tests {
 
     #[test]
     fn merging_keeps_the_extremes() {
-        let (a, b) = (Summary::default(), Summary::default());
+        let a = Summary::default();
+        let b = Summary::default();
         a.add(5);
         b.add(500);
         let merged = a.view().merge(&b.view()).merge(&SummaryView::empty());

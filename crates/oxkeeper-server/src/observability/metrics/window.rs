@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn old_samples_leave_the_window() {
-        let (windows, summary) = (QuantileWindows::default(), Summary::default());
+        let windows = QuantileWindows::default();
+        let summary = Summary::default();
         let at_minute =
             |minute: i64| windows.recent("x", "", &summary.view(), Millis(minute * 60_000));
         summary.add_many(512, 100);

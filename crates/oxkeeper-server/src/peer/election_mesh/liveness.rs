@@ -40,10 +40,8 @@ pub(super) fn put_notification(
 
 impl Mesh {
     pub(super) fn tune(&self, slot: usize) {
-        let (socket, limit) = (
-            &self.links[slot].socket,
-            self.shared.options.silence_limit(),
-        );
+        let socket = &self.links[slot].socket;
+        let limit = self.shared.options.silence_limit();
         if let Err(error) = socket
             .set_nodelay(true)
             .and_then(|()| socket.set_silence_limit(limit))
@@ -86,7 +84,9 @@ impl Mesh {
         } else {
             // ZooKeeper responds to a LOOKING server from an earlier round in every state
             // (`WorkerReceiver.run`).
-            let (leader, zxid, peer_epoch) = (self.shared.options.me, Zxid::NONE, Epoch(i64::MIN));
+            let leader = self.shared.options.me;
+            let zxid = Zxid::NONE;
+            let peer_epoch = Epoch(i64::MIN);
             Notification {
                 round: 0,
                 leader,

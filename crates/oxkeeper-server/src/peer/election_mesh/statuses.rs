@@ -26,7 +26,8 @@ pub(super) fn with_status(shared: &PeerShared, to: ServerId, frame: &[u8]) -> Ve
 impl Mesh {
     pub(super) fn on_messages(&mut self, slot: usize, peer: ServerId, votes: Vec<Notification>) {
         let link = &mut self.links[slot];
-        let (statuses, exchange) = (std::mem::take(&mut link.statuses), link.exchange.take());
+        let statuses = std::mem::take(&mut link.statuses);
+        let exchange = link.exchange.take();
         link.reports_status |= exchange.is_some() || statuses.iter().any(Option::is_some);
         for (notification, status) in votes.into_iter().zip(statuses) {
             let status = status.map(|status| AdmissionEvent::VoteStatus {

@@ -161,7 +161,10 @@ impl World {
         else {
             return;
         };
-        let (h, key, side, expects_close) = (*of, *key, *side, peer.expects_close());
+        let h = *of;
+        let key = *key;
+        let side = *side;
+        let expects_close = peer.expects_close();
         if outputs.is_empty() {
             return;
         }

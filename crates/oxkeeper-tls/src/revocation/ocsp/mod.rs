@@ -193,10 +193,8 @@ impl Shared {
             let is_outage = matches!(response, Err(download::Error::NoResponse(_)));
             let response =
                 response.map_err(|error| format!("cannot query the OCSP responder: {error}"));
-            let (outage, now) = (
-                response.as_ref().err().filter(|_| is_outage).cloned(),
-                UnixTime::now(),
-            );
+            let outage = response.as_ref().err().filter(|_| is_outage).cloned();
+            let now = UnixTime::now();
             let result = response.and_then(|bytes| {
                 query
                     .validate(&bytes, now)
@@ -313,7 +311,8 @@ impl Entry {
     /// Returns the error if it differs from the previous one.
     fn record(&mut self, result: Result<Statement, String>) -> Option<String> {
         let now = Instant::now();
-        (self.queried, self.due) = (Some(now), Some(now + REFRESH_INTERVAL));
+        self.queried = Some(now);
+        self.due = Some(now + REFRESH_INTERVAL);
         // A replayed response cannot undo a revocation. A revocation counts even from a replica
         // with an earlier date.
         if let Ok(mut new) = result

@@ -51,7 +51,8 @@ fn looking_votes_agree_in_everything_and_settled_ones_in_leader_and_epoch() {
         state,
         version,
     };
-    let (z, other) = (zxid(1, 1), zxid(1, 2));
+    let z = zxid(1, 1);
+    let other = zxid(1, 2);
     let looking = ballot(Looking, 2, 4, z, 1);
     assert!(looking.agrees_with(&ballot(Following, 0, 4, z, 1)));
     for different in [

@@ -129,7 +129,8 @@ impl World {
             .collect::<Vec<_>>()
         {
             let elector = world.elector(id, false);
-            let (last, settled_at) = (zxid(1, 5), world.now);
+            let last = zxid(1, 5);
+            let settled_at = world.now;
             let server = Server {
                 elector,
                 last,
@@ -145,7 +146,8 @@ impl World {
 
     pub fn with_history(mut self, id: i64, epoch: i64, last: Zxid) -> World {
         let server = self.servers.get_mut(&id).unwrap();
-        (server.epoch, server.last) = (epoch, last);
+        server.epoch = epoch;
+        server.last = last;
         self
     }
 
@@ -158,7 +160,8 @@ impl World {
         let elector = self.elector(id, self.servers[&id].as_zookeeper);
         let server = self.servers.get_mut(&id).unwrap();
         assert!(!server.up, "server {id} is up already");
-        (server.up, server.elector) = (true, elector);
+        server.up = true;
+        server.elector = elector;
         for other in self.others_up(id) {
             self.report(other, id, true);
             self.report(id, other, true);
@@ -182,7 +185,8 @@ impl World {
     }
 
     pub fn look(&mut self, id: i64) {
-        let (last, epoch) = (self.servers[&id].last, Epoch(self.servers[&id].epoch));
+        let last = self.servers[&id].last;
+        let epoch = Epoch(self.servers[&id].epoch);
         self.act(id, |elector, now, out| elector.look(now, last, epoch, out));
     }
 

@@ -17,7 +17,9 @@ fn learner(me: i64) -> Bench {
 
 /// It is proposed and committed; `leader` leads by it.
 fn reconfigure(f: &mut Bench, list: &Ensemble, leader: i64) -> Vec<String> {
-    let (zxid, txn, leader) = (list.version(), members_txn(list), ServerId(leader));
+    let zxid = list.version();
+    let txn = members_txn(list);
+    let leader = ServerId(leader);
     if f.zab.report().me == ServerId(4) {
         return f.packet(9, Packet::InformAndActivate { zxid, leader, txn });
     }

@@ -193,7 +193,8 @@ fn hierarchical_quorums_count_weights_in_groups() {
 fn the_end_of_the_counter_rolls_the_epoch_and_loses_no_write() {
     // QP082, the counter is used up; ZooKeeper gives up what is outstanding.
     let mut found = durable(0);
-    (found.accepted_epoch, found.current_epoch) = (Epoch(1), Epoch(1));
+    found.accepted_epoch = Epoch(1);
+    found.current_epoch = Epoch(1);
     let mut l = Bench::with(options(), found);
     l.elect(1);
     l.join(2, 2, 1);
@@ -223,7 +224,8 @@ fn the_end_of_the_counter_rolls_the_epoch_and_loses_no_write() {
 #[test]
 fn an_epoch_may_begin_near_its_end() {
     let mut found = durable(0);
-    (found.accepted_epoch, found.current_epoch) = (Epoch(1), Epoch(1));
+    found.accepted_epoch = Epoch(1);
+    found.current_epoch = Epoch(1);
     let mut l = Bench::with(
         ZabOptions {
             counter_initial: 0xffff_fffd,

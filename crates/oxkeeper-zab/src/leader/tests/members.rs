@@ -188,9 +188,12 @@ fn first_epoch_exceeds_membership_version() {
 #[test]
 fn an_observer_that_the_proposed_membership_promotes_counts_for_a_new_epoch() {
     let mut options = ZabOptions::new(ServerId(1), ensemble());
-    (options.reconfig_enabled, options.last_seen) = (true, Some(members(&[1, 4], &[], z(1, 3))));
+    options.reconfig_enabled = true;
+    options.last_seen = Some(members(&[1, 4], &[], z(1, 3)));
     let mut l = Bench::with(options, durable(3));
-    let (state, leader, peer_epoch) = (PeerState::Looking, ServerId(1), Epoch(1));
+    let state = PeerState::Looking;
+    let leader = ServerId(1);
+    let peer_epoch = Epoch(1);
     let notification = Notification {
         state,
         leader,

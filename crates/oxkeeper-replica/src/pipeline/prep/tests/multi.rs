@@ -175,7 +175,8 @@ fn the_container_flag_makes_a_container_inside_a_multi() {
 fn create_ttl_follows_its_flag_inside_a_multi() {
     let mut s = Server::new();
     let ttl = |flags, ttl_ms| {
-        let (path, acl) = (format!("/t{flags}").into(), Some(open_acl()));
+        let path = format!("/t{flags}").into();
+        let acl = Some(open_acl());
         MultiOp::CreateTtl(CreateTtlRequest {
             path,
             data: None,
