@@ -1,11 +1,11 @@
-//! Checks that imports between the top-level modules of `oxkeeper-server` and `oxkeeper-replica`
+//! Checks that imports between the components of `oxkeeper-server` and `oxkeeper-replica`
 //! run one way.
 
 use crate::tidy::rust_files;
 use std::fs;
 use std::path::Path;
 
-/// The order of one crate's top-level modules. A listed module need not exist.
+/// The order of one crate's components. A listed module need not exist.
 struct Order {
     source: &'static str,
     /// Below all layers. These modules may import from each other.
@@ -39,39 +39,29 @@ const SERVER: Order = Order {
 const REPLICA: Order = Order {
     source: "crates/oxkeeper-replica/src",
     base: &[
-        "admission_io",
-        "audit",
         "auth",
-        "distribution",
-        "eager",
-        "input",
+        "interface",
         "keeper",
-        "leadership",
-        "lease_io",
-        "namespaces",
-        "options",
-        "output",
+        "observability",
         "read",
-        "report",
         "session",
         "state",
-        "step",
         "watch",
     ],
     layers: &[
         "pipeline",
         "clients",
-        "reconfigure",
+        "service::reconfigure",
         "consensus",
-        "reaper",
-        "space",
-        "snapshots",
-        "extension",
-        "lease",
-        "failover",
-        "transfer",
+        "service::reaper",
+        "service::space",
+        "service::snapshots",
+        "ensemble::extension",
+        "ensemble::lease",
+        "ensemble::failover",
+        "ensemble::transfer",
         "service",
-        "admission",
+        "ensemble::admission",
         "ensemble",
         "replica",
     ],
@@ -111,11 +101,15 @@ fn check_file(order: &Order, file: &str, text: &str) -> Vec<String> {
         confined,
     } = *order;
     let is_test = file.ends_with("tests.rs") || file.contains("/tests/");
-    if matches!(file, "lib.rs" | "legacy.rs") || file.starts_with("legacy/") || is_test {
+    if matches!(file, "lib.rs" | "internal.rs" | "legacy.rs")
+        || file.starts_with("legacy/")
+        || is_test
+    {
         return Vec::new();
     }
-    let module = file.split(['/', '.']).next().unwrap_or(file);
     let modules = [base, layers].concat();
+    let module_path = file.replace('/', "::");
+    let module = component_of(&module_path, &modules);
     let Some(level) = modules.iter().position(|layer| *layer == module) else {
         return vec![format!(
             "{source}/{file}: not in a layer; move it, or add its folder to xtask/src/layers.rs"
@@ -124,6 +118,8 @@ fn check_file(order: &Order, file: &str, text: &str) -> Vec<String> {
     let allowed = &modules[..base.len().max(level + 1)];
     let depth = file.trim_end_matches("/mod.rs").split('/').count();
     let relative_root = "super::".repeat(depth);
+    let relative_folder = "super::".repeat(depth.max(2) - 1);
+    let folder = format!("crate::{}::", component_of(file, &[]));
     let production = text
         .split("\n#[cfg(test)]\nmod tests {")
         .next()
@@ -134,7 +130,8 @@ fn check_file(order: &Order, file: &str, text: &str) -> Vec<String> {
             .split("//")
             .next()
             .unwrap_or(line)
-            .replace(&relative_root, "crate::");
+            .replace(&relative_root, "crate::")
+            .replace(&relative_folder, &folder);
         for (name, users) in confined {
             if !users.contains(&module) && code.split(is_separator).any(|word| word == *name) {
                 findings.push(format!(
@@ -145,7 +142,7 @@ fn check_file(order: &Order, file: &str, text: &str) -> Vec<String> {
             }
         }
         for path in code.split("crate::").skip(1) {
-            let target = path.split(is_separator).next().unwrap_or(path);
+            let target = component_of(path, &modules);
             // `crate::legacy` has a check of its own.
             if target != "legacy" && !allowed.contains(&target) {
                 findings.push(format!(
@@ -157,6 +154,22 @@ fn check_file(order: &Order, file: &str, text: &str) -> Vec<String> {
         }
     }
     findings
+}
+
+/// The longest listed prefix of a module path, or else its first segment.
+fn component_of<'a>(path: &'a str, components: &[&'a str]) -> &'a str {
+    let contains_path = |component: &&str| {
+        path.strip_prefix(component)
+            .is_some_and(|rest| rest.starts_with(is_separator))
+    };
+    let first_segment = path.split(is_separator).next().unwrap_or(path);
+
+    components
+        .iter()
+        .copied()
+        .filter(contains_path)
+        .max_by_key(|component| component.len())
+        .unwrap_or(first_segment)
 }
 
 fn is_separator(c: char) -> bool {
@@ -202,12 +215,21 @@ mod tests {
     #[test]
     fn replica_components_import_downwards_and_take_parts() {
         for (file, text, findings) in [
-            ("failover.rs", "use crate::clients::Clients;", 0),
-            ("clients/mod.rs", "use crate::failover::Failover;", 1),
-            ("input.rs", "use crate::watch::WatchTable;", 0),
-            ("output.rs", "use crate::pipeline::flight;", 1),
+            ("ensemble/failover.rs", "use crate::clients::Clients;", 0),
+            (
+                "clients/mod.rs",
+                "use crate::ensemble::failover::Failover;",
+                1,
+            ),
+            ("ensemble/lease/long.rs", "use super::super::failover;", 1),
+            ("interface/input.rs", "use crate::watch::WatchTable;", 0),
+            ("interface/output.rs", "use crate::pipeline::flight;", 1),
             ("ensemble/sessions.rs", "fn f(service: &mut Service) {}", 0),
-            ("admission/mod.rs", "fn f(service: &mut Service) {}", 1),
+            (
+                "ensemble/admission/mod.rs",
+                "fn f(service: &mut Service) {}",
+                1,
+            ),
         ] {
             assert_eq!(
                 check_file(&REPLICA, file, text).len(),

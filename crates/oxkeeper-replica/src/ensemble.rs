@@ -7,28 +7,33 @@
 //! | REVALIDATE | learner | The session is connected here now, if it is alive | REVALIDATE |
 //! | PING | leader | Liveness check | PING with the sessions that were active |
 
+mod admission;
 mod admitting;
+mod extension;
+mod failover;
 mod leader_change;
+mod lease;
 mod leasing;
 mod sessions;
+pub mod transfer;
 
-use crate::admission::Admission;
-use crate::admission_io::AdmissionSetup;
 use crate::clients::{MOVED, Upstream};
 use crate::consensus::{Consensus, disarm_imitation, leader_accepts_envelopes};
-use crate::failover::Failover;
-use crate::input::Now;
-use crate::leadership::DisconnectReason;
-use crate::lease::LeaseRole;
-use crate::lease::long::LongLease;
-use crate::lease_io::{ServerLease, UNLIMITED};
-use crate::output::{CloseReason, Effects, Mode, Outputs, PeerOutput};
+use crate::ensemble::admission::Admission;
+use crate::ensemble::failover::Failover;
+use crate::ensemble::lease::LeaseRole;
+use crate::ensemble::lease::long::LongLease;
+use crate::ensemble::transfer::Transfer;
+use crate::interface::admission_io::AdmissionSetup;
+use crate::interface::input::Now;
+use crate::interface::leadership::DisconnectReason;
+use crate::interface::lease_io::{ServerLease, UNLIMITED};
+use crate::interface::output::{CloseReason, Effects, Mode, Outputs, PeerOutput};
+use crate::interface::step::Step;
 use crate::pipeline::flight::{ClientSync, Flight, MOVE_XID, Origin, Proposed};
 use crate::pipeline::prep::{PrepRequest, Prepared};
 use crate::service::Service;
 use crate::session::Speaker;
-use crate::step::Step;
-use crate::transfer::Transfer;
 use oxkeeper_proto::extension::capability::{FAILOVER, TRANSFER};
 use oxkeeper_proto::extension::message::{Message, is_transfer_packet};
 use oxkeeper_proto::quorum::{Forwarded, Packet, Revalidate};

@@ -3,9 +3,9 @@
 #![allow(deprecated)]
 
 use crate::auth::SessionPasswords;
+use crate::ensemble::transfer::{FinishedCommand, TransferEvent, TransferGoal, TransferResult};
 use crate::pipeline::flight::Flight;
 use crate::session::connect::{self, Verdict};
-use crate::transfer::{FinishedCommand, TransferEvent, TransferGoal, TransferResult};
 use crate::{Effects, Event, Input, Now, Options, Outputs, Replica, Setup, State, WatchTable};
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_types::Zxid;

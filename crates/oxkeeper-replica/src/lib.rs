@@ -19,46 +19,33 @@
 
 #![forbid(unsafe_code)]
 
-mod admission;
-pub mod admission_io;
-pub mod audit;
 pub mod auth;
 mod clients;
 mod consensus;
-pub mod distribution;
-mod eager;
 mod ensemble;
-mod extension;
-mod failover;
-pub mod input;
+mod interface;
 pub mod keeper;
-mod leadership;
-mod lease;
-#[doc(hidden)]
-pub mod lease_io;
 mod legacy;
-pub mod namespaces;
-pub mod options;
-pub mod output;
+mod observability;
 pub mod pipeline;
 pub mod read;
-mod reaper;
-mod reconfigure;
 pub mod replica;
-pub mod report;
 mod service;
 pub mod session;
-mod snapshots;
-pub mod space;
 pub mod state;
-mod step;
-pub mod transfer;
 pub mod watch;
 
-pub use input::{Event, Input, Now, Submitted};
-pub use leadership::{DisconnectReason, FailoverEvent};
-pub use options::{Options, Setup};
-pub use output::{CloseReason, Control, Effects, Mode, Outputs, PeerOutput, Signals};
+pub use ensemble::transfer;
+#[doc(hidden)]
+pub use interface::lease_io;
+pub use interface::{admission_io, input, options, output};
+pub use observability::{audit, distribution, namespaces, report};
+pub use service::space;
+
+pub use interface::input::{Event, Input, Now, Submitted};
+pub use interface::leadership::{DisconnectReason, FailoverEvent};
+pub use interface::options::{Options, Setup};
+pub use interface::output::{CloseReason, Control, Effects, Mode, Outputs, PeerOutput, Signals};
 pub use pipeline::flight::is_move_record;
 pub use replica::Replica;
 pub use state::State;

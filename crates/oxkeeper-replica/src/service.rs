@@ -1,21 +1,24 @@
 //! The components that every server has, standalone or not, and the stages of a write that span
 //! several of them.
 
+pub(crate) mod reaper;
+pub(crate) mod reconfigure;
 mod shortage;
+pub(crate) mod snapshots;
+pub mod space;
 
 use crate::clients::{Clients, Deferred, ReadStep};
-use crate::input::Now;
-use crate::options::Options;
-use crate::output::{Effects, Mode, Outputs};
+use crate::interface::input::Now;
+use crate::interface::options::Options;
+use crate::interface::output::{Effects, Mode, Outputs};
+use crate::interface::step::Step;
 use crate::pipeline::flight::{Due, Flight, Origin, Proposed};
 use crate::pipeline::prep::PrepRequest;
 use crate::pipeline::writes::Writes;
-use crate::reaper::Reaper;
-use crate::reconfigure;
-use crate::snapshots::Snapshots;
-use crate::space::{Shortage, Space};
+use crate::service::reaper::Reaper;
+use crate::service::snapshots::Snapshots;
+use crate::service::space::{Shortage, Space};
 use crate::state::State;
-use crate::step::Step;
 use crate::watch::WatchTable;
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_tree::Tree;

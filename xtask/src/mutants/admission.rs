@@ -2,9 +2,9 @@
 
 use super::Mutant;
 
-const JOINING: &str = "replica/src/admission/joining.rs";
-const LINEAGE: &str = "replica/src/admission/lineage.rs";
-const VERDICT: &str = "replica/src/admission/verdict.rs";
+const JOINING: &str = "replica/src/ensemble/admission/joining.rs";
+const LINEAGE: &str = "replica/src/ensemble/admission/lineage.rs";
+const VERDICT: &str = "replica/src/ensemble/admission/verdict.rs";
 
 pub const MUTANTS: &[Mutant] = &[
     Mutant {

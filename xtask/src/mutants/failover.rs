@@ -18,7 +18,7 @@ pub const MUTANTS: &[Mutant] = &[
         what: "a learner resumes without waiting for what its leader has already proposed",
         like: "",
         edits: &[(
-            "replica/src/failover.rs",
+            "replica/src/ensemble/failover.rs",
             "(«Stage::Claimed», true)",
             "Stage::Settled",
         )],
@@ -99,7 +99,7 @@ pub const MUTANTS: &[Mutant] = &[
                transaction",
         like: "",
         edits: &[(
-            "replica/src/failover.rs",
+            "replica/src/ensemble/failover.rs",
             "members != hold.members",
             "false",
         )],
@@ -109,7 +109,7 @@ pub const MUTANTS: &[Mutant] = &[
         what: "a learner closes its connections when it has synchronised with the next leader",
         like: "",
         edits: &[(
-            "replica/src/failover.rs",
+            "replica/src/ensemble/failover.rs",
             "leader.is_none() && !options.leader_serves",
             "leader.is_some() || !options.leader_serves",
         )],

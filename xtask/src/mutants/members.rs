@@ -48,7 +48,7 @@ pub const MUTANTS: &[Mutant] = &[
         what: "a reconfiguration is proposed before the previous one is committed",
         like: "",
         edits: &[(
-            "replica/src/reconfigure.rs",
+            "replica/src/service/reconfigure.rs",
             "zab.proposed_ensemble().is_some()",
             "false",
         )],
@@ -58,7 +58,7 @@ pub const MUTANTS: &[Mutant] = &[
         what: "a membership is proposed although no quorum of it is connected",
         like: "",
         edits: &[(
-            "replica/src/reconfigure.rs",
+            "replica/src/service/reconfigure.rs",
             "!zab.has_synced(&members)",
             "false",
         )],
@@ -171,7 +171,7 @@ pub const MUTANTS: &[Mutant] = &[
         what: "startup ignores a membership in the tree that is newer than the files",
         like: "",
         edits: &[(
-            "replica/src/reconfigure.rs",
+            "replica/src/service/reconfigure.rs",
             "list.version() > newest",
             "false",
         )],

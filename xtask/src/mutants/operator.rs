@@ -29,7 +29,7 @@ pub const MUTANTS: &[Mutant] = &[
         what: "peers without a common term are taken to hold the same history",
         like: "",
         edits: &[(
-            "replica/src/admission/lineage.rs",
+            "replica/src/ensemble/admission/lineage.rs",
             "without_common_term(a, b)",
             "Relation::Shared",
         )],
@@ -39,7 +39,7 @@ pub const MUTANTS: &[Mutant] = &[
         what: "a member serves although its quorum has another digest",
         like: "",
         edits: &[(
-            "replica/src/admission/audit.rs",
+            "replica/src/ensemble/admission/audit.rs",
             "audit(&digests, panel.is_quorum)",
             "Audit::Passed",
         )],
@@ -49,7 +49,7 @@ pub const MUTANTS: &[Mutant] = &[
         what: "a member votes although its peers knew it with another data directory",
         like: "261",
         edits: &[(
-            "replica/src/admission/verdict.rs",
+            "replica/src/ensemble/admission/verdict.rs",
             "witnesses().any(is_replaced)",
             "false",
         )],

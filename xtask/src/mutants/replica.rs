@@ -34,7 +34,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "image-of-the-old-tree",
         what: "an image is released on the tree that has replaced its own",
         like: "seed 142",
-        edits: &[("replica/src/snapshots.rs", "tree.has_image(image)", "true")],
+        edits: &[(
+            "replica/src/service/snapshots.rs",
+            "tree.has_image(image)",
+            "true",
+        )],
     },
     Mutant {
         name: "snapshot-of-the-uncommitted",
@@ -88,7 +92,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "answered-behind-silence",
         what: "responses continue after one was withheld because the session moved",
         like: "seed 122338",
-        edits: &[("replica/src/output.rs", "self.withholds(conn)", "false")],
+        edits: &[(
+            "replica/src/interface/output.rs",
+            "self.withholds(conn)",
+            "false",
+        )],
     },
     Mutant {
         name: "moved-session-obeyed",

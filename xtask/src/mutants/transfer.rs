@@ -19,7 +19,7 @@ pub const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[
             (
-                "replica/src/transfer/protocol.rs",
+                "replica/src/ensemble/transfer/protocol.rs",
                 "«flight.is_empty()» && !clients",
                 "true",
             ),
@@ -29,12 +29,12 @@ pub const MUTANTS: &[Mutant] = &[
                 "false",
             ),
             (
-                "replica/src/transfer/attempt.rs",
+                "replica/src/ensemble/transfer/attempt.rs",
                 "progress.drained.is_some_and(|applied| applied >= last)",
                 "true",
             ),
             (
-                "replica/src/transfer/attempt.rs",
+                "replica/src/ensemble/transfer/attempt.rs",
                 "!is_draining || is_flight_empty",
                 "true",
             ),
@@ -45,7 +45,7 @@ pub const MUTANTS: &[Mutant] = &[
         what: "learners keep holding writes after a cancelled leader transfer",
         like: "",
         edits: &[(
-            "replica/src/transfer/attempt.rs",
+            "replica/src/ensemble/transfer/attempt.rs",
             "Message::Resume.send(*link, out)",
             "()",
         )],
@@ -60,7 +60,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "transfer-keeps-stale-connection",
         what: "a connection whose session has moved survives a leader transfer",
         like: "710",
-        edits: &[("replica/src/transfer/attempt.rs", "owner != here", "false")],
+        edits: &[(
+            "replica/src/ensemble/transfer/attempt.rs",
+            "owner != here",
+            "false",
+        )],
     },
     Mutant {
         name: "transfer-holds-strangers",

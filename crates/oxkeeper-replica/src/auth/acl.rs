@@ -1,7 +1,7 @@
 //! ACL checks, validation and masking.
 
 use super::{SUPER, Scheme};
-use crate::options::{AuthOptions, Options};
+use crate::interface::options::{AuthOptions, Options};
 use oxkeeper_types::acl::is_open_acl;
 use oxkeeper_types::{Acl, ErrorCode, Id, Perms};
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! The digest scheme: `user:password` becomes `user:base64(hash(user:password))`.
 
-use crate::options::DigestAlgorithm;
+use crate::interface::options::DigestAlgorithm;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use sha2::Digest;

@@ -4,7 +4,7 @@
 //! ACL can have as many entries. With the cache the cost is their sum, not their product.
 
 use super::allowed;
-use crate::options::Options;
+use crate::interface::options::Options;
 use hashbrown::HashMap;
 use oxkeeper_types::{Acl, AclList, Id, Perms};
 use std::cell::RefCell;

@@ -6,6 +6,7 @@
 
 mod acl;
 mod digest;
+mod eager;
 mod ip;
 mod memo;
 pub mod password;
@@ -20,7 +21,7 @@ pub(crate) use memo::AclMemo;
 pub use scheme::Scheme;
 pub use secret::{SecretMode, SessionPasswords};
 
-use crate::options::AuthOptions;
+use crate::interface::options::AuthOptions;
 use oxkeeper_types::Id;
 use std::net::IpAddr;
 

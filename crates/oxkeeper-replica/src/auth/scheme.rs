@@ -2,7 +2,7 @@
 //! matches.
 
 use super::{SUPER, ip};
-use crate::options::AuthOptions;
+use crate::interface::options::AuthOptions;
 
 /// A scheme that has a provider in ZooKeeper. `world` and `auth` occur only in ACLs, and `super`
 /// only as an identity.

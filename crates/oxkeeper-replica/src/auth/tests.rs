@@ -2,7 +2,7 @@
 
 use super::password::*;
 use super::*;
-use crate::options::{DigestAlgorithm, Options};
+use crate::interface::options::{DigestAlgorithm, Options};
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::address::host_text;
 use oxkeeper_types::node::OwnerRules;

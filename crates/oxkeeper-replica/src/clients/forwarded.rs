@@ -4,7 +4,7 @@
 //! transaction of one of our sessions belongs to that session's oldest pending request (ZooKeeper's
 //! `CommitProcessor.pendingRequests`).
 
-use crate::input::Submitted;
+use crate::interface::input::Submitted;
 use crate::pipeline::flight::Origin;
 use hashbrown::HashMap;
 use oxkeeper_proto::txn::{Txn, TxnEntry};

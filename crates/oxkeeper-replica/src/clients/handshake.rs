@@ -3,13 +3,13 @@
 use super::forwarded::Handshake;
 use super::sessions::Connected;
 use super::{Clients, OwnWrite, Upstream, is_replicated};
-use crate::input::Now;
-use crate::options::Options;
-use crate::output::{CloseReason, Control, Mode, Outputs};
+use crate::interface::input::Now;
+use crate::interface::options::Options;
+use crate::interface::output::{CloseReason, Control, Mode, Outputs};
+use crate::interface::step::Step;
 use crate::pipeline::flight::{Flight, Origin};
 use crate::session::Speaker;
 use crate::session::connect::{self, Verdict, timeout_ms};
-use crate::step::Step;
 use oxkeeper_proto::client::{ConnectRequest, ConnectResponse};
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_proto::quorum::{Packet, Revalidate};

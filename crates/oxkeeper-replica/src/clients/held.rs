@@ -1,6 +1,6 @@
 //! Inputs that wait while this server keeps its connections open through a change of leader.
 
-use crate::input::Input;
+use crate::interface::input::Input;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{ConnId, Id};
 use std::collections::{BTreeSet, VecDeque};

@@ -3,11 +3,11 @@
 //! Local sessions are exempt: they own no ephemeral nodes, and could not move to another server.
 
 use super::Clients;
-use crate::leadership::FailoverEvent;
-use crate::lease_io::{ServerLease, serving_time};
-use crate::output::{CloseReason, Mode};
+use crate::interface::leadership::FailoverEvent;
+use crate::interface::lease_io::{ServerLease, serving_time};
+use crate::interface::output::{CloseReason, Mode};
+use crate::interface::step::Step;
 use crate::session::timing::Timing;
-use crate::step::Step;
 use oxkeeper_proto::extension::lease::LONG_AGO;
 use oxkeeper_types::{ConnId, Millis, SessionId};
 use std::collections::BTreeSet;

@@ -1,11 +1,11 @@
 //! Session activity and expiry, and what the leases mean for them.
 
 use super::{Clients, OwnWrite, Upstream, is_replicated};
-use crate::input::Now;
-use crate::output::CloseReason;
+use crate::interface::input::Now;
+use crate::interface::output::CloseReason;
+use crate::interface::step::Step;
 use crate::session::connect::timeout_ms;
 use crate::session::long_leases::LongLeases;
-use crate::step::Step;
 use bytes::Bytes;
 use oxkeeper_proto::quorum::SessionTouch;
 use oxkeeper_tree::Tree;

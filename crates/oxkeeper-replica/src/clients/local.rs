@@ -4,8 +4,8 @@
 //! other. Before its first ephemeral node it is upgraded: a createSession precedes the write on the
 //! same ordered path, and from then on the session is global.
 
-use crate::input::Submitted;
-use crate::output::Delivery;
+use crate::interface::input::Submitted;
+use crate::interface::output::Delivery;
 use oxkeeper_proto::client::keeper::{Write, Writes};
 use oxkeeper_proto::client::{CreateRequest, MultiOp};
 use oxkeeper_proto::jute::Reader;

@@ -8,8 +8,8 @@
 //! and its watch are deferred with that write, and it waits again if the write is truncated.
 
 use super::{Clients, Deferred};
-use crate::options::Options;
-use crate::output::{CloseReason, Mode, Outputs};
+use crate::interface::options::Options;
+use crate::interface::output::{CloseReason, Mode, Outputs};
 use crate::pipeline::flight::{ClientSync, Flight, Origin};
 use crate::pipeline::reply::send_sync_reply;
 use crate::read::pipelined::{NotedWatch, PipelinedRead, ReadEffects, ServedRead};

@@ -6,7 +6,7 @@
 //! applied after newer ones.
 
 use super::{Clients, Role};
-use crate::output::Outputs;
+use crate::interface::output::Outputs;
 use bytes::Bytes;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_proto::txn::{Txn, TxnEntry};

@@ -6,8 +6,8 @@
 
 use super::Clients;
 use super::forwarded::Handshake;
-use crate::input::Now;
-use crate::output::{CloseReason, Outputs};
+use crate::interface::input::Now;
+use crate::interface::output::{CloseReason, Outputs};
 use oxkeeper_types::{ConnId, SessionId, Zxid};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,8 +4,8 @@
 mod expiry;
 
 use super::closed::ClosedSessions;
-use crate::input::Submitted;
-use crate::output::{CloseReason, Outputs};
+use crate::interface::input::Submitted;
+use crate::interface::output::{CloseReason, Outputs};
 use crate::session::holders::Holders;
 use crate::session::long_leases::LongLeases;
 use crate::session::tracker::Live;

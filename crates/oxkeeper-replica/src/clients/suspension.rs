@@ -7,11 +7,11 @@
 
 use super::forwarded::{Forwarded, Handshake};
 use super::{Clients, OwnWrite, Upstream};
-use crate::input::{Input, Now};
-use crate::output::{CloseReason, Mode, Outputs};
+use crate::interface::input::{Input, Now};
+use crate::interface::output::{CloseReason, Mode, Outputs};
+use crate::interface::step::Step;
 use crate::pipeline::flight::{Origin, Proposed, is_move_record};
 use crate::session::connect::timeout_ms;
-use crate::step::Step;
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_tree::{Applied, Change};
 use oxkeeper_types::{ConnId, Millis, OpCode, SessionId, Zxid};

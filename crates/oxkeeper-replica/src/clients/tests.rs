@@ -3,7 +3,7 @@
 mod reads;
 
 use super::*;
-use crate::output::{Effects, PeerOutput};
+use crate::interface::output::{Effects, PeerOutput};
 use crate::pipeline::flight::{Flight, MOVE_XID, Proposed};
 use crate::pipeline::prep::Prepared;
 use oxkeeper_proto::client::ConnectRequest;

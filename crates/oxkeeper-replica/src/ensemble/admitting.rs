@@ -1,11 +1,11 @@
 //! Connects the decisions of `admission` to Zab.
 
 use super::Ensemble;
-use crate::admission::Refusal;
-use crate::admission_io::{Action, AdmissionEvent};
-use crate::output::PeerOutput;
+use crate::ensemble::admission::Refusal;
+use crate::interface::admission_io::{Action, AdmissionEvent};
+use crate::interface::output::PeerOutput;
+use crate::interface::step::Step;
 use crate::service::Service;
-use crate::step::Step;
 use oxkeeper_zab::{Input, LinkEnd};
 
 impl Ensemble {

@@ -1,15 +1,15 @@
 //! Connects the decisions of `failover` and `transfer` to Zab and the clients.
 
 use super::Ensemble;
-use crate::extension::SendMessage;
-use crate::failover::hold_max;
-use crate::input::{self, Now, Submitted};
-use crate::leadership::DisconnectReason;
-use crate::output::Outputs;
+use crate::ensemble::extension::SendMessage;
+use crate::ensemble::failover::hold_max;
+use crate::ensemble::transfer::{Action, TransferGoal, TransferResult};
+use crate::interface::input::{self, Now, Submitted};
+use crate::interface::leadership::DisconnectReason;
+use crate::interface::output::Outputs;
+use crate::interface::step::Step;
 use crate::service::Service;
 use crate::state::State;
-use crate::step::Step;
-use crate::transfer::{Action, TransferGoal, TransferResult};
 use crate::watch::WatchTable;
 use oxkeeper_proto::extension::message::Message;
 use oxkeeper_zab::{Event, Input, LinkId};

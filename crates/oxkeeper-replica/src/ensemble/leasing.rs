@@ -1,14 +1,14 @@
 //! Connects session leases to the roles, the quorum links and the lease connections.
 
 use super::Ensemble;
-use crate::extension::SendMessage;
-use crate::lease::LeaseRole;
-use crate::lease::grantor::{self, Grantor};
-use crate::lease::reporter::{Reporter, Route};
-use crate::lease_io::{LeaseEvent, ServerLease, eviction_time};
+use crate::ensemble::extension::SendMessage;
+use crate::ensemble::lease::LeaseRole;
+use crate::ensemble::lease::grantor::{self, Grantor};
+use crate::ensemble::lease::reporter::{Reporter, Route};
+use crate::interface::lease_io::{LeaseEvent, ServerLease, eviction_time};
+use crate::interface::step::Step;
 use crate::service::Service;
 use crate::session::timing::{Timing, at_most};
-use crate::step::Step;
 use oxkeeper_proto::extension::capability::SESSION_LEASES;
 use oxkeeper_proto::extension::lease::{Grant, LONG_AGO, LeaseMessage, Report};
 use oxkeeper_proto::extension::message::Message;

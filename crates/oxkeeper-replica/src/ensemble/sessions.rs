@@ -2,12 +2,12 @@
 
 use super::Ensemble;
 use crate::clients::Handshake;
-use crate::extension::SendMessage;
-use crate::output::CloseReason;
+use crate::ensemble::extension::SendMessage;
+use crate::interface::output::CloseReason;
+use crate::interface::step::Step;
 use crate::pipeline::flight::Origin;
 use crate::service::Service;
 use crate::session::Speaker;
-use crate::step::Step;
 use oxkeeper_proto::extension::capability::{LEASES, SESSION_LEASES};
 use oxkeeper_proto::extension::message::Message;
 use oxkeeper_proto::quorum::{Packet, Revalidate};

@@ -2,8 +2,8 @@
 //! syncs that wait between them.
 
 use super::prep::Prepared;
-use crate::audit::Asked;
-use crate::input::Submitted;
+use crate::interface::input::Submitted;
+use crate::observability::audit::Asked;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId, Xid, Zxid};

@@ -3,8 +3,8 @@
 use super::flight::ClientSync;
 use super::keeper;
 use super::prep::Failure;
-use crate::input::Submitted;
-use crate::output::{CloseReason, Outputs};
+use crate::interface::input::Submitted;
+use crate::interface::output::{CloseReason, Outputs};
 use oxkeeper_proto::client::keeper::Writes;
 use oxkeeper_proto::client::{MultiResult, ReplyHeader, SyncRequest, write_multi_results};
 use oxkeeper_proto::jute::{Reader, Writer};

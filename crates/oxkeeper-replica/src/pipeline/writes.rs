@@ -2,11 +2,11 @@
 //! watches.
 
 use super::prep::{Prep, PrepRequest, Prepared};
-use crate::audit;
-use crate::options::Options;
-use crate::output::Outputs;
-use crate::report::{Counters, DigestMismatch, WriteStats};
-use crate::step::Step;
+use crate::interface::options::Options;
+use crate::interface::output::Outputs;
+use crate::interface::step::Step;
+use crate::observability::audit;
+use crate::observability::report::{Counters, DigestMismatch, WriteStats};
 use crate::watch::WatchTable;
 use oxkeeper_proto::txn::TxnEntry;
 use oxkeeper_tree::{Applied, Change, DigestCheck, Tree};

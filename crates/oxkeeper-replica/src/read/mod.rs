@@ -19,8 +19,8 @@ mod sliced;
 mod watches;
 
 use crate::auth::AclMemo;
-use crate::namespaces::Namespaces;
-use crate::options::Options;
+use crate::interface::options::Options;
+use crate::observability::namespaces::Namespaces;
 use crate::state::{Caller, State, WatchAccess};
 pub(crate) use multi::ResponseLimits;
 use oxkeeper_proto::client::{ReplyHeader, XID_PING, write_multi_results};

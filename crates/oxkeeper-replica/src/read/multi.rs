@@ -3,7 +3,7 @@
 
 use super::children::Listing;
 use super::{ITEM_WORK, PATH_WORK, Reading, Refusal};
-use crate::options::Options;
+use crate::interface::options::Options;
 use crate::state::WatchAccess;
 use oxkeeper_proto::client::{
     MultiOp, MultiResult, read_multi, read_multi_op, write_multi_result, write_multi_result_header,

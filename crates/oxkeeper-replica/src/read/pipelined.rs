@@ -3,10 +3,10 @@
 //! when.
 
 use super::{ReadContext, ReadDone, ReadRequest, SlicedRead, write_refusal};
-use crate::input::Submitted;
+use crate::interface::input::Submitted;
+use crate::interface::options::Options;
 use crate::keeper::KeeperRead;
-use crate::namespaces::Namespaces;
-use crate::options::Options;
+use crate::observability::namespaces::Namespaces;
 use crate::state::{Caller, State, WatchAccess};
 use crate::watch::{WatchKind, WatchTable};
 use oxkeeper_proto::jute::Reader;

@@ -5,12 +5,12 @@
 //! linearizable. That error takes precedence.
 
 use super::Service;
-use crate::input::Submitted;
-use crate::output::{CloseReason, Denial};
+use crate::interface::input::Submitted;
+use crate::interface::output::{CloseReason, Denial};
+use crate::interface::step::Step;
 use crate::pipeline::flight::{ClientSync, NO_SPACE};
 use crate::pipeline::prep::{Failure, Prep, PrepRequest};
-use crate::space::{Shortage, Verdict};
-use crate::step::Step;
+use crate::service::space::{Shortage, Verdict};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{ConnId, ErrorCode, OpCode};

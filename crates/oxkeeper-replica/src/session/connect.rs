@@ -5,7 +5,7 @@
 
 use crate::auth::SessionPasswords;
 use crate::auth::password::session_password;
-use crate::options::Options;
+use crate::interface::options::Options;
 use oxkeeper_proto::client::{ConnectRequest, ConnectResponse};
 use oxkeeper_types::{Millis, SessionId, Zxid};
 

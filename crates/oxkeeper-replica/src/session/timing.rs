@@ -1,6 +1,6 @@
 //! The durations of session leases that derive from `tickTime`. None depends on `syncLimit`.
 
-use crate::lease_io::serving_time;
+use crate::interface::lease_io::serving_time;
 use oxkeeper_types::Millis;
 
 /// The grace period may delay an expiry, so it does not grow with a long tick.

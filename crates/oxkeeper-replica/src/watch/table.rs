@@ -30,7 +30,7 @@ pub struct WatchTable {
     /// Increases by two for each change, to deduplicate events; see [`Conn::seen`].
     pub(super) round: u64,
     /// Watchers triggered per change, by `ChangeKind`.
-    pub(super) fan_out: [crate::distribution::Distribution; 4],
+    pub(super) fan_out: [crate::observability::distribution::Distribution; 4],
     pub(super) limits: WatchLimits,
 }
 

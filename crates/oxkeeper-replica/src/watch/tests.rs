@@ -7,8 +7,8 @@ mod replay;
 
 use super::*;
 use crate::auth;
-use crate::options::Options;
-use crate::output::Outputs;
+use crate::interface::options::Options;
+use crate::interface::output::Outputs;
 use crate::state::Caller;
 use oxkeeper_proto::client::{EventType, ReplyHeader, SetWatches2Request, WatcherEvent, XID_EVENT};
 use oxkeeper_proto::frame::{self, Frame};

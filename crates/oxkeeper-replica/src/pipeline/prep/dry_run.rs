@@ -2,7 +2,7 @@
 
 use super::{Context, Prep, PrepRequest, malformed, size};
 use crate::auth::AclMemo;
-use crate::options::Options;
+use crate::interface::options::Options;
 use crate::pipeline::keeper;
 use oxkeeper_proto::client::keeper::Writes;
 use oxkeeper_tree::Tree;

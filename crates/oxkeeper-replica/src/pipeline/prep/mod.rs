@@ -33,8 +33,8 @@ mod update;
 pub(crate) use dry_run::Failure;
 
 use crate::auth::AclMemo;
-use crate::options::Options;
-use crate::report::QuotaExceeded;
+use crate::interface::options::Options;
+use crate::observability::report::QuotaExceeded;
 use bytes::Bytes;
 use overlay::Overlay;
 use oxkeeper_proto::client::{

@@ -1,6 +1,6 @@
 //! Quota enforcement (`ZooKeeperServer.checkQuota`, CW227-CW230).
 
-use crate::report::{QuotaExceeded, QuotaKind};
+use crate::observability::report::{QuotaExceeded, QuotaKind};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{ErrorCode, path};
 

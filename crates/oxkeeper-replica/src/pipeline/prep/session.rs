@@ -1,7 +1,7 @@
 //! closeSession. createSession needs no preparation beyond what the session tracker has done.
 
 use super::{Context, Prep};
-use crate::options::Options;
+use crate::interface::options::Options;
 use oxkeeper_proto::txn::Txn;
 
 impl Prep {

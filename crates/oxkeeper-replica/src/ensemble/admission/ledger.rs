@@ -1,0 +1,427 @@
+//! This server's own [`Record`], and the terms and identity that spread with the history.
+//!
+//! A leader announces both in LEADERINFO. Each server stores them just before `currentEpoch`, so
+//! whichever server wins a later election has them. An ensemble that migrates from ZooKeeper gets
+//! its identity through the election port instead, as soon as the members that understand it are a
+//! quorum.
+
+use super::verdict::Servers;
+use crate::interface::admission_io::{
+    Action, AdmissionEffects, AdmissionSetup, Record, Retention, Store, When,
+};
+use oxkeeper_proto::txn::write_time;
+use oxkeeper_tree::Tree;
+use oxkeeper_tree::content_proof::{is_pristine, oldest_node};
+use oxkeeper_types::history::tail::{Tail, tail};
+use oxkeeper_types::history::{
+    CHECKPOINTS_MAX, HistoryId, Identity, MemberStatus, Position, TERMS_MAX, Term, TermKind, mix,
+};
+use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
+use std::collections::BTreeMap;
+
+/// What the leader of `epoch` has announced.
+#[derive(Clone, Debug)]
+struct Offer {
+    epoch: Epoch,
+    is_own: bool,
+    identity: Option<Identity>,
+    /// A leader of release 0.1.1 may continue under another identity once it is established.
+    next: Option<Identity>,
+    terms: Vec<Term>,
+    retention: Retention,
+    /// The leader's snapshot replaces another history.
+    replaces: bool,
+}
+
+/// The peers that hold this server's history.
+pub(super) struct Company<'a> {
+    pub me: ServerId,
+    pub statuses: BTreeMap<ServerId, &'a MemberStatus>,
+    /// Those that have connected since this server was elected.
+    pub learners: &'a Servers,
+    pub is_quorum: &'a dyn Fn(&Servers) -> bool,
+}
+
+impl Company<'_> {
+    /// Whether this server and the peers that pass `test` are a quorum.
+    fn has_quorum(&self, test: impl Fn(ServerId, &MemberStatus) -> bool) -> bool {
+        let peers = self
+            .statuses
+            .iter()
+            .filter(|(id, status)| test(**id, status))
+            .map(|(id, _)| *id);
+        (self.is_quorum)(&peers.chain([self.me]).collect())
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Ledger {
+    pub record: Record,
+    /// The last version that was passed to the disk.
+    written: Record,
+    /// Peers rely on a reported identity being durable.
+    pub stored_identity: Option<Identity>,
+    pub current_epoch: Epoch,
+    /// The last transaction that this process knows to be committed.
+    pub committed: Zxid,
+    pub has_served: bool,
+    /// Kept until a repair completes, so that an interrupted one does not make the files count as
+    /// corrupt.
+    pub rolled_back_to: Option<Zxid>,
+    /// The time of the last write that this process has logged. It may be committed, although the
+    /// tree lacks it.
+    logged_write_time: Option<Millis>,
+    has_no_files: bool,
+    offer: Option<Offer>,
+    seed: u64,
+}
+
+pub(super) fn position_of(tree: &Tree) -> Position {
+    Position {
+        zxid: tree.last_processed(),
+        digest: tree.digest(),
+    }
+}
+
+/// The digests that the tree has recorded, oldest first.
+pub(super) fn checkpoints_of(tree: &Tree) -> impl Iterator<Item = Position> {
+    tree.digest_log()
+        .map(|(zxid, digest)| Position { zxid, digest })
+}
+
+impl Ledger {
+    pub fn new(setup: &AdmissionSetup, current_epoch: Epoch) -> Ledger {
+        Ledger {
+            record: setup.record.clone(),
+            written: setup.record.clone(),
+            stored_identity: setup.record.identity,
+            current_epoch,
+            committed: setup.record.committed,
+            has_served: false,
+            rolled_back_to: setup.rolled_back_to,
+            has_no_files: setup.has_no_files,
+            logged_write_time: None,
+            offer: None,
+            seed: setup.seed,
+        }
+    }
+
+    fn draw(&mut self) -> u64 {
+        self.seed = mix(self.seed, 0);
+        self.seed
+    }
+
+    /// `last_logged` is `None` on a degraded server.
+    pub fn status(&self, tree: &Tree, last_logged: Option<Zxid>) -> MemberStatus {
+        let record = &self.record;
+        let applied = tree.last_processed();
+        let mut status = MemberStatus::new(record.directory, position_of(tree));
+        let is_rolled_back = self.rolled_back_to.is_some() && last_logged.is_none();
+        status.identity = self.stored_identity.map(|id| Identity {
+            confirmed: id.confirmed && !is_rolled_back,
+            ..id
+        });
+        status.current_epoch = self.current_epoch;
+        status.oldest_node = oldest_node(tree);
+        status.is_trusted = record.is_trusted;
+        status.is_chosen = record.is_chosen;
+        status.has_served = self.has_served;
+        status.directories.clone_from(&record.directories);
+        let Some(last) = last_logged else {
+            status.is_degraded = true;
+            status.is_empty = self.has_no_files;
+            status.last_logged = self.rolled_back_to.unwrap_or(Zxid::NONE);
+            return status;
+        };
+        status.is_empty = last <= applied && is_pristine(tree);
+        status.last_change = if last > applied {
+            last
+        } else {
+            tree.last_change().min(last)
+        };
+        status.last_logged = last;
+        status.committed = self.committed.min(last);
+        status.last_write_time = self.logged_write_time.or(tree.last_write_time());
+        status.node_count = tree
+            .node_count()
+            .try_into()
+            .ok()
+            .filter(|_| !tree.is_outline());
+        status.terms.clone_from(&record.terms);
+        status.checkpoints = checkpoints_of(tree).collect();
+        status
+            .checkpoints
+            .drain(..status.checkpoints.len().saturating_sub(CHECKPOINTS_MAX));
+        status
+    }
+
+    #[inline]
+    pub fn on_append(&mut self, txn: &[u8]) {
+        if let Some(time) = write_time(txn) {
+            self.logged_write_time = Some(Millis(time));
+        }
+    }
+
+    pub fn store(&mut self, when: When, marker: Option<String>, effects: &mut AdmissionEffects) {
+        if when != When::Soon || marker.is_some() || self.record != self.written {
+            self.written = self.record.clone();
+            effects.actions.push(Action::Store(Box::new(Store {
+                record: self.record.clone(),
+                marker,
+                when,
+            })));
+        }
+    }
+
+    /// Completes `own` for the LEADERINFO that offers `epoch`.
+    pub fn announce(&mut self, own: &mut MemberStatus, epoch: Epoch, company: &Company) {
+        if own.is_serving {
+            own.identity = self.record.identity;
+        } else {
+            let offer = self.own_offer(own, epoch, company);
+            own.identity = offer.identity;
+            own.terms = offer.terms;
+        }
+    }
+
+    fn own_offer(&mut self, own: &MemberStatus, epoch: Epoch, company: &Company) -> Offer {
+        if let Some(offer) = self
+            .offer
+            .as_ref()
+            .filter(|offer| offer.is_own && offer.epoch == epoch)
+        {
+            return offer.clone();
+        }
+        let is_witness = |id, status: &MemberStatus| {
+            company.learners.contains(&id)
+                && status.has_served
+                && !status.is_degraded
+                && status.last_logged <= own.last_logged
+        };
+        let kind = match self.record.unverified_after {
+            Some(_) => TermKind::Unverified,
+            None if self.has_served && company.has_quorum(is_witness) => TermKind::Failover,
+            None => TermKind::Restart,
+        };
+        let mut terms = self.record.terms.clone();
+        terms.push(Term {
+            epoch,
+            token: self.draw(),
+            after: own.last_logged,
+            kind,
+        });
+        terms.drain(..terms.len().saturating_sub(TERMS_MAX));
+        let identity = self.choose_identity(own.position, company);
+        let retention = Retention::default();
+        self.offer
+            .insert(Offer {
+                epoch,
+                is_own: true,
+                identity,
+                next: None,
+                terms,
+                retention,
+                replaces: false,
+            })
+            .clone()
+    }
+
+    /// Records a leader's LEADERINFO. With `replaces`, its snapshot replaces a history that it does
+    /// not continue.
+    pub fn on_offer(
+        &mut self,
+        epoch: Epoch,
+        leader: Option<&MemberStatus>,
+        own: &MemberStatus,
+        replaces: bool,
+    ) {
+        let terms = leader
+            .map(|leader| leader.terms.clone())
+            .unwrap_or_default();
+        let tail = match () {
+            () if own.is_empty && !own.is_degraded => Tail::Expendable,
+            () if replaces || own.is_degraded => Tail::Conflicting(Zxid::NONE),
+            () => tail(&own.terms, own.last_logged, &terms),
+        };
+        let retention = Retention {
+            tail,
+            unverified_after: self.record.unverified_after.filter(|_| !own.is_empty),
+            is_prefix: leader.is_some_and(|leader| {
+                super::lineage::shared_until(own, leader) == Some(own.last_logged)
+            }),
+            leader_has_terms: !terms.is_empty(),
+            has_same_leader: epoch == self.current_epoch,
+        };
+        // The leader will take over a confirmed identity if it has none.
+        let keeps_own =
+            |offered: &Identity| !offered.confirmed && own.confirmed().is_some() && !replaces;
+        let identity = leader
+            .and_then(|leader| leader.identity)
+            .filter(|offered| !keeps_own(offered));
+        let next = leader.and_then(|leader| leader.next);
+        self.offer = Some(Offer {
+            epoch,
+            is_own: false,
+            identity,
+            next,
+            terms,
+            retention,
+            replaces,
+        });
+    }
+
+    /// Whether the leader is known to hold this server's history, even if its tree is empty.
+    pub fn leader_has_terms(&self) -> bool {
+        self.offer
+            .as_ref()
+            .is_some_and(|offer| !offer.terms.is_empty())
+    }
+
+    /// The leader's history replaces everything after `last`.
+    pub fn on_replacement(&mut self, last: Zxid, effects: &mut AdmissionEffects) {
+        let (retention, replaces) = self
+            .offer
+            .as_ref()
+            .map(|offer| (offer.retention, offer.replaces))
+            .unwrap_or_default();
+        (self.committed, self.record.committed) =
+            (self.committed.min(last), self.record.committed.min(last));
+        self.logged_write_time = None;
+        if replaces {
+            // After a crash, the leader's data must not look like the history that it has replaced.
+            (
+                self.record.identity,
+                self.record.terms,
+                self.record.is_chosen,
+            ) = Default::default();
+            self.committed = Zxid::ZERO;
+            self.record.committed = Zxid::ZERO;
+            self.stored_identity = None;
+        }
+        if let Some(own) = &mut self.rolled_back_to {
+            *own = last.min(*own);
+            self.record.identity = None;
+        }
+        self.store(When::BeforeReplacement(retention), None, effects);
+    }
+
+    pub fn on_current_epoch(
+        &mut self,
+        own: &MemberStatus,
+        epoch: Epoch,
+        company: &Company,
+        effects: &mut AdmissionEffects,
+    ) {
+        // A leader that is a quorum by itself sends no LEADERINFO.
+        let offer = self.offer.clone().filter(|offer| offer.epoch == epoch);
+        let offer = offer.unwrap_or_else(|| self.own_offer(own, epoch, company));
+        self.record.identity = offer.identity.or(self.record.identity);
+        self.record.terms = offer.terms;
+        self.record.epoch = epoch;
+        self.current_epoch = epoch;
+        self.has_no_files = false;
+        self.store(When::BeforeEpoch(epoch), None, effects);
+    }
+
+    pub fn on_serving(&mut self) {
+        let Record {
+            identity,
+            unverified_after,
+            is_trusted,
+            is_chosen,
+            ..
+        } = &mut self.record;
+        *identity = self
+            .offer
+            .as_ref()
+            .and_then(|offer| offer.next)
+            .or(*identity);
+        self.has_served = true;
+        *unverified_after = None;
+        *is_trusted = true;
+        *is_chosen = false;
+    }
+
+    /// For a leader. Any identity that a quorum has stored is known to it or to one of its peers,
+    /// so it prefers theirs.
+    fn choose_identity(&mut self, origin: Position, company: &Company) -> Option<Identity> {
+        let own = self.record.identity;
+        let followers = company
+            .statuses
+            .iter()
+            .filter(|(id, status)| company.learners.contains(id) || status.is_serving);
+        let confirmed = own
+            .into_iter()
+            .chain(followers.filter_map(|(_, status)| status.identity))
+            .find(|id| id.confirmed);
+        let proposed = company.statuses.values().find_map(|status| status.identity);
+        confirmed
+            .or(own)
+            .or(proposed.map(|identity| Identity {
+                confirmed: false,
+                ..identity
+            }))
+            .or_else(|| {
+                company.has_quorum(|_, _| true).then(|| Identity {
+                    id: HistoryId::new(self.draw()),
+                    origin,
+                    confirmed: false,
+                })
+            })
+    }
+
+    /// While serving under `leader`: takes the next step towards a confirmed identity, and returns
+    /// the peers to ask.
+    pub fn advance_identity(
+        &mut self,
+        tree: &Tree,
+        leader: ServerId,
+        company: &Company,
+        effects: &mut AdmissionEffects,
+    ) -> Vec<ServerId> {
+        if self
+            .record
+            .identity
+            .is_some_and(|identity| identity.confirmed)
+        {
+            return Vec::new();
+        }
+        if leader != company.me {
+            let status = company.statuses.get(&leader);
+            // A status from before the election may hold a proposal that has since been replaced.
+            let current = status
+                .filter(|status| status.is_serving && status.current_epoch == self.current_epoch);
+            self.record.identity = current
+                .and_then(|status| status.identity)
+                .or(self.record.identity);
+            return status
+                .and(self.record.identity)
+                .filter(|own| !own.confirmed)
+                .map(|_| leader)
+                .into_iter()
+                .collect();
+        }
+        self.record.identity = self.choose_identity(position_of(tree), company);
+        let Some(proposal) = self.record.identity else {
+            return Vec::new();
+        };
+        let holds_it = |_, status: &MemberStatus| {
+            status.current_epoch == self.current_epoch
+                && status
+                    .identity
+                    .is_some_and(|theirs| theirs.id == proposal.id)
+        };
+        if self.stored_identity == Some(proposal) && company.has_quorum(holds_it) {
+            let text = format!(
+                "a quorum has stored the identity of this ensemble's history: {}",
+                proposal.id
+            );
+            effects.actions.push(Action::Info(text));
+            self.record.identity = Some(Identity {
+                confirmed: true,
+                ..proposal
+            });
+        }
+        company.statuses.keys().copied().collect()
+    }
+}

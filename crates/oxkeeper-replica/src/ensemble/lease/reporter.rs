@@ -1,0 +1,206 @@
+//! A learner's side of session leases: when it reports, by which route, and what a grant gives it.
+
+use crate::clients::Clients;
+use crate::ensemble::extension::SendMessage;
+use crate::interface::lease_io::ServerLease;
+use crate::interface::step::Step;
+use crate::session::timing::{Timing, at_least};
+use oxkeeper_proto::extension::lease::{Grant, HolderId, LONG_AGO, LeaseMessage, Report};
+use oxkeeper_proto::extension::message::{Message, SESSIONS_PER_MESSAGE};
+use oxkeeper_types::{Epoch, Millis, ServerId};
+use oxkeeper_zab::LinkId;
+use std::collections::VecDeque;
+
+/// Keeps reports evenly spaced on a link with a round trip of seconds. They repeat each other, so
+/// more would only fill a link that is stuck.
+const REPORTS_ON_LINK_MAX: usize = 32;
+
+/// Whom a learner follows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Route {
+    pub leader: ServerId,
+    pub epoch: Epoch,
+    /// To the leader or an observer master.
+    pub link: LinkId,
+}
+
+#[derive(Debug)]
+pub(crate) struct Reporter {
+    timing: Timing,
+    id: HolderId,
+    route: Route,
+    /// Before that, reports only show the leader that this follower is still there.
+    is_synced: bool,
+    next_number: i64,
+    /// Grants for earlier reports are outdated.
+    awaited_number: i64,
+    next_report_at: Millis,
+    /// A request waits for the next report.
+    is_wanted: bool,
+    /// The number and send time of each report whose grant has not returned on the link.
+    on_link: VecDeque<(i64, Millis)>,
+    /// The leader's clock when it sent the last grant, and ours when that arrived.
+    last_grant: Option<(Millis, Millis)>,
+}
+
+impl Reporter {
+    pub fn new(cx: &Step, timing: Timing, me: ServerId, route: Route) -> Reporter {
+        // Link IDs differ within a process, and the wall clock between processes.
+        let token = cx.now.wall.0.wrapping_shl(20) ^ route.link.0 as i64;
+
+        Reporter {
+            timing,
+            id: HolderId { server: me, token },
+            route,
+            is_synced: false,
+            next_number: 0,
+            awaited_number: 0,
+            next_report_at: cx.now.monotonic + timing.interval,
+            is_wanted: false,
+            on_link: VecDeque::new(),
+            last_grant: None,
+        }
+    }
+
+    pub fn id(&self) -> HolderId {
+        self.id
+    }
+
+    /// Starts to serve. Until the first grant, only a connection's own handshake gives it a lease.
+    pub fn on_synced(&mut self, cx: &mut Step, clients: &mut Clients, knows_long_leases: bool) {
+        self.is_synced = true;
+        self.awaited_number = self.next_number;
+        self.on_link.clear();
+
+        clients.begin_reporting(cx);
+        clients.set_lease(
+            cx,
+            ServerLease {
+                base: cx.now.monotonic + self.timing.grace,
+            },
+        );
+        self.report(cx, clients, knows_long_leases);
+    }
+
+    pub fn on_wanted(&mut self) {
+        self.is_wanted = true;
+    }
+
+    /// Waiting requests share one report for each round trip.
+    pub fn next_deadline(&self) -> Millis {
+        if self.is_wanted && self.on_link.is_empty() {
+            self.next_report_at - self.timing.interval
+        } else {
+            self.next_report_at
+        }
+    }
+
+    pub fn report(&mut self, cx: &mut Step, clients: &mut Clients, knows_long_leases: bool) {
+        let now = cx.now.monotonic;
+        let number = self.next_number;
+        let followed_at = self
+            .last_grant
+            .map_or(LONG_AGO, |(sent, arrived)| sent + at_least(now - arrived));
+        let report = Report {
+            holder: self.id,
+            epoch: self.route.epoch,
+            number,
+            sent_at: now,
+            followed_at,
+            knows_long_leases,
+        };
+
+        let mut messages = self.list_activity(now, clients);
+        messages.push(LeaseMessage::Report(report));
+        self.next_number += 1;
+        self.next_report_at = now + self.timing.interval;
+        self.is_wanted = false;
+
+        let is_link_slow = self
+            .on_link
+            .front()
+            .is_some_and(|(_, sent)| now >= *sent + self.timing.interval);
+        if is_link_slow {
+            cx.signals
+                .leases
+                .requests
+                .insert(self.route.leader, messages.clone());
+        }
+        if self.on_link.len() < REPORTS_ON_LINK_MAX {
+            self.on_link.push_back((number, now));
+            self.send_on_link(cx, messages);
+        }
+    }
+
+    /// Spares the leader the assumption that this server went on serving after its last report.
+    pub fn release(self, cx: &mut Step, clients: &mut Clients) {
+        let mut messages = self.list_activity(cx.now.monotonic, clients);
+        messages.push(LeaseMessage::Release(self.id));
+        self.send_on_link(cx, messages);
+    }
+
+    fn list_activity(&self, now: Millis, clients: &mut Clients) -> Vec<LeaseMessage> {
+        let unconfirmed = clients
+            .sessions_mut()
+            .unconfirmed
+            .as_mut()
+            .filter(|_| self.is_synced);
+        let sessions = unconfirmed
+            .map(|activity| activity.list(self.next_number, now))
+            .unwrap_or_default();
+
+        let message = |chunk: &[_]| LeaseMessage::Activity {
+            holder: self.id,
+            sessions: chunk.to_vec(),
+        };
+        sessions.chunks(SESSIONS_PER_MESSAGE).map(message).collect()
+    }
+
+    fn send_on_link(&self, cx: &mut Step, messages: Vec<LeaseMessage>) {
+        for message in messages {
+            Message::Lease(message).send(self.route.link, cx.out);
+        }
+    }
+
+    /// The link has returned the grant for the report `number`.
+    pub fn on_link_response(&mut self, number: i64) {
+        self.on_link.retain(|(waiting, _)| *waiting > number);
+    }
+
+    /// Returns the confirmed time if the grant has renewed the lease.
+    pub fn on_grant(
+        &mut self,
+        cx: &mut Step,
+        clients: &mut Clients,
+        grant: &Grant,
+    ) -> Option<Millis> {
+        let now = cx.now.monotonic;
+        if grant.holder != self.id
+            || !(self.awaited_number..self.next_number).contains(&grant.number)
+        {
+            return None;
+        }
+
+        self.awaited_number = grant.number + 1;
+        self.last_grant = Some((grant.sent_at, now));
+        if !self.is_synced {
+            return None;
+        }
+
+        let confirmed_at = grant.confirmed_at.min(now);
+        let lease = ServerLease {
+            base: confirmed_at + self.timing.grace,
+        };
+        clients.confirm_activity(cx, grant.number, self.timing);
+        clients.set_lease(
+            cx,
+            if grant.is_enforced {
+                lease
+            } else {
+                ServerLease::UNLIMITED
+            },
+        );
+
+        Some(confirmed_at)
+    }
+}

@@ -1,0 +1,552 @@
+//! One server's state machine for leader transfers. It only reads Zab's state; its owner performs
+//! the [`Action`]s.
+
+use super::attempt::Attempt;
+use super::{TransferError, TransferEvent, TransferGoal, TransferResult, command};
+use crate::clients::Clients;
+use crate::consensus::Consensus;
+use crate::ensemble::extension::{SendMessage, send_sessions};
+use crate::interface::input::{Input, Now, Submitted};
+use crate::interface::output::Outputs;
+use crate::interface::step::Step;
+use crate::pipeline::flight::Flight;
+use oxkeeper_proto::extension::capability::TRANSFER;
+use oxkeeper_proto::extension::message::{Message, is_transfer_packet};
+use oxkeeper_proto::quorum::Packet;
+use oxkeeper_types::{Millis, ServerId, SessionId, Zxid};
+use oxkeeper_zab::{LinkId, Zab, ZabOptions};
+
+/// The longest that probing, draining or reaching the target takes.
+const PHASE_TIME_MAX: Millis = Millis(1000);
+
+/// The longest wait for a result. It covers all phases, and an election if the transfer falls back
+/// to one.
+const WAIT_MAX: Millis = Millis(10_000);
+
+#[derive(Debug)]
+pub(crate) enum Action {
+    /// Join this leader without an election.
+    Switch {
+        leader: ServerId,
+        is_drained: bool,
+    },
+    AbandonSwitch,
+    /// Leave the ensemble for good.
+    Retire,
+    /// Pass the observers' held requests on to the leader, which commits them or cancels the
+    /// transfer at its own limit.
+    RelayHeld,
+}
+
+/// The sender was in no position to send the message.
+pub(crate) struct Unexpected;
+
+#[derive(Debug, Default)]
+enum Phase {
+    #[default]
+    Idle,
+    /// The leader checks that its learners respond. Writes continue.
+    Probing(Attempt),
+    /// The leader waits until nothing is in flight.
+    Draining(Attempt),
+    /// A learner holds writes. `reported` is the zxid of its last `Drained` message.
+    Paused {
+        attempt: i64,
+        reported: Option<Zxid>,
+    },
+    /// The old role is over, and the connections are held. `outcome` is reported if they survive.
+    Switching {
+        abandon_at: Option<Millis>,
+        outcome: TransferEvent,
+    },
+}
+
+/// A request to this server that waits for the transfer's result.
+#[derive(Debug)]
+struct Waiter {
+    goal: TransferGoal,
+    deadline: Millis,
+    has_role_changed: bool,
+    /// A client's command and its later requests, which must not overtake it. Empty if the I/O
+    /// layer is waiting.
+    requests: Vec<Submitted>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Transfer {
+    /// Changed through `set_phase`, except between the two phases that do not pause.
+    phase: Phase,
+    phase_time: Millis,
+    waiter: Option<Waiter>,
+    attempts: i64,
+    /// Set when something has happened since the last tick.
+    due: Option<Millis>,
+}
+
+impl Transfer {
+    pub fn new(options: &ZabOptions) -> Transfer {
+        let sync_time = options.tick.0 * i64::from(options.sync_limit);
+        Transfer {
+            phase_time: PHASE_TIME_MAX.min(Millis(sync_time / 2)),
+            ..Transfer::default()
+        }
+    }
+
+    fn is_paused(&self) -> bool {
+        !matches!(self.phase, Phase::Idle | Phase::Probing(_))
+    }
+
+    /// Starts or ends the hold on clients accordingly. Returns the previous phase.
+    fn set_phase(&mut self, phase: Phase, clients: &mut Clients) -> Phase {
+        let previous = std::mem::replace(&mut self.phase, phase);
+        clients.set_paused(self.is_paused());
+        previous
+    }
+
+    #[inline]
+    pub fn is_active(&self, clients: &Clients) -> bool {
+        !matches!(self.phase, Phase::Idle)
+            || clients.is_holding()
+            || !clients.held().is_empty()
+            || self.waiter.is_some()
+    }
+
+    /// Requests a tick, if a transfer or a hold is in progress.
+    pub fn wake(&mut self, now: Now, clients: &Clients) {
+        self.due = self.is_active(clients).then_some(now.monotonic);
+    }
+
+    pub fn next_deadline(&self) -> Option<Millis> {
+        let phase = match &self.phase {
+            Phase::Probing(attempt) | Phase::Draining(attempt) => Some(attempt.deadline()),
+            Phase::Switching { abandon_at, .. } => *abandon_at,
+            Phase::Idle | Phase::Paused { .. } => None,
+        };
+        [
+            self.due,
+            phase,
+            self.waiter.as_ref().map(|waiter| waiter.deadline),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
+    }
+
+    /// Returns the input unless it has to wait.
+    #[cold]
+    pub fn admit(
+        &mut self,
+        now: Now,
+        zab: &Zab,
+        clients: &mut Clients,
+        input: Input,
+    ) -> Option<Input> {
+        if self.holds(&input, zab, clients) {
+            clients.hold(input);
+            return None;
+        }
+        match (input, &mut self.waiter) {
+            (Input::Submit(request), Some(Waiter { requests, .. }))
+                if requests
+                    .first()
+                    .is_some_and(|command| command.conn == request.conn) =>
+            {
+                clients.touch(request.session, now);
+                requests.push(request);
+                None
+            }
+            (input, _) => clients.admit(now, input),
+        }
+    }
+
+    /// Whether this is a learner's packet that the leader or an observer master holds.
+    fn holds(&self, input: &Input, zab: &Zab, clients: &Clients) -> bool {
+        let Input::Peer(oxkeeper_zab::Input::Packet { link, packet }) = input else {
+            return false;
+        };
+        let is_holding = match &self.phase {
+            Phase::Draining(attempt) => attempt.holds(*link),
+            Phase::Paused { .. } => true,
+            // A master resumes on a message but replays on the next tick. Nothing may overtake in
+            // between.
+            Phase::Idle => zab.is_observer_master() && clients.held().has_learner_packets(),
+            Phase::Probing(_) | Phase::Switching { .. } => false,
+        };
+        is_holding
+            && matches!(packet, Packet::Request { .. } | Packet::Revalidate(_))
+            && !is_transfer_packet(packet)
+    }
+
+    // Requests and results
+
+    /// Starts a transfer for an authorised caller. Returns the result, or `None` if it will follow.
+    pub fn request(
+        &mut self,
+        now: Now,
+        consensus: &Consensus,
+        goal: TransferGoal,
+        command: Option<&Submitted>,
+        out: &mut Outputs,
+    ) -> Option<TransferResult> {
+        let zab = consensus.zab();
+        let started = match (goal, zab.leader_link()) {
+            _ if self.waiter.is_some() || self.is_paused() => Err(TransferError::InProgress),
+            _ if !consensus.is_synced() => Err(TransferError::NoLeader),
+            (TransferGoal::Server(target), _) if zab.report().leader == Some(target) => {
+                return Some(Ok(target));
+            }
+            (_, None) => self.begin(now, consensus, goal, None, out),
+            (TransferGoal::Server(target), Some(link)) if consensus.supports(link, TRANSFER) => {
+                Message::Request { target }.send(link, out);
+                Ok(())
+            }
+            (TransferGoal::Server(_), Some(_)) => Err(TransferError::LeaderUnsupported),
+            (TransferGoal::Shutdown, Some(_)) => Err(TransferError::Interrupted),
+        };
+        if started.is_ok() {
+            let deadline = now.monotonic + WAIT_MAX;
+            let requests = command.into_iter().cloned().collect();
+            self.waiter = Some(Waiter {
+                goal,
+                deadline,
+                has_role_changed: false,
+                requests,
+            });
+        }
+        started.err().map(Err)
+    }
+
+    fn finish(
+        &mut self,
+        cx: &mut Step,
+        clients: &mut Clients,
+        goal: TransferGoal,
+        result: TransferResult,
+    ) {
+        let Some(mut waiter) = self.waiter.take_if(|waiter| waiter.goal == goal) else {
+            return;
+        };
+        match (waiter.requests.first_mut(), goal) {
+            (Some(request), TransferGoal::Server(target)) => {
+                command::set_result(request, target, result, cx.signals)
+            }
+            _ => cx
+                .signals
+                .transfer_events
+                .push(TransferEvent::Finished(result)),
+        }
+        waiter
+            .requests
+            .into_iter()
+            .for_each(|request| clients.hold(Input::Submit(request)));
+    }
+
+    // Ticks
+
+    pub fn on_tick(
+        &mut self,
+        cx: &mut Step,
+        consensus: &Consensus,
+        clients: &mut Clients,
+        flight: &Flight,
+    ) -> Option<Action> {
+        match self.phase {
+            Phase::Probing(_) | Phase::Draining(_) => {
+                self.coordinate(cx, consensus.zab(), clients, flight)
+            }
+            Phase::Paused { .. } => {
+                self.report_drained(cx, consensus.zab(), clients, flight);
+                clients.held().is_overloaded().then_some(Action::RelayHeld)
+            }
+            Phase::Switching {
+                ref mut abandon_at, ..
+            } => abandon_at
+                .take_if(|at| cx.now.monotonic >= *at)
+                .map(|_| Action::AbandonSwitch),
+            Phase::Idle => None,
+        }
+    }
+
+    /// Runs after the tick's action. A transfer has succeeded once this server is in sync under the
+    /// target.
+    pub fn end_tick(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
+        self.due = None;
+        let Some(Waiter {
+            goal,
+            deadline,
+            has_role_changed,
+            ..
+        }) = self.waiter
+        else {
+            return;
+        };
+        let has_new_leader = has_role_changed && consensus.is_synced();
+        if has_new_leader || cx.now.monotonic >= deadline {
+            let leader = consensus.zab().report().leader;
+            let target =
+                leader.filter(|leader| has_new_leader && goal == TransferGoal::Server(*leader));
+            self.finish(cx, clients, goal, target.ok_or(TransferError::Interrupted));
+        }
+    }
+
+    // Messages
+
+    pub fn on_message(
+        &mut self,
+        cx: &mut Step,
+        consensus: &Consensus,
+        clients: &mut Clients,
+        flight: &Flight,
+        link: LinkId,
+        message: Message,
+    ) -> Result<Option<Action>, Unexpected> {
+        let zab = consensus.zab();
+        let from_learner = consensus.serves_learner(link);
+        let from_leader = zab.leader_link() == Some(link);
+        // The link is closed already, or a new membership is about to end this role.
+        if !zab.has_link(link) || (from_leader && !consensus.is_synced()) {
+            return Ok(None);
+        }
+        let is_paused = from_leader && matches!(self.phase, Phase::Paused { .. });
+        match message {
+            Message::Request { target } if from_learner => {
+                if let Err(error) = self.begin(
+                    cx.now,
+                    consensus,
+                    TransferGoal::Server(target),
+                    Some(link),
+                    cx.out,
+                ) {
+                    Message::Refused { target, error }.send(link, cx.out);
+                }
+            }
+            Message::Alive { attempt } if from_learner => self.on_response(link, attempt, None),
+            Message::Drained { attempt, applied } if from_learner => {
+                self.on_response(link, attempt, Some(applied))
+            }
+            Message::Connected(sessions) if from_learner => {
+                self.on_connected(cx.now, clients, link, &sessions)
+            }
+            Message::Refused { target, error } if from_leader => {
+                self.finish(cx, clients, TransferGoal::Server(target), Err(error));
+            }
+            // A degraded server counts for no quorum.
+            Message::Probe { .. } if from_leader && zab.is_degraded() => {}
+            Message::Probe { attempt } if from_leader => {
+                Message::Alive { attempt }.send(link, cx.out)
+            }
+            Message::Pause { attempt, target } if from_leader && !is_paused => {
+                self.set_phase(
+                    Phase::Paused {
+                        attempt,
+                        reported: None,
+                    },
+                    clients,
+                );
+                cx.signals
+                    .transfer_events
+                    .push(TransferEvent::Paused { target });
+            }
+            Message::Resume if is_paused => self.resume(cx, clients, TransferEvent::Cancelled),
+            Message::Moved(sessions) if is_paused => {
+                clients.sessions_mut().close_moved(&sessions, cx.out)
+            }
+            Message::Switch { target } if is_paused => {
+                return Ok(Some(self.switch(cx, clients, flight, target)));
+            }
+            _ => return Err(Unexpected),
+        }
+        Ok(None)
+    }
+
+    // The old leader
+
+    pub fn begin(
+        &mut self,
+        now: Now,
+        consensus: &Consensus,
+        goal: TransferGoal,
+        requester: Option<LinkId>,
+        out: &mut Outputs,
+    ) -> Result<(), TransferError> {
+        if !matches!(self.phase, Phase::Idle) {
+            return Err(TransferError::InProgress);
+        }
+        self.attempts += 1;
+        let deadline = now.monotonic + self.phase_time;
+        let attempt = Attempt::start(self.attempts, (goal, requester), deadline, consensus, out)?;
+        self.phase = Phase::Probing(attempt);
+        Ok(())
+    }
+
+    fn on_response(&mut self, link: LinkId, number: i64, drained: Option<Zxid>) {
+        if let Phase::Probing(attempt) | Phase::Draining(attempt) = &mut self.phase {
+            attempt.on_response(link, number, drained);
+        }
+    }
+
+    /// Before the switch, the list serves to find stale connections. After it, a leader that logs
+    /// no moves learns the sessions' owners and timeouts from it.
+    fn on_connected(
+        &mut self,
+        now: Now,
+        clients: &mut Clients,
+        link: LinkId,
+        connected: &[(SessionId, Millis)],
+    ) {
+        clients
+            .sessions_mut()
+            .claim(link, connected, now.monotonic, |_| false);
+        if let Phase::Draining(attempt) = &mut self.phase {
+            connected
+                .iter()
+                .for_each(|(session, _)| attempt.on_connected(link, *session));
+        }
+    }
+
+    /// Moves on from probing or draining, if the attempt is ready or has failed.
+    fn coordinate(
+        &mut self,
+        cx: &mut Step,
+        zab: &Zab,
+        clients: &mut Clients,
+        flight: &Flight,
+    ) -> Option<Action> {
+        let is_draining = self.is_paused();
+        let (Phase::Probing(attempt) | Phase::Draining(attempt)) = &mut self.phase else {
+            return None;
+        };
+        let decision = match clients.held().is_overloaded() {
+            true => Err(TransferError::Overloaded),
+            false => attempt
+                .decide(zab, cx.now.monotonic, is_draining, flight.is_empty())
+                .transpose()?,
+        };
+        let (Phase::Probing(mut attempt) | Phase::Draining(mut attempt)) =
+            self.set_phase(Phase::Idle, clients)
+        else {
+            unreachable!("matched above")
+        };
+        match decision {
+            Err(error) => {
+                if is_draining {
+                    attempt.resume(cx.out);
+                    self.resume(cx, clients, TransferEvent::Cancelled);
+                }
+                if !attempt.refuse(error, cx.out) {
+                    self.finish(cx, clients, attempt.goal(), Err(error));
+                }
+            }
+            Ok((target, ready)) if !is_draining => {
+                attempt.pause(target, &ready, cx.now.monotonic + self.phase_time, cx.out);
+                self.set_phase(Phase::Draining(attempt), clients);
+                cx.signals
+                    .transfer_events
+                    .push(TransferEvent::Paused { target });
+            }
+            Ok((target, _)) => {
+                attempt.order_switch(target, clients, cx.out);
+                if attempt.goal() != TransferGoal::Shutdown {
+                    return Some(self.switch(cx, clients, flight, target));
+                }
+                self.finish(cx, clients, TransferGoal::Shutdown, Ok(target));
+                return Some(Action::Retire);
+            }
+        }
+        None
+    }
+
+    // Every participant
+
+    /// Repeats the report whenever other learners' last writes have moved the zxid.
+    fn report_drained(&mut self, cx: &mut Step, zab: &Zab, clients: &Clients, flight: &Flight) {
+        let Phase::Paused { attempt, reported } = &mut self.phase else {
+            return;
+        };
+        let applied = cx.tree.last_processed();
+        if !is_drained(clients, flight) || *reported == Some(applied) {
+            return;
+        }
+        let link = zab.leader_link().expect("losing the leader ends the pause");
+        if reported.replace(applied).is_none() {
+            send_sessions(Message::Connected, clients, link, cx.out);
+        }
+        Message::Drained {
+            attempt: *attempt,
+            applied,
+        }
+        .send(link, cx.out);
+    }
+
+    fn switch(
+        &mut self,
+        cx: &mut Step,
+        clients: &mut Clients,
+        flight: &Flight,
+        leader: ServerId,
+    ) -> Action {
+        let abandon_at = Some(cx.now.monotonic + self.phase_time);
+        let outcome = TransferEvent::Completed;
+        self.set_phase(
+            Phase::Switching {
+                abandon_at,
+                outcome,
+            },
+            clients,
+        );
+        Action::Switch {
+            leader,
+            is_drained: is_drained(clients, flight),
+        }
+    }
+
+    /// Sees each role change after `failover` has decided whether the connections stay open.
+    pub fn on_role(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
+        self.finish(
+            cx,
+            clients,
+            TransferGoal::Shutdown,
+            Err(TransferError::Interrupted),
+        );
+        if let Some(waiter) = &mut self.waiter {
+            waiter.has_role_changed = true;
+        }
+        match self.phase {
+            Phase::Idle | Phase::Probing(_) => self.phase = Phase::Idle,
+            Phase::Draining(_) | Phase::Paused { .. } => {
+                self.phase = Phase::Switching {
+                    abandon_at: None,
+                    outcome: TransferEvent::Cancelled,
+                };
+            }
+            Phase::Switching { outcome, .. } if consensus.is_synced() => {
+                self.resume(cx, clients, outcome)
+            }
+            Phase::Switching { .. } => {}
+        }
+        if !clients.is_suspended() {
+            self.on_disconnect(cx, clients);
+        }
+    }
+
+    fn resume(&mut self, cx: &mut Step, clients: &mut Clients, outcome: TransferEvent) {
+        self.set_phase(Phase::Idle, clients);
+        cx.signals
+            .transfer_events
+            .extend([outcome, TransferEvent::Resumed]);
+    }
+
+    /// The connections are closed after all.
+    pub fn on_disconnect(&mut self, cx: &mut Step, clients: &mut Clients) {
+        if let Phase::Switching { .. } = self.phase {
+            cx.signals.transfer_events.push(TransferEvent::Disconnected);
+            self.set_phase(Phase::Idle, clients);
+        }
+    }
+}
+
+/// Whether every logged transaction is applied, and every request that is not held has its
+/// response.
+fn is_drained(clients: &Clients, flight: &Flight) -> bool {
+    flight.is_empty() && !clients.awaits_leader()
+}

@@ -1,0 +1,323 @@
+//! Full disks and full memory: while a quorum is short of either, writes that need more of it are
+//! rationed.
+//!
+//! Followers report a shortage to the leader, and the leader notifies its learners when it refuses
+//! growth. They then refuse it themselves, because a refusal by the leader is a transaction, and a
+//! client that retries in a loop would use up the reserve with those. A peer without the capability
+//! flag counts as having room. A leader that is shorter than a quorum of its followers continues
+//! from its reserve, and hands over to one of them.
+
+mod growth;
+mod rationing;
+mod reserve;
+
+use crate::consensus::Consensus;
+use crate::interface::output::Outputs;
+use crate::interface::step::Step;
+use oxkeeper_proto::extension::capability::DISK_SPACE;
+use oxkeeper_proto::quorum::{Forwarded, Packet};
+use oxkeeper_tree::Tree;
+use oxkeeper_types::{Millis, ServerId, Zxid};
+use oxkeeper_zab::{LearnerReport, LinkId, Zab, ZabReport};
+use rationing::Baseline;
+use reserve::Reserve;
+use std::collections::BTreeMap;
+
+pub use oxkeeper_proto::extension::message::{Shortage, is_space_packet};
+pub(crate) use rationing::Verdict;
+
+/// Members tend to fill together, so an idle leader waits this long for its followers' reports
+/// before it hands over.
+const TRANSFER_DELAY: Millis = Millis(500);
+const TRANSFER_RETRY: Millis = Millis(5000);
+
+/// A member that has handed over, leads again and becomes short again within this time keeps the
+/// leadership.
+const TRANSFER_COOLDOWN: Millis = Millis(300_000);
+
+/// For a member without a memory limit.
+const DEFAULT_MEMORY_RESERVE: u64 = 1 << 20;
+
+/// For this long, a new leader assumes that a voter that has not joined yet has room.
+const JOIN_GRACE: Millis = Millis(1000);
+
+/// The most memory that a leader's tree may need while it hands over.
+pub const fn memory_ceiling(budget: u64) -> u64 {
+    budget.saturating_add(budget / 32)
+}
+
+/// Members with the same limit differ a little in their watches and connections, which is no reason
+/// to hand over.
+const fn handover_threshold(budget: u64) -> u64 {
+    budget.saturating_add(budget / 128)
+}
+
+#[derive(Debug)]
+pub(crate) struct Space {
+    /// Bytes of transactions that the local disk can still take; the maximum if that is unknown.
+    disk_room: u64,
+    /// Bytes of transactions since a shortage of disk space began.
+    logged: u64,
+    disk_reserve: Reserve,
+    memory_reserve: Reserve,
+    baseline: Baseline,
+    memory_budget: Option<u64>,
+    is_memory_full: bool,
+    is_above_ceiling: bool,
+    /// The links that have the capability.
+    peers: BTreeMap<LinkId, Peer>,
+    /// What this member refuses: the leader's decision.
+    decided: Shortage,
+    handover: Option<Handover>,
+    /// When this member last tried to hand over.
+    handed_over_at: Option<Millis>,
+    /// Since when this member itself has been short.
+    short_since: Option<Millis>,
+}
+
+/// The last report in each direction.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+struct Peer {
+    received: Shortage,
+    sent: Shortage,
+}
+
+#[derive(Debug)]
+struct Handover {
+    due: Millis,
+    /// A follower that acknowledges a later proposal has already reported a shortage that it
+    /// shares. `None` after an attempt.
+    short_at: Option<Zxid>,
+}
+
+impl Space {
+    pub fn new() -> Space {
+        Space {
+            disk_room: u64::MAX,
+            logged: 0,
+            disk_reserve: Reserve::default(),
+            memory_reserve: Reserve::new(DEFAULT_MEMORY_RESERVE),
+            baseline: Baseline::Unset,
+            memory_budget: None,
+            is_memory_full: false,
+            is_above_ceiling: false,
+            peers: BTreeMap::new(),
+            decided: Shortage::None,
+            handover: None,
+            handed_over_at: None,
+            short_since: None,
+        }
+    }
+
+    /// This begins each batch of inputs, so it also refills the reserves after a shortage.
+    pub fn set_disk_room(&mut self, room: Option<u64>, is_standalone: bool) {
+        self.disk_room = room.unwrap_or(u64::MAX);
+
+        let rations_disk = if is_standalone {
+            self.disk_room == 0
+        } else {
+            self.decided == Shortage::Disk
+        };
+        if !rations_disk {
+            self.logged = 0;
+        }
+        if !self.is_memory_full && self.decided == Shortage::None {
+            self.baseline = Baseline::Unset;
+        }
+    }
+
+    pub fn set_disk_reserve(&mut self, bytes: u64) {
+        self.disk_reserve.size = bytes;
+    }
+
+    pub fn set_memory_reserve(&mut self, bytes: u64) {
+        self.memory_reserve.size = bytes;
+    }
+
+    pub fn set_memory_budget(&mut self, budget: Option<u64>, tree: &Tree) {
+        self.memory_budget = budget;
+        self.is_memory_full = false;
+        self.is_above_ceiling = false;
+        self.measure(tree);
+    }
+
+    /// Call this when the tree has changed. Returns whether its memory has become full, or has room
+    /// again.
+    #[inline]
+    pub fn measure(&mut self, tree: &Tree) -> bool {
+        let Some(budget) = self.memory_budget else {
+            return false;
+        };
+        let needed = tree.memory().needed();
+        self.is_above_ceiling = needed >= memory_ceiling(budget);
+        std::mem::replace(&mut self.is_memory_full, needed >= budget) != self.is_memory_full
+    }
+
+    /// For which shortage this server's clients are refused.
+    #[inline]
+    pub fn refusal(&self, is_standalone: bool, is_primary: bool) -> Shortage {
+        match () {
+            () if is_standalone => self.own(),
+            // Unlike a disk, memory cannot wait for room.
+            () if is_primary && self.is_above_ceiling => self.decided.max(Shortage::Memory),
+            () => self.decided,
+        }
+    }
+
+    pub fn on_logged(&mut self, bytes: usize) {
+        self.disk_room = self.disk_room.saturating_sub(bytes as u64);
+        self.logged += bytes as u64;
+    }
+
+    pub fn on_handshake(&mut self, zab: &Zab, link: LinkId, protocol_version: i32) {
+        self.peers.retain(|link, _| zab.has_link(*link));
+        if DISK_SPACE.any_in(protocol_version) {
+            self.peers.insert(link, Peer::default());
+        }
+    }
+
+    /// Whether the packet is for [`Space::on_report`].
+    #[inline]
+    pub fn accepts(&self, link: LinkId, packet: &Packet) -> bool {
+        is_space_packet(packet) && self.peers.contains_key(&link)
+    }
+
+    pub fn on_report(&mut self, link: LinkId, request: &Forwarded) -> Result<(), String> {
+        let Some(shortage) = Shortage::decode(request) else {
+            return Err(format!(
+                "disk space report {}: expected 0 or 1",
+                request.xid.0
+            ));
+        };
+        self.peers
+            .entry(link)
+            .and_modify(|peer| peer.received = shortage);
+        Ok(())
+    }
+
+    /// Decides what is refused, and sends the reports that have changed. Returns the followers that
+    /// could take over, if it is time for a short leader to hand over.
+    pub fn review(&mut self, cx: &mut Step, consensus: &Consensus) -> Option<Vec<ServerId>> {
+        self.decided = Shortage::None;
+        let own = self.own();
+        let handover = self.handover.take();
+        let short_since = self.short_since.take();
+        if own == Shortage::None && self.peers.values().all(|peer| *peer == Peer::default()) {
+            return None;
+        }
+        let zab = consensus.zab();
+        let now = cx.now.monotonic;
+        self.short_since = (own != Shortage::None).then(|| short_since.unwrap_or(now));
+        self.peers.retain(|link, _| zab.has_link(*link));
+        let Some(leading_since) = consensus.leading_since() else {
+            let link = zab.leader_link().filter(|_| consensus.is_synced())?;
+            self.decided = self.reported_by(link);
+            self.report(link, own, cx.out);
+            return None;
+        };
+        let ZabReport {
+            me, mut learners, ..
+        } = zab.report();
+        learners.retain(|learner| learner.synced);
+        let followers = learners.iter().filter(|learner| !learner.observer);
+        let mut voters = BTreeMap::from_iter(
+            followers.map(|learner| (learner.server, self.reported_by(learner.link))),
+        );
+        voters.insert(me, own);
+        let is_new = now < leading_since + JOIN_GRACE;
+        let has_quorum = |level: &Shortage| {
+            zab.quorum_rules().contains_where(|voter| {
+                voters
+                    .get(&voter)
+                    .map_or(is_new, |reported| reported <= level)
+            })
+        };
+        // A quorum that is merely catching up is no reason to refuse.
+        let worst = voters.values().copied().max().unwrap_or(own);
+        self.decided = [Shortage::None, Shortage::Memory]
+            .into_iter()
+            .find(has_quorum)
+            .unwrap_or(worst);
+        if self.is_taking_turns(leading_since, now) {
+            self.decided = self.decided.max(own);
+        }
+        for learner in &learners {
+            self.report(learner.link, self.refusal(false, true), cx.out);
+        }
+
+        learners
+            .retain(|learner| !learner.observer && self.reported_by(learner.link) <= self.decided);
+        let form_quorum = |is_ready: &dyn Fn(&LearnerReport) -> bool| {
+            zab.quorum_rules()
+                .contains_where(|voter| learners.iter().any(|l| l.server == voter && is_ready(l)))
+        };
+        let is_barely_full = own == Shortage::Memory
+            && self
+                .memory_budget
+                .is_some_and(|budget| cx.tree.memory().needed() < handover_threshold(budget));
+        if own <= self.decided || is_barely_full || !form_quorum(&|_| true) {
+            return None;
+        }
+        let handover = handover.unwrap_or(Handover {
+            due: now + TRANSFER_DELAY,
+            short_at: Some(zab.last_logged()),
+        });
+        let later = handover
+            .short_at
+            .and_then(Zxid::next)
+            .filter(|zxid| *zxid <= zab.last_logged());
+        let is_due = now >= handover.due
+            || later.is_some_and(|zxid| {
+                form_quorum(&|learner| zab.has_acknowledged(learner.link, zxid))
+            });
+        self.handover = Some(if is_due {
+            Handover {
+                due: now + TRANSFER_RETRY,
+                short_at: None,
+            }
+        } else {
+            handover
+        });
+        if is_due {
+            self.handed_over_at = Some(now);
+        }
+        let mut candidates = Vec::from_iter(learners.iter().map(|learner| learner.server));
+        candidates.sort_unstable();
+        is_due.then_some(candidates)
+    }
+
+    /// Whether the leadership has come back because the members fill up in turn, so that handing
+    /// over again would gain nothing.
+    fn is_taking_turns(&self, leading_since: Millis, now: Millis) -> bool {
+        let has_come_back = self
+            .handed_over_at
+            .is_some_and(|at| at < leading_since && now < at + TRANSFER_COOLDOWN);
+        has_come_back && self.short_since.is_some_and(|since| since >= leading_since)
+    }
+
+    #[inline]
+    fn own(&self) -> Shortage {
+        match (self.disk_room, self.is_memory_full) {
+            (0, _) => Shortage::Disk,
+            (_, true) => Shortage::Memory,
+            _ => Shortage::None,
+        }
+    }
+
+    fn reported_by(&self, link: LinkId) -> Shortage {
+        self.peers
+            .get(&link)
+            .map_or(Shortage::None, |peer| peer.received)
+    }
+
+    fn report(&mut self, link: LinkId, shortage: Shortage, out: &mut Outputs) {
+        if let Some(peer) = self
+            .peers
+            .get_mut(&link)
+            .filter(|peer| peer.sent != shortage)
+        {
+            peer.sent = shortage;
+            out.send_packet(link, shortage.encode());
+        }
+    }
+}
